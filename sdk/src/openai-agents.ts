@@ -1,13 +1,13 @@
 /** A session of the OpenAI Agents SDK. Loads `@openai/agents` only to compact. */
 import type {
-  AgentInputItem, OpenAIResponsesCompactionArgs, OpenAIResponsesCompactionAwareSession, OpenAIResponsesCompactionResult, OpenAIResponsesCompactionSessionOptions,
+  AgentInputItem, Model, ModelProvider, OpenAIResponsesCompactionArgs, OpenAIResponsesCompactionAwareSession, OpenAIResponsesCompactionResult, OpenAIResponsesCompactionSessionOptions,
   RunContext, SessionHistoryTransactionArgs, SessionHistoryTransactionAwareSession,
 } from '@openai/agents';
 import type { Context } from './client/context.ts';
 import { contextOf, isWhole, usesWindow, type ConversationByContext, type ConversationById } from './adapters/conversation.ts';
 import { hasCode } from './client/errors.ts';
 import { ifExists, LAYOUT, layoutOf, readHistory, sortedJson, textOf, type HistoryMessage, type Item, type ItemPart } from './adapters/history.ts';
-import { beginBill, billOf, RunBill } from './adapters/openai-agents/run-bill.ts';
+import { RunBill, type Names } from './adapters/openai-agents/run-bill.ts';
 import { saveRest } from './adapters/oversize.ts';
 import type { UsageOptions } from './adapters/usage.ts';
 import type { Message, NewMessage, NewPart, Part } from './client/types.ts';
@@ -29,11 +29,29 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   /** Makes the runner pass its run context to `getItems`. */
   readonly acceptsRunContext = true;
   readonly #context: Context;
+  readonly #bill: RunBill | undefined;
+  /** The version before the last write, to which its calls belong. */
+  #version: number | undefined;
   readonly #options: Pick<SessionOptions, 'history' | 'compaction' | keyof UsageOptions>;
 
   constructor(options: SessionOptions | (ConversationByContext & Pick<SessionOptions, 'compaction' | keyof UsageOptions>)) {
     this.#context = contextOf(options);
     this.#options = { ...options };
+    this.#bill = options.reportUsage === false ? undefined : new RunBill(this.#context, this.#options);
+  }
+
+  /**
+   * Wraps a model or a model provider, to report each call with its model, also if the run fails or is stopped.
+   * For the price, `provider` is the name or base URL of who serves the calls. `model` applies if a response names none.
+   */
+  meter(model: Model, names?: Names): Model;
+  meter(models: ModelProvider, names?: Names): ModelProvider;
+  meter(target: Model | ModelProvider, names: Names = {}): Model | ModelProvider {
+    if (typeof target !== 'object') throw new TypeError(`meter got ${JSON.stringify(target)}. Pass a Model or a ModelProvider.`);
+    const bill = this.#bill;
+    if (bill === undefined) return target;
+    if (!('getModel' in target)) return bill.meter(target, names);
+    return { getModel: async (model) => bill.meter(await target.getModel(model), { model, ...names }) };
   }
 
   async getSessionId(): Promise<string> {
@@ -46,19 +64,21 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
    */
   async getItems(limit?: number, runContext?: unknown): Promise<AgentInputItem[]> {
     if (limit === undefined && runContext === undefined) return ifExists(() => this.#readForModel(), []);
-    this.#bill(billOf, runContext);
+    this.#bill?.follow((runContext as RunContext | null | undefined)?.usage);
     if (limit !== undefined && limit <= 0) return [];
     const messages = await readHistory(this.#context, isOwn, limit !== undefined && limit <= TAIL_MAX ? limit : undefined);
     return toItems(messages).slice(-(limit ?? Infinity));
   }
 
   async addItems(items: AgentInputItem[]): Promise<void> {
-    if (items.length > 0) await saveRest(items.map(fromItem), (messages) => this.#context.append(messages));
+    if (items.length === 0) return;
+    const written = await saveRest(items.map(fromItem), (messages) => this.#context.append(messages));
+    this.#version = written.version - items.length;
   }
 
   /** The runner reads the model's history here. */
   async getItemsWithCompactionOwnership(runContext?: RunContext): Promise<{ items: AgentInputItem[]; ownership: object }> {
-    this.#bill(beginBill, runContext);
+    this.#bill?.follow(runContext?.usage);
     const items = await this.getItems();
     // runCompaction guards its write with the version instead.
     return { items, ownership: {} };
@@ -66,8 +86,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
 
   /** The runner calls the method above only if this one exists too. */
   async addItemsWithCompactionOwnership(items: AgentInputItem[], _ownership?: object | null, runContext?: RunContext): Promise<void> {
-    this.#bill(billOf, runContext)?.endAfterCalls();
     await this.addItems(items);
+    this.#bill?.follow(runContext?.usage, this.#version);
   }
 
   async popItem(): Promise<AgentInputItem | undefined> {
@@ -100,8 +120,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
 
   /** Called by the runner after each turn. Stores nothing if another run writes meanwhile. */
   async runCompaction(args?: OpenAIResponsesCompactionArgs, runContext?: RunContext): Promise<OpenAIResponsesCompactionResult | null> {
-    const { compaction, reportUsage } = this.#options;
-    this.#bill(billOf, runContext);
+    const { compaction } = this.#options;
+    this.#bill?.follow(runContext?.usage);
     if (compaction === undefined) return null;
     const { MemorySession, OpenAIResponsesCompactionSession } = await import('@openai/agents');
     const info = await ifExists(() => this.#context.info(), null);
@@ -109,8 +129,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     // OpenAI's session clears its history before it stores the new one, so it works on a copy.
     const copy = new MemorySession({ initialItems: items.slice(Math.max(0, items.findLastIndex(isCompaction))) });
     const result = await new OpenAIResponsesCompactionSession({ ...compaction, underlyingSession: copy }).runCompaction({ ...args, compactionMode: 'input' });
-    // The runner adds the call to the usage of its run.
-    if (result !== null && runContext === undefined && reportUsage !== false) new RunBill(this.#context, this.#options).report([result.usage]);
+    if (result !== null) this.#bill?.send({ usage: result.usage, model: compaction.model, provider: compaction.client?.baseURL });
     const compacted = result === null ? undefined : (await copy.getItems()).findLast(isCompaction);
     try {
       if (compacted !== undefined) await this.#context.append(fromItem(compacted), { if_version: info?.version });
@@ -122,7 +141,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
 
   /** Called by the runner when a guardrail blocks an output. Can be repeated with the same `operationId`, until the session is emptied. */
   async applyHistoryTransaction({ operationId, transaction }: SessionHistoryTransactionArgs, runContext?: RunContext): Promise<void> {
-    this.#bill(billOf, runContext);
+    this.#bill?.follow(runContext?.usage);
     const { version, last_seq } = await ifExists<{ version: number; last_seq: number }>(() => this.#context.info(), { version: 0, last_seq: 0 });
     // Keys outlive `clearSession`, so they name the history that they belong to.
     const start = last_seq === 0 ? 1 : ((await historyStart(this.#context)) ?? last_seq + 1);
@@ -155,11 +174,6 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     const messages = await readHistory(context, isOwn);
     if (!isWindow) return toItems(messages);
     return messages.every(isOwn) ? toItems(messages).map(withHostedOutput) : readWindow(context);
-  }
-
-  #bill(find: typeof billOf, runContext: unknown): RunBill | undefined {
-    const usage = (runContext as Partial<RunContext> | null | undefined)?.usage;
-    return usage === undefined || this.#options.reportUsage === false ? undefined : find(this.#context, usage, this.#options);
   }
 }
 

@@ -51,6 +51,10 @@ function shop(inputTokens = 0): Agent {
   return new Agent({ name: 'shop', model, tools: [tool({ ...pay, execute: () => 'paid' })] });
 }
 
+function metered(agent: Agent, session: FastpacaSession): Agent {
+  return agent.clone({ model: session.meter(agent.model as Model) });
+}
+
 /** Approves and resumes a run, as another process would. */
 async function resume(agent: Agent, paused: { state: object }, options: { session: Session }) {
   const state = await RunState.fromString(agent, paused.state.toString());
@@ -92,7 +96,7 @@ describe('usage reports', () => {
       for (const [fetch, reportUsage, calls, errors] of [
         [globalThis.fetch, true, [100], 0],
         [globalThis.fetch, false, [], 0],
-        [olderNode('input_tokens'), true, [], 1],
+        [olderNode('input_tokens', 'usage'), true, [], 1],
       ] as const) {
         const started = start(createClient({ baseUrl, fetch }), reportUsage);
         await turn(started);
@@ -128,9 +132,8 @@ describe('usage reports', () => {
 
   test('a session bills its first run to version 0, however late the report is', async () => {
     const written = Promise.withResolvers<void>();
-    let infos = 0;
     const slow: typeof fetch = async (to, init) => {
-      if (String(to).endsWith(options.sessionId) && infos++ > 0) await written.promise;
+      if (String(to).endsWith('/usage')) await written.promise;
       return fetch(to, init);
     };
     const { options, billed } = start(createClient({ baseUrl, fetch: slow }));
@@ -147,7 +150,8 @@ describe('usage reports', () => {
   test('a session bills a first run that fails, in a context with its settings', async () => {
     const { options, billed } = start();
     const session = new FastpacaSession({ ...options, settings: { metadata: { user_id: 'ada' } } });
-    await assert.rejects(runner.run(shop().clone({ tools: [] }), 'Pay', { session }), /not found/);
+    const failing = metered(shop().clone({ tools: [] }), session);
+    await assert.rejects(runner.run(failing, 'Pay', { session }), /not found/);
     assert.deepEqual(await billed(), [100]);
     const { metadata } = await options.client.context(options.sessionId).info();
     assert.deepEqual(metadata, { user_id: 'ada' });
@@ -157,13 +161,25 @@ describe('usage reports', () => {
     const { options, billed } = start();
     const session = new FastpacaSession(options);
     await session.addItems([{ role: 'user', content: 'Hi' }]);
-    await assert.rejects(runner.run(shop().clone({ tools: [] }), 'Pay', { session }), /not found/);
+    const failing = metered(shop().clone({ tools: [] }), session);
+    await assert.rejects(runner.run(failing, 'Pay', { session }), /not found/);
     await billed();
-    const agent = shop();
+    const agent = metered(shop(), session);
     const paused = await runner.run(agent, 'Pay', { session });
     assert.deepEqual(await billed(), [100, 100]);
     await resume(agent, paused, { session });
     assert.deepEqual(await billed(), [100, 100, 200]);
+  });
+
+  test('a session bills a model without meter beside one with it', async () => {
+    const { options, billed } = start();
+    const session = new FastpacaSession(options);
+    const agent = metered(shop(), session);
+    const parameters = z.object({});
+    agent.tools.push(shop(7).asTool({ toolName: 'ask', parameters, inputBuilder: () => 'Hi' }));
+    await resume(agent, await runner.run(agent, 'Pay', { session }), { session });
+    assert.deepEqual((await billed()).sort(), [100, 107, 200]);
+    assert.throws(() => session.meter('gpt-5' as never), /"gpt-5". Pass a Model/);
   });
 
   test('a sub-agent with a session of its own is billed only its calls, in a run that pauses', async () => {

@@ -6,6 +6,7 @@ import { url } from '../setup.ts';
 import { playLangChain } from './langchain.ts';
 import { playLangGraph } from './langgraph.ts';
 import { playAgents } from './openai-agents.ts';
+import './agents-prices.ts';
 import './bills.ts';
 
 const client = createClient({ baseUrl: url });

@@ -17,6 +17,7 @@ import {
   UserError,
   webSearchTool,
   type AgentInputItem,
+  type RunToolApprovalItem,
   type Session,
   type Tool,
 } from '@openai/agents';
@@ -87,12 +88,17 @@ function builtInTools(): Tool[] {
 }
 
 /** The application, as each of its processes builds it. */
-function appOf(seed: number, provider: Provider): { runner: Runner; agent: Agent } {
+function appOf(
+  seed: number,
+  provider: Provider,
+  meter?: FastpacaSession,
+): { runner: Runner; agent: Agent } {
   const dice = new Dice(seed);
   const useResponses = dice.chance(0.65);
   // The Agents SDK has its own copy of the package.
   const openAIClient = new OpenAI({ apiKey: 'none', fetch: provider.fetch }) as never;
-  const modelProvider = new OpenAIProvider({ openAIClient, useResponses });
+  const models = new OpenAIProvider({ openAIClient, useResponses });
+  const modelProvider = meter?.meter(models) ?? models;
   const include = useResponses && dice.chance(0.6) && { include: ['reasoning.encrypted_content'] };
   const compacts = useResponses &&
     dice.chance(0.2) && { context_management: [{ type: 'compaction' }] };
@@ -136,6 +142,13 @@ function questionOf(dice: Dice): string | AgentInputItem[] {
   ]);
 }
 
+/** Whether a resumed run may call a model before it shows the session its usage. */
+function usesSessionLate(agent: Agent, state: RunState<undefined, Agent>): boolean {
+  const isPlain = (waiting: RunToolApprovalItem): boolean =>
+    waiting.agent.name !== 'researcher' && ['pay', 'shell'].includes(String(waiting.name));
+  return agent.outputGuardrails.length > 0 || !state.getInterruptions().every(isPlain);
+}
+
 /** A user. Each run gets a new application and a new session; a pause is kept as text. */
 class Conversation {
   readonly provider: Provider;
@@ -144,8 +157,9 @@ class Conversation {
   readonly #open: () => Session;
   /** Also edits the history, and resumes a run after later ones. The SDK then sends odd requests. */
   readonly #isWild: boolean;
-  /** A resumed run may fail or pause again before it gives the session its usage. */
+  /** Without `meter`: the calls that a failed or resumed run may not show its session. */
   readonly #untold = new Set<Bill>();
+  readonly #isMetered: boolean;
   #paused: string | undefined;
 
   constructor(seed: number, open: () => Session, isWild: boolean) {
@@ -154,10 +168,12 @@ class Conversation {
     this.#dice = new Dice(~seed);
     this.#open = open;
     this.#isWild = isWild;
+    this.#isMetered = seed % 3 !== 0;
   }
 
   async assertBilled(context: Context): Promise<void> {
     const { ledger, usesChat } = this.provider;
+    if (this.#isMetered) return assertSameBills([context], ledger);
     const stored = new Set((await context.costs()).calls.map((call) => call.input_tokens));
     const told = ledger.filter((bill) => !this.#untold.has(bill) || stored.has(bill.input_tokens));
     // The SDK names no model, and for Chat Completions it drops the count of cache writes.
@@ -169,23 +185,25 @@ class Conversation {
   /** Returns all that the application sees of the turn. */
   async turn(): Promise<unknown> {
     const dice = this.#dice;
-    const { runner, agent } = appOf(this.#seed, this.provider);
     const session = this.#open();
+    const meter = this.#isMetered && session instanceof FastpacaSession ? session : undefined;
+    const { runner, agent } = appOf(this.#seed, this.provider, meter);
     const popped = this.#isWild && dice.chance(0.1) ? await session.popItem() : undefined;
     const input = await this.#inputOf(agent);
     const options = { session, maxTurns: dice.chance(0.1) ? 2 : 10 };
-    const billed = input instanceof RunState ? this.provider.ledger.length : Infinity;
+    const billed = this.provider.ledger.length;
     const markUntold = (): void => {
       for (const bill of this.provider.ledger.slice(billed)) this.#untold.add(bill);
     };
+    const isLate = input instanceof RunState && usesSessionLate(agent, input);
     try {
       const result = dice.chance(0.3)
         ? await runner.run(agent, input, { ...options, stream: true })
         : await runner.run(agent, input, options);
       if ('completed' in result) await result.completed;
+      if (isLate) markUntold();
       if (result.interruptions.length === 0) return [popped, result.finalOutput];
       this.#paused = result.state.toString();
-      markUntold();
       return [popped, result.interruptions.map(({ name }) => name)];
     } catch (error) {
       const isMeant = [MaxTurnsExceededError, OutputGuardrailTripwireTriggered];

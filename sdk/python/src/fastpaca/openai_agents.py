@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
+import logging
 import sys
 from collections.abc import Mapping
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Literal, cast
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from ._adapter import async_context
 from ._adapters.agents_calls import UNANSWERED as UNANSWERED
 from ._adapters.agents_calls import reopened, with_valid_ids
-from ._adapters.agents_usage import RunBill, bill_of
+from ._adapters.agents_usage import RunBill
 from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from agents import RunContextWrapper, TResponseInputItem
     from agents.memory import SessionSettings
 
+_Metered = TypeVar("_Metered")
 TAIL_MAX = 1000
 LOOK_BACK = 200
 """Items before the window among which calls without a result stay."""
@@ -44,7 +46,7 @@ class FastpacaSession:
     ``history``: a run sends the model ``"all"`` items, or the ``"window"`` that fits the token budget. The default is
     the window if the context was given a budget or a policy, or was compacted.
 
-    With ``report_usage``, each model call of a run is added to the costs of the context.
+    With ``report_usage``, the model calls of a run are added to the costs of the context: see ``meter``.
     """
 
     def __init__(
@@ -68,16 +70,24 @@ class FastpacaSession:
         if history == "window" and session_settings is not None and session_settings.limit is not None:
             raise ValueError(f"limit={session_settings.limit} would replace the window. Set a token budget instead.")
         self._history = history
-        self._reports_usage = report_usage
         self._context = async_context(source, client, settings)
+        self._bill = RunBill(self._context if report_usage else None)
+        # A compaction session hides the usage of its runs.
+        self._lacks_meter = report_usage
         self.session_id = self._context.id
         self.session_settings = session_settings
+
+    def meter(self, target: _Metered, *, provider: object = "") -> _Metered:
+        """Wraps a ``Model``, a ``ModelProvider`` or the OpenAI client of a compaction, to report each call with its
+        model, also if the run fails or is stopped. ``provider``: its name or base URL, for the price."""
+        self._lacks_meter = False
+        return cast("_Metered", self._bill.meter(target, str(provider or "")))
 
     async def get_items(
         self, limit: int | None = None, *, wrapper: RunContextWrapper[Any] | None = None
     ) -> list[TResponseInputItem]:
         """The runner passes ``wrapper`` only if all four methods take it."""
-        self._bill(wrapper)
+        await self._bill.follow(wrapper)
         limit = self._limit(limit)
         with ignore_missing():
             # The runner checks its own writes with a limit, and must then get the log.
@@ -89,12 +99,10 @@ class FastpacaSession:
     async def add_items(
         self, items: list[TResponseInputItem], *, wrapper: RunContextWrapper[Any] | None = None
     ) -> None:
-        bill = self._bill(wrapper)
         if items:
             messages = [_from_item(cast("dict[str, Any]", item)) for item in items]
             written = await save_rest(messages, self._context.append)
-            if bill is not None:
-                await bill.settle(written["version"])
+            await self._bill.follow(wrapper, written["messages"][0]["version"] - 1)
 
     async def pop_item(self, *, wrapper: RunContextWrapper[Any] | None = None) -> TResponseInputItem | None:
         while messages := await self._newest():
@@ -115,6 +123,9 @@ class FastpacaSession:
 
     async def _read_compaction_items(self, limit: int | None) -> tuple[list[TResponseInputItem], bool]:
         """Hook of ``OpenAIResponsesCompactionSession``, which replaces the log and so must not read the window."""
+        if self._lacks_meter:
+            self._lacks_meter = False
+            logging.getLogger("fastpaca").warning("The costs of %r lack its calls: use session.meter.", self.session_id)
         limit = self._limit(limit)
         methods = ("get_items", "add_items", "clear_session")
         # A subclass may store items in its own way, for example encrypted.
@@ -147,9 +158,6 @@ class FastpacaSession:
         raise FastpacaError(
             f"Session {session_id} changed during its compaction. Compact it again.", code="conflict", status=409
         )
-
-    def _bill(self, wrapper: RunContextWrapper[Any] | None) -> RunBill | None:
-        return bill_of(self._context, wrapper) if self._reports_usage else None
 
     def _limit(self, limit: int | None) -> int | None:
         return self.session_settings.limit if limit is None and self.session_settings is not None else limit

@@ -102,19 +102,28 @@ class Conversation:
         self._open, self._is_wild = open_session, is_wild
         self._paused: str | None = None
         self._waiting: list[str] = []
-        self._early: set[Call] = set()
+        self._is_metered = seed % 3 != 0
+        # Without ``meter``: the calls that a failed or resumed run may not show its session.
+        self._untold: set[Call] = set()
 
     async def turn(self) -> Any:
         """Returns all that the application sees."""
         dice, session = self._dice, self._open()
         agent, config = application(self._seed, self._openai)
+        if self._is_metered and isinstance(session, FastpacaSession):
+            config.model_provider = session.meter(config.model_provider)
+        first = len(self.script.ledger)
         popped = await session.pop_item() if self._is_wild and dice.random() < 0.1 else None
         is_paused = self._paused is not None
         options = {"session": session, "run_config": config, "max_turns": dice.choice([2, *[10] * 9])}
         try:
             given = await self._input(agent)
-            if isinstance(given, RunState):
-                self._note_early_calls(session)
+            # Then a resumed run may call a model before it shows the session its usage.
+            waiting = given.get_interruptions() if isinstance(given, RunState) else []
+            is_late = any(
+                agent.output_guardrails or each.agent.name == "researcher" or each.name not in ("pay", "shell")
+                for each in waiting
+            )
             if dice.random() < 0.3:
                 result = Runner.run_streamed(agent, given, **options)
                 async for _ in result.stream_events():
@@ -122,14 +131,15 @@ class Conversation:
             else:
                 result = await Runner.run(agent, given, **options)
         except FAILURES as error:
+            self._untold.update(self.script.ledger[first:])
             return popped, type(error).__name__
         except agents.UserError as error:
             # The SDK refuses to resume some states, with any session.
             if not is_paused:
                 raise
             return popped, str(error)
-        finally:
-            self._end_early_calls()
+        if is_late:
+            self._untold.update(self.script.ledger[first:])
         if result.interruptions:
             self._paused = result.to_state().to_string()
             stored = {item.get("call_id") for item in await session.get_items(20)}
@@ -151,29 +161,13 @@ class Conversation:
                 (state.approve if dice.random() < 0.7 else state.reject)(interruption)
         return state
 
-    def _note_early_calls(self, session: Any) -> None:
-        """An intended difference: a resumed run tells the session nothing before its first write."""
-        add_items, first = session.add_items, len(self.script.ledger)
-
-        def end() -> None:
-            self._early.update(self.script.ledger[first:])
-            self._end_early_calls = lambda: None
-
-        async def noted(items: Any, wrapper: Any = None) -> None:
-            self._end_early_calls()
-            await add_items(items, wrapper=wrapper)
-
-        if isinstance(session, FastpacaSession):
-            session.add_items, self._end_early_calls = noted, end
-
-    def _end_early_calls(self) -> None:
-        pass
-
     async def assert_billed(self, client: AsyncClient, context_id: str) -> None:
-        stored = await stored_calls(client, context_id)
-        early = [nameless for call in self._early if (nameless := call._replace(model=None)) in stored]
-        told = [call for call in self.script.ledger if call not in self._early]
-        await assert_billed(self._seed, [*told, *early], client, context_id)
+        told = self.script.ledger
+        if not self._is_metered:
+            stored = await stored_calls(client, context_id)
+            nameless = [(call._replace(model=None), call in self._untold) for call in told]
+            told = [call for call, is_untold in nameless if not is_untold or call in stored]
+        await assert_billed(self._seed, told, client, context_id)
 
 
 class Oracle(unittest.IsolatedAsyncioTestCase):
@@ -220,10 +214,12 @@ class Bills(unittest.TestCase):
         return asyncio.run(stored_calls(AsyncClient(), name))
 
     def test_a_compaction_by_openai_and_the_calls_of_its_session_are_reported(self) -> None:
+        stored = FastpacaSession(self.name)
+        self.agent.model = stored.meter(self.agent.model)
         session = OpenAIResponsesCompactionSession(
             self.name,
-            FastpacaSession(self.name),
-            client=self.openai,
+            stored,
+            client=stored.meter(self.openai),
             model="gpt-5-mini",
             compaction_mode="input",
             should_trigger_compaction=lambda _: True,
@@ -232,9 +228,18 @@ class Bills(unittest.TestCase):
         self.assertEqual([call.model for call in self.script.ledger], ["main", "gpt-5-mini"])
         self.assertEqual(self.stored(self.name), self.script.ledger)
 
+    def test_a_compaction_without_meter_warns_of_the_missing_calls(self) -> None:
+        options = {"client": self.openai, "compaction_mode": "input", "should_trigger_compaction": lambda _: True}
+        session = OpenAIResponsesCompactionSession(self.name, FastpacaSession(self.name), **options)
+        with self.assertLogs("fastpaca", "WARNING") as logs:
+            asyncio.run(Runner.run(self.agent, "Hi", session=session))
+        self.assertIn("use session.meter", logs.output[0])
+
     def test_a_script_that_ends_with_a_failed_run_reports_its_call(self) -> None:
+        session = FastpacaSession(self.name)
+        agent = self.agent.clone(output_type=int, model=session.meter(self.agent.model))
         with self.assertRaises(agents.ModelBehaviorError):
-            asyncio.run(Runner.run(self.agent.clone(output_type=int), "Hi", session=FastpacaSession(self.name)))
+            asyncio.run(Runner.run(agent, "Hi", session=session))
         self.assertEqual(self.stored(self.name), self.script.ledger)
 
     def test_a_sub_agent_with_its_own_session_has_its_own_bill(self) -> None:
@@ -243,7 +248,20 @@ class Bills(unittest.TestCase):
         while not any(call.model == "small" for call in self.script.ledger):
             asyncio.run(Runner.run(self.agent, "Hi", session=FastpacaSession(self.name)))
         for name, model in ((self.name, "main"), (f"{self.name}-inner", "small")):
-            self.assertCountEqual(self.stored(name), [call for call in self.script.ledger if call.model == model])
+            own = [call._replace(model=None) for call in self.script.ledger if call.model == model]
+            self.assertCountEqual(self.stored(name), own)
+
+    def test_a_model_without_meter_is_billed_beside_one_with_it(self) -> None:
+        session = FastpacaSession(self.name)
+        inner = self.agent.clone(model=agents.OpenAIResponsesModel("small", self.openai))
+        agent = self.agent.clone(model=session.meter(self.agent.model), tools=[inner.as_tool("research", "Research.")])
+        self.assertIsInstance(agent.model, agents.OpenAIResponsesModel)
+        while not any(call.model == "small" for call in self.script.ledger):
+            asyncio.run(Runner.run(agent, "Hi", session=session))
+        told = [call if call.model == "main" else call._replace(model=None) for call in self.script.ledger]
+        self.assertCountEqual(self.stored(self.name), told)
+        with self.assertRaisesRegex(TypeError, "'gpt-5'. Pass a Model"):
+            session.meter("gpt-5")
 
     def test_reports_can_be_turned_off_and_a_refused_one_fails_no_run(self) -> None:
         node = self.enterContext(httpx.HTTPTransport())

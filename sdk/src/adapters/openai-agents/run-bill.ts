@@ -1,135 +1,127 @@
 /**
- * Reports the model calls of a run of the OpenAI Agents SDK. They are bills only, as a prompt has
- * the run's own items beside the window. A reported call is marked, and the mark travels in a
- * `RunState` to the process that resumes it.
+ * Reports the model calls of the OpenAI Agents SDK: those that a wrapped model sees, and the others
+ * from the usage of their run. None calibrates, as a prompt has the run's items beside the window.
  */
-import type { RequestUsage, Usage } from '@openai/agents';
-import type { Context } from '../../client/context.ts';
-import type { CallOptions, ContextInfo } from '../../client/types.ts';
+import type { Model, ModelRequest, ModelResponse, RequestUsage, Usage } from '@openai/agents';
+import { randomId, type Context } from '../../client/context.ts';
+import type { ContextInfo } from '../../client/types.ts';
 import { ifExists } from '../history.ts';
-import { firstFreeStep, reportLimit, ReportQueue } from '../reports.ts';
-import { reportCall, type UsageOptions } from '../usage.ts';
+import { Reports, type Report, type UsageOptions } from '../usage.ts';
 
-/** Property of a run's `Usage`, which its sub-agents share: the bills of their sessions. */
-const BILLS = Symbol.for('fastpaca.bills');
-/** Field of a call's `outputTokensDetails`. */
-const MARK = 'fastpaca_reported';
+type Counts = Pick<RequestUsage, 'inputTokens' | 'outputTokens'> & { inputTokensDetails?: unknown };
+type Fields = ModelResponse['providerData'];
+type Answer = { id?: Report['id']; usage?: Counts; rawUsage?: Fields; providerData?: Fields };
+export type Names = Pick<Report, 'model' | 'provider'>;
 
-type Billed = Usage & { readonly [BILLS]?: Map<string, RunBill> };
-
-export interface BillOptions extends UsageOptions {
-  readonly compaction?: { readonly model?: string | undefined } | undefined;
-}
-
-/** Bills the calls that follow. An application may use one `RunContext` for many runs. */
-export function beginBill(context: Context, usage: Billed, options: BillOptions): RunBill {
-  return activate(usage, context, new RunBill(context, options));
-}
-
-/** The bill of a run. A resumed one may have made calls before it first uses its session. */
-export function billOf(context: Context, usage: Billed, options: BillOptions): RunBill {
-  const known = usage[BILLS]?.get(context.id);
-  if (known !== undefined) return activate(usage, context, known);
-  const bill = beginBill(context, usage, options);
-  bill.report(usage.requestUsageEntries);
-  return bill;
-}
-
-/** The last bill of the map is that of the session which was used last. */
-function activate(usage: Billed, { id }: Context, bill: RunBill): RunBill {
-  const bills = usage[BILLS] ?? watch(usage);
-  bills.delete(id);
-  bills.set(id, bill);
-  return bill;
-}
-
-/**
- * Follows `usage.add`, because the runner tells a session nothing of a run that fails. Nor does it
- * tell whose call it adds: that is the innermost run which has not written its answer.
- */
-function watch(usage: Billed): Map<string, RunBill> {
-  const bills = new Map<string, RunBill>();
-  const add = usage.add.bind(usage);
-  const value = (more: Usage): void => {
-    const start = usage.requestUsageEntries?.length ?? 0;
-    add(more);
-    const all = [...bills.values()];
-    (all.findLast(({ isOpen }) => isOpen) ?? all.at(-1))?.report(
-      usage.requestUsageEntries?.slice(start),
-    );
-  };
-  Object.defineProperty(usage, 'add', { value, configurable: true, writable: true });
-  Object.defineProperty(usage, BILLS, { value: bills });
-  return bills;
-}
+/** A failed run never claims its metered calls, so the oldest are dropped. */
+const METERED_MAX = 1000;
+const INFO_MS_MAX = 10_000;
+/** By a run's usage, which its sub-agents share: their bills, and the first unreported call. */
+const runs = new WeakMap<Usage, { readonly bills: Set<RunBill>; next: number }>();
+const keyOf = (usage: Counts): string => `${usage.inputTokens} ${usage.outputTokens}`;
 
 export class RunBill {
-  /** Whether the run has yet to write its answer. */
-  isOpen = true;
-  readonly #queue = new ReportQueue();
   readonly #context: Context;
-  readonly #options: BillOptions;
-  /** The calls belong to the version before the run's first write. */
-  readonly #info: Promise<{ readonly version: number } | null>;
-  #next: { readonly version: number; step: number } | undefined;
-  #hasCalls = false;
+  readonly #reports: Reports;
+  /** Counts of the calls that a wrapped model has reported. A run's usage has no ids. */
+  #metered: string[] = [];
 
-  constructor(context: Context, options: BillOptions) {
+  constructor(context: Context, options: UsageOptions) {
     this.#context = context;
-    this.#options = options;
-    this.#info = ifExists<{ version: number }>(() => context.info(reportLimit()), {
-      version: 0,
-    }).catch(() => null);
+    this.#reports = new Reports(options);
   }
 
-  /** Follows a write of the run. One before its first call has only the input. */
-  endAfterCalls(): void {
-    this.isOpen = !this.#hasCalls;
-  }
-
-  /** Skips the calls that any bill has reported. */
-  report(entries: readonly RequestUsage[] = []): void {
-    for (const entry of entries) {
-      if (MARK in entry.outputTokensDetails) continue;
-      entry.outputTokensDetails = { ...entry.outputTokensDetails, [MARK]: 1 };
-      this.#hasCalls = true;
-      const sending = this.#queue
-        .send(this.#context, (limit) => this.#send(entry, limit))
-        .catch(console.error);
-      this.#options.waitUntil?.(sending);
+  /** Reports a run's new calls. Those that it had when a session first saw it are from before a pause. */
+  follow(usage: Usage | undefined, version?: number): void {
+    if (usage === undefined) return;
+    const calls = usage.requestUsageEntries ?? [];
+    const run = runs.get(usage) ?? { bills: new Set(), next: calls.length };
+    // The calls before a sub-agent begins are its caller's.
+    const [payer = this] = version === undefined ? run.bills : [];
+    runs.set(usage, { bills: run.bills.add(this), next: calls.length });
+    for (const call of calls.slice(run.next)) {
+      // The session reports its compactions itself. A refused attempt has no tokens.
+      if (call.endpoint === 'responses.compact' || keyOf(call) === '0 0') continue;
+      if (![...run.bills].some((bill) => bill.#claim(call))) payer.send({ version, usage: call });
     }
   }
 
-  async #send(entry: RequestUsage, limit: CallOptions): Promise<void> {
-    const next = (this.#next ??= await this.#start(limit));
-    const isCompaction = entry.endpoint === 'responses.compact';
-    const call = {
-      version: next.version,
-      step: next.step++,
-      inputTokens: entry.inputTokens,
-      outputTokens: entry.outputTokens,
-      cachedTokens: entry.inputTokensDetails['cached_tokens'],
-      cacheWriteTokens: entry.inputTokensDetails['cache_write_tokens'],
-      // The runner names no model, so the context's applies.
-      model: isCompaction ? this.#options.compaction?.model : undefined,
-      calibrate: false,
+  send({ id, ...call }: Report): void {
+    const named = { ...call, id: id && id !== 'FAKE_ID' ? id : randomId() };
+    if (call.version === undefined) void this.#reports.after(this.#context, () => this.#open());
+    this.#reports.send(this.#context, { ...named, calibrate: false });
+  }
+
+  meter(model: Model, names: Names): Model {
+    const begin = (request: ModelRequest) => this.#begin(request, names);
+    return Object.assign(Object.create(model) as Model, {
+      getRetryAdvice: model.getRetryAdvice?.bind(model),
+      async getResponse(request: ModelRequest) {
+        const call = begin(request);
+        try {
+          const response = await model.getResponse(call.request);
+          call.note({ ...response, id: response.responseId });
+          return response;
+        } catch (error) {
+          // The provider has answered, but the SDK cannot use the answer.
+          if ((error as Error | null)?.name === 'ModelBehaviorError') call.note({});
+          throw error;
+        } finally {
+          await call.end();
+        }
+      },
+      async *getStreamedResponse(request: ModelRequest) {
+        const call = begin(request);
+        try {
+          for await (const event of model.getStreamedResponse(call.request)) {
+            const raw = event.type === 'model' ? (event.event?.response ?? event.event) : undefined;
+            call.note(event.type === 'response_done' ? event.response : { providerData: raw });
+            yield event;
+          }
+        } finally {
+          await call.end();
+        }
+      },
+    });
+  }
+
+  #begin(request: ModelRequest, names: Names) {
+    // Read now, as the run's write may overtake the report.
+    const info = this.#open();
+    let call: Report | undefined;
+    const note = ({ id, usage, rawUsage, providerData }: Answer): void => {
+      if (usage) this.#metered = [...this.#metered.slice(-METERED_MAX), keyOf(usage)];
+      // Only a provider's response or chunk has a model. The AI SDK's has `modelId`.
+      const told = providerData?.['model'] ? providerData : undefined;
+      const raw = rawUsage?.['raw'] ?? rawUsage ?? told?.['usage'];
+      const [details] = [usage?.inputTokensDetails].flat();
+      call = {
+        id: id ?? told?.['id'] ?? call?.id,
+        model:
+          told?.['model'] ?? (providerData?.['response'] ?? providerData)?.modelId ?? call?.model,
+        service_tier: told?.['service_tier'] ?? call?.service_tier,
+        usage: usage ? { ...usage, inputTokensDetails: details, raw } : (raw ?? call?.usage),
+      };
     };
-    await reportCall(this.#context, call, limit);
+    const end = async (): Promise<void> => {
+      if (call === undefined && !request.signal?.aborted) return;
+      const { version } = (await info) ?? {};
+      this.send({ ...call, version, provider: names.provider, model: call?.model ?? names.model });
+    };
+    const modelSettings = { ...request.modelSettings, preserveRawUsage: true };
+    return { request: { ...request, modelSettings }, note, end };
   }
 
-  async #start(limit: CallOptions): Promise<{ version: number; step: number }> {
-    // Read again, as the reports of a failed run may have been on their way when this one began.
-    const { last_usage, ...now } = await infoOrCreate(this.#context, limit);
-    const { version } = (await this.#info) ?? now;
-    return { version, step: await firstFreeStep(this.#context, { version, last_usage }) };
+  /** A first run writes after its calls, or never, and they need a context too. */
+  #open(): Promise<ContextInfo | undefined> {
+    const context = this.#context;
+    return ifExists(() => context.info({ signal: AbortSignal.timeout(INFO_MS_MAX) }), undefined)
+      .then((found) => found ?? context.update(context.settings ?? {}))
+      .catch(() => undefined);
   }
-}
 
-/** A first run that fails writes nothing, and its calls need a context too. */
-async function infoOrCreate(context: Context, limit: CallOptions): Promise<ContextInfo> {
-  return (
-    (await ifExists(() => context.info(limit), null)) ??
-    // A key that may only append is refused if the run's write came first.
-    context.update(context.settings ?? {}, limit).catch(() => context.info(limit))
-  );
+  #claim(call: Counts): boolean {
+    const index = this.#metered.indexOf(keyOf(call));
+    return index >= 0 && this.#metered.splice(index, 1).length > 0;
+  }
 }

@@ -1,128 +1,126 @@
-"""Reports the model calls of a run of the OpenAI Agents SDK. They are bills only, as a prompt has the run's own
-items beside the window.
-
-The runner tells a session nothing of a run that fails, so the run's list of calls is watched. A reported call is
-marked, and the mark travels in a ``RunState`` to the process that resumes it.
-"""
+"""Reports the model calls of the OpenAI Agents SDK: those that a wrapped model sees, and the others from the usage of
+their run. None calibrates, as a prompt has the run's items beside the window."""
 
 from __future__ import annotations
 
-import asyncio
-import inspect
-from collections.abc import Iterable, Iterator, Mapping
-from contextvars import ContextVar
+import uuid
+import weakref
+from collections import deque
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager, nullcontext
+from dataclasses import replace
 from typing import Any
 
 from .._context import AsyncContext
 from .usage import report_usage
 
-MARK = "fastpaca_reported"
-"""Field of a call's ``output_tokens_details``."""
-_current: ContextVar[RunBill | None] = ContextVar("run_bill", default=None)
-"""Sub-agents share the list of calls, and may have sessions of their own."""
+METERED_MAX = 1000
+"""A failed run never claims its metered calls, so the oldest are dropped."""
+_runs: dict[int, tuple[list[RunBill], int]] = {}
+"""By the ``id`` of a run's usage, which its sub-agents share: their bills, and the first unreported call."""
 
 
 class RunBill:
-    def __init__(self, context: AsyncContext, calls: _Calls) -> None:
-        self.context, self.calls = context, calls
-        self.loop = asyncio.get_running_loop()
-        self._version: int | None = None
-        # The event loop keeps only weak references to its tasks.
-        self._sending: set[asyncio.Task[None]] = set()
+    def __init__(self, context: AsyncContext | None) -> None:
+        """Without a context, nothing is sent."""
+        self._context = context
+        # Counts of the calls that a wrapped model has reported. A run's usage has no ids.
+        self._metered: deque[tuple[int, int]] = deque(maxlen=METERED_MAX)
 
-    async def settle(self, version: int) -> None:
-        """Follows a write. A resumed run may have made calls before it first used the session."""
-        self._version = version
-        for step in range(len(self.calls)):
-            self.report(step, None)
-        if self._sending:
-            await asyncio.wait(self._sending)
-
-    def report(self, step: int, model: str | None) -> None:
-        call = self.calls[step]
-        if getattr(call.output_tokens_details, MARK, False):
+    async def follow(self, wrapper: Any, version: int | None = None) -> None:
+        """Reports a run's new calls. Those that it had when a session first saw it are from before a pause."""
+        if wrapper is None:
             return
-        call.output_tokens_details = call.output_tokens_details.model_copy(update={MARK: True})
-        task = asyncio.create_task(
-            report_usage(
-                self.context,
-                version=self._version,
-                step=step,
-                model=model,
-                input_tokens=call.input_tokens,
-                output_tokens=call.output_tokens,
-                cached_tokens=call.input_tokens_details.cached_tokens,
-                cache_write_tokens=getattr(call.input_tokens_details, "cache_write_tokens", None),
-                calibrate=False,
-                # A failed run ends ``asyncio.run``, which cancels all tasks and waits for them.
-                outlives_cancel=True,
-            )
-        )
-        self._sending.add(task)
-        task.add_done_callback(self._sending.discard)
+        key, calls = id(wrapper.usage), wrapper.usage.request_usage_entries
+        if key not in _runs:
+            weakref.finalize(wrapper.usage, _runs.pop, key)
+        bills, first = _runs.get(key, ([], len(calls)))
+        bills = bills if self in bills else [*bills, self]
+        _runs[key] = bills, len(calls)
+        for call in calls[first:]:
+            counts = call.input_tokens, call.output_tokens
+            if bill := next((each for each in bills if counts in each._metered), None):
+                bill._metered.remove(counts)
+            elif any(counts):
+                # The calls before a sub-agent begins are its caller's.
+                await (bills[0] if version is None else self)._send(call, version=version)
+
+    def meter(self, target: Any, provider: str, name: str | None = None) -> Any:
+        if not any(hasattr(target, each) for each in ("get_model", "get_response", "responses")):
+            raise TypeError(f"meter got {target!r}. Pass a Model, a ModelProvider or an OpenAI client.")
+        if hasattr(target, "get_model"):
+            return _Proxy(target, get_model=lambda name: self.meter(target.get_model(name), provider, name))
+        provider = provider or str(getattr(target, "base_url", None) or "")
+        name = target.model if isinstance(getattr(target, "model", None), str) else name
+
+        async def compact(**options: Any) -> Any:
+            async with self._call(provider, options.get("model")) as responses:
+                responses.append(await target.responses.compact(**options))
+            return responses[0]
+
+        async def get_response(*args: Any, **options: Any) -> Any:
+            if settings := options.get("model_settings"):
+                options["model_settings"] = replace(settings, preserve_raw_usage=True)
+            async with self._call(provider, name, settings) as responses:
+                responses.append(await target.get_response(*args, **options))
+            return responses[0]
+
+        async def stream_response(*args: Any, **options: Any) -> AsyncIterator[Any]:
+            events, settings = target.stream_response(*args, **options), options.get("model_settings") or args[2]
+            closing = aclosing(events) if hasattr(events, "aclose") else nullcontext()
+            async with self._call(provider, name, settings) as responses, closing:
+                async for event in events:
+                    if hasattr(event, "response"):
+                        responses.append(event.response)
+                    yield event
+
+        if not hasattr(target, "get_response"):
+            return _Proxy(target, responses=_Proxy(target.responses, compact=compact))
+        return _Proxy(target, get_response=get_response, stream_response=stream_response)
+
+    @asynccontextmanager
+    async def _call(self, provider: str, model: str | None, settings: Any = None) -> AsyncIterator[list[Any]]:
+        """Reports the last state of a response that the block has added, however the block ends."""
+        responses: list[Any] = []
+        try:
+            yield responses
+        except BaseException as error:
+            # A stop, or an answer that the SDK cannot use.
+            if not isinstance(error, Exception) or type(error).__name__ == "ModelBehaviorError":
+                responses.insert(0, None)
+            raise
+        finally:
+            if responses:
+                told = getattr(responses[-1], "__dict__", {})
+                if usage := told.get("usage"):
+                    self._metered.append((usage.input_tokens, usage.output_tokens))
+                # Only a stream of the Responses API tells its tier. Otherwise the requested one applies.
+                asked = {
+                    **(getattr(settings, "extra_args", None) or {}),
+                    **(getattr(settings, "extra_body", None) or {}),
+                }
+                tier, model = told.get("service_tier") or asked.get("service_tier"), told.get("model") or model
+                names = {"provider": provider, "model": model, "service_tier": tier}
+                await self._send(usage, told.get("response_id") or told.get("id"), told.get("raw_usage"), **names)
+
+    async def _send(self, usage: Any, name: str | None = None, raw: Any = None, **report: Any) -> None:
+        from pydantic_core import to_jsonable_python
+
+        if self._context is not None:
+            report["id"] = name if name and name != "__fake_id__" else uuid.uuid4().hex
+            report["usage"] = usage and {**to_jsonable_python(usage), "raw": raw}
+            await report_usage(self._context, **report, calibrate=False, outlives_cancel=True)
 
 
-class _Calls(list[Any]):
-    """The ``request_usage_entries`` of a run. Copies are plain lists."""
+class _Proxy:
+    """The target with some attributes replaced. The runner checks the class of a model."""
 
-    owner: RunBill | None = None
+    def __init__(self, target: Any, **replaced: Any) -> None:
+        vars(self).update(replaced, _target=target)
 
-    def append(self, call: Any) -> None:
-        self.extend([call])
+    def __getattr__(self, name: str) -> Any:
+        return getattr(vars(self).get("_target"), name)
 
-    def extend(self, calls: Iterable[Any]) -> None:
-        first = len(self)
-        super().extend(calls)
-        bill = _current.get()
-        bill = bill if bill is not None and bill.calls is self else self.owner
-        # A blocking tool may add calls in its thread. The next write reports them.
-        if bill is not None and bill.loop is _running_loop():
-            model = _model()
-            for step in range(first, len(self)):
-                bill.report(step, model)
-
-    def __reduce_ex__(self, protocol: Any) -> Any:
-        return list, (list(self),)
-
-
-def bill_of(context: AsyncContext, wrapper: Any) -> RunBill | None:
-    """The bill of the run that calls a session. ``wrapper``: its ``RunContextWrapper``."""
-    if wrapper is None:
-        # OpenAIResponsesCompactionSession does not pass it on.
-        wrapper = next((names["wrapper"] for names in _callers() if hasattr(names.get("wrapper"), "usage")), None)
-    if wrapper is None:
-        return None
-    calls = wrapper.usage.request_usage_entries
-    if not isinstance(calls, _Calls):
-        calls = wrapper.usage.request_usage_entries = _Calls(calls)
-    known = (each for each in (_current.get(), calls.owner) if each and each.calls is calls)
-    same = (each for each in known if each.context is context and each.loop is _running_loop())
-    bill = next(same, None) or RunBill(context, calls)
-    calls.owner = calls.owner or bill
-    _current.set(bill)
-    return bill
-
-
-def _model() -> str | None:
-    """The SDK passes the model to nothing that a session can reach. The function that counts a call has it."""
-    found = (getattr(names.get(name), "model", None) for names in _callers() for name in ("model", "self"))
-    return next((name for name in found if isinstance(name, str)), None)
-
-
-def _callers() -> Iterator[Mapping[str, Any]]:
-    """Local variables of the SDK's functions that called this package, up to the application's."""
-    frame = inspect.currentframe()
-    while frame is not None:
-        package = frame.f_globals.get("__name__", "").partition(".")[0]
-        if package == "agents":
-            yield frame.f_locals
-        elif package not in ("fastpaca", "contextlib"):
-            return
-        frame = frame.f_back
-
-
-def _running_loop() -> asyncio.AbstractEventLoop | None:
-    try:
-        return asyncio.get_running_loop()
-    except RuntimeError:
-        return None
+    @property  # type: ignore[misc]
+    def __class__(self) -> type:
+        return self._target.__class__
