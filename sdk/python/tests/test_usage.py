@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 import httpx
+from openai.types import CompletionUsage
 
 from fastpaca import AsyncClient, Client
 from fastpaca._adapters.usage import report_usage
@@ -60,12 +61,26 @@ class Reports(unittest.IsolatedAsyncioTestCase):
         proxy = httpx.MockTransport(lambda request: refuse(json.loads(request.read())) or node.handle_request(request))
         return Client(http_client=httpx.Client(transport=proxy))
 
-    async def test_each_step_is_a_call(self) -> None:
-        for step in (0, 1):
-            await report_usage(self.client.context(self.id), version=1, step=step, **CALL._asdict())
+    async def test_each_id_is_a_call_however_long(self) -> None:
+        for end in "abb":
+            await report_usage(self.client.context(self.id), id="x" * 300 + end, **CALL._asdict())
         await assert_billed(0, [CALL, CALL], self.client, self.id)
         with self.assertRaisesRegex(AssertionError, "seed 7: .* in excess .*claude"):
             await assert_billed(7, [CALL], self.client, self.id)
+
+    def test_usage_takes_the_object_of_a_provider_or_only_an_id(self) -> None:
+        context = self.enterContext(Client()).context(self.id)
+        usage = CompletionUsage(prompt_tokens=20, completion_tokens=3, total_tokens=23)
+        context.usage(id="a", provider="https://api.groq.com/v1", service_tier="flex", usage=usage)
+        context.usage(id="b", input_tokens=20, cache_write_tokens=7, cache_write_1h_tokens=5)
+        context.usage(id="c")
+        fields = [
+            {"id": "a", "provider": "groq", "service_tier": "flex", "input_tokens": 20, "output_tokens": 3},
+            {"id": "b", "cache_write_1h_tokens": 5},
+            {"id": "c", "unmeasured": True},
+        ]
+        for call, expected in zip(context.costs()["calls"], fields, strict=True):
+            self.assertEqual(call, call | expected)
 
     async def test_a_failed_report_is_repeated(self) -> None:
         refusals = [httpx.Response(503), httpx.Response(503)]

@@ -316,7 +316,7 @@ class AsyncContext:
         *,
         id: str | None = None,
         provider: str | None = None,
-        usage: Mapping[str, Any] | None = None,
+        usage: object = None,
         service_tier: str | None = None,
         version: int | None = None,
         input_tokens: int | None = None,

@@ -13,18 +13,20 @@ import uuid
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar
 from copy import deepcopy
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 from urllib.parse import quote
 from weakref import WeakValueDictionary
 
 from google.adk.agents import InvocationContext
+from google.adk.agents.callback_context import CallbackContext
 from google.adk.agents.readonly_context import ReadonlyContext
 from google.adk.errors import StaleSessionError
 from google.adk.errors.already_exists_error import AlreadyExistsError
 from google.adk.errors.session_not_found_error import SessionNotFoundError
 from google.adk.events import Event, EventActions
+from google.adk.models.llm_request import LlmRequest
+from google.adk.models.llm_response import LlmResponse
 from google.adk.plugins import BasePlugin
 from google.adk.sessions import BaseSessionService, Session, State
 from google.adk.sessions.base_session_service import GetSessionConfig, ListSessionsResponse
@@ -163,13 +165,14 @@ class FastpacaSessionService(BaseSessionService):
             session.last_update_time = event.timestamp
             await super().append_event(session, event)
             await self._share(key, delta_of(message))
-        if self._reports_usage and event.timestamp > time.time() - CALL_SECONDS_MAX:
-            await _report(context, event, version=version)
+        # An event that is older than its session is a copy, as in a fork.
+        if self._reports_usage and event.timestamp >= max(_marker(session)[2], time.time() - CALL_SECONDS_MAX):
+            await _report(context, event, id=event.id, version=version)
         return event
 
     async def _append(self, context: AsyncContext, session: Session, message: Json) -> int:
-        """Returns the version before the message. The marker is the newest seq, and after an append its version."""
-        _, _, known = (session._storage_update_marker or "").partition(":")
+        """Returns the version before the message."""
+        _, known, created = _marker(session)
         attempts = 0
         while True:
             attempts += 1
@@ -182,7 +185,7 @@ class FastpacaSessionService(BaseSessionService):
                 if not is_outdated or attempts == APPEND_ATTEMPTS:
                     raise
             else:
-                session._storage_update_marker = f"{written['messages'][0]['seq']}:{written['version']}"
+                session._storage_update_marker = f"{written['messages'][0]['seq']}:{written['version']}:{created}"
                 return version
 
     async def _share(self, key: SessionKey, delta: Json) -> None:
@@ -227,55 +230,64 @@ class FastpacaRecall(BaseToolset):
         return [FunctionTool(function) for function in self._tools(prefix=f"{user.id}/").async_functions]
 
 
-@dataclass
-class _Bill:
-    context: AsyncContext
-    steps: int = 0
-
-
-_bill: ContextVar[_Bill | None] = ContextVar("fastpaca_bill", default=None)
-"""Bill of the session whose tool is running. ADK runs each tool in a task of its own."""
+_bill: ContextVar[AsyncContext | None] = ContextVar("fastpaca_bill", default=None)
+"""Billed context of the session whose tool is running. ADK runs each tool in a task of its own."""
 
 
 class FastpacaUsage(BasePlugin):
-    """Reports the model calls inside an ``AgentTool``, which ADK hides from the session service."""
+    """Reports what ADK hides from the session service: providers, stopped calls, and calls inside an ``AgentTool``."""
 
     def __init__(self) -> None:
         super().__init__("fastpaca_usage")
-        self._bills: WeakValueDictionary[str, _Bill] = WeakValueDictionary()
+        # Responses that have no event yet, with their models, by invocation, branch and agent.
+        self._answers: dict[tuple[str, str | None, str], tuple[LlmResponse, Any]] = {}
 
-    async def before_tool_callback(
-        self, *, tool: BaseTool, tool_args: dict[str, Any], tool_context: ToolContext
+    async def before_tool_callback(self, *, tool_context: ToolContext, **_: Any) -> None:
+        _bill.set(_billed(tool_context.get_invocation_context()))
+
+    async def after_model_callback(self, *, callback_context: CallbackContext, llm_response: LlmResponse) -> None:
+        run = callback_context.get_invocation_context()
+        model = getattr(run.agent, "canonical_model", None)
+        self._answers[run.invocation_id, run.branch, callback_context.agent_name] = llm_response, model
+
+    async def on_model_error_callback(
+        self, *, callback_context: CallbackContext, llm_request: LlmRequest, error: BaseException
     ) -> None:
-        service, session = tool_context.get_invocation_context().session_service, tool_context.session
-        if isinstance(service, FastpacaSessionService):
-            context = service._context((session.app_name, session.user_id, session.id))
-            # Parallel tools share their steps, as equal reports count once.
-            bill = self._bills.setdefault(tool_context.invocation_id, _Bill(context))
-            _bill.set(bill if service._reports_usage else None)
+        run = callback_context.get_invocation_context()
+        has_begun = self._answers.pop((run.invocation_id, run.branch, callback_context.agent_name), None)
+        if (context := _billed(run)) and (has_begun or isinstance(error, asyncio.CancelledError)):
+            await report_usage(context, id=uuid.uuid4().hex, model=llm_request.model, outlives_cancel=True)
 
     async def on_event_callback(self, *, invocation_context: InvocationContext, event: Event) -> None:
-        bill = _bill.get()
-        is_stored = isinstance(invocation_context.session_service, FastpacaSessionService)
-        if bill and event.usage_metadata and not event.partial and not is_stored:
-            bill.steps += 1
-            await _report(bill.context, event, version=None, step=bill.steps)
+        if not event.partial:
+            response, model = self._answers.pop((event.invocation_id, event.branch, event.author), (event, None))
+            # The session service repeats this report without a provider. The first of equal reports counts.
+            if context := _billed(invocation_context):
+                await _report(context, response, model, id=event.id)
 
 
-async def _report(context: AsyncContext, event: Event, *, version: int | None, step: int = 0) -> None:
-    if usage := event.usage_metadata:
+def _billed(run: InvocationContext) -> AsyncContext | None:
+    service, session = run.session_service, run.session
+    if not isinstance(service, FastpacaSessionService):
+        return _bill.get()
+    return service._context((session.app_name, session.user_id, session.id)) if service._reports_usage else None
+
+
+async def _report(context: AsyncContext, response: LlmResponse, model: Any = None, **report: Any) -> None:
+    usage, name = response.usage_metadata, getattr(model, "model", "")
+    if usage or response.finish_reason:
+        url = getattr(getattr(model, "client", None) or model, "base_url", None)
+        # The event of a summary has only the second.
+        written = response.cache_creation_token_count or getattr(usage, "cache_creation_input_tokens", None)
         await report_usage(
             context,
-            version=version,
-            input_tokens=(usage.prompt_token_count or 0) + (usage.tool_use_prompt_token_count or 0),
-            output_tokens=(usage.candidates_token_count or 0) + (usage.thoughts_token_count or 0),
-            cached_tokens=usage.cached_content_token_count,
-            # The event of a summary has only the second.
-            cache_write_tokens=event.cache_creation_token_count or getattr(usage, "cache_creation_input_tokens", None),
-            model=event.model_version,
-            step=step,
+            # LiteLLM's names begin with the provider.
+            provider=str(url or name.rpartition("/")[0].partition("/")[0]),
+            model=response.model_version or name,
+            usage=usage and usage.model_dump(mode="json", exclude_none=True) | {"cache_creation_input_tokens": written},
             # ADK builds each agent's prompt from a selection of the window and of the run's events.
             calibrate=False,
+            **report,
         )
 
 
@@ -295,11 +307,17 @@ async def _version_if_current(context: AsyncContext, session: Session) -> int:
         tail = await context.get_tail(limit=1, attachments="links")
     if not tail:
         raise SessionNotFoundError(f"Session {session.id} not found. Create it with create_session.")
-    marker, _, _ = (session._storage_update_marker or "").partition(":")
+    marker, _, _ = _marker(session)
     # A session that went through JSON has no marker.
     if marker != str(tail[0]["seq"]) if marker else timestamp_of(tail[0]) > session.last_update_time:
         raise StaleSessionError(f"Session {session.id} has changed since it was read. Call get_session again.")
     return version
+
+
+def _marker(session: Session) -> tuple[str, str, float]:
+    """The newest seq, after an append its version, and the time when the session was created."""
+    seq, version, created, *_ = f"{session._storage_update_marker or ''}::".split(":")
+    return seq, version, float(created or 0)
 
 
 def _key_of(log: list[Message]) -> SessionKey | None:
@@ -321,7 +339,7 @@ def _session_of(key: SessionKey, log: list[Any], shared: Json) -> Session:
         state=own | deepcopy(shared),
         last_update_time=timestamp_of(log[-1]),
     )
-    session._storage_update_marker = str(log[-1]["seq"])
+    session._storage_update_marker = f"{log[-1]['seq']}::{timestamp_of(log[0])}"
     return session
 
 

@@ -10,7 +10,7 @@ from typing import Any
 
 import anyio
 from pydantic_ai import AgentRunResult, RunContext, UserError, UserPromptNode
-from pydantic_ai.capabilities import AbstractCapability, AgentNode, CapabilityOrdering, WrapRunHandler
+from pydantic_ai.capabilities import AgentNode, CapabilityOrdering, WrapRunHandler
 from pydantic_ai.messages import ModelMessage, ModelRequest, repair_messages
 from pydantic_ai.models import ModelRequestContext
 
@@ -26,7 +26,7 @@ from ._adapters.pydantic_messages import (
     with_opening,
 )
 from ._adapters.pydantic_ui import begin_turn, last_requests, new_requests, ui_id_of
-from ._adapters.pydantic_usage import Bill, Requests
+from ._adapters.pydantic_usage import Meter
 from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
@@ -34,11 +34,11 @@ from ._frameworks import History, checked_history, ignore_missing, read_log
 from ._oversize import save_rest
 from ._types import Window
 
-_bill: ContextVar[Bill | None] = ContextVar("fastpaca_bill", default=None)
-"""Bill of the enclosing run that has a ``FastpacaHistory``."""
+_bill: ContextVar[AsyncContext | None] = ContextVar("fastpaca_bill", default=None)
+"""Billed context of the enclosing run that has a ``FastpacaHistory``."""
 
 
-class FastpacaHistory(AbstractCapability[Any]):
+class FastpacaHistory(Meter):
     """Keeps one conversation: ``agent.run(question, capabilities=[FastpacaHistory(context)])``.
 
     ``context`` is a ``client.context(…)``, or an id for ``client``, by default that of
@@ -59,7 +59,6 @@ class FastpacaHistory(AbstractCapability[Any]):
         self._reports_usage = report_usage
         self._history = checked_history(history)
         self._context = async_context(context, client, settings)
-        self._window_version: int | None = None
         self._run_messages: list[ModelMessage] = []
         # Parts that need no saving, by identity: the framework rebuilds messages, but keeps parts.
         self._known: dict[int, object] = {}
@@ -70,7 +69,6 @@ class FastpacaHistory(AbstractCapability[Any]):
         self._request: ModelMessage | None = None
         # Id for the browser's question, until that is saved.
         self._question_id: str | None = None
-        self._requests = Requests(Bill(self._context, report_usage))
 
     async def messages(self) -> list[ModelMessage]:
         """All messages, also those outside the window."""
@@ -86,18 +84,12 @@ class FastpacaHistory(AbstractCapability[Any]):
         with ignore_missing():
             await self._context.rewind(0, erase=True)
 
-    @classmethod
-    def get_serialization_name(cls) -> None:
-        return None
-
     def get_ordering(self) -> CapabilityOrdering:
         # Other history processors get the window, which would otherwise undo their work.
         return CapabilityOrdering(position="outermost")
 
     async def for_run(self, ctx: RunContext[Any]) -> FastpacaHistory:
-        run = copy(self)
-        run._requests = Requests(Bill(self._context, self._reports_usage))
-        return run
+        return copy(self)
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
         if ctx.messages and not any(map(ui_id_of, ctx.messages)):
@@ -115,20 +107,18 @@ class FastpacaHistory(AbstractCapability[Any]):
         self._given = [part for request in ctx.messages[len(stored) :] for part in request.parts]
         self._run_messages = ctx.messages
         enclosing = _bill.get()
-        _bill.set(self._requests.bill)
+        _bill.set(self._context if self._reports_usage else None)
         try:
-            return await handler()
+            return await super().wrap_run(ctx, handler=handler)
         finally:
             _bill.set(enclosing)
             with anyio.CancelScope(shield=True):
                 if self._request is None:
                     await self._save(self._run_messages, is_last=True)
-                await self._requests.report()
 
     async def before_node_run(self, ctx: RunContext[Any], *, node: AgentNode[Any]) -> AgentNode[Any]:
         # The first node replaces the run's list.
         self._run_messages = ctx.messages
-        await self._requests.report(is_last=False)
         if (
             isinstance(node, UserPromptNode)
             and node.deferred_tool_results is None
@@ -170,7 +160,7 @@ class FastpacaHistory(AbstractCapability[Any]):
         self._remember(ctx.messages)
         # Further attempts are part of the same request.
         if request is not None:
-            self._requests.add(request_context, self._window_version, is_window=is_window)
+            self._billed, self._is_window = self._context if self._reports_usage else None, is_window
         return request_context
 
     async def _save(self, messages: list[ModelMessage], *, is_last: bool = False) -> int | None:
@@ -243,33 +233,15 @@ class FastpacaHistory(AbstractCapability[Any]):
         return outdated
 
 
-class FastpacaUsage(AbstractCapability[Any]):
+class FastpacaUsage(Meter):
     """For an agent that a tool runs: reports its model calls to the context of the run around it."""
-
-    def __init__(self) -> None:
-        self._requests: Requests | None = None
-
-    @classmethod
-    def get_serialization_name(cls) -> None:
-        return None
 
     async def for_run(self, ctx: RunContext[Any]) -> FastpacaUsage:
         return copy(self)
 
-    async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
-        has_history = any(isinstance(other, FastpacaHistory) for other in ctx.capabilities.values())
-        if has_history or (bill := _bill.get()) is None:
-            return await handler()
-        self._requests = Requests(bill)
-        try:
-            return await handler()
-        finally:
-            with anyio.CancelScope(shield=True):
-                await self._requests.report()
-
-    async def before_model_request(
+    async def prepare_model_request(
         self, ctx: RunContext[Any], request_context: ModelRequestContext
     ) -> ModelRequestContext:
-        if self._requests:
-            self._requests.add(request_context, None, is_window=False)
+        if not any(isinstance(other, FastpacaHistory) for other in ctx.capabilities.values()):
+            self._billed = _bill.get()
         return request_context

@@ -188,7 +188,7 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
             service = FastpacaSessionService(self.client, prefix=self.prefix, report_usage=reports)
             self.runner = Runner(app=app, session_service=service, auto_create_session=True)
             await self.ask("Weather?")
-            await assert_billed(0, [Call(None, 5, 0)] * 3 * reports, self.client, self.context.id)
+            await assert_billed(0, [Call(model.model, 5, 0)] * 3 * reports, self.client, self.context.id)
 
     async def test_only_the_model_gets_shrunk_results(self) -> None:
         def weather() -> str:

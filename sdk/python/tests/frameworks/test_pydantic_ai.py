@@ -5,12 +5,13 @@ import copy
 import json
 import os
 import random
+import threading
 import unittest
 from typing import Any
 from unittest.mock import patch
 
 from pydantic_ai import Agent, BinaryContent, DeferredToolRequests, ModelHTTPError, RunContext, Tool, UserError
-from pydantic_ai.capabilities import ProcessHistory
+from pydantic_ai.capabilities import Hooks, ProcessHistory
 from pydantic_ai.messages import (
     FilePart,
     InstructionPart,
@@ -29,7 +30,6 @@ from pydantic_ai.providers.anthropic import AnthropicProvider
 from pydantic_ai.ui.vercel_ai import VercelAIAdapter
 
 from fastpaca import AsyncClient, AsyncContext, Client
-from fastpaca._adapters.pydantic_usage import Bill, Requests
 from fastpaca.pydantic_ai import FastpacaHistory, FastpacaUsage
 from oracle import Call, assert_billed
 from run import until
@@ -295,13 +295,24 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(len(self.model.requests), 3)
         await assert_billed(0, [], self.client, self.context.id)
 
-    async def test_a_version_without_the_ledger_is_logged_once(self) -> None:
-        requests = Requests(Bill(self.context))
-        with self.assertLogs("fastpaca") as logs:
-            for _ in range(2):
-                requests.add(object(), 1, is_window=True)
-                await requests.report()
-        self.assertEqual(len(logs.output), 1)
+    async def test_a_response_that_a_hook_refuses_is_billed(self) -> None:
+        def refuse(ctx: RunContext[None], **_: Any) -> ModelResponse:
+            raise PermissionError
+
+        with self.assertRaises(PermissionError):
+            await self.ask(self.agent(capabilities=[Hooks(after_model_request=refuse)]), "Hi")
+        await assert_billed(0, [Call("claude-sonnet-4-6", 1, 1)], self.client, self.context.id)
+
+    async def test_a_stream_that_is_stopped_before_its_first_event_is_unmeasured(self) -> None:
+        is_asked, is_stopped = threading.Event(), threading.Event()
+        self.addCleanup(is_stopped.set)
+        self.model.on_request = lambda: (is_asked.set(), is_stopped.wait())
+        async with self.agent().run_stream_events("Hi", capabilities=[self.history]) as events:
+            reading = asyncio.ensure_future(anext(events))
+            await asyncio.to_thread(is_asked.wait, 60)
+            reading.cancel()
+            await asyncio.wait([reading])
+        await assert_billed(0, [Call("claude-sonnet-4-6", 0, 0)], self.client, self.context.id)
 
     async def test_a_rejected_response_is_billed(self) -> None:
         verdicts = iter([True, False])

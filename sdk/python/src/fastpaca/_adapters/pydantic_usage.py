@@ -1,89 +1,89 @@
-"""Reports the model calls of a run of Pydantic AI, with rejected and interrupted ones."""
+"""Reports the model calls of a run of Pydantic AI, with rejected and stopped ones."""
 
 from __future__ import annotations
 
-import logging
-from dataclasses import dataclass, field
-from functools import cache
-from typing import Any, NamedTuple
+from asyncio import CancelledError
+from typing import Any
+from uuid import uuid4
 
+import anyio
+from pydantic_ai import AgentRunResult, ModelResponse, RunContext
+from pydantic_ai.capabilities import AbstractCapability, WrapModelRequestHandler, WrapRunHandler
 from pydantic_ai.models import ModelRequestContext
-from pydantic_ai.usage import RequestUsage
+from pydantic_core import to_jsonable_python
 
 from .._context import AsyncContext
 from .usage import report_usage
 
 
-@dataclass
-class Bill:
-    """Shared by a run and the agents in its tools. Equal reports count once, so further calls take a step."""
+class Meter(AbstractCapability[Any]):
+    _billed: AsyncContext | None = None
+    """A subclass sets it when a request goes to the model."""
+    _window_version: int | None = None
+    _is_window = False
+    _unanswered: ModelResponse | None = None
 
-    context: AsyncContext
-    is_on: bool = True
-    steps: int = 0
+    @classmethod
+    def get_serialization_name(cls) -> None:
+        return None
 
+    async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
+        try:
+            return await handler()
+        except CancelledError:
+            await self._report([self._unanswered] if self._unanswered else [])
+            raise
 
-class Call(NamedTuple):
-    model: str | None
-    usage: RequestUsage
-    is_one_pass: bool
+    async def wrap_model_request(
+        self, ctx: RunContext[Any], *, request_context: ModelRequestContext, handler: WrapModelRequestHandler
+    ) -> ModelResponse:
+        self._billed = self._unanswered = None
+        try:
+            return await handler(request_context)
+        except CancelledError:
+            unanswered = ModelResponse([], model_name=request_context.model.model_name)
+            if not getattr(request_context, "_usage_responses", True):
+                await self._report([unanswered])
+            elif not _answers(request_context):
+                # A stream is also cancelled if the provider refuses it. Only the end of the run tells a stop.
+                self._unanswered = unanswered
+            raise
+        finally:
+            await self._report([*_rejected(request_context), *_answers(request_context)])
 
-
-@dataclass
-class Requests:
-    bill: Bill
-    _unreported: list[tuple[ModelRequestContext, int | None, bool]] = field(default_factory=list)
-
-    def add(self, request: ModelRequestContext, version: int | None, *, is_window: bool) -> None:
-        """``version``: of the window that was read. ``is_window``: it is sent unchanged."""
-        if self.bill.is_on:
-            self._unreported.append((request, version, is_window))
-
-    async def report(self, *, is_last: bool = True) -> None:
-        """``is_last``: the run has ended. Before that, ``run_stream`` may still read the newest request's response."""
-        while self._unreported:
-            if not is_last and len(self._unreported) == 1 and not _ledger(self._unreported[0][0], "_usage_responses"):
-                return
-            request, version, is_window = self._unreported.pop(0)
-            calls = _calls_of(request)
-            for index, (model, usage, is_one_pass) in enumerate(calls):
-                is_further = index > 0 or version is None
-                self.bill.steps += is_further
+    async def _report(self, calls: list[ModelResponse]) -> None:
+        if self._billed is None:
+            return
+        for call in calls:
+            has_passes = any(part.part_kind in ("builtin-tool-call", "compaction") for part in call.parts)
+            # Programs reach other providers through the packages of these two.
+            url = call.provider_url if call.provider_name in ("openai", "anthropic") else None
+            with anyio.CancelScope(shield=True):
                 await report_usage(
-                    self.bill.context,
-                    version=version,
-                    input_tokens=usage.input_tokens,
-                    output_tokens=usage.output_tokens,
-                    cached_tokens=usage.cache_read_tokens,
-                    cache_write_tokens=usage.cache_write_tokens,
-                    model=model,
-                    step=self.bill.steps if is_further else 0,
+                    self._billed,
+                    id=call.provider_response_id or uuid4().hex,
+                    provider=call.pricing_provider or url or call.provider_name,
+                    model=call.model_name,
+                    service_tier=(call.provider_details or {}).get("service_tier"),
+                    usage=to_jsonable_python(call.usage) if call.usage.total_tokens else None,
+                    version=self._window_version,
                     # Mocks report one token for any prompt.
-                    calibrate=is_window and is_one_pass and len(calls) == 1 and usage.input_tokens > 1,
+                    calibrate=self._is_window and len(calls) == 1 and not has_passes and call.usage.input_tokens > 1,
+                    outlives_cancel=True,
                 )
 
 
-def _calls_of(request: ModelRequestContext) -> list[Call]:
+def _answers(request: ModelRequestContext) -> list[ModelResponse]:
     # Only this private ledger has every billed response: no hook sees one that another hook rejects.
-    responses = _ledger(request, "_usage_responses")
-    attempts = [*_ledger(request, "_usage_attempts")]
-    attempts += [attempt for response in responses for attempt in response.failed_attempts or ()]
-    calls = [Call(attempt.model_name, attempt.usage, False) for attempt in attempts if attempt.usage]
-    for response in responses:
-        has_passes = any(part.part_kind in ("builtin-tool-call", "compaction") for part in response.parts)
-        calls.append(Call(response.model_name, response.usage, not has_passes))
-    return calls
+    # A version that lacks it gets one unmeasured call.
+    ledger = getattr(request, "_usage_responses", [ModelResponse([], provider_response_id=uuid4().hex)])
+    return [each for each in ledger if each.parts or each.provider_response_id or each.usage.total_tokens]
 
 
-def _ledger(request: ModelRequestContext, name: str) -> Any:
-    if not hasattr(request, name):
-        _log_absent_ledger()
-    return getattr(request, name, ())
-
-
-@cache
-def _log_absent_ledger() -> None:
-    logging.getLogger("fastpaca").warning(
-        "Model calls are missing from the costs: this version of Pydantic AI does not list them where expected. "
-        "Upgrade fastpaca, or pass report_usage=False."
-    )
+def _rejected(request: ModelRequestContext) -> list[ModelResponse]:
+    attempts = [each for answer in getattr(request, "_usage_responses", ()) for each in answer.failed_attempts or ()]
+    return [
+        ModelResponse([], usage=attempt.usage, model_name=attempt.model_name, provider_name=attempt.provider_name)
+        for attempt in (*getattr(request, "_usage_attempts", ()), *attempts)
+        if attempt.usage
+    ]

@@ -32,11 +32,6 @@ async def report_usage(context: AsyncContext, *, outlives_cancel: bool = False, 
     if len(report.get("id") or "") > NAME_CHARS_MAX:
         report["id"] = hashlib.sha256(report["id"].encode()).hexdigest()
     report = {name: value[:NAME_CHARS_MAX] if isinstance(value, str) else value for name, value in report.items()}
-    if "id" not in report:  # For the adapters that have no ids yet.
-        if not report.get("input_tokens"):
-            return
-        if report["version"] is None:
-            report |= {"version": (await context.info())["version"], "calibrate": False}
     try:
         await AsyncContext(context._transport.without_retries(WAIT_MAX), context.id, {}).usage(**report)
     except asyncio.CancelledError:
