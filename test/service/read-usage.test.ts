@@ -273,3 +273,17 @@ test('a report that cannot be read is refused with its cause', async () => {
     });
   }
 });
+
+test("LangChain's counts complete the rest of Anthropic's usage that a stream leaves", async () => {
+  const rest = {
+    cache_read_input_tokens: 300,
+    cache_creation_input_tokens: 200,
+    cache_creation: { ephemeral_1h_input_tokens: 200 },
+    iterations: [{ type: 'compaction', input_tokens: 9000, output_tokens: 70 }],
+  };
+  const call = { provider: 'anthropic', model: 'claude-sonnet-4-6' };
+  assert.deepEqual(
+    await readReport({ ...call, usage: { ...WRITING.LangChain, raw: rest } }),
+    await readReport({ ...call, usage: { ...WRITING.Anthropic, ...rest } }),
+  );
+});

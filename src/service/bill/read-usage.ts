@@ -111,7 +111,7 @@ export function readUsage(
   usage: JsonObject,
 ): ReadPass[] | null {
   const { raw, iterations } = usage;
-  const inner = isObject(raw) ? readUsage(prices, provider, raw) : null;
+  const inner = isObject(raw) ? readUsage(prices, provider, completed(raw, usage)) : null;
   if (inner !== null && inner.length > 0) return inner;
   const side = (Array.isArray(iterations) ? iterations : [])
     .filter(isObject)
@@ -123,6 +123,14 @@ export function readUsage(
   if (passes.some(({ units }) => sizeOf(units) > 0)) return passes;
   // The Agents SDK counts its requests, also one that told no usage.
   return hasCount({ ...usage, requests: 0 }) ? null : [];
+}
+
+/** From a stream of Anthropic, LangChain keeps the provider's object without its two main counts. */
+function completed(raw: JsonObject, outer: JsonObject): JsonObject {
+  const { cache_read_input_tokens: read, cache_creation_input_tokens: written } = raw;
+  if (read === undefined || 'input_tokens' in raw || !('input_token_details' in outer)) return raw;
+  const input_tokens = Number(outer['input_tokens']) - Number(read) - Number(written ?? 0);
+  return { ...raw, input_tokens, output_tokens: outer['output_tokens'] };
 }
 
 /** The reading with the most units. Of equal ones, the provider's own extractor wins. */
