@@ -5,12 +5,15 @@ import type { Context } from './client/context.ts';
 import { contextOf, usesWindow, type ConversationByContext, type ConversationById, type HistoryOptions } from './adapters/conversation.ts';
 import { ifExists, readHistory, readWindowHistory, textOf, type ItemPart, type WindowEntry } from './adapters/history.ts';
 import { fromStored, isFromLangChain, toStored } from './adapters/langchain/langchain-messages.ts';
-import { callOf, isAnswer, KnownAnswers } from './adapters/langchain/model-calls.ts';
-import { UsageReporter, type UsageOptions } from './adapters/usage.ts';
+import { isAnswer, KnownAnswers } from './adapters/langchain/model-calls.ts';
+import { usageHandler, type UsageHandler } from './adapters/langchain/usage-handler.ts';
+import { Reports, type UsageOptions } from './adapters/usage.ts';
 import { saveRest } from './adapters/oversize.ts';
 import { toBase64 } from './client/blobs.ts';
 
 const FIELDS = ['id', 'name', 'additional_kwargs', 'response_metadata', 'tool_calls', 'invalid_tool_calls', 'usage_metadata', 'artifact', 'status', 'metadata'];
+/** Marks a message that was read from a history, so that no other history bills it. */
+const STORED = Symbol('stored');
 
 export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   lc_namespace = ['fastpaca', 'client'];
@@ -18,19 +21,26 @@ export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   readonly #options: HistoryOptions & UsageOptions;
   /** An application shortens a history with `clear`, then adds the messages that it keeps. */
   readonly #known = new KnownAnswers();
+  readonly #reports: Reports;
 
   constructor(options: (ConversationById | ConversationByContext) & UsageOptions) {
     super();
     this.#context = contextOf(options);
     this.#options = { ...options };
+    this.#reports = new Reports(this.#options);
+  }
+
+  /** For the `callbacks` of a model or chain: also reports calls that are stopped or never stored. */
+  usageHandler(): UsageHandler {
+    return this.#options.reportUsage === false ? {} : usageHandler(this.#context, this.#known, this.#reports);
   }
 
   /** The history for the model: see the option `history`. */
   async getMessages(): Promise<BaseMessage[]> {
     const read = (await usesWindow(this.#context, this.#options.history)) ? readWindowHistory : readHistory;
     const messages = toMessages(await read(this.#context, isFromLangChain));
-    this.#newAnswers(messages);
-    return messages;
+    this.#known.take(this.#context, messages.filter(isAnswer));
+    return messages.map((message) => Object.defineProperty(message, STORED, { value: true }));
   }
 
   async addMessage(message: BaseMessage): Promise<void> {
@@ -40,23 +50,17 @@ export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   override async addMessages(messages: BaseMessage[]): Promise<void> {
     if (messages.length === 0) return;
     const appended = await saveRest(messages.map((message) => fromStored(storedOf(message))), (stored) => this.#context.append(stored));
-    const answers = this.#newAnswers(messages);
+    const reports = this.#known.take(this.#context, messages.filter((message) => isAnswer(message) && !(STORED in message)));
     const first = messages.findIndex(isAnswer);
     const version = appended.messages[first]?.version;
     // Several turns at once are a copy of a history, whose calls were made elsewhere.
     const isCopy = messages.slice(first).some(({ type }) => type === 'human');
-    if (version === undefined || isCopy || this.#options.reportUsage === false) return;
-    const reporter = new UsageReporter(this.#context, { version: version - 1 });
-    for (const answer of answers) reporter.add(callOf(answer));
-    this.#options.waitUntil?.(reporter.settled());
+    if (version === undefined || isCopy) return;
+    for (const report of reports) this.#reports.send(this.#context, { ...report, version: version - 1 });
   }
 
   override async clear(): Promise<void> {
     await ifExists(async () => void (await this.#context.rewind(0)), undefined);
-  }
-
-  #newAnswers(messages: readonly BaseMessage[]) {
-    return messages.filter(isAnswer).filter((answer) => this.#known.add(this.#context.id, answer));
   }
 }
 

@@ -11,9 +11,10 @@ import { createClient, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
 import { FastpacaError, hasCode } from './client/errors.ts';
 import { ifExists } from './adapters/history.ts';
-import { ThreadBill } from './adapters/langchain/thread-bill.ts';
+import { KnownAnswers } from './adapters/langchain/model-calls.ts';
+import { usageHandler, type UsageHandler } from './adapters/langchain/usage-handler.ts';
 import { through } from './adapters/packing.ts';
-import type { UsageOptions } from './adapters/usage.ts';
+import { Reports, type UsageOptions } from './adapters/usage.ts';
 import type { Message, NewMessage, NewPart, Settings } from './client/types.ts';
 
 type Config = CheckpointTuple['config'];
@@ -74,7 +75,9 @@ export class FastpacaSaver extends BaseCheckpointSaver {
   readonly #prefix: string;
   readonly #settings: FastpacaSaverOptions['settings'];
   readonly #branching: boolean;
-  readonly #bill: ThreadBill;
+  /** A graph writes an answer many times: as a task's output, in each checkpoint, and as a subgraph's output. */
+  readonly #known: KnownAnswers | undefined;
+  readonly #reports: Reports;
 
   constructor({ client = createClient(), prefix = 'langgraph:', serde, settings, branching = true, ...usage }: FastpacaSaverOptions = {}) {
     super(serde);
@@ -82,7 +85,13 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     this.#prefix = prefix;
     this.#settings = settings;
     this.#branching = branching;
-    this.#bill = new ThreadBill(usage);
+    this.#known = usage.reportUsage === false ? undefined : new KnownAnswers();
+    this.#reports = new Reports(usage);
+  }
+
+  /** For the `callbacks` of a run in this thread: also reports calls that are stopped or never stored. */
+  usageHandler(config: Config): UsageHandler {
+    return this.#known ? usageHandler(this.#context(config.configurable?.['thread_id'], config), this.#known, this.#reports) : {};
   }
 
   async getTuple(config: Config): Promise<CheckpointTuple | undefined> {
@@ -114,7 +123,7 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     const { thread_id, checkpoint_ns: ns = '', checkpoint_id: parent } = config.configurable ?? {};
     const context = this.#context(thread_id, config);
     const { channel_values: values, ...rest } = checkpoint;
-    const answers = this.#bill.take(context, Object.keys(newVersions).map((channel) => values[channel]));
+    const reports = this.#known?.take(context, Object.keys(newVersions).map((channel) => values[channel]));
     const changed = Object.entries(newVersions).filter(([channel]) => channel in values).map(async ([channel, version]) => ({
       id: idOf('value', ns, channel, version),
       role: 'value',
@@ -131,7 +140,7 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     ];
     if (this.#branching || ns !== '') await context.append(messages, { upsert: true });
     else await appendAfter(context, [parent, checkpoint.id], messages);
-    if (metadata.source === 'loop' || (metadata.source === 'input' && ns !== '')) this.#bill.report(context, answers);
+    if (metadata.source === 'loop' || (metadata.source === 'input' && ns !== '')) reports?.forEach((report) => this.#reports.send(context, report));
     return { configurable: { thread_id, checkpoint_ns: ns, checkpoint_id: checkpoint.id } };
   }
 
@@ -142,20 +151,20 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     if (checkpoint_id === undefined) throw new Error('putWrites needs the checkpoint_id of the checkpoint that the task ran on, in config.configurable.');
     const path = taskPath ?? '';
     // Without the path of the task, the next checkpoint tells whether these are input.
-    const answers = taskPath === undefined ? [] : this.#bill.take(context, writes);
+    const reports = taskPath === undefined ? [] : this.#known?.take(context, writes);
     const parts = await Promise.all(writes.map(async ([channel, value]) => ({ ...(await this.#dump(value)), channel })));
     const isSpecial = writes.every(([channel]) => channel in WRITES_IDX_MAP);
     const add = (kind: string, list: readonly NewPart[]): Promise<void> =>
       addWrites(context, idOf('writes', ns, checkpoint_id), { role: 'writes', parts: list, metadata: { task, path, kind }, token_count: 0 }, isSpecial);
     await Promise.all(isSpecial ? parts.map((part) => add(part.channel, [part])) : [add('output', parts)]);
-    if (!UPDATE_PATH.test(path) && !(ns === '' && INPUT_PATH.test(path))) this.#bill.report(context, answers);
+    if (!UPDATE_PATH.test(path) && !(ns === '' && INPUT_PATH.test(path))) reports?.forEach((report) => this.#reports.send(context, report));
   }
 
   /** Erases the thread from all disks. Its id can be used again. */
   async deleteThread(threadId: string): Promise<void> {
     const context = this.#context(threadId);
     // Unlike the deletion of a context, this can be repeated safely after a lost answer.
-    await this.#bill.after(context, () => ifExists(async () => void (await context.rewind(0, [], { erase: true })), undefined));
+    await this.#reports.after(context, () => ifExists(async () => void (await context.rewind(0, [], { erase: true })), undefined));
   }
 
   /** Branches that began at one checkpoint must not give two values the same version. */
@@ -219,7 +228,7 @@ export class FastpacaSaver extends BaseCheckpointSaver {
     const { encoding, gzip, data } = part as unknown as Packed;
     const packed = fromBase64(data);
     const value: unknown = await this.serde.loadsTyped(encoding, gzip ? await through(new DecompressionStream('gzip'), packed) : packed);
-    this.#bill.take(context, value);
+    this.#known?.take(context, value);
     return value;
   }
 }

@@ -110,12 +110,14 @@ describe('imports run one way', () => {
     packages['sdk/src/assistant-ui.ts'] = /^(react|@assistant-ui\/react)$/;
     /** The hook for `useChat` has the packages of both adapters that it imports. */
     const isCombined = (path: string, specifier: string): boolean => path === 'sdk/src/ai-sdk-react.ts' && /^\.\/(react\.ts|adapters\/ai-sdk\/)/.test(specifier);
+    /** LangGraph needs LangChain's core too, so both adapters may use its types. */
+    const isShared = (path: string, specifier: string): boolean => path === 'sdk/src/adapters/langchain/usage-handler.ts' && specifier === '@langchain/core/callbacks/base';
     const mastra = /^@mastra\/core\//;
     for (const name of ['contexts', 'delegation', 'memory', 'messages', 'runs', 'state', 'usage']) packages[`sdk/src/adapters/mastra/mastra-${name}.ts`] = mastra;
     packages['sdk/src/mastra.ts'] = mastra;
     for (const { path, text } of await sources('sdk/src')) {
       for (const specifier of importsOf(text)) {
-        assert.ok(target(path, specifier) === 'sdk' || packages[path]?.test(specifier) === true, `${path} imports ${specifier}: the client runs in browsers, and has no dependencies`);
+        assert.ok(target(path, specifier) === 'sdk' || isShared(path, specifier) || packages[path]?.test(specifier) === true, `${path} imports ${specifier}: the client runs in browsers, and has no dependencies`);
       }
     }
     for (const { path, text } of await sources('sdk/src')) {

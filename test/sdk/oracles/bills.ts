@@ -224,8 +224,7 @@ describe('usage reports', () => {
     const timeout = new AbortController();
     const { mock } = t.mock.method(AbortSignal, 'timeout', () => timeout.signal);
     const hanging: typeof fetch = async (to, init) => {
-      if (String(init?.body).includes('"role":"call"'))
-        await once(init?.signal ?? assert.fail(), 'abort');
+      if (String(to).endsWith('/usage')) await once(init?.signal ?? assert.fail(), 'abort');
       return fetch(to, init);
     };
     const { options, billed, thread } = start(createClient({ baseUrl, fetch: hanging }));

@@ -7,7 +7,7 @@ checkpoint of a namespace, and is replaced in the same step in which that is app
 one checkpoint have no common id. They are near each other in the log: the first is found by its id, the others
 follow within ``REGION`` messages. A write further away begins another region, with the next id.
 
-Messages with the role ``call`` are receipts of reported model calls.
+Messages with the role ``call`` are left by earlier versions, and nothing reads them.
 """
 
 from __future__ import annotations
@@ -23,6 +23,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from typing import Any
 
+from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.runnables import RunnableConfig
 from langgraph.checkpoint.base import (
     WRITES_IDX_MAP,
@@ -37,7 +38,8 @@ from langgraph.checkpoint.base import (
 )
 from langgraph.checkpoint.serde.base import SerializerProtocol
 
-from ._adapters.langgraph_usage import ThreadBill
+from ._adapters.langgraph_usage import KnownAnswers, UsageHandler
+from ._adapters.usage import report_usage
 from ._blocking import Client, client_over
 from ._client import AsyncClient
 from ._context import AsyncContext
@@ -82,7 +84,12 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         self._blocking = client_over(BlockingNet(), client)
         self._asyncio = client_over(AsyncioNet(), client)
         self._regions: dict[str, tuple[int, int]] = {}
-        self._bill = ThreadBill(is_on=report_usage)
+        self._known = KnownAnswers(is_on=report_usage)
+
+    def usage_handler(self, config: RunnableConfig) -> BaseCallbackHandler:
+        """For the ``callbacks`` of a run in this thread: also reports calls that are stopped or never stored."""
+        thread_id = config["configurable"]["thread_id"]
+        return UsageHandler(self._context(self._blocking, thread_id), self._settings_of(thread_id), self._known)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         return run(self._get(self._blocking, config))
@@ -253,7 +260,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         namespace, checkpoint_id = place.get("checkpoint_ns", ""), checkpoint["id"]
         context = self._context_to_write(client, place["thread_id"])
         values = dict(checkpoint["channel_values"])
-        answers = self._bill.take(context.id, [values.get(channel) for channel in new_versions])
+        reports = self._known.take(context.id, [values.get(channel) for channel in new_versions])
         for channel in new_versions:
             if type(values.get(channel)).__name__ == "_TranscriptWrite":
                 values[channel] = await self._transcript(_Log(context), config, channel, values[channel])
@@ -280,10 +287,10 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
             messages = []
         messages.append(_message("checkpoint", content, _id(namespace, checkpoint_id), facts))
         messages.append(_message("latest", [], _id(namespace), {"checkpoint": checkpoint_id}))
-        written = await context.append(messages, upsert=True)
+        await context.append(messages, upsert=True)
         # The input of a subgraph may have an answer that its node has just got.
         if metadata.get("source") == "loop" or (metadata.get("source") == "input" and namespace):
-            await self._bill.report(context, answers, written["version"])
+            await client.net.gather(report_usage(context, **report) for report in reports)
         return _config(place["thread_id"], namespace, checkpoint_id)
 
     async def _transcript(self, log: _Log, parent: RunnableConfig, channel: str, write: Any) -> Sequence[Any]:
@@ -312,20 +319,19 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         place = config["configurable"]
         checkpoint = [place.get("checkpoint_ns", ""), place["checkpoint_id"]]
         context = self._context_to_write(client, place["thread_id"])
-        answers = self._bill.take(context.id, writes)
+        reports = self._known.take(context.id, writes)
         parts = [
             {**self._pack(value), "channel": channel, "index": WRITES_IDX_MAP.get(channel, index)}
             for index, (channel, value) in enumerate(writes)
         ]
         facts = {"checkpoint": checkpoint, "task": task_id, "path": task_path}
-        version = await self._append_writes(context, parts, facts)
+        await self._append_writes(context, parts, facts)
         if TASK_PATH.search(task_path) and (checkpoint[0] or not task_path.endswith(", __start__")):
-            await self._bill.report(context, answers, version)
+            await client.net.gather(report_usage(context, **report) for report in reports)
 
     async def _append_writes(
         self, context: AsyncContext, parts: Sequence[Mapping[str, Any]], facts: Mapping[str, Any]
-    ) -> int:
-        """Returns the version of the context."""
+    ) -> None:
         checkpoint = facts["checkpoint"]
         name = _id(context.id, *checkpoint)
         region, first = self._regions.get(name, (-1, -REGION))
@@ -333,7 +339,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
             if region >= 0:
                 written = await context.append(_message("writes", parts, None, facts))
                 if written["seq"] < first + REGION:
-                    return written["version"]
+                    return
             region += 1
             try:
                 written = await context.append(_message("writes", parts, _id(*checkpoint, region), facts))
@@ -344,7 +350,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
                 self._remember(name, region, first)
                 continue
             self._remember(name, region, written["seq"])
-            return written["version"]
+            return
 
     def _remember(self, name: str, region: int, first: int) -> None:
         self._regions[name] = (region, first)
@@ -419,7 +425,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
         writes, *values = await client.net.gather(reads)
         for found in values:
             checkpoint["channel_values"].update(found)
-        self._bill.take(self._context(client, thread_id).id, [checkpoint["channel_values"], writes])
+        self._known.take(self._context(client, thread_id).id, [checkpoint["channel_values"], writes])
         parent = facts["parent"]
         return CheckpointTuple(
             config=_config(thread_id, namespace, checkpoint_id),

@@ -1,97 +1,116 @@
-"""Reports the model calls in the state of LangGraph's threads, each once.
-
-A graph writes the same answer many times: as a task's output, in each checkpoint, and as a subgraph's output. A
-receipt in the thread tells all processes that an answer was reported.
-"""
+"""Finds the model calls in the state of LangGraph's threads, which has the same answer many times."""
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
-import hashlib
 from collections import OrderedDict, deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from typing import Any
 
-from langchain_core.messages import AIMessage, BaseMessage
+from langchain_core.callbacks import BaseCallbackHandler
+from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage
 from pydantic import BaseModel
 
 from .._context import AsyncContext
 from .._errors import FastpacaError
-from .usage import WAIT_MAX, report_usage
+from .._frameworks import ignore_missing
+from .._net import run
+from .usage import report_usage
 
 KNOWN_MAX = 100_000
-"""Answers that a saver remembers. Others cost an attempt to store their receipt."""
+"""Answers that a saver remembers. The oldest are evicted."""
 UNIQUE_ID_CHARS = 20
 """Some providers repeat their ids, such as Ollama its ``chatcmpl-123``."""
-MODEL_FIELDS = ("model_name", "model", "model_id")
-"""Fields of ``response_metadata``: each provider's package has its own."""
 
 
-class ThreadBill:
+class KnownAnswers:
     def __init__(self, *, is_on: bool) -> None:
-        self._is_on = is_on
-        self._known: OrderedDict[int, None] = OrderedDict()
+        self.is_on = is_on
+        self._names: OrderedDict[int, None] = OrderedDict()
 
-    def take(self, thread_id: str, value: object) -> list[AIMessage]:
-        """The answers in a value that were in none before. For input and stored values, drop them."""
-        new = []
-        for answer in _answers_in(value) if self._is_on else ():
+    def take(self, context_id: str, value: object) -> list[dict[str, Any]]:
+        """Reports for the answers in a value that were in none before. Drop those of input and stored values."""
+        reports = []
+        for answer_id, report in _answers_in(value) if self.is_on else ():
+            usage = report["usage"]
             # A node's cache gives one answer to many threads.
-            scope = thread_id if len(answer.id or "") < UNIQUE_ID_CHARS else ""
-            key = hash((scope, _name_of(answer)))
-            try:
-                self._known.move_to_end(key)
-            except KeyError:
-                self._known[key] = None
-                new.append(answer)
-            if len(self._known) > KNOWN_MAX:
-                self._known.popitem(last=False)
-        return new
+            scope = context_id if len(answer_id or "") < UNIQUE_ID_CHARS else ""
+            name = f"{answer_id} {usage.get('input_tokens')} {usage.get('output_tokens')}"
+            # An application replaces an answer by giving its id to a new one.
+            is_reused = (usage and self._add(answer_id)) or scope
+            if not self._add(scope + name):
+                reports.append({**report, "id": name if is_reused else answer_id})
+        return reports
 
-    async def report(self, context: AsyncContext, answers: Sequence[AIMessage], version: int) -> None:
-        """``version``: of the write that has the answers."""
-        if answers:
-            await context._transport.net.gather(_send(context, *call, version) for call in enumerate(answers))
+    def _add(self, name: str | None) -> bool:
+        """Returns whether the name was known."""
+        with contextlib.suppress(KeyError):
+            self._names.move_to_end(hash(name))
+            return True
+        self._names[hash(name)] = None
+        if len(self._names) > KNOWN_MAX:
+            self._names.popitem(last=False)
+        return False
 
 
-async def _send(context: AsyncContext, step: int, answer: AIMessage, version: int) -> None:
-    name = hashlib.sha256(_name_of(answer).encode(errors="replace")).hexdigest()
-    try:
-        hurried = AsyncContext(context._transport.without_retries(WAIT_MAX), context.id, {})
-        await hurried.append({"id": name, "role": "call", "parts": [], "token_count": 0})
-    except FastpacaError as error:
-        # Without a receipt, an answer that is new to this process is most likely new to the store.
-        if error.code == "message_exists":
+class UsageHandler(BaseCallbackHandler):
+    """Reports calls as they end, whether or not their answers are stored."""
+
+    def __init__(self, context: AsyncContext, settings: Mapping[str, Any], known: KnownAnswers) -> None:
+        self._context, self._settings, self._known = context, settings, known
+        self._requests: dict[object, dict[str, Any]] = {}
+
+    def on_chat_model_start(self, serialized: Any, messages: Any, *, run_id: Any, **call: Any) -> None:
+        names, url = call["metadata"], serialized.get("kwargs", {}).get("openai_api_base")
+        self._requests[run_id] = {"provider": url or names.get("ls_provider"), "model": names.get("ls_model_name")}
+
+    def on_llm_new_token(self, token: Any, *, run_id: Any, **call: Any) -> None:
+        self._requests.get(run_id, {})["id"] = str(run_id)
+
+    def on_llm_end(self, response: Any, *, run_id: Any, **call: Any) -> None:
+        # Each choice of a call has the usage of all.
+        self._send(self._requests.pop(run_id, {}), self._known.take(self._context.id, response.generations[0][:1]))
+
+    def on_llm_error(self, error: BaseException, *, run_id: Any, **call: Any) -> None:
+        request = self._requests.pop(run_id, {})
+        # The answer has begun, or the application has stopped it: a cancellation is no ``Exception``.
+        if "id" in request or not isinstance(error, Exception):
+            self._send(request, self._known.take(self._context.id, call.get("response")) or [{"id": str(run_id)}])
+
+    def _send(self, request: Mapping[str, Any], reports: list[dict[str, Any]]) -> None:
+        for report in reports if request and self._known.is_on else ():
+            # The first call of a thread may end before its first write.
+            with contextlib.suppress(FastpacaError):
+                run(self._create())
+            fields = {"provider": request["provider"], "model": report.get("model") or request["model"]}
+            run(report_usage(self._context, **report | fields))
+
+    async def _create(self) -> None:
+        with ignore_missing():
+            await self._context.info()
             return
-    usage: Mapping[str, Any] = answer.usage_metadata or {}
-    details = usage.get("input_token_details") or {}
-    models = (answer.response_metadata.get(field) for field in MODEL_FIELDS)
-    await report_usage(
-        context,
-        version=version,
-        step=step,
-        model=next((model for model in models if isinstance(model, str)), None),
-        input_tokens=usage["input_tokens"],
-        output_tokens=usage.get("output_tokens"),
-        # OpenAI's names may begin with the service tier, and Anthropic's writes may be split by their lifetime.
-        cached_tokens=_sum(details, "cache_read"),
-        cache_write_tokens=_sum(details, "cache_creation") or _sum(details, "5m_input_tokens", "1h_input_tokens"),
-        calibrate=False,
-    )
+        await self._context.update(**self._settings)
 
 
-def _sum(details: Mapping[str, Any], *endings: str) -> int:
-    return sum(count for name, count in details.items() if name.endswith(endings) and isinstance(count, int))
+def _report_of(answer: AIMessage) -> dict[str, Any] | None:
+    """None if no model was paid: an application's own answer has no usage, model or ending."""
+    usage: dict[str, Any] = dict(answer.usage_metadata or {})
+    response = answer.response_metadata
+    # Each provider's package has its own names.
+    provider, raw = response.get("model_provider"), response.get("usage") or response.get("token_usage")
+    names = map(response.get, ("model_name", "model", "model_id"))
+    model = next((name for name in names if isinstance(name, str)), None)
+    is_written = model or response.get("finish_reason") or (provider and isinstance(answer, AIMessageChunk))
+    # LangChain's cache gives its answers a cost of 0.
+    if not (usage.get("input_tokens") or is_written) or usage.get("total_cost") == 0:
+        return None
+    if provider in ("anthropic", "openai") and isinstance(raw, dict):
+        usage["raw"] = raw
+    return {"provider": provider, "model": model, "service_tier": response.get("service_tier"), "usage": usage}
 
 
-def _name_of(answer: AIMessage) -> str:
-    """Some providers repeat their ids."""
-    usage: Mapping[str, Any] = answer.usage_metadata or {}
-    return f"{answer.id} {usage.get('input_tokens')} {usage.get('output_tokens')}"
-
-
-def _answers_in(value: object) -> Iterator[AIMessage]:
+def _answers_in(value: object) -> Iterator[tuple[str | None, dict[str, Any]]]:
     found, seen = [value], set()
     for each in found:
         if isinstance(each, str | bytes | int | float) or id(each) in seen:
@@ -101,11 +120,8 @@ def _answers_in(value: object) -> Iterator[AIMessage]:
             # A node in another thread may change the value meanwhile.
             with contextlib.suppress(RuntimeError):
                 found += _members(each)
-            continue
-        usage: Mapping[str, Any] = each.usage_metadata or {}
-        # LangChain's cache gives its answers a cost of 0.
-        if usage.get("input_tokens") and usage.get("total_cost") != 0:
-            yield each
+        elif report := _report_of(each):
+            yield each.id, report
 
 
 def _members(value: object) -> list[object]:
