@@ -287,3 +287,10 @@ test("LangChain's counts complete the rest of Anthropic's usage that a stream le
     await readReport({ ...call, usage: { ...WRITING.Anthropic, ...rest } }),
   );
 });
+
+test("reads the cache of Anthropic's usage that has no output yet", async () => {
+  const { output_tokens: _, ...usage } = WRITING.Anthropic;
+  const units = { input_tokens: 1000, cache_read_tokens: 300, cache_write_tokens: 200 };
+  const model = 'claude-haiku-4-5';
+  assertUsd(await usdOf({ id: 'a', model, usage }), listed(units, model));
+});

@@ -179,7 +179,8 @@ function extract(prices: PricePackage, extractor: Extractor, usage: JsonObject):
   const extractors = [{ ...extractor, root, api_flavor: 'default' }];
   const provider = { id: '', name: '', api_pattern: '', models: [], extractors };
   try {
-    return prices.extractUsage(provider, { usage }).usage as Units;
+    // Anthropic's extractor needs the output, which the start of a stream may lack.
+    return prices.extractUsage(provider, { usage: { output_tokens: 0, ...usage } }).usage as Units;
   } catch {
     return {};
   }
