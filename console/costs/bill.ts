@@ -1,5 +1,6 @@
 /** Reads sums of model calls from the server, and writes their amounts as text. */
 import type { Bill } from 'client/types.ts';
+import { counted } from '../../src/base/amounts.ts';
 import { call } from '../api.ts';
 
 export type Sum = Bill['total'];
@@ -33,9 +34,21 @@ export function moneyText(usd: number): string {
 }
 
 /** Never passes a part of the cost off as the whole. */
-export function costText({ usd, priced_usd: priced, calls, unpriced_calls }: Sum): string {
-  if (usd !== null) return moneyText(usd);
-  return unpriced_calls === calls ? 'no price' : `at least ${moneyText(priced)}`;
+export function costText(sum: Sum): string {
+  if (sum.usd !== null) return moneyText(sum.usd);
+  if (hasPricedCalls(sum)) return `at least ${moneyText(sum.priced_usd)}`;
+  return sum.unpriced_calls > 0 ? 'no price' : 'unmeasured';
+}
+
+export function hasPricedCalls({ calls, unpriced_calls, unmeasured_calls }: Sum): boolean {
+  return unpriced_calls + unmeasured_calls < calls;
+}
+
+export function unmeasuredText({ unmeasured_calls: calls }: Sum): string {
+  return (
+    `Tokens and cost leave out ${counted(calls, 'unmeasured call')}: ` +
+    'the answer was stopped, or the provider sent no usage.'
+  );
 }
 
 export function percentOf(part: number, whole: number): string {

@@ -4,7 +4,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import Plot from 'uplot';
 import { frameOf, keepFitted, resolved } from '../plot.ts';
 import { numberOf, type Html } from '../ui.ts';
-import { moneyText, type Row, type Sum } from './bill.ts';
+import { hasPricedCalls, moneyText, type Row, type Sum } from './bill.ts';
 import { addDays } from './periods.ts';
 
 const HEIGHT = 140;
@@ -67,7 +67,7 @@ export function DayCharts({ rows, from }: DayChartsProps): Html {
     format: numberOf,
     axisFormat: COMPACT.format,
   };
-  const isPriced = rows.some((row) => row.unpriced_calls < row.calls);
+  const isPriced = rows.some(hasPricedCalls);
   const charts = isPriced ? [money, tokens] : [tokens];
   return html`<div class="cost-charts">
     ${charts.map((chart) => html`<${Chart} key=${chart.title} ...${chart} />`)}

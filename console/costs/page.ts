@@ -4,7 +4,7 @@ import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
 import { go, linkWith, METADATA } from '../route.ts';
 import { filterChip, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
-import { costText, loadBill, percentOf, ROWS_MAX } from './bill.ts';
+import { costText, loadBill, percentOf, ROWS_MAX, unmeasuredText } from './bill.ts';
 import type { Query, Sum } from './bill.ts';
 import { Breakdown } from './breakdown.ts';
 import { DayCharts } from './chart.ts';
@@ -55,7 +55,7 @@ function Sums({ filter }: { readonly filter: Query }): Html {
   }
   const overview =
     bill &&
-    html`${totals(bill.total)} ${unpriced(bill)}
+    html`${totals(bill.total)} ${unpriced(bill)} ${unmeasured(bill.total)}
       <${DayCharts} rows=${bill.rows} from=${filter['since'] ?? ''} />`;
   // The table is mounted from the start, so that both requests run together.
   return html`<div>${overview ?? html`<${Waiting} ...${days} />`}</div>
@@ -75,6 +75,11 @@ function totals(sum: Sum): Html {
     return html`<div><dt>${name}</dt><dd><strong>${value}</strong> ${note}</dd></div>`;
   });
   return html`<dl class="cost-totals">${tiles}</dl>`;
+}
+
+function unmeasured(total: Sum): Html | null {
+  if (total.unmeasured_calls === 0) return null;
+  return html`<p class="notice warn" role="status">${unmeasuredText(total)}</p>`;
 }
 
 function unpriced({ total, unpriced_models: models }: Bill): Html | null {

@@ -3,11 +3,11 @@ import type { Costs } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
 import { call, contextPath } from '../api.ts';
-import { costText, loadSumOf } from '../costs/bill.ts';
+import { costText, hasPricedCalls, loadSumOf, unmeasuredText } from '../costs/bill.ts';
 import { loadTools } from '../costs/load.ts';
 import { howToReport, toolTable } from '../costs/tables.ts';
 import { linkTo } from '../route.ts';
-import { numberColumn, numberOf, table, Time, useLoaded, Waiting } from '../ui.ts';
+import { numberOf, table, Time, useLoaded, Waiting } from '../ui.ts';
 import type { Column, Html, PageProps } from '../ui.ts';
 
 type Cause = keyof Costs['by_cause'];
@@ -27,6 +27,7 @@ const COLUMNS = [
   ['missed_tokens', 'Not cached'],
   ['extra_tokens', 'Lost from the cache'],
 ] as const;
+type Count = (typeof COLUMNS)[number][0];
 const RELOAD_MS = 5000;
 
 function causeText(cause: Cause | null): string {
@@ -67,7 +68,7 @@ export function CostsLine({
 }): Html | null {
   const { data } = useCosts(id, { from_version: version, limit: 1 });
   if (data === null || data.total.calls === 0) return null;
-  const one = data.calls.find((each) => each.version === version);
+  const one = data.calls.find((each) => each.version === version && !each.unmeasured);
   const reported =
     one &&
     `For this version the provider reported ${numberOf(one.missed_tokens)} of ` +
@@ -77,6 +78,7 @@ export function CostsLine({
 }
 
 function summary({ total, by_cause: { cut, compact, edit } }: Costs): string {
+  if (total.input_tokens === 0) return 'No input tokens were reported.';
   const share = Math.floor((100 * total.cached_tokens) / total.input_tokens);
   const extra = cut.extra_tokens + compact.extra_tokens + edit.extra_tokens;
   return (
@@ -107,8 +109,10 @@ function tables(id: string, costs: Costs): Html {
     { title: 'Model', cell: ({ model }) => model },
     {
       title: 'Cause',
-      cell: ({ cause }) =>
-        html`<span class=${cause === null ? 'quiet' : null}>${causeText(cause)}</span>`,
+      cell: ({ cause, unmeasured }) =>
+        unmeasured
+          ? 'Unmeasured'
+          : html`<span class=${cause === null ? 'quiet' : null}>${causeText(cause)}</span>`,
     },
   ];
   return html`
@@ -128,7 +132,8 @@ function Money({ id, calls }: { readonly id: string; readonly calls: number }): 
   const unpriced = html`<a href=${link}>No price is known for ${counted(sum.unpriced_calls, 'model call')}.</a>`;
   const cost = html`Cost of ${counted(sum.calls, 'model call')}: <strong>${costText(sum)}</strong>.`;
   return html`<p class="ways">
-    ${sum.unpriced_calls < sum.calls ? cost : null} ${sum.unpriced_calls > 0 ? unpriced : null}
+    ${hasPricedCalls(sum) ? cost : null} ${sum.unpriced_calls > 0 ? unpriced : null}${' '}
+    ${sum.unmeasured_calls > 0 ? unmeasuredText(sum) : null}
   </p>`;
 }
 
@@ -150,12 +155,15 @@ function Tools({
 }
 
 /** The columns of tokens follow the given ones. */
-function tokenTable<Row extends Omit<Costs['total'], 'calls'>>(
+function tokenTable<Row extends Record<Count, number> & { unmeasured?: boolean }>(
   title: string,
   first: Column<Row>[],
   rows: readonly Row[],
 ): Html {
-  const tokens = COLUMNS.map(([field, name]) => numberColumn<Row>(name, (row) => row[field]));
+  const tokens = COLUMNS.map(([field, name]): Column<Row> => {
+    const cell = (row: Row): string => (row.unmeasured ? '–' : numberOf(row[field]));
+    return { title: name, kind: 'number', cell };
+  });
   const attributes = { class: 'costs', 'aria-label': title };
   return html`<h2>${title}</h2>${table([...first, ...tokens], rows, attributes)}`;
 }

@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import type { Page } from 'playwright-core';
 import type { Client } from '../../sdk/src/index.ts';
 import { assertShown, sumOf } from '../service/bill-replay.ts';
+import { execute } from '../support/programs.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 
 /** Dollars for a million tokens, from the providers' price lists. */
@@ -153,6 +154,42 @@ test('the section "Costs"', async (t) => {
       const usd = sumOf(byId(own).get('chat-2') ?? [], 'usd').toPrecision(3);
       await page.getByText(`Cost of 3 model calls: $${Number(usd)}`).waitFor();
     });
+  });
+
+  await t.test('counts unmeasured calls beside unpriced ones, as the command does', async () => {
+    const counts = { input_tokens: 1_000_000 };
+    for (const id of ['stop-all', 'stop-some']) await client.context(id).update({});
+    await client.context('stop-all').usage({ id: 'a', model: 'gpt-5' });
+    await client.context('stop-some').usage({ id: 'b', model: 'gpt-4o' });
+    await client.context('stop-some').usage({ id: 'c', model: 'gpt-4o', ...counts });
+    await client.context('stop-some').usage({ id: 'd', model: 'ours', ...counts });
+
+    await browser.inOneView('#/costs?prefix=stop-', KEY, async (page) => {
+      await page.getByText('leaves out 1 model call. No price is known for ours.').waitFor();
+      await page.getByText('leave out 2 unmeasured calls').waitFor();
+      await page.getByRole('row', { name: 'stop-some at least $2.50 3' }).waitFor();
+      await page.getByRole('row', { name: 'stop-all unmeasured 1' }).getByRole('link').click();
+      await page.getByText('leave out 1 unmeasured call:').waitFor();
+      await page.getByRole('row', { name: 'gpt-5 Unmeasured – – – –' }).waitFor();
+      assert.doesNotMatch(await page.getByRole('main').innerText(), /NaN|Cost of|No price/);
+      await page.goto(page.url().replace('stop-all', 'stop-some'));
+      const line = /3 model calls: at least \$2.50. No price .* 1 model call. .* 1 unmeasured call/;
+      await page.getByText(line).waitFor();
+    });
+
+    const { url } = browser.cluster.node(0);
+    const print = async (...flags: string[]): Promise<string> => {
+      const args = ['costs', '--url', url, '--by', 'context', '--prefix', 'stop-', ...flags];
+      const env = { FASTPACA_API_KEY: KEY };
+      const { out, err } = await execute('cli/fastpaca.js', args, { cwd: '.', env });
+      assert.match(err, /no price for 1 call.*\n.*no token counts for 2 unmeasured calls/);
+      return out;
+    };
+    assert.match(await print(), /stop-some .* ≥ 2.50\nstop-all .* unmeasured\nTotal .* ≥ 2.50/);
+    const csv = /,unpriced_calls,unmeasured_calls\n"stop-some",.*,,2.5,1,1\n"stop-all",.*,,0,0,1/;
+    assert.match(await print('--csv'), csv);
+    const row = JSON.parse(await print('--json', '--limit', '1'));
+    assert.deepEqual([row.usd, row.unpriced_calls, row.unmeasured_calls], [null, 1, 1]);
   });
 
   await t.test('of one conversation sums cuts and edits, and leads to their windows', async () => {

@@ -24,6 +24,7 @@ const CSV_NUMBERS = [
   'usd',
   'priced_usd',
   'unpriced_calls',
+  'unmeasured_calls',
 ] as const;
 
 interface Options extends BillQuery {
@@ -57,6 +58,7 @@ export function costs(program: Command): void {
     else if (csv) print([['key', ...CSV_NUMBERS].join(), ...bill.rows.map(csvLine)].join('\n'));
     else bill.rows.forEach(printJson);
     noteUnpriced(bill);
+    noteUnmeasured(bill);
   });
 }
 
@@ -82,11 +84,12 @@ function printTable({ rows, total, next_cursor: more }: Bill, by: string): void 
     return print('No model calls match. Adapters and POST …/usage report them.');
   const last = { ...total, key: 'Total' };
   const digits = rows.some(({ priced_usd: usd }) => usd > 0 && usd < 1) ? 4 : 2;
-  const dollars = ({ usd, priced_usd: priced, calls, unpriced_calls: unpriced }: Row): string => {
+  const dollars = ({ usd, priced_usd: priced, calls, ...row }: Row): string => {
     const options = { minimumFractionDigits: digits, maximumFractionDigits: digits };
     const text = priced.toLocaleString('en', options);
     if (usd !== null) return text;
-    return unpriced === calls ? 'no price' : `≥ ${text}`;
+    if (row.unmeasured_calls === calls) return 'unmeasured';
+    return row.unpriced_calls + row.unmeasured_calls === calls ? 'no price' : `≥ ${text}`;
   };
   const title = plain(by).replace('metadata.', '').toUpperCase();
   print(
@@ -113,6 +116,12 @@ function noteUnpriced({ total, unpriced_models: models }: Bill): void {
       ? 'Report the model of a call, or set that of its conversation'
       : `Add ${models.join(', ')} to FASTPACA_PRICES_FILE`;
   note(`no price for ${counted(total.unpriced_calls, 'call')}. ${remedy}`);
+}
+
+function noteUnmeasured({ total: { unmeasured_calls: calls } }: Bill): void {
+  if (calls === 0) return;
+  const cause = 'The answer was stopped, or the provider sent no usage';
+  note(`no token counts for ${counted(calls, 'unmeasured call')}. ${cause}`);
 }
 
 function csvLine(row: Row): string {
