@@ -48,16 +48,19 @@ export function withUsage<Memory extends MastraMemory>(
   memory: Memory,
   options: WithUsageOptions = {},
 ): Memory {
-  const processorsOf = memory.getInputProcessors.bind(memory);
-  memory.getInputProcessors = async (...args) => {
+  async function withOwn<P extends { id: string }>(processors: P[]) {
     const store = await memory.storage.getStore('memory');
     if (!(store instanceof FastpacaMemory)) {
       throw new TypeError('withUsage got a memory with another storage. Give it a FastpacaStore.');
     }
     const processor = store.usageProcessor(options);
-    const others = (await processorsOf(...args)).filter(({ id }) => id !== processor.id);
+    const others = processors.filter(({ id }) => id !== processor.id);
     // First, as another processor may end the run at an answer that was billed.
     return [processor, ...others];
-  };
+  }
+  const inputOf = memory.getInputProcessors.bind(memory);
+  const outputOf = memory.getOutputProcessors.bind(memory);
+  memory.getInputProcessors = async (...args) => withOwn(await inputOf(...args));
+  memory.getOutputProcessors = async (...args) => withOwn(await outputOf(...args));
   return memory;
 }

@@ -1,6 +1,7 @@
 /** Runs the tests of test/frameworks with their packages and the packed client. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -25,12 +26,20 @@ const SUPPORT = ['support/oracle', 'providers/simulation/dice.ts', 'raft/sim/clo
 const parent = mkdtempSync(join(tmpdir(), 'fastpaca-frameworks-'));
 /** Has the client in its own `node_modules`, and the frameworks in that of its parent. */
 const dir = join(parent, 'app');
+const providers = spawn(process.execPath, [join(ROOT, 'test/sdk/adapters/priced-providers.ts')], {
+  stdio: ['pipe', 'pipe', 'inherit'],
+});
+const [providersUrl] = await Promise.race([
+  once(providers.stdout, 'data'),
+  once(providers, 'exit').then(() => []),
+]);
 /** Nothing else is inherited, so that no framework finds a real account. */
 const ENVIRONMENT = {
   PATH: process.env['PATH'],
   HOME: join(app, '..'),
   FASTPACA_URL: url,
   FASTPACA_API_KEY: KEY,
+  PROVIDERS_URL: String(providersUrl).trim(),
   CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC: '1',
   MASTRA_TELEMETRY_DISABLED: '1',
   MASTRA_OFFLINE: '1',
@@ -51,9 +60,9 @@ before(async () => {
   const packages = installed('Mastra', join(TOOLS, 'frameworks/node_modules'));
   symlinkSync(packages, join(parent, 'node_modules'));
   copy(join(app, 'node_modules/@fastpaca'), 'node_modules/@fastpaca');
-  const provider = 'node_modules/@ai-sdk/anthropic';
-  mkdirSync(join(dir, provider, '..'));
-  symlinkSync(join(ROOT, provider), join(dir, provider));
+  mkdirSync(join(dir, 'node_modules/@ai-sdk'));
+  for (const provider of ['node_modules/@ai-sdk/anthropic', 'node_modules/@ai-sdk/openai'])
+    symlinkSync(join(ROOT, provider), join(dir, provider));
   for (const path of ['sdk/src', 'sdk/tsconfig.json']) copy(join(ROOT, path), path);
   for (const path of SUPPORT) copy(join(ROOT, 'test', path), join('..', path));
   writeFileSync(join(parent, 'package.json'), '{"type":"module"}');
@@ -69,6 +78,7 @@ before(async () => {
 });
 
 after(async () => {
+  providers.stdin.end();
   await cluster.stop();
   rmSync(parent, { recursive: true, force: true });
 });
@@ -77,7 +87,7 @@ test('adapters, samples and tests have no type error', async () => {
   await run(join(ROOT, 'node_modules/typescript/bin/tsc'), '-p', '.');
 });
 
-for (const file of ['assistant-ui.ts', 'claude.ts', 'mastra.ts', 'commonjs.cts']) {
+for (const file of ['assistant-ui.ts', 'bills.ts', 'claude.ts', 'mastra.ts', 'commonjs.cts']) {
   test(`test/frameworks/${file} passes`, () => run('--test', ...TIMEOUT, file));
 }
 

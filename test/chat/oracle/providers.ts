@@ -93,8 +93,8 @@ export class Providers {
         yield Buffer.from(lines.splice(0, at).join(''));
         await Promise.race([hold, aborted]);
         // Of a call that broke off, only Claude has told the input.
-        if (init?.signal?.aborted && vendor === 'anthropic')
-          ledger.push({ ...bill, output_tokens: 0 });
+        const told = vendor === 'anthropic' ? bill : { model: bill.model, input_tokens: 0 };
+        if (init?.signal?.aborted) ledger.push({ ...told, output_tokens: 0 });
         init?.signal?.throwIfAborted();
       }
       ledger.push(bill);

@@ -55,7 +55,14 @@ function chat({ id, model, isCall, hasUsage }: Turn): Answer {
 function responses({ id, model, isCall }: Turn): Answer {
   const content = [{ type: 'output_text', text: 'Soon.', annotations: [] }];
   const item = isCall
-    ? { type: 'function_call', id: `fc_${id}`, call_id: id, name: 'lookup', arguments: '{}' }
+    ? {
+        type: 'function_call',
+        id: `fc_${id}`,
+        call_id: id,
+        name: 'lookup',
+        arguments: '{}',
+        status: 'completed',
+      }
     : { type: 'message', id: `msg_${id}`, role: 'assistant', status: 'completed', content };
   const head = { id: `resp_${id}`, object: 'response', created_at: 1, model, output: [] };
   const usage = {

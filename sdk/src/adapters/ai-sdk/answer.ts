@@ -4,7 +4,8 @@ import type { Context } from '../../client/context.ts';
 import type { Draft } from '../../client/draft.ts';
 import { FastpacaError } from '../../client/errors.ts';
 import type { ProviderWindow, Settings } from '../../client/types.ts';
-import { UsageReporter } from '../usage.ts';
+import { tierOf } from '../provider-packages.ts';
+import { Reports } from '../usage.ts';
 import { withMarks, type Prompt } from './cache-marks.ts';
 import { BROKE_OFF, HEARTBEAT, HEARTBEAT_MS, idOf, unfinished } from './drafts.ts';
 import type { AnswerDrafts, OpenDraft } from './drafts.ts';
@@ -13,7 +14,7 @@ import { callsOf } from './messages.ts';
 import { saveRequest, type ChatRequest, type Turn } from './question.ts';
 import { respond, toChunks, type Send } from './response.ts';
 import { placementOf, saveAnswer, type Placement } from './save-answer.ts';
-import { callOf, startedCallOf } from './step-usage.ts';
+import { watchCalls } from './step-usage.ts';
 import { messagesOf, nameOf, readWindow } from './window.ts';
 
 export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatRequest {
@@ -51,7 +52,7 @@ interface Writing {
   readonly turn: Turn;
   readonly window: ProviderWindow;
   readonly placement: Placement;
-  readonly usage: UsageReporter;
+  readonly reports: Reports;
   readonly options: AnswerOptions;
 }
 
@@ -111,15 +112,13 @@ export async function answer(
   if (draft === null)
     return join({ draft: idOf(placement), offset: 0, metadata: { fastpaca_answer: placement } });
   return respond(async (send) => {
-    const usage = new UsageReporter(chat, {
-      version,
-      onError: (error) => report(options, error),
-    });
-    const saving = write({ chat, draft, turn, window, placement, usage, options }, send);
+    const { reportUsage } = options;
+    const reports = new Reports({ reportUsage, onError: (error) => report(options, error) });
+    const saving = write({ chat, draft, turn, window, placement, reports, options }, send);
     const work = saving
       .then((saved) => saved && options.onSaved?.(saved))
       .catch((error: unknown) => report(options, error))
-      .then(() => usage.settled());
+      .then(() => reports.settled(chat));
     options.waitUntil?.(work);
     await saving.catch(() => send({ type: 'error', errorText: 'The answer could not be saved.' }));
   });
@@ -175,7 +174,7 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
 
 /** Emits the model's chunks, and returns the one that ends the answer. */
 async function generate(
-  { chat, turn, window, usage, options }: Writing,
+  { chat, turn, window, reports, options }: Writing,
   emit: (chunk: UIMessageChunk) => Promise<void>,
   abortSignal: AbortSignal,
 ): Promise<UIMessageChunk> {
@@ -209,16 +208,24 @@ async function generate(
     cache === 'off' ? plain : withMarks(plain, { model: nameOf(call.model), ttl: cache, key });
   // An approved tool runs first, and the first call is sent its result too.
   const isWindow = !callsOf(turn.anchor).some(({ state }) => state === 'approval-responded');
-  const billed = new Set<string>();
-  let started: ReturnType<typeof startedCallOf>;
+  const { version } = turn;
+  const calls = watchCalls((each) => reports.send(chat, { ...each, version }), isWindow);
   const { stream } = ai.streamText({
     ...call,
     ...prompt,
     abortSignal,
+    onLanguageModelCallStart(start) {
+      const own = call.providerOptions?.[start.provider.replace(/\..*/, '')] ?? {};
+      calls.start(start.provider, start.modelId, tierOf({ own }));
+      return (call.onLanguageModelCallStart ?? call.experimental_onLanguageModelCallStart)?.(start);
+    },
+    onChunk(event) {
+      calls.see(event.chunk);
+      return call.onChunk?.(event);
+    },
     // A step ends only after its tools, and a stop may come first.
     onLanguageModelCallEnd(end) {
-      if (end.usage.inputTokens) billed.add(end.responseId);
-      if (reportUsage !== false) usage.add(callOf(end, isWindow));
+      calls.end(end);
       return (call.onLanguageModelCallEnd ?? call.experimental_onLanguageModelCallEnd)?.(end);
     },
   });
@@ -237,13 +244,12 @@ async function generate(
   let end: UIMessageChunk | null = null;
   try {
     for (let read = await reader.read(); !read.done; read = await reader.read()) {
-      started = startedCallOf(read.value) ?? started;
       if (['finish', 'abort', 'error'].includes(read.value.type)) end ??= read.value;
       else await emit(read.value);
     }
   } finally {
     abortSignal.removeEventListener('abort', cancel);
-    if (started && !billed.has(started.id) && reportUsage !== false) usage.add(started);
+    calls.close(abortSignal.aborted || end?.type === 'abort');
   }
   return end ?? (abortSignal.aborted ? { type: 'abort' } : BROKE_OFF);
 }

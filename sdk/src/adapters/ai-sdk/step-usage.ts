@@ -1,47 +1,60 @@
-/** Finds the token counts of each model call of an answer. */
-import type { LanguageModelCallEndEvent as CallEnd, UIMessageChunk } from 'ai';
-import type { ModelCall } from '../usage.ts';
+/** Finds the model calls of an answer in the callbacks of `streamText`. */
+import type { LanguageModelCallEndEvent as CallEnd, ProviderMetadata } from 'ai';
+import { randomId } from '../../client/context.ts';
+import { OUTPUT, providerOf, tierOf } from '../provider-packages.ts';
+import type { Report } from '../usage.ts';
+
+interface Part {
+  readonly type: string;
+  readonly kind?: string;
+  readonly providerMetadata?: ProviderMetadata | undefined;
+}
 
 /** `isWindow`: the first call of the answer is sent only the window. */
-export function callOf(end: CallEnd, isWindow: boolean): ModelCall {
-  const { inputTokens, outputTokens, inputTokenDetails } = end.usage;
-  return {
-    inputTokens,
-    outputTokens,
-    cachedTokens: inputTokenDetails?.cacheReadTokens,
-    cacheWriteTokens: inputTokenDetails?.cacheWriteTokens,
-    model: end.modelId,
-    calibrate: isWindow && !hasSeveralPasses(end),
-  };
-}
+export function watchCalls(send: (report: Report) => void, isWindow: boolean) {
+  /** The call under way. After `close` it has its id, by which a late end replaces the report. */
+  let call: Report = {};
+  let state: 'sent' | 'answering' | 'closed' = 'closed';
 
-/** The call that a chunk begins, if it tells the input. Claude's does, so a stop loses no bill. */
-export function startedCallOf(chunk: UIMessageChunk): (ModelCall & { id: string }) | undefined {
-  if (chunk.type !== 'custom' || chunk.kind !== 'anthropic.message_start') return undefined;
-  const { id, model, usage } = { ...chunk.providerMetadata?.['anthropic'] };
-  const count = (name: string): number => Number(Object(usage)[`${name}_tokens`] ?? 0);
-  const [cachedTokens, cacheWriteTokens] = [
-    count('cache_read_input'),
-    count('cache_creation_input'),
-  ];
-  return {
-    id: String(id),
-    inputTokens: count('input') + cachedTokens + cacheWriteTokens,
-    outputTokens: count('output'),
-    cachedTokens,
-    cacheWriteTokens,
-    model: typeof model === 'string' ? model : undefined,
-    calibrate: false,
-  };
-}
+  function see({ type, kind, providerMetadata }: Part): void {
+    if (state === 'closed') return;
+    if (OUTPUT.test(type)) state = 'answering';
+    // Claude tells the input in advance.
+    if (kind !== 'anthropic.message_start') return;
+    const { id, model, usage } = { ...providerMetadata?.['anthropic'] } as Report;
+    call = { ...call, id, model: model ?? call.model, usage };
+  }
 
-/** Whether the provider made several passes in one call, whose counts are then their sum. */
-function hasSeveralPasses({ content, usage }: CallEnd): boolean {
-  // Anthropic lists its passes, such as a compaction of its own.
-  const iterations = usage.raw?.['iterations'];
-  if (Array.isArray(iterations) && iterations.length > 1) return true;
-  // Some providers show their search only by its sources.
-  return content.some(
-    (part) => part.type === 'source' || ('providerExecuted' in part && part.providerExecuted),
-  );
+  /** Reports a call without an end. If it neither answered nor was stopped, it was refused. */
+  function close(isStopped: boolean): void {
+    call = { ...call, id: call.id || randomId() };
+    if (state === 'answering' || (state === 'sent' && isStopped)) send(call);
+    state = 'closed';
+  }
+
+  function start(provider: string, model: string, service_tier: string | undefined): void {
+    close(false);
+    [call, state] = [{ provider, model, service_tier, calibrate: false }, 'sent'];
+  }
+
+  function end({ content, usage, ...event }: CallEnd): void {
+    content.forEach(see);
+    if (event.finishReason === 'error' && !usage.totalTokens) return close(false);
+    // The input includes what the provider's own tools found. Some show only their sources.
+    const hasSearched = content.some(
+      (part) => part.type === 'source' || ('providerExecuted' in part && part.providerExecuted),
+    );
+    send({
+      id: call.id || event.responseId || randomId(),
+      provider: providerOf(event.provider, event.request?.url),
+      model: event.modelId,
+      // The package for Chat Completions drops the tier of the response.
+      service_tier: tierOf(event.providerMetadata) ?? call.service_tier,
+      usage: usage.totalTokens ? usage : call.usage,
+      calibrate: isWindow && !hasSearched && Boolean(usage.totalTokens),
+    });
+    [isWindow, state] = [false, 'closed'];
+  }
+
+  return { start, see, end, close };
 }

@@ -1,6 +1,5 @@
 /** Mastra's memory domain. A thread is one context with its record and messages; a resource is another. */
 import type { MastraDBMessage, StorageThreadType as Thread } from '@mastra/core/memory';
-import type { InputProcessor } from '@mastra/core/processors';
 import {
   filterByDateRange,
   jsonValueEquals,
@@ -19,7 +18,7 @@ import { delegatedThreads } from './mastra-delegation.ts';
 import { MessageIndex } from './mastra-index.ts';
 import { byCreation, encode, readMessage, readRows, type Row } from './mastra-messages.ts';
 import { changeRecord, readRecord } from './mastra-records.ts';
-import { usageProcessor, type WithUsageOptions } from './mastra-usage.ts';
+import { usageProcessor, type UsageProcessor, type WithUsageOptions } from './mastra-usage.ts';
 
 type Method = (...args: never[]) => unknown;
 type Input<Name extends keyof MemoryStorage> = Parameters<Extract<MemoryStorage[Name], Method>>[0];
@@ -47,7 +46,7 @@ export class FastpacaMemory extends MemoryStorage {
     this.#index = new MessageIndex(contexts.client, contexts.prefixOf('index'));
   }
 
-  usageProcessor(options: WithUsageOptions): InputProcessor {
+  usageProcessor(options: WithUsageOptions): UsageProcessor {
     return usageProcessor(this.#contexts, options);
   }
 

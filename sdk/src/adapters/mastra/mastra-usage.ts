@@ -1,71 +1,98 @@
 /** Processor that reports an agent's model calls to its thread. Mastra tells a store no usage. */
 import type { StorageThreadType as Thread } from '@mastra/core/memory';
-import type { InputProcessor, ProcessLLMResponseArgs } from '@mastra/core/processors';
-import type { LanguageModelUsage } from '@mastra/core/stream';
-import { firstFreeStep } from '../reports.ts';
-import { UsageReporter, type ModelCall, type UsageOptions } from '../usage.ts';
+import type { InputProcessor, OutputProcessor } from '@mastra/core/processors';
+import type { ProcessLLMResponseArgs } from '@mastra/core/processors';
+import type { LanguageModelUsage, ProviderMetadata } from '@mastra/core/stream';
+import { randomId } from '../../client/context.ts';
+import { OUTPUT, providerOf, tierOf } from '../provider-packages.ts';
+import { Reports, type Report, type UsageOptions } from '../usage.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
 
 export type WithUsageOptions = Pick<UsageOptions, 'waitUntil'>;
+export type UsageProcessor = InputProcessor & OutputProcessor;
 
 /** Of one run. */
 interface State {
-  reporter?: Promise<UsageReporter | void>;
+  send?: (report: Report) => void;
+  /** The call under way. Mastra shows no response of a call that is stopped or breaks off. */
+  open?: Report | undefined;
 }
 
 /** Payload of the last chunk of a call. */
 interface Finish {
   output?: { usage?: LanguageModelUsage };
-  metadata?: { providerMetadata?: { anthropic?: { cacheCreationInputTokens?: number | null } } };
+  metadata?: { providerMetadata?: ProviderMetadata };
 }
 
 export function usageProcessor(
   contexts: MastraContexts,
   { waitUntil }: WithUsageOptions,
-): InputProcessor {
+): UsageProcessor {
+  function senderTo({ id, resourceId }: Thread): (report: Report) => void {
+    const reports = new Reports();
+    const thread = contexts.prepareThread(id, resourceId).catch(console.error);
+    return (report) => {
+      const sending = thread.then((info) => {
+        if (!info) return;
+        const context = contexts.client.context(info.id);
+        // Mastra chooses the prompt, so no call calibrates.
+        const fields = { id: report.id || randomId(), version: info.version, calibrate: false };
+        reports.send(context, { ...report, ...fields });
+        return reports.settled(context);
+      });
+      waitUntil?.(sending);
+    };
+  }
+  function close(state: State, report: Report | undefined): void {
+    state.open = undefined;
+    if (report !== undefined) state.send?.(report);
+  }
   return {
     id: 'fastpaca-usage',
-    processLLMRequest({ requestContext, state }) {
+    processLLMRequest({ requestContext, model, ...args }) {
+      const state: State = args.state;
       const memory = requestContext?.get('MastraMemory') as { thread?: Thread } | undefined;
-      if (!memory?.thread) return;
-      (state as State).reporter ??= reporterOf(contexts, memory.thread).catch(console.error);
+      if (memory?.thread) state.send ??= senderTo(memory.thread);
+      close(state, state.open);
+      state.open = { provider: model.provider, model: model.modelId };
     },
-    processLLMResponse(response) {
-      if (response.fromCache) return;
-      const call = callOf(response);
-      const sending = (response.state as State).reporter?.then((reporter) => {
-        reporter?.add(call);
-        return reporter?.settled();
-      });
-      if (sending !== undefined) waitUntil?.(sending);
+    processLLMResponse: (response) => close(response.state, reportOf(response)),
+    processOutputStep({ state, finishReason, messageList }) {
+      // Mastra shows no response that comes from its cache either.
+      if (finishReason && finishReason !== 'error') close(state, undefined);
+      return messageList;
+    },
+    processOutputResult({ state, result, messageList }) {
+      if (/aborted|error/.test(result.finishReason)) close(state, (state as State).open);
+      return messageList;
     },
   };
 }
 
-async function reporterOf(contexts: MastraContexts, thread: Thread): Promise<UsageReporter> {
-  const context = await contexts.of('thread', thread.id);
-  const info = await contexts.prepareThread(thread.id, thread.resourceId);
-  const step = await firstFreeStep(context, info);
-  return new UsageReporter(context, { version: info.version, step });
-}
-
-function callOf({ chunks, model }: ProcessLLMResponseArgs): ModelCall {
+function reportOf({ chunks, model, ...response }: ProcessLLMResponseArgs): Report | undefined {
   const last = (type: string): unknown => chunks.findLast((chunk) => chunk.type === type)?.payload;
   const { output, metadata } = (last('finish') ?? {}) as Finish;
-  const { modelId } = (last('response-metadata') ?? {}) as { modelId?: string };
-  const { inputTokens = 0, cachedInputTokens: cachedTokens = 0, ...usage } = { ...output?.usage };
-  const anthropic = metadata?.providerMetadata?.anthropic;
-  const cacheWriteTokens = usage.cacheCreationInputTokens ?? anthropic?.cacheCreationInputTokens;
-  // Anthropic's provider for the AI SDK 5 leaves the cache out of its input tokens.
-  const isOfVersion5 = typeof (usage.raw as LanguageModelUsage | null)?.inputTokens === 'number';
-  const omitted = anthropic && isOfVersion5 ? cachedTokens + (cacheWriteTokens ?? 0) : 0;
+  const isRefused = last('error') && !chunks.some(({ type }) => OUTPUT.test(type));
+  if (response.fromCache || (isRefused && !output?.usage?.totalTokens)) return undefined;
+  const { id, modelId } = (last('response-metadata') ?? {}) as { id?: string; modelId?: string };
+  const request = response.request as { url?: string; body?: Report } | undefined;
   return {
-    inputTokens: inputTokens + omitted,
-    outputTokens: usage.outputTokens,
-    cachedTokens,
-    cacheWriteTokens,
+    id,
+    provider: providerOf(model.provider, request?.url),
     model: modelId || model.modelId,
-    // Mastra chooses the prompt.
-    calibrate: false,
+    service_tier: tierOf(metadata?.providerMetadata) ?? request?.body?.service_tier,
+    usage: output?.usage && usageOf(output.usage, metadata?.providerMetadata?.['anthropic']),
+  };
+}
+
+/** Anthropic's package for the AI SDK 5 leaves the cache out of the input, as Anthropic does. */
+function usageOf(usage: LanguageModelUsage, anthropic: ProviderMetadata[string] | undefined) {
+  if (!anthropic || typeof Object(usage.raw).inputTokens !== 'number') return usage;
+  return {
+    ...Object(anthropic['usage']),
+    input_tokens: usage.inputTokens,
+    output_tokens: usage.outputTokens,
+    cache_read_input_tokens: usage.cachedInputTokens,
+    cache_creation_input_tokens: anthropic['cacheCreationInputTokens'],
   };
 }
