@@ -39,7 +39,7 @@ function chat({ id, model, isCall, hasUsage }: Turn): Answer {
   };
   const usage = hasUsage ? counts : undefined;
   const head = { id: `chatcmpl-${id}`, created: 1, model, system_fingerprint: 'fp' };
-  const tier = model.includes('/') ? {} : { service_tier: 'flex' };
+  const tier = model.includes('/') ? { provider: 'Together' } : { service_tier: 'flex' };
   const chunks = [
     { choices: [{ index: 0, delta: message, finish_reason: null }] },
     { choices: [{ ...end, delta: {} }] },
