@@ -17,6 +17,7 @@ export type { CommandRequest, MadeCommand, MessageName } from './ingest.ts';
 export { Encodings } from './tokenizer/estimate.ts';
 export type { SharedTable } from './tokenizer/estimate.ts';
 export { KNOWN_MODELS, tokenizerOf } from './tokenizer/models.ts';
+export { createSettings } from './messages.ts';
 export { parseRestoreStep, RESTORE_BODY } from './restore-step.ts';
 export { savingsJson } from './savings.ts';
 export { parseFields } from './scanner.ts';

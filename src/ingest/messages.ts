@@ -129,7 +129,8 @@ export function parseEdit(body: Buffer, limits: IngestLimits): { readonly messag
   return { message: withoutTime(message), ifVersion: integer(fields['if_version'], 'if_version', VERSION) };
 }
 
-function createSettings(value: unknown, text: Buffer, limits: IngestLimits): ContextConfig | null {
+/** The field `create` of a write, and its text. Null: it creates nothing. */
+export function createSettings(value: unknown, text: Buffer, limits: Pick<IngestLimits, 'depthMax'>): ContextConfig | null {
   if (value === undefined || value === false) return null;
   if (value === true) return mergeSettings(null, {});
   if (!isObject(value)) throw invalid('create', 'create must be true or an object with settings as in PUT /v1/contexts/:id.');

@@ -186,8 +186,8 @@ export class ContextService {
     return { body: Buffer.from(`{"claim":"${encodeClaimToken(token)}","expires_at":${expiresAt === 0 ? 'null' : `"${timestamp(expiresAt)}"`}}\n`) };
   }
 
-  /** Calibrates the context's token estimate, and stores the call once all nodes can. */
-  async usage(id: string, report: Usage): Promise<{ body: Buffer }> {
+  /** Calibrates the context's token estimate, and stores the call once all nodes can. `create`: settings for a context that does not exist. */
+  async usage(id: string, report: Usage, create: ContextConfig | null = null): Promise<{ body: Buffer }> {
     const deadline = this.newDeadline();
     const commandFormat = await this.options.commandFormat(deadline);
     const type = commandFormat >= SAVINGS_FORMAT ? 'model_call' : 'usage';
@@ -197,7 +197,20 @@ export class ContextService {
     if (report.details?.billing !== undefined && commandFormat < LIFE_FORMAT) {
       throw new ApiError('invalid_request', 'id, provider, usage, service_tier, cache_write_1h_tokens and a report without version need a newer version on every node. Finish the upgrade first.');
     }
-    const { calibration, fixedTokens, changed } = accepted(id, 'usage', await this.propose({ type, context: id, ...report }, 'normal', deadline));
+    if (create !== null) {
+      if (commandFormat < FLOOR_FORMAT) throw new ApiError('invalid_request', 'create needs a newer version on every node. Finish the upgrade first.');
+      assertStorable(create, commandFormat);
+    }
+    const send = (): Promise<Reply> => this.propose({ type, context: id, ...report }, 'normal', deadline);
+    let reply = await send();
+    // A new context has no later version, so such a report would leave an empty one behind.
+    if (!reply.ok && reply.code === 'context_not_found' && create !== null && report.version === 0) {
+      const put = await this.propose({ type: 'put', context: id, settings: create, ifConfigRevision: 0, mustExist: false }, 'normal', deadline);
+      // After a conflict, the context has the settings of a write that was faster.
+      if (!put.ok && put.code !== 'revision_conflict') accepted(id, 'put', put);
+      reply = await send();
+    }
+    const { calibration, fixedTokens, changed } = accepted(id, 'usage', reply);
     return { body: Buffer.from(`{"calibration":${calibrationRatio(calibration)},"fixed_tokens":${fixedTokens},"changed":${changed}}\n`) };
   }
 

@@ -206,6 +206,7 @@ test('a tenant at its limit of contexts can use them, and creates no more', asyn
     await few('POST', '/contexts/new/messages', create),
     await few('POST', `/contexts/${id}/fork`, { id: 'new' }),
     await few('POST', '/conversations', {}),
+    await few('POST', '/contexts/new/usage', { id: 'a', create: true }),
   ]) {
     assert.deepEqual([refused.status, refused.headers.get('retry-after')], [429, '60']);
   }

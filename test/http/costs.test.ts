@@ -148,6 +148,48 @@ table(
   POST ~/usage {} => 400 path: input_tokens
 `);
 
+table(
+  'first',
+  'a report can create its context, and changes no settings of one that exists',
+)(`
+  POST ~/usage {id: a} => 404
+  POST ~/usage {id: a, version: 1, create: true} => 404
+  POST ~/usage {id: a, create: {token_budget: 0}} => 400 path: create.token_budget
+  POST ~/usage {id: a, create: 1} => 400 path: create
+  POST ~/usage {create: true} => 400 path: input_tokens
+  GET ~ => 404
+  ${call('id: a, create: {model: one, metadata: {user: u}}')}
+  ${call('id: b, create: {model: two}')}
+  GET ~ => 200 model: one, version: 0, metadata.user: u
+  GET /costs?prefix=first => 200 total.calls: 2, total.usd: 2
+  DELETE ~ => 2xx
+  ${call('id: c, create: true')}
+  GET ~ => 200 status: tombstoned
+`);
+
+table(
+  'served',
+  'the start of an id names the provider, unless the report does',
+)(`
+  ${['msg_bdrk_1, create: true', 'msg_vrtx_1', 'gen-1', 'gen-2, provider: openai'].map((id) => call(`id: ${id}`)).join('\n')}
+  GET ~/costs => 200 calls.provider: [aws, google, openrouter, openai]
+`);
+
+const LONG = '€'.repeat(256);
+
+table(
+  'long',
+  'long names are cut, and long or constant ids still tell calls apart',
+)(`
+  ${call(`create: true, id: "${LONG}", model: "${LONG}a", service_tier: "${LONG}a", provider: ${'p'.repeat(3000)}`)}
+  GET ~/costs => 200 calls.id: ["${LONG}"], calls.model: ["${LONG}"], calls.service_tier: ["${LONG}"]
+  ${[`${LONG}a`, `${LONG}b`, `a${LONG}`, `${LONG}a`].map((id) => call(`id: "${id}"`)).join('\n')}
+  GET /costs?prefix=long => 200 total.calls: 4
+  ${call('id: FAKE_ID', '~', 2000)}
+  ${call('id: FAKE_ID', '~', 3000)}
+  GET /costs?prefix=long => 200 total.calls: 6
+`);
+
 test('a caller gets the sum of its own contexts and tenant', async () => {
   const as = async (claims: object, rows: string): Promise<void> => {
     const token = await new SignJWT({ sub: 'u', scope: 'read write', contexts: ['*'], ...claims })

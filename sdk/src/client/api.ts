@@ -1373,6 +1373,8 @@ export interface operations {
                     refused?: boolean;
                     /** Number of a further call of the same answer, from 1. It is a bill only. */
                     step?: number;
+                    /** Create the context if there is none, with default or these settings. */
+                    create?: boolean | components["schemas"]["Settings"];
                 };
             };
         };

@@ -5,7 +5,7 @@ import type { MessageName } from '../../ingest/index.ts';
 import { acceptsLines, isAppendOnly } from '../hooks/rights.ts';
 import { LineExports } from './line-exports.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
-import { CONSISTENCY, CONTEXT, count, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
+import { CONSISTENCY, CONTEXT, count, CREATE, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';
 
 const IDEMPOTENCY_KEY_BYTES_MAX = 200;
@@ -22,7 +22,7 @@ const SLOW_APPEND_MS = 1000;
 const APPEND_OPTIONS = {
   if_version: count,
   upsert: { type: 'boolean', description: 'Messages whose id a current message has replace it in place.' },
-  create: { oneOf: [{ type: 'boolean' }, ref('Settings')], description: 'Create the context if there is none, with default or these settings.' },
+  create: CREATE,
   imported: { ...closed({ created_at: instant, updated_at: instant }, []), description: 'The messages are of a conversation that took place elsewhere, at these times.' },
   ...WINDOW_FIELD,
 } as const;

@@ -1,10 +1,10 @@
 /** Calls for the LLM window: read it, explain it, compact it, calibrate its token counts. */
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
-import { CLAIM_BODY, CLAIM_PATTERN, parseClaim, parseFields } from '../../ingest/index.ts';
+import { CLAIM_BODY, CLAIM_PATTERN, createSettings, parseClaim, parseFields } from '../../ingest/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { assertCompatible, cacheTtlOf, readReport, USAGE_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
-import { calibration, CONSISTENCY, CONTEXT, count, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
+import { calibration, CONSISTENCY, CONTEXT, count, CREATE, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
 export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, answers, sender, config, clientOf } = deps;
@@ -112,17 +112,19 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     return sender.sendRead(reply, await answers.hold(request, reply, () => store.compactions(request.params.id, page, consistency)));
   });
 
+  const report = { ...USAGE_BODY, properties: { ...USAGE_BODY.properties, create: CREATE } } as const;
   const reportUsage = operation({
-    call: { name: 'reportUsage', rights: ['append'] },
+    call: { name: 'reportUsage', rights: ['append'], creates: 'this' },
     summary: 'Report a model call, for the costs and to calibrate token counts',
     params: CONTEXT,
-    body: USAGE_BODY,
+    body: report,
     success: { 200: closed({ ...calibration, changed: { type: 'boolean' } }) },
     errors: WRITE_ERRORS,
   });
   api.post('/contexts/:id/usage', { schema: reportUsage, ...smallBody(deps) }, async (request, reply) => {
-    const { fields } = parseFields(bodyOf(request), USAGE_BODY, config.depthMax);
-    const { body } = await store.usage(request.params.id, await readReport(fields));
+    const { fields, texts } = parseFields(bodyOf(request), report, config.depthMax);
+    const create = createSettings(fields.create, texts.get('create') ?? Buffer.alloc(0), config);
+    const { body } = await store.usage(request.params.id, await readReport(fields), create);
     return sender.send(reply, 200, body);
   });
 }

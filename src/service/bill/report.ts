@@ -1,4 +1,5 @@
 /** The body of POST …/usage, and the report that the log stores of it. */
+import { createHash } from 'node:crypto';
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { parseTime } from '../../base/time.ts';
 import { closed, invalid, shorten, type ValueOf } from '../../base/validation.ts';
@@ -6,9 +7,10 @@ import { USAGE_TOKENS_MAX, type Pass, type Usage } from '../../contexts/index.ts
 import { loadPricePackage } from './prices.ts';
 import { providerId, readUsage, type ReadPass } from './read-usage.ts';
 
-const NAME_BYTES_MAX = 256;
+const NAME_CHARS_MAX = 256;
+const URL_CHARS_MAX = 2048;
 const TOKENS = { type: 'integer', minimum: 0, maximum: USAGE_TOKENS_MAX } as const;
-const NAME = { type: ['string', 'null'], maxLength: NAME_BYTES_MAX } as const;
+const NAME = { type: ['string', 'null'] } as const;
 const COUNTS = [
   'input_tokens',
   'output_tokens',
@@ -18,8 +20,10 @@ const COUNTS = [
 ] as const;
 /** The units that every stored call has as fields. */
 const PLAIN_UNIT = /^(input|output|cache_read|cache_write)_tokens$/;
-/** Ollama draws its ids from a thousand numbers. */
-const REPEATING_ID = /^chatcmpl-\d{1,3}$/;
+/** Ollama draws its ids from a thousand numbers. The Agents SDK has a constant for a missing id. */
+const REPEATING_ID = /^(chatcmpl-\d{1,3}|FAKE_ID|__fake_id__)$/;
+/** Claude Code's transcripts tell who served a call only by the start of its id. */
+const ID_STARTS = Object.entries({ msg_bdrk_: 'aws', msg_vrtx_: 'google', 'gen-': 'openrouter' });
 
 const FIELDS = {
   version: {
@@ -33,7 +37,6 @@ const FIELDS = {
   },
   provider: {
     ...NAME,
-    maxLength: 2048,
     description: 'Name of the provider that served the call, or the URL that was called.',
   },
   model: { ...NAME, description: 'Model of this call; absent: that of the context.' },
@@ -112,15 +115,15 @@ export async function readReport(fields: ReportFields): Promise<Usage> {
   const details = {
     calibrate: fields.calibrate !== false && isWindow && isOnePass && !hasLoop,
     step,
-    model: fields.model ?? '',
+    model: nameIn(fields.model),
     cacheWriteTokens: sum('cache_write_tokens'),
     refused,
     ...timeOfCall(at),
   };
   const billing = {
-    id: REPEATING_ID.test(fields.id ?? '') ? `${fields.id}/${inputTokens}` : (fields.id ?? ''),
+    id: storedId(fields.id ?? '', inputTokens),
     provider,
-    tier: fields.service_tier || nameIn(rawOf(fields)['service_tier']),
+    tier: nameIn(fields.service_tier || rawOf(fields)['service_tier']),
     isNewest: version === undefined,
     passes: storedPasses(passes),
   };
@@ -145,11 +148,13 @@ export async function readReport(fields: ReportFields): Promise<Usage> {
 
 async function passesOf(fields: ReportFields): Promise<{ provider: string; passes: ReadPass[] }> {
   const { usage } = fields;
-  if (!fields.provider && !usage) return { provider: '', passes: countedPass(fields) };
+  const given = fields.provider || ID_STARTS.find(([start]) => fields.id?.startsWith(start))?.[1];
+  if (!given && !usage) return { provider: '', passes: countedPass(fields) };
   const prices = await loadPricePackage();
+  const named = given?.slice(0, URL_CHARS_MAX) ?? '';
   const isRouted = 'is_byok' in rawOf(fields);
   // Only OpenRouter writes that field. Programs reach it through OpenAI's packages.
-  const provider = isRouted ? 'openrouter' : nameIn(providerId(prices, fields.provider ?? ''));
+  const provider = isRouted ? 'openrouter' : nameIn(providerId(prices, named));
   if (!usage) return { provider, passes: countedPass(fields) };
   const count = COUNTS.find((name) => fields[name] !== undefined);
   if (count !== undefined) throw invalid(count, `Send either usage or ${count}, not both.`);
@@ -223,8 +228,14 @@ function rawOf({ usage }: ReportFields): JsonObject {
   return isObject(usage?.['raw']) ? rawOf({ usage: usage['raw'] }) : (usage ?? {});
 }
 
+function storedId(id: string, inputTokens: number): string {
+  if (REPEATING_ID.test(id)) return `${id}/${inputTokens}`;
+  // Gateways wrap the provider's id in a long one, which may differ in any place.
+  return id.length > NAME_CHARS_MAX ? createHash('sha256').update(id).digest('hex') : id;
+}
+
 function nameIn(value: unknown): string {
-  return typeof value === 'string' ? value.slice(0, NAME_BYTES_MAX).toWellFormed() : '';
+  return typeof value === 'string' ? value.slice(0, NAME_CHARS_MAX).toWellFormed() : '';
 }
 
 function timeOfCall(at: string | undefined): { atMs?: number } {
