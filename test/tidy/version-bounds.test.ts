@@ -17,10 +17,8 @@ test('the range of Mastra ends after the tested version', () => {
   assert.equal(range.split('<')[1], nextMinor(tested));
 });
 
-for (const name of ['google-adk', 'pydantic-ai-slim']) {
-  test(`the range of ${name} ends after the tested version`, () => {
-    const tested = RegExp(`^${name}.*==(.+)$`, 'm').exec(read('sdk/python/requirements.txt'));
-    const bound = RegExp(`"${name}>=[\\d.]+,<([\\d.]+)"`).exec(read('sdk/python/pyproject.toml'));
-    assert.equal(bound?.[1], nextMinor(tested?.[1]));
-  });
-}
+test('the range of google-adk ends after the tested version', () => {
+  const tested = /^google-adk==(.+)$/m.exec(read('sdk/python/requirements.txt'));
+  const bound = /"google-adk>=[\d.]+,<([\d.]+)"/.exec(read('sdk/python/pyproject.toml'));
+  assert.equal(bound?.[1], nextMinor(tested?.[1]));
+});

@@ -117,6 +117,7 @@ class FastpacaHistory(Meter):
                     await self._save(self._run_messages, is_last=True)
 
     async def before_node_run(self, ctx: RunContext[Any], *, node: AgentNode[Any]) -> AgentNode[Any]:
+        await super().before_node_run(ctx, node=node)
         # The first node replaces the run's list.
         self._run_messages = ctx.messages
         if (

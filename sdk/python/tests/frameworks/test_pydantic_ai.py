@@ -12,6 +12,7 @@ from unittest.mock import patch
 
 from pydantic_ai import Agent, BinaryContent, DeferredToolRequests, ModelHTTPError, RunContext, Tool, UserError
 from pydantic_ai.capabilities import Hooks, ProcessHistory
+from pydantic_ai.exceptions import FallbackExceptionGroup, ModelRetry, RetryModelRequest
 from pydantic_ai.messages import (
     FilePart,
     InstructionPart,
@@ -302,6 +303,47 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         with self.assertRaises(PermissionError):
             await self.ask(self.agent(capabilities=[Hooks(after_model_request=refuse)]), "Hi")
         await assert_billed(0, [Call("claude-sonnet-4-6", 1, 1)], self.client, self.context.id)
+
+    async def test_a_response_that_a_hook_replaces_or_retries_is_billed(self) -> None:
+        verdicts = iter([ModelRetry("Again."), RetryModelRequest(), None])
+
+        def judge(ctx: RunContext[None], **_: Any) -> ModelResponse:
+            if error := next(verdicts):
+                raise error
+            return ModelResponse([TextPart("Withheld")])
+
+        await self.ask(self.agent(capabilities=[Hooks(after_model_request=judge)]), "Hi")
+        calls = [Call("claude-sonnet-4-6", 1, 1), Call("claude-sonnet-4-6", 2, 2)]
+        await assert_billed(0, calls, self.client, self.context.id)
+
+    async def test_a_shared_usage_is_not_billed_twice(self) -> None:
+        is_asked, is_answered = asyncio.Event(), asyncio.Event()
+
+        async def withhold(ctx: RunContext[None], **_: Any) -> ModelResponse:
+            is_asked.set()
+            await is_answered.wait()
+            return ModelResponse([TextPart("Withheld")])
+
+        async def experts(ctx: RunContext[None]) -> str:
+            guarded = self.agent(capabilities=[FastpacaUsage(), Hooks(after_model_request=withhold)])
+            first = asyncio.create_task(guarded.run("Hi", usage=ctx.usage))
+            await is_asked.wait()
+            await self.agent(capabilities=[FastpacaUsage()]).run("Hi", usage=ctx.usage)
+            is_answered.set()
+            return (await first).output
+
+        await self.ask(self.agent(experts), "Weather?")
+        calls = [Call("claude-sonnet-4-6", 1, 1)] * 3 + [Call("claude-sonnet-4-6", 0, 0)]
+        await assert_billed(0, calls, self.client, self.context.id)
+
+    async def test_responses_that_all_fallbacks_reject_are_billed(self) -> None:
+        def rejects(response: ModelResponse) -> bool:
+            return True
+
+        agent = self.agent()
+        with self.assertRaises(FallbackExceptionGroup):
+            await self.ask(agent, "Hi", model=FallbackModel(agent.model, agent.model, fallback_on=rejects))
+        await assert_billed(0, [Call("claude-sonnet-4-6", 1, 1)] * 2, self.client, self.context.id)
 
     async def test_a_stream_that_is_stopped_before_its_first_event_is_unmeasured(self) -> None:
         is_asked, is_stopped = threading.Event(), threading.Event()
