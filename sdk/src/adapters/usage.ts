@@ -1,18 +1,14 @@
 /** Sends the adapters' reports of model calls in the background. The server reads the usage. */
-import type { Context } from '../client/context.ts';
+import { randomId, type Context } from '../client/context.ts';
 import type { Usage } from '../client/types.ts';
 import { KeyedQueue } from './keyed-queue.ts';
 
 /** For one report with its retries. It outlasts the election of a leader. */
 const REPORT_MS_MAX = 10_000;
-const NAME_CHARS_MAX = 256;
 
-/** The body of `context.usage`. A field that is null or undefined is left out. */
+/** The body of `context.usage`, whose fields may be undefined. */
 export type Report = {
-  readonly [Field in keyof Usage]?:
-    | (Field extends 'usage' ? object : Usage[Field])
-    | null
-    | undefined;
+  readonly [Field in keyof Usage]?: (Field extends 'usage' ? object : Usage[Field]) | undefined;
 };
 
 export interface UsageOptions {
@@ -62,12 +58,10 @@ export class Reports {
 
   async #post(context: Context, report: Report): Promise<void> {
     this.#expired.get(context.id)?.throwIfAborted();
-    // Some gateways wrap the provider's id in a long one, whose end tells the calls apart.
-    const id = report.id?.slice(-NAME_CHARS_MAX);
-    const fields = Object.entries({ ...report, id, model: report.model?.slice(0, NAME_CHARS_MAX) });
-    const body = Object.fromEntries(fields.filter(([, value]) => value != null));
+    // Only an id makes a report safe to repeat. The Agents SDK has a constant for a missing one.
+    const id = report.id && report.id !== 'FAKE_ID' ? report.id : randomId();
     const signal = AbortSignal.timeout(REPORT_MS_MAX);
-    await context.usage(body, { signal }).finally(() => {
+    await context.usage({ ...report, id } as Usage, { signal }).finally(() => {
       if (!signal.aborted) return;
       this.#expired.set(context.id, signal);
       void this.after(context, async () => this.#expired.delete(context.id));

@@ -166,9 +166,10 @@ export class Context {
     return this.#send({ method: 'POST', path: '/compact/claim', body: { ttl_seconds, claim }, signal });
   }
 
-  /** Reports the tokens that the provider counted for a window, so that budgets use its tokens. `calibrate: false` and `step` make it a bill only. After "context too long", send the size that the error names with `refused: true`: the next window fits. */
+  /** Reports the tokens that the provider counted for a window, so that budgets use its tokens. `calibrate: false` and `step` make it a bill only. After "context too long", send the size that the error names with `refused: true`: the next window fits. `create: true` creates the context as an append does. */
   usage(usage: Usage, { signal }: CallOptions = {}): Promise<Calibration> {
-    return this.#send({ method: 'POST', path: '/usage', body: usage, signal });
+    const create = usage.create === true && this.#settings !== null ? settingsBody(this.#settings) : usage.create;
+    return this.#send({ method: 'POST', path: '/usage', body: { ...usage, create }, signal });
   }
 
   /** A page of the calls reported with `usage`: what the prompt cache missed and why. The sums cover all pages. */

@@ -11,18 +11,20 @@ function clientOf(answer: (report: { id: string }) => Response | void | Promise<
   return createClient({ baseUrl: 'http://127.0.0.1:1', fetch });
 }
 
-test('sends reports in order as they are, without empty fields and overlong names', async () => {
-  const [sent, works]: [unknown[], Promise<unknown>[]] = [[], []];
-  const context = clientOf((report) => void sent.push(report)).context('c');
+test('sends reports in order as they are, each with an id of its own', async () => {
+  const [sent, works]: [{ id: string }[], Promise<unknown>[]] = [[], []];
+  const context = clientOf((report) => void sent.push(report)).context('c', { budget: 500 });
   const reports = new Reports({ waitUntil: (work) => works.push(work) });
   const usage = { prompt_tokens: 9, details: null };
-  reports.send(context, { id: 'a', usage, version: 0, calibrate: false, model: null });
-  reports.send(context, { id: `${'i'.repeat(300)}1`, model: 'm'.repeat(300), usage: undefined });
+  reports.send(context, { id: 'a', usage, version: 0, calibrate: false, model: undefined });
+  reports.send(context, { id: 'b', create: true });
+  for (const id of ['FAKE_ID', 'FAKE_ID', '', '', undefined]) reports.send(context, { id });
   await Promise.all(works);
-  assert.deepEqual(sent, [
+  assert.deepEqual(sent.slice(0, 2), [
     { id: 'a', usage, version: 0, calibrate: false },
-    { id: `${'i'.repeat(255)}1`, model: 'm'.repeat(256) },
+    { id: 'b', create: { token_budget: 500 } },
   ]);
+  assert.equal(new Set(sent.flatMap(({ id }) => id || [])).size, 7);
 });
 
 test('sends nothing with reportUsage: false', async () => {

@@ -206,24 +206,13 @@ async function saveResults(
     const answer = anchor.parts.length > message.parts.length ? anchor : undefined;
     return { kind: 'repeated', anchor, version: log.version, answer };
   }
-  const version = await replaceEntry(chat, log, {
-    entry,
-    message: await fromUi(anchor, { tools }),
-  });
-  return { kind: 'new', anchor, version };
-}
-
-/** Replaces the newest entry by a call with an idempotency key, so that the writer knows it won. */
-async function replaceEntry(
-  chat: Context,
-  { stored, version: if_version }: ChatLog,
-  { entry, message }: { readonly entry: ChatEntry; readonly message: NewMessage },
-): Promise<number> {
+  const [replacement, if_version] = [await fromUi(anchor, { tools }), log.version];
+  // Unlike `replace`, both calls have an idempotency key, so that the writer knows it won.
   const { version } =
-    !entry.isJoined && stored.some(({ id }) => id === message.id)
-      ? await chat.append([message], { if_version, upsert: true })
-      : await chat.rewind(entry.seq - 1, [message], { if_version });
-  return version;
+    !entry.isJoined && log.stored.some(({ id }) => id === anchor.id)
+      ? await chat.append([replacement], { if_version, upsert: true })
+      : await chat.rewind(entry.seq - 1, [replacement], { if_version });
+  return { kind: 'new', anchor, version };
 }
 
 /** The stored answer with the page's results and decisions. The page can change nothing else. */

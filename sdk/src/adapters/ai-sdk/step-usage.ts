@@ -45,7 +45,7 @@ export function watchCalls(send: (report: Report) => void, isWindow: boolean) {
       (part) => part.type === 'source' || ('providerExecuted' in part && part.providerExecuted),
     );
     send({
-      id: call.id || event.responseId || randomId(),
+      id: call.id || event.responseId,
       provider: providerOf(event.provider, event.request?.url),
       model: event.modelId,
       // The package for Chat Completions drops the tier of the response.

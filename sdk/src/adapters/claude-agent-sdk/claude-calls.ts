@@ -11,8 +11,6 @@ type Added = { readonly entry: Readonly<Record<string, unknown>>; readonly versi
 type Call = { readonly uuid: unknown; readonly report: Report };
 
 const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?Z$/;
-/** Only the start of an answer's id tells who served it. */
-const PROVIDERS = Object.entries({ msg_bdrk_: 'aws', msg_vrtx_: 'google', 'gen-': 'openrouter' });
 
 /** A call has an entry for each block, and the last has its final usage. */
 export function callsOf(added: readonly Added[], sessionId: string): Call[] {
@@ -26,10 +24,9 @@ export function callsOf(added: readonly Added[], sessionId: string): Call[] {
     if (type !== 'assistant' || !usage || model === '<synthetic>' || isCopy) continue;
     const id = String(message.id || uuid || `version-${before}`);
     const version = calls.get(id)?.report.version ?? before;
-    const provider = PROVIDERS.find(([start]) => id.startsWith(start))?.[1];
     const at = TIME.exec(String(timestamp))?.[0];
     // The program chooses the prompt.
-    calls.set(id, { uuid, report: { id, version, model, provider, usage, at, calibrate: false } });
+    calls.set(id, { uuid, report: { id, version, model, usage, at, calibrate: false } });
   }
   return [...calls.values()];
 }

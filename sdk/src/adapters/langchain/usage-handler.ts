@@ -1,7 +1,6 @@
 /** A callback handler that reports calls as they end, whether or not their answers are stored. */
 import type { CallbackHandlerMethods } from '@langchain/core/callbacks/base';
 import type { Context } from '../../client/context.ts';
-import { ifExists } from '../history.ts';
 import type { Report, Reports } from '../usage.ts';
 import type { Answer, KnownAnswers } from './model-calls.ts';
 
@@ -22,7 +21,8 @@ export function usageHandler(
   const runs = new Map<string, Run>();
   const send = ({ request }: Run, { model, service_tier, ...report }: Report): void => {
     const told = { ...(model && { model }), ...(service_tier && { service_tier }) };
-    reports.send(context, { ...report, ...request, ...told });
+    // The first call of a conversation may end before its first write.
+    reports.send(context, { ...report, ...request, ...told, create: true });
   };
   return {
     // In LangChain's background queue, the handler would see an answer after the store does.
@@ -34,10 +34,6 @@ export function usageHandler(
       const tier = params?.['service_tier'];
       const request = { provider: url ?? ls_provider, model: ls_model_name, service_tier: tier };
       runs.set(runId, { request, signal: options?.['signal'] });
-      // The first call of a conversation may end before its first write.
-      const create = async () =>
-        (await ifExists(() => context.info(), null)) ?? context.update(context.settings ?? {});
-      reports.after(context, create).catch(() => undefined);
     },
     handleLLMNewToken(_token, _index, runId, _parent, _tags, fields) {
       const run = runs.get(runId);

@@ -3,7 +3,6 @@ import type { StorageThreadType as Thread } from '@mastra/core/memory';
 import type { InputProcessor, OutputProcessor } from '@mastra/core/processors';
 import type { ProcessLLMResponseArgs } from '@mastra/core/processors';
 import type { LanguageModelUsage, ProviderMetadata } from '@mastra/core/stream';
-import { randomId } from '../../client/context.ts';
 import { OUTPUT, providerOf, tierOf } from '../provider-packages.ts';
 import { Reports, type Report, type UsageOptions } from '../usage.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
@@ -28,20 +27,11 @@ export function usageProcessor(
   contexts: MastraContexts,
   { waitUntil }: WithUsageOptions,
 ): UsageProcessor {
-  function senderTo({ id, resourceId }: Thread): (report: Report) => void {
-    const reports = new Reports();
-    const thread = contexts.prepareThread(id, resourceId).catch(console.error);
-    return (report) => {
-      const sending = thread.then((info) => {
-        if (!info) return;
-        const context = contexts.client.context(info.id);
-        // Mastra chooses the prompt, so no call calibrates.
-        const fields = { id: report.id || randomId(), version: info.version, calibrate: false };
-        reports.send(context, { ...report, ...fields });
-        return reports.settled(context);
-      });
-      waitUntil?.(sending);
-    };
+  async function senderTo({ id, resourceId }: Thread): Promise<(report: Report) => void> {
+    const [reports, context] = [new Reports({ waitUntil }), await contexts.of('thread', id)];
+    reports.after(context, () => contexts.prepareThread(id, resourceId)).catch(console.error);
+    // Mastra chooses the prompt, so no call calibrates.
+    return (report) => reports.send(context, { ...report, calibrate: false });
   }
   function close(state: State, report: Report | undefined): void {
     state.open = undefined;
@@ -49,10 +39,10 @@ export function usageProcessor(
   }
   return {
     id: 'fastpaca-usage',
-    processLLMRequest({ requestContext, model, ...args }) {
+    async processLLMRequest({ requestContext, model, ...args }) {
       const state: State = args.state;
       const memory = requestContext?.get('MastraMemory') as { thread?: Thread } | undefined;
-      if (memory?.thread) state.send ??= senderTo(memory.thread);
+      if (memory?.thread) state.send ??= await senderTo(memory.thread);
       close(state, state.open);
       state.open = { provider: model.provider, model: model.modelId };
     },

@@ -3,9 +3,7 @@
  * from the usage of their run. None calibrates, as a prompt has the run's items beside the window.
  */
 import type { Model, ModelRequest, ModelResponse, RequestUsage, Usage } from '@openai/agents';
-import { randomId, type Context } from '../../client/context.ts';
-import type { ContextInfo } from '../../client/types.ts';
-import { ifExists } from '../history.ts';
+import type { Context } from '../../client/context.ts';
 import { Reports, type Report, type UsageOptions } from '../usage.ts';
 
 type Counts = Pick<RequestUsage, 'inputTokens' | 'outputTokens'> & { inputTokensDetails?: unknown };
@@ -15,7 +13,6 @@ export type Names = Pick<Report, 'model' | 'provider'>;
 
 /** A failed run never claims its metered calls, so the oldest are dropped. */
 const METERED_MAX = 1000;
-const INFO_MS_MAX = 10_000;
 /** By a run's usage, which its sub-agents share: their bills, and the first unreported call. */
 const runs = new WeakMap<Usage, { readonly bills: Set<RunBill>; next: number }>();
 const keyOf = (usage: Counts): string => `${usage.inputTokens} ${usage.outputTokens}`;
@@ -46,10 +43,9 @@ export class RunBill {
     }
   }
 
-  send({ id, ...call }: Report): void {
-    const named = { ...call, id: id && id !== 'FAKE_ID' ? id : randomId() };
-    if (call.version === undefined) void this.#reports.after(this.#context, () => this.#open());
-    this.#reports.send(this.#context, { ...named, calibrate: false });
+  send(call: Report): void {
+    // A first run writes after its calls, or never, and they need a context too.
+    this.#reports.send(this.#context, { ...call, create: true, calibrate: false });
   }
 
   meter(model: Model, names: Names): Model {
@@ -67,7 +63,7 @@ export class RunBill {
           if ((error as Error | null)?.name === 'ModelBehaviorError') call.note({});
           throw error;
         } finally {
-          await call.end();
+          call.end();
         }
       },
       async *getStreamedResponse(request: ModelRequest) {
@@ -79,15 +75,13 @@ export class RunBill {
             yield event;
           }
         } finally {
-          await call.end();
+          call.end();
         }
       },
     });
   }
 
   #begin(request: ModelRequest, names: Names) {
-    // Read now, as the run's write may overtake the report.
-    const info = this.#open();
     let call: Report | undefined;
     const note = ({ id, usage, rawUsage, providerData }: Answer): void => {
       if (usage) this.#metered = [...this.#metered.slice(-METERED_MAX), keyOf(usage)];
@@ -103,21 +97,12 @@ export class RunBill {
         usage: usage ? { ...usage, inputTokensDetails: details, raw } : (raw ?? call?.usage),
       };
     };
-    const end = async (): Promise<void> => {
+    const end = (): void => {
       if (call === undefined && !request.signal?.aborted) return;
-      const { version } = (await info) ?? {};
-      this.send({ ...call, version, provider: names.provider, model: call?.model ?? names.model });
+      this.send({ ...call, provider: names.provider, model: call?.model ?? names.model });
     };
     const modelSettings = { ...request.modelSettings, preserveRawUsage: true };
     return { request: { ...request, modelSettings }, note, end };
-  }
-
-  /** A first run writes after its calls, or never, and they need a context too. */
-  #open(): Promise<ContextInfo | undefined> {
-    const context = this.#context;
-    return ifExists(() => context.info({ signal: AbortSignal.timeout(INFO_MS_MAX) }), undefined)
-      .then((found) => found ?? context.update(context.settings ?? {}))
-      .catch(() => undefined);
   }
 
   #claim(call: Counts): boolean {
