@@ -15,6 +15,10 @@ const CALLS = new Set([
   'listContexts', 'searchMessages', 'searchRecent', 'forkContext', 'getMessages', 'getTail', 'findMessages', 'recall',
   'openDraft', 'getWindow', 'compact', 'reportUsage', 'listCosts', 'sumCosts', 'getAccess', 'createToken',
 ]);
+/** Calls whose answer has a named schema, or no type in the client. */
+const REQUEST_ONLY = new Set(['listContexts', 'forkContext', 'getMessages', 'getTail', 'findMessages', 'openDraft', 'getWindow', 'compact']);
+/** Members that the generator writes for every call, and that say nothing. */
+const EMPTY_MEMBER = /^ {8,12}(header|path|cookie|requestBody)\?: never;\n|^ +headers: \{\n +\[name: string\]: unknown;\n +\};\n/gm;
 
 interface Operation {
   readonly operationId: string;
@@ -22,14 +26,15 @@ interface Operation {
   readonly responses: Record<string, object>;
 }
 
-/** Only what is used: the named schemas, and the requests and successes of CALLS, without headers. */
-function used(document: { readonly paths: Record<string, Record<string, Operation>>; readonly components: object }): object {
+/** Only what is used: the named schemas of the API's own calls, and the queries, bodies and successes of CALLS. */
+function used(document: { readonly paths: Record<string, Record<string, Operation>>; readonly components: { readonly schemas: object } }): object {
   const paths = Object.entries(document.paths).map(([path, calls]) => {
     const kept = Object.entries(calls).filter(([, { operationId }]) => CALLS.has(operationId));
     const successes = (all: Record<string, object>): object => Object.fromEntries(Object.entries(all).filter(([status]) => Number(status) < 300).map(([status, one]) => [status, { ...one, headers: undefined }]));
-    return [path, Object.fromEntries(kept.map(([method, operation]) => [method, { ...operation, parameters: operation.parameters.filter((one) => one.in !== 'header'), responses: successes(operation.responses) }]))];
+    return [path, Object.fromEntries(kept.map(([method, operation]) => [method, { ...operation, parameters: operation.parameters.filter((one) => one.in === 'query'), responses: REQUEST_ONLY.has(operation.operationId) ? undefined : successes(operation.responses) }]))];
   });
-  return { ...document, components: { ...document.components, headers: undefined }, paths: Object.fromEntries(paths) };
+  const schemas = Object.fromEntries(Object.entries(document.components.schemas).filter(([name]) => name !== 'OpenAIError'));
+  return { ...document, components: { schemas }, paths: Object.fromEntries(paths) };
 }
 
 test('sdk/src/client/api.ts is in step with the OpenAPI document', async (t) => {
@@ -40,7 +45,7 @@ test('sdk/src/client/api.ts is in step with the OpenAPI document', async (t) => 
   // Before it are the paths, whose calls have names in `operations` too.
   const types = code.slice(code.indexOf('export interface components'));
   // Editors and TypeDoc show a description without its tag as the text of the comment.
-  const text = HEADER + types.replaceAll('@description ', '').replace(/^ +\* Format: date-time\n/gm, '');
+  const text = HEADER + types.replaceAll('@description ', '').replace(/^ +\* Format: date-time\n/gm, '').replace(EMPTY_MEMBER, '');
   if (process.env['UPDATE_TYPES'] === '1') await writeFile(FILE, text);
   assert.equal(await readFile(FILE, 'utf8'), text, 'run UPDATE_TYPES=1 npx node --test test/sdk/types.test.ts');
 });

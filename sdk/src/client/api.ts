@@ -50,18 +50,6 @@ export interface components {
         } & {
             [key: string]: unknown;
         };
-        /** An error of /v1/conversations. */
-        OpenAIError: {
-            error: {
-                message: string;
-                /** @enum {string} */
-                type: "invalid_request_error" | "server_error";
-                /** As `path` of Error. */
-                param: string | null;
-                /** @enum {string} */
-                code: "invalid_request" | "invalid_context_id" | "invalid_json" | "unauthorized" | "forbidden" | "context_not_found" | "draft_not_found" | "not_found" | "message_not_found" | "conflict" | "message_exists" | "context_exists" | "context_tombstoned" | "context_purged" | "idempotency_conflict" | "claim_held" | "draft_ended" | "archive_off" | "would_lose_quorum" | "payload_too_large" | "unsupported_media_type" | "rate_limited" | "overloaded" | "raft_unavailable" | "timeout" | "archive_unavailable" | "issuer_unavailable" | "read_only" | "internal";
-            };
-        };
         /**
          * @example {
          *       "strategy": "last_n",
@@ -776,28 +764,8 @@ export interface operations {
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
             };
-            header?: never;
-            path?: never;
-            cookie?: never;
         };
-        requestBody?: never;
-        responses: {
-            /** Done. */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": {
-                        contexts: (components["schemas"]["Context"] & {
-                            /** With include=last_message. */
-                            last_message?: components["schemas"]["Message"] | null;
-                        })[];
-                        next_cursor: string | null;
-                    };
-                };
-            };
-        };
+        responses: never;
     };
     searchMessages: {
         parameters: {
@@ -819,17 +787,10 @@ export interface operations {
                 /** next_cursor of the previous page; absent: the first page. */
                 cursor?: string;
             };
-            header?: never;
-            path?: never;
-            cookie?: never;
         };
-        requestBody?: never;
         responses: {
             /** Done. */
             200: {
-                headers: {
-                    [name: string]: unknown;
-                };
                 content: {
                     "application/json": {
                         results: {
@@ -872,17 +833,10 @@ export interface operations {
                 /** next_cursor of the previous page; absent: the first page. */
                 cursor?: string;
             };
-            header?: never;
-            path?: never;
-            cookie?: never;
         };
-        requestBody?: never;
         responses: {
             /** Done. */
             200: {
-                headers: {
-                    [name: string]: unknown;
-                };
                 content: {
                     "application/json": {
                         results: {
@@ -923,12 +877,6 @@ export interface operations {
     forkContext: {
         parameters: {
             query?: never;
-            header?: never;
-            path: {
-                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
-                id: string;
-            };
-            cookie?: never;
         };
         requestBody: {
             content: {
@@ -950,17 +898,7 @@ export interface operations {
                 };
             };
         };
-        responses: {
-            /** Created. */
-            201: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Context"];
-                };
-            };
-        };
+        responses: never;
     };
     getMessages: {
         parameters: {
@@ -984,32 +922,8 @@ export interface operations {
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
             };
-            header?: never;
-            path: {
-                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
-                id: string;
-            };
-            cookie?: never;
         };
-        requestBody?: never;
-        responses: {
-            /** Done. */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": {
-                        messages: components["schemas"]["Message"][];
-                        version: number;
-                        next_seq: number | null;
-                        /** Present if the former contents of one message exceed the page: the replaced_before that reads the older ones. */
-                        next_replaced_before?: number;
-                    };
-                    "application/x-ndjson": components["schemas"]["Message"];
-                };
-            };
-        };
+        responses: never;
     };
     getTail: {
         parameters: {
@@ -1025,27 +939,8 @@ export interface operations {
                 /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
                 after_version?: number;
             };
-            header?: never;
-            path: {
-                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
-                id: string;
-            };
-            cookie?: never;
         };
-        requestBody?: never;
-        responses: {
-            /** Done. */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": {
-                        messages: components["schemas"]["Message"][];
-                    };
-                };
-            };
-        };
+        responses: never;
     };
     findMessages: {
         parameters: {
@@ -1061,37 +956,8 @@ export interface operations {
                 /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
                 after_version?: number;
             };
-            header?: never;
-            path: {
-                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
-                id: string;
-            };
-            cookie?: never;
         };
-        requestBody?: never;
-        responses: {
-            /** Done. */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": {
-                        messages: {
-                            seq: number;
-                            role: string;
-                            snippet: string;
-                            /**
-                             * RFC 3339, UTC, milliseconds.
-                             */
-                            inserted_at: string;
-                        }[];
-                        /** to_seq for the older messages; null if all were searched. */
-                        next_to_seq: number | null;
-                    };
-                };
-            };
-        };
+        responses: never;
     };
     recall: {
         parameters: {
@@ -1117,17 +983,10 @@ export interface operations {
                 /** Adds the words of each message that match. */
                 include?: "matches";
             };
-            header?: never;
-            path?: never;
-            cookie?: never;
         };
-        requestBody?: never;
         responses: {
             /** Done. */
             200: {
-                headers: {
-                    [name: string]: unknown;
-                };
                 content: {
                     "application/json": {
                         passages: {
@@ -1162,12 +1021,6 @@ export interface operations {
     openDraft: {
         parameters: {
             query?: never;
-            header?: never;
-            path: {
-                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
-                id: string;
-            };
-            cookie?: never;
         };
         requestBody?: {
             content: {
@@ -1191,20 +1044,7 @@ export interface operations {
                 };
             };
         };
-        responses: {
-            /** Created. */
-            201: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": {
-                        draft: string;
-                        offset: number;
-                    };
-                };
-            };
-        };
+        responses: never;
     };
     getWindow: {
         parameters: {
@@ -1248,35 +1088,12 @@ export interface operations {
                 /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
                 after_version?: number;
             };
-            header?: never;
-            path: {
-                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
-                id: string;
-            };
-            cookie?: never;
         };
-        requestBody?: never;
-        responses: {
-            /** Done. */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": components["schemas"]["Window"] | components["schemas"]["ProviderWindow"] | components["schemas"]["ResponsesWindow"] | components["schemas"]["GeminiWindow"] | components["schemas"]["Explanation"];
-                };
-            };
-        };
+        responses: never;
     };
     compact: {
         parameters: {
             query?: never;
-            header?: never;
-            path: {
-                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
-                id: string;
-            };
-            cookie?: never;
         };
         requestBody: {
             content: {
@@ -1306,29 +1123,11 @@ export interface operations {
                 };
             };
         };
-        responses: {
-            /** Done. */
-            200: {
-                headers: {
-                    [name: string]: unknown;
-                };
-                content: {
-                    "application/json": {
-                        version: number;
-                    };
-                };
-            };
-        };
+        responses: never;
     };
     reportUsage: {
         parameters: {
             query?: never;
-            header?: never;
-            path: {
-                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
-                id: string;
-            };
-            cookie?: never;
         };
         requestBody: {
             content: {
@@ -1381,9 +1180,6 @@ export interface operations {
         responses: {
             /** Done. */
             200: {
-                headers: {
-                    [name: string]: unknown;
-                };
                 content: {
                     "application/json": {
                         /** Provider tokens per counted token; 1 before the first report. */
@@ -1418,17 +1214,10 @@ export interface operations {
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
             };
-            header?: never;
-            path?: never;
-            cookie?: never;
         };
-        requestBody?: never;
         responses: {
             /** Done. */
             200: {
-                headers: {
-                    [name: string]: unknown;
-                };
                 content: {
                     "application/json": {
                         rows: {
@@ -1483,20 +1272,10 @@ export interface operations {
                 /** `stale` answers from the local replica, even without quorum; X-Applied-Index is its log position. */
                 consistency?: "linearizable" | "stale";
             };
-            header?: never;
-            path: {
-                /** Context id: 1 to 256 bytes of UTF-8 without control characters, percent-encoded. */
-                id: string;
-            };
-            cookie?: never;
         };
-        requestBody?: never;
         responses: {
             /** Done. */
             200: {
-                headers: {
-                    [name: string]: unknown;
-                };
                 content: {
                     "application/json": {
                         calls: {
@@ -1599,17 +1378,10 @@ export interface operations {
     getAccess: {
         parameters: {
             query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
         };
-        requestBody?: never;
         responses: {
             /** Done. */
             200: {
-                headers: {
-                    [name: string]: unknown;
-                };
                 content: {
                     "application/json": {
                         /** @enum {string} */
@@ -1641,9 +1413,6 @@ export interface operations {
     createToken: {
         parameters: {
             query?: never;
-            header?: never;
-            path?: never;
-            cookie?: never;
         };
         requestBody: {
             content: {
@@ -1677,9 +1446,6 @@ export interface operations {
         responses: {
             /** Created. */
             201: {
-                headers: {
-                    [name: string]: unknown;
-                };
                 content: {
                     "application/json": {
                         token: string;
