@@ -166,7 +166,7 @@ export class Context {
     return this.#send({ method: 'POST', path: '/compact/claim', body: { ttl_seconds, claim }, signal });
   }
 
-  /** Reports the tokens that the provider counted for a window, so that budgets use its tokens. `calibrate: false` and `step` make it a bill only. After "context too long", send the size that the error names with `refused: true`: the next window fits. `create: true` creates the context as an append does. */
+  /** Reports the tokens that the provider counted for a window, so that budgets use its tokens. `calibrate: false` and `step` make it a bill only. After "context too long", send the size that the error names with `refused: true`: the next window fits. */
   usage(usage: Usage, { signal }: CallOptions = {}): Promise<Calibration> {
     const create = usage.create === true && this.#settings !== null ? settingsBody(this.#settings) : usage.create;
     return this.#send({ method: 'POST', path: '/usage', body: { ...usage, create }, signal });

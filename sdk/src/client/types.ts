@@ -91,7 +91,10 @@ export interface GeminiWindow extends WindowFacts {
 }
 type Found = AnswerOf<'searchMessages', 200>['results'][number];
 export interface SearchResult extends Found {}
-export interface Usage extends BodyOf<'reportUsage'> {}
+export interface Usage extends Omit<BodyOf<'reportUsage'>, 'create'> {
+  /** Creates the context if there is none, with the settings of this object. */
+  create?: boolean;
+}
 export interface Calibration extends AnswerOf<'reportUsage', 200> {}
 export interface CostsOptions extends QueryOf<'listCosts'>, CallOptions {}
 export interface Costs extends AnswerOf<'listCosts', 200> {}
