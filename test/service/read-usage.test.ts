@@ -43,6 +43,13 @@ const WRITING = {
     prompt_tokens_details: { cached_tokens: 300, cache_write_tokens: 200 },
     completion_tokens: 50,
   },
+  LiteLLM: {
+    prompt_tokens: 1000,
+    prompt_tokens_details: { cached_tokens: 300 },
+    cache_read_input_tokens: 300,
+    cache_creation_input_tokens: 200,
+    completion_tokens: 50,
+  },
   Responses: {
     input_tokens: 1000,
     input_tokens_details: { cached_tokens: 300, cache_write_tokens: 200 },
@@ -116,6 +123,13 @@ const READING = {
     output_tokens: 20,
     total_tokens: 1050,
   },
+  'thinking beside a smaller output': {
+    input_tokens: 1000,
+    cache_read_tokens: 300,
+    output_tokens: 20,
+    output_reasoning_tokens: 30,
+  },
+  DeepSeek: { prompt_tokens: 1000, prompt_cache_hit_tokens: 300, completion_tokens: 50 },
   'raw before the digest': {
     inputTokens: 1,
     raw: { input_tokens: 700, cache_read_input_tokens: 300, output_tokens: 50 },
@@ -188,6 +202,7 @@ test('only an unknown provider, or the name of a protocol, leaves the price to t
     assertUsd(usd, listed(units, 'deepseek-chat'), provider);
   }
   assert.equal(await usdOf({ ...units, provider: 'groq', model: 'gpt-4o' }), null);
+  assert.equal(await usdOf({ ...units, provider: 'ollama.chat', model: 'deepseek-r1' }), null);
   const model = 'deepseek/deepseek-r1';
   const routed = listed(units, model, { providerId: 'openrouter' });
   const usage = { prompt_tokens: 1000, completion_tokens: 0, is_byok: false };
@@ -251,9 +266,9 @@ test("the Agents SDK's count of requests is no usage", async () => {
 
 test('a report that cannot be read is refused with its cause', async () => {
   const refusals: [ReportFields, string, RegExp][] = [
-    [{ id: 'a', usage: { words: 12 } }, 'usage', /only words/],
-    [{ id: 'a', usage: { prompt_tokens: -5, completion_tokens: 0 } }, 'usage', /no counts/],
-    [{ id: 'a', usage: { prompt_tokens: '12' } }, 'usage', /no counts/],
+    [{ id: 'a', usage: { words: 12 } }, 'usage', /has words/],
+    [{ id: 'a', usage: { prompt_tokens: 5, completion_tokens: -3 } }, 'usage', /no counts/],
+    [{ id: 'a', usage: { prompt_tokens: '12', completion_tokens: 3 } }, 'usage', /no counts/],
     [{ usage: { input_tokens: 0, output_tokens: 0 } }, 'usage', /only an id/],
     [{ usage: { input_tokens: 1e10, output_tokens: 0 } }, 'usage', /more than/],
     [{ usage: WRITING.Anthropic, input_tokens: 5 }, 'input_tokens', /not both/],

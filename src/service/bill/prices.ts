@@ -16,6 +16,8 @@ const WITH_PROVIDER = /^([^/:]+)[/:](.+)$/;
 const TAG = /:(?:free|latest|[\d.]+[bm]\b.*)$/;
 /** Programs reach other providers through the packages of these two, which then give their name. */
 const PROTOCOLS: readonly string[] = ['openai', 'anthropic'];
+/** Servers that run on the user's own machines. The maker's price does not apply. */
+const LOCAL = /^(?:ollama|llama[-_]?cpp|lm[-_]?studio|(?:hosted_)?vllm)/;
 const TOKEN_RATE = /^(?:(?:input|output|cache_read|cache_write(?:_1h)?)_mtok|requests_kcount)$/;
 const HOUR_SECONDS = 3600;
 /** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
@@ -132,6 +134,7 @@ export class Prices {
    * `isOwnModel`: false if the provider resells the model, and so lacks its maker's tiers.
    */
   #listed(name: string, provider: string): { listed?: ModelInfo; isOwnModel?: boolean } {
+    if (LOCAL.test(provider)) return {};
     const { calcPrice, findProvider } = this.#package;
     const find = (id: string, providerId?: string) =>
       calcPrice({}, id, providerId === undefined ? {} : { providerId });

@@ -67,11 +67,20 @@ const OTHER_SHAPES: readonly Readonly<Record<string, string>>[] = [
       .split(/\s+/)
       .map((name) => [`${name}_tokens`, `${name}_tokens`]),
   ),
-  // Codex, and servers that put the cached tokens beside OpenAI's counts.
+  // Codex, DeepSeek, and servers that put the cached tokens beside OpenAI's counts.
   {
     input_tokens: 'input_tokens prompt_tokens',
     output_tokens: 'output_tokens completion_tokens',
-    cache_read_tokens: 'cached_input_tokens cached_tokens',
+    cache_read_tokens: 'cached_input_tokens cached_tokens prompt_cache_hit_tokens',
+  },
+  // LiteLLM adds Anthropic's cache to OpenAI's counts, which include it.
+  {
+    input_tokens: 'prompt_tokens',
+    output_tokens: 'completion_tokens',
+    cache_read_tokens: 'cache_read_input_tokens',
+    cache_write_tokens: 'cache_creation_input_tokens',
+    cache_write_1h_tokens:
+      'prompt_tokens_details.cache_creation_token_details.ephemeral_1h_input_tokens',
   },
   // Ollama's own API.
   { input_tokens: 'prompt_eval_count', output_tokens: 'eval_count' },
@@ -111,6 +120,8 @@ export function readUsage(
   usage: JsonObject,
 ): ReadPass[] | null {
   const { raw, iterations } = usage;
+  // The extractors would skip such a count, or the whole shape.
+  if (Object.entries(usage).some(isBadCount)) return null;
   const inner = isObject(raw) ? readUsage(prices, provider, completed(raw, usage)) : null;
   if (inner !== null && inner.length > 0) return inner;
   const side = (Array.isArray(iterations) ? iterations : [])
@@ -147,12 +158,15 @@ function unitsOf(prices: PricePackage, provider: string, given: JsonObject): Uni
   let best: Units = {};
   for (const extractor of extractors) {
     const units = extract(prices, extractor, usage);
-    if (sizeOf(units) > sizeOf(best)) best = units;
+    if (sizeOf(units) > sizeOf(best) && (units['input_tokens'] || !best['input_tokens']))
+      best = units;
   }
   if ('promptTokenCount' in usage) return withOtherModels(best, usage);
   const { input_tokens: input = 0, output_tokens: output = 0 } = best;
-  // Some count thinking only in the total.
-  const total = Number(usage.total_tokens ?? usage.totalTokens);
+  // Some count thinking only in the total, or beside an output that is too small to include it.
+  const thinking = best['output_reasoning_tokens'] ?? 0;
+  const least = thinking > output ? input + output + thinking : 0;
+  const total = Math.max(least, Number(usage.total_tokens ?? usage.totalTokens) || 0);
   return input > 0 && total > input + output ? { ...best, output_tokens: total - input } : best;
 }
 
@@ -188,6 +202,10 @@ function extract(prices: PricePackage, extractor: Extractor, usage: JsonObject):
 
 function sizeOf(units: Units): number {
   return Object.values(units).filter((count) => count > 0).length;
+}
+
+function isBadCount([name, value]: [string, unknown]): boolean {
+  return /tokens?(?:_?count)?$/i.test(name) && (typeof value === 'string' || Number(value) < 0);
 }
 
 function hasCount(value: unknown): boolean {

@@ -162,7 +162,7 @@ async function passesOf(fields: ReportFields): Promise<{ provider: string; passe
   if (passes !== null) return { provider, passes: passes.map(consistent) };
   throw invalid(
     'usage',
-    `usage has no counts of tokens that the store knows, only ${shorten(Object.keys(usage).join(', '))}. Send the provider's own usage object, or input_tokens and output_tokens.`,
+    `usage has no counts of tokens that the store knows, or one is negative or a string. It has ${shorten(Object.keys(usage).join(', '))}. Send the provider's own usage object, or input_tokens and output_tokens.`,
   );
 }
 
