@@ -59,6 +59,11 @@ const FEATURES: Readonly<Record<string, Feature>> = {
     read: async (send) => pick((await send('GET', '/costs'))['calls'], ...Object.keys(BILL)),
     expected: [BILL],
   },
+  call: {
+    write: (send) => send('POST', '/usage', { id: 'call', provider: 'groq', create: true }),
+    read: async (send) => pick((await send('GET', '/costs'))['calls'], 'provider', 'unmeasured'),
+    expected: [{ provider: 'groq', unmeasured: true }],
+  },
   tenant: {
     write: (send) => append(send, { message: said('ours') }, TENANT),
     read: (send) => messages(send, '/messages', TENANT),

@@ -50,6 +50,12 @@ const WRITING = {
     cache_creation_input_tokens: 200,
     completion_tokens: 50,
   },
+  'our own names': {
+    input_tokens: 1000,
+    cached_tokens: 300,
+    cache_write_tokens: 200,
+    output_tokens: 50,
+  },
   Responses: {
     input_tokens: 1000,
     input_tokens_details: { cached_tokens: 300, cache_write_tokens: 200 },
@@ -130,6 +136,12 @@ const READING = {
     output_reasoning_tokens: 30,
   },
   DeepSeek: { prompt_tokens: 1000, prompt_cache_hit_tokens: 300, completion_tokens: 50 },
+  'a raw that is read in part': {
+    input_tokens: 1000,
+    cached_tokens: 300,
+    output_tokens: 50,
+    raw: { inputTokens: 1000, outputTokens: 50, cacheHits: 300 },
+  },
   'raw before the digest': {
     inputTokens: 1,
     raw: { input_tokens: 700, cache_read_input_tokens: 300, output_tokens: 50 },
@@ -234,6 +246,7 @@ test("Claude's side passes, searches and batches have their prices, and do not c
       { ...answer, server_tool_use: { web_search_requests: 3 } },
       listed({ ...answer, web_searches: 3 }, model),
     ],
+    [{ ...answer, web_searches: 3 }, listed({ ...answer, web_searches: 3 }, model)],
   ] as const;
   for (const [usage, usd] of reports) {
     assertUsd(await usdOf({ model, usage }), usd);
@@ -250,6 +263,8 @@ test("a report that tells the lifetime of its cache writes overrides the context
   assert.equal(await usdOf(report, bundled, 3600), 0.006);
   assert.equal(await usdOf({ ...report, cache_write_1h_tokens: 0 }, bundled, 3600), 0.00375);
   assert.equal(await usdOf({ ...report, cache_write_1h_tokens: 1000 }), 0.006);
+  const usage = { input_tokens: 1000, cache_write_tokens: 1000, cache_write_1h_tokens: 0 };
+  assert.equal(await usdOf({ model, usage }, bundled, 3600), 0.006);
 });
 
 test('audio has its own price', async () => {

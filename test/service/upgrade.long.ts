@@ -54,6 +54,7 @@ test('a mixed cluster serves and can go back; times and costs begin after the up
   await ask(a, 'billed');
   assert.equal((await chatOf(c, 'billed').info()).last_usage?.input_tokens, 500);
   await assert.rejects(chatOf(a, 'billed').costs(), /Finish the upgrade/);
+  await assert.rejects(chatOf(a, 'billed').usage({ id: 'call' }), /Finish the upgrade/);
   await assert.rejects(
     createClient({ baseUrl: a.url, retries: 0 }).undeleteContext('billed'),
     /Finish the upgrade/,

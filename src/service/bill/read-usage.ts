@@ -65,13 +65,17 @@ const OTHER_SHAPES: readonly Readonly<Record<string, string>>[] = [
     `input output cache_read cache_write cache_write_5m cache_write_1h input_audio output_audio
       cache_audio_read input_image output_image output_reasoning`
       .split(/\s+/)
-      .map((name) => [`${name}_tokens`, `${name}_tokens`]),
+      .map((name) => `${name}_tokens`)
+      .concat('web_searches', 'audio_seconds')
+      .map((name) => [name, name]),
   ),
   // Codex, DeepSeek, and servers that put the cached tokens beside OpenAI's counts.
   {
     input_tokens: 'input_tokens prompt_tokens',
     output_tokens: 'output_tokens completion_tokens',
     cache_read_tokens: 'cached_input_tokens cached_tokens prompt_cache_hit_tokens',
+    cache_write_tokens: 'cache_write_tokens',
+    cache_write_1h_tokens: 'cache_write_1h_tokens',
   },
   // LiteLLM adds Anthropic's cache to OpenAI's counts, which include it.
   {
@@ -123,7 +127,6 @@ export function readUsage(
   // The extractors would skip such a count, or the whole shape.
   if (Object.entries(usage).some(isBadCount)) return null;
   const inner = isObject(raw) ? readUsage(prices, provider, completed(raw, usage)) : null;
-  if (inner !== null && inner.length > 0) return inner;
   const side = (Array.isArray(iterations) ? iterations : [])
     .filter(isObject)
     .filter(({ type }) => SIDE_PASSES.includes(type));
@@ -131,6 +134,9 @@ export function readUsage(
     model: i > 0 && typeof pass['model'] === 'string' ? pass['model'] : '',
     units: unitsOf(prices, provider, pass),
   }));
+  // A `raw` in a shape of its own may be read only in part.
+  const isLacking = (name: string) => !inner?.[0]?.units[name] && passes[0]?.units[name];
+  if (inner?.[0] && !['input_tokens', 'cache_read_tokens'].some(isLacking)) return inner;
   if (passes.some(({ units }) => sizeOf(units) > 0)) return passes;
   // The Agents SDK counts its requests, also one that told no usage.
   return hasCount({ ...usage, requests: 0 }) ? null : [];

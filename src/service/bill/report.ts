@@ -199,13 +199,14 @@ function consistent({ model, units }: ReadPass): ReadPass {
   const byLifetime = count('cache_write_5m') + count('cache_write_1h');
   const written = Math.min(Math.max(count('cache_write'), byLifetime), count('input') - cached);
   const hour = Math.min(count('cache_write_1h'), written);
-  const { cache_write_5m_tokens: _, ...others } = units;
+  // Frameworks write zeros for the lifetimes that a provider did not tell.
+  const { cache_write_5m_tokens: _, cache_write_1h_tokens: __, ...others } = units;
   const whole = {
     input_tokens: count('input'),
     output_tokens: count('output'),
     cache_read_tokens: cached,
     cache_write_tokens: written,
-    ...((byLifetime > 0 || 'cache_write_1h_tokens' in units) && { cache_write_1h_tokens: hour }),
+    ...(byLifetime > 0 && { cache_write_1h_tokens: hour }),
   };
   return { model: nameIn(model), units: { ...others, ...whole } };
 }

@@ -171,6 +171,13 @@ describe('usage reports', () => {
     assert.deepEqual(await billed(), [100, 100, 200]);
   });
 
+  test('a call counts once if another session of its conversation has metered it', async () => {
+    const { options, billed } = start();
+    const agent = metered(shop(), new FastpacaSession(options));
+    await runner.run(agent, 'Hi', { session: new FastpacaSession(options) });
+    assert.deepEqual(await billed(), [100]);
+  });
+
   test('a session bills a model without meter beside one with it', async () => {
     const { options, billed } = start();
     const session = new FastpacaSession(options);

@@ -12,16 +12,16 @@ type Answer = { id?: Report['id']; usage?: Counts; rawUsage?: Fields; providerDa
 export type Names = Pick<Report, 'model' | 'provider'>;
 
 /** A failed run never claims its metered calls, so the oldest are dropped. */
-const METERED_MAX = 1000;
+const METERED_MAX = 10_000;
+/** Context and counts of each call that a wrapped model has reported. A run's usage has no ids. */
+const metered: string[] = [];
 /** By a run's usage, which its sub-agents share: their bills, and the first unreported call. */
 const runs = new WeakMap<Usage, { readonly bills: Set<RunBill>; next: number }>();
-const keyOf = (usage: Counts): string => `${usage.inputTokens} ${usage.outputTokens}`;
+const keyOf = (usage: Counts): string => ` ${usage.inputTokens} ${usage.outputTokens}`;
 
 export class RunBill {
   readonly #context: Context;
   readonly #reports: Reports;
-  /** Counts of the calls that a wrapped model has reported. A run's usage has no ids. */
-  #metered: string[] = [];
 
   constructor(context: Context, options: UsageOptions) {
     this.#context = context;
@@ -38,7 +38,7 @@ export class RunBill {
     runs.set(usage, { bills: run.bills.add(this), next: calls.length });
     for (const call of calls.slice(run.next)) {
       // The session reports its compactions itself. A refused attempt has no tokens.
-      if (call.endpoint === 'responses.compact' || keyOf(call) === '0 0') continue;
+      if (call.endpoint === 'responses.compact' || keyOf(call) === ' 0 0') continue;
       if (![...run.bills].some((bill) => bill.#claim(call))) payer.send({ version, usage: call });
     }
   }
@@ -84,7 +84,7 @@ export class RunBill {
   #begin(request: ModelRequest, names: Names) {
     let call: Report | undefined;
     const note = ({ id, usage, rawUsage, providerData }: Answer): void => {
-      if (usage) this.#metered = [...this.#metered.slice(-METERED_MAX), keyOf(usage)];
+      if (usage && metered.push(this.#context.id + keyOf(usage)) > METERED_MAX) metered.shift();
       // Only a provider's response or chunk has a model. The AI SDK's has `modelId`.
       const told = providerData?.['model'] ? providerData : undefined;
       const raw = rawUsage?.['raw'] ?? rawUsage ?? told?.['usage'];
@@ -106,7 +106,7 @@ export class RunBill {
   }
 
   #claim(call: Counts): boolean {
-    const index = this.#metered.indexOf(keyOf(call));
-    return index >= 0 && this.#metered.splice(index, 1).length > 0;
+    const index = metered.lastIndexOf(this.#context.id + keyOf(call));
+    return index >= 0 && metered.splice(index, 1).length > 0;
   }
 }
