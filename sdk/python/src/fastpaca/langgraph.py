@@ -88,8 +88,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
 
     def usage_handler(self, config: RunnableConfig) -> BaseCallbackHandler:
         """For the ``callbacks`` of a run in this thread: also reports calls that are stopped or never stored."""
-        thread_id = config["configurable"]["thread_id"]
-        return UsageHandler(self._context(self._blocking, thread_id), self._settings_of(thread_id), self._known)
+        return UsageHandler(self._context_to_write(self._blocking, config["configurable"]["thread_id"]), self._known)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         return run(self._get(self._blocking, config))

@@ -15,8 +15,6 @@ Call = tuple[str, dict[str, Any]]
 """The uuid of an entry, and its report."""
 
 TIME = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
-PROVIDERS = {"msg_bdrk_": "aws", "msg_vrtx_": "google", "gen-": "openrouter"}
-"""Only the start of an answer's id tells who served it."""
 
 
 def calls_of(added: Sequence[tuple[Entry, int]], session_id: str) -> list[Call]:
@@ -32,7 +30,6 @@ def calls_of(added: Sequence[tuple[Entry, int]], session_id: str) -> list[Call]:
             continue
         call_id = str(message.get("id") or entry.get("uuid") or f"version-{version}")
         report = calls[call_id][1] if call_id in calls else {"id": call_id, "version": version}
-        report["provider"] = next((name for start, name in PROVIDERS.items() if call_id.startswith(start)), None)
         report.update(model=message.get("model"), usage=message["usage"], at=time if TIME.fullmatch(time) else None)
         calls[call_id] = str(entry.get("uuid")), report
     return list(calls.values())

@@ -12,9 +12,7 @@ from langchain_core.callbacks import BaseCallbackHandler
 from langchain_core.messages import AIMessage, AIMessageChunk, BaseMessage
 from pydantic import BaseModel
 
-from .._context import AsyncContext
-from .._errors import FastpacaError
-from .._frameworks import ignore_missing
+from .._context import AsyncContext, api_settings
 from .._net import run
 from .usage import report_usage
 
@@ -57,8 +55,8 @@ class KnownAnswers:
 class UsageHandler(BaseCallbackHandler):
     """Reports calls as they end, whether or not their answers are stored."""
 
-    def __init__(self, context: AsyncContext, settings: Mapping[str, Any], known: KnownAnswers) -> None:
-        self._context, self._settings, self._known = context, settings, known
+    def __init__(self, context: AsyncContext, known: KnownAnswers) -> None:
+        self._context, self._known = context, known
         self._requests: dict[object, dict[str, Any]] = {}
 
     def on_chat_model_start(self, serialized: Any, messages: Any, *, run_id: Any, **call: Any) -> None:
@@ -80,17 +78,9 @@ class UsageHandler(BaseCallbackHandler):
 
     def _send(self, request: Mapping[str, Any], reports: list[dict[str, Any]]) -> None:
         for report in reports if request and self._known.is_on else ():
-            # The first call of a thread may end before its first write.
-            with contextlib.suppress(FastpacaError):
-                run(self._create())
             fields = {"provider": request["provider"], "model": report.get("model") or request["model"]}
-            run(report_usage(self._context, **report | fields))
-
-    async def _create(self) -> None:
-        with ignore_missing():
-            await self._context.info()
-            return
-        await self._context.update(**self._settings)
+            # The first call of a thread may end before its first write.
+            run(report_usage(self._context, create=api_settings(self._context._settings), **report | fields))
 
 
 def _report_of(answer: AIMessage) -> dict[str, Any] | None:

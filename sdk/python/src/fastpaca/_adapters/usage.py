@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import atexit
-import hashlib
 import logging
 from threading import Thread
 from typing import Any
 
+from .._append import given
 from .._context import AsyncContext
 from .._errors import FastpacaError
 from .._net import run
@@ -18,7 +18,6 @@ WAIT_MAX = 1.0
 """Seconds that a run waits for a node. It waits at all because a script may end after its last call."""
 REPEATS_MAX = 100
 """Reports that are repeated in the background; further failed ones are dropped."""
-NAME_CHARS_MAX = 256
 CANCELLED = "its report was cancelled"
 
 # Each with its context. The event loop keeps only weak references to its tasks.
@@ -26,14 +25,11 @@ _repeats: dict[object, AsyncContext] = {}
 
 
 async def report_usage(context: AsyncContext, *, outlives_cancel: bool = False, **report: Any) -> None:
-    """Takes the fields of ``usage``. ``context`` may be the inner one of a blocking client.
+    """Takes the fields of ``POST …/usage``. ``context`` may be the inner one of a blocking client.
     ``outlives_cancel``: a cancellation waits for one more attempt."""
-    # Gateways make long ids, which may differ only at their end.
-    if len(report.get("id") or "") > NAME_CHARS_MAX:
-        report["id"] = hashlib.sha256(report["id"].encode()).hexdigest()
-    report = {name: value[:NAME_CHARS_MAX] if isinstance(value, str) else value for name, value in report.items()}
+    path, body = f"{context._path}/usage", given(**report)
     try:
-        await AsyncContext(context._transport.without_retries(WAIT_MAX), context.id, {}).usage(**report)
+        await context._transport.without_retries(WAIT_MAX).send("POST", path, body=body)
     except asyncio.CancelledError:
         if outlives_cancel:
             await report_usage(context, **report)
@@ -43,15 +39,15 @@ async def report_usage(context: AsyncContext, *, outlives_cancel: bool = False, 
     except Exception as error:
         is_transient = isinstance(error, FastpacaError) and (error.code == "unreachable" or error.status in TRANSIENT)
         if is_transient and len(_repeats) < REPEATS_MAX:
-            _repeat_in_background(context, report)
+            _repeat_in_background(context, path, body)
         else:
             _log_loss(context, error)
 
 
-def _repeat_in_background(context: AsyncContext, report: dict[str, Any]) -> None:
+def _repeat_in_background(context: AsyncContext, path: str, body: dict[str, Any]) -> None:
     async def repeat() -> None:
         try:
-            await context.usage(**report)
+            await context._transport.send("POST", path, body=body)
         except Exception as error:
             _log_loss(context, error)
         _repeats.pop(worker, None)
