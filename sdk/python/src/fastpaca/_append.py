@@ -79,5 +79,10 @@ def given(**fields: Any) -> dict[str, Any]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
+def arguments(parameters: Mapping[str, Any]) -> dict[str, Any]:
+    """The given arguments of a method, by their names in the API. Pass ``locals()`` in its first statement."""
+    return given(**{name.rstrip("_"): value for name, value in parameters.items() if name != "self"})
+
+
 def time_text(time: str | date | None) -> str | None:
     return time.isoformat() if isinstance(time, date) else time

@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 import httpx
 
-from ._append import given, time_text
+from ._append import arguments, given, time_text
 from ._context import AsyncContext, context_path
 from ._net import AsyncioNet, Net
 from ._pools import Pools
@@ -120,15 +120,7 @@ class AsyncClient:
     ) -> AsyncIterator[ContextInfo]:
         """Finds contexts, for example the newest of a user: ``metadata={"user_id": …}, order="updated_at",
         limit=20``."""
-        query = {
-            "prefix": prefix,
-            "status": status,
-            "order": order,
-            "direction": direction,
-            "include": include,
-            "consistency": consistency,
-        }
-        return self._pages("/contexts", "contexts", query, metadata, limit)
+        return self._pages("/contexts", "contexts", **arguments(locals()))
 
     def search(
         self,
@@ -140,7 +132,7 @@ class AsyncClient:
     ) -> AsyncIterator[SearchResult]:
         """Searches the text of archived messages, best matches first. ``prefix``: only in contexts whose id starts
         with it."""
-        return self._pages("/search", "results", {"q": text, "prefix": prefix}, metadata, limit)
+        return self._pages("/search", "results", metadata, limit, q=text, prefix=prefix)
 
     async def recall(
         self,
@@ -244,21 +236,13 @@ class AsyncClient:
         await self._transport.close()
 
     async def _pages(
-        self, path: str, name: str, query: Mapping[str, Any], metadata: Mapping[str, Any] | None, limit: int | None
+        self, path: str, name: str, metadata: Mapping[str, Any] | None = None, limit: int | None = None, **query: Any
     ) -> AsyncIterator[Any]:
-        filters = _metadata_filters(metadata or {})
+        query |= _metadata_filters(metadata or {})
         cursor, left = None, limit
         while left is None or left > 0:
-            page = await self._transport.send(
-                "GET",
-                path,
-                query={
-                    **query,
-                    **filters,
-                    "limit": PAGE_MAX if left is None else min(left, PAGE_MAX),
-                    "cursor": cursor,
-                },
-            )
+            size = PAGE_MAX if left is None else min(left, PAGE_MAX)
+            page = await self._transport.send("GET", path, query={**query, "limit": size, "cursor": cursor})
             for entry in page[name]:
                 yield entry
             left = None if left is None else left - len(page[name])

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from datetime import datetime
 from typing import Any, Literal, overload
 
-from ._append import append, given, keyed, time_text, with_bytes, write
+from ._append import append, arguments, given, keyed, time_text, with_bytes, write
 from ._compaction import Messages, compact_with
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
@@ -106,25 +106,8 @@ class AsyncContext:
         consistency: str | None = None,
     ) -> Window:
         """The messages to send to the model, within the token budget. ``for_``: in the request format of a provider."""
-        window = await self._get(
-            "/context",
-            {
-                "for": for_,
-                "dialect": dialect,
-                "cache": cache,
-                "budget_tokens": budget_tokens,
-                "full": full,
-                "if_version": if_version,
-                "at_version": at_version,
-                "config_revision": config_revision,
-                "turns": turns,
-                "shorten": shorten,
-                "after_version": after_version,
-                "attachments": attachments,
-                "consistency": consistency,
-            },
-        )
-        return with_bytes(window, {"for": for_, "attachments": attachments})
+        query = arguments(locals())
+        return with_bytes(await self._get("/context", query), query)
 
     async def messages(
         self,
@@ -139,18 +122,10 @@ class AsyncContext:
         consistency: str | None = None,
     ) -> AsyncIterator[Message]:
         """All messages in order, page by page. ``limit``: at most so many. ``parts="items"``: as OpenAI items."""
+        options = arguments(locals())
         following: int | None = from_seq
         while following is not None and (limit is None or limit > 0):
-            query = {
-                "from_seq": following,
-                "to_seq": to_seq,
-                "after_version": after_version,
-                "include": include,
-                "parts": parts,
-                "limit": limit,
-                "attachments": attachments,
-                "consistency": consistency,
-            }
+            query = {**options, "from_seq": following, "limit": limit}
             page = await self._get("/messages", query)
             messages, oldest = page["messages"], page
             while before := oldest.get("next_replaced_before"):
@@ -174,16 +149,7 @@ class AsyncContext:
         consistency: str | None = None,
     ) -> list[Message]:
         """The newest messages, oldest first."""
-        page = await self._get(
-            "/tail",
-            {
-                "offset": offset,
-                "limit": limit,
-                "after_version": after_version,
-                "attachments": attachments,
-                "consistency": consistency,
-            },
-        )
+        page = await self._get("/tail", arguments(locals()))
         return page["messages"]
 
     async def find(
@@ -335,24 +301,7 @@ class AsyncContext:
         Reports with one ``id`` are one call; without numbers, the call is unmeasured. With the ``version`` of the
         window that was sent, budgets use the provider's tokens, unless ``calibrate`` is false. After "context too long",
         send the size that the error names with ``refused=True``: the next window fits."""
-        body = given(
-            id=id,
-            provider=provider,
-            usage=usage,
-            service_tier=service_tier,
-            version=version,
-            input_tokens=input_tokens,
-            output_tokens=output_tokens,
-            cached_tokens=cached_tokens,
-            cache_write_tokens=cache_write_tokens,
-            cache_write_1h_tokens=cache_write_1h_tokens,
-            tool_tokens=tool_tokens,
-            model=model,
-            at=time_text(at),
-            step=step,
-            calibrate=calibrate,
-            refused=refused,
-        )
+        body = arguments(locals()) | given(at=time_text(at))
         return await self._transport.send("POST", f"{self._path}/usage", body=body)
 
     async def costs(
@@ -360,8 +309,7 @@ class AsyncContext:
     ) -> Costs:
         """A page of the calls reported with ``usage``: what the prompt cache missed and why. The sums cover all
         pages."""
-        query = given(from_version=from_version, limit=limit, cursor=cursor)
-        return await self._transport.send("GET", f"{self._path}/costs", query=query)
+        return await self._get("/costs", arguments(locals()))
 
     def draft(
         self,

@@ -13,7 +13,7 @@ from typing import Any, overload
 from urllib.parse import unquote
 
 from ._append import append
-from ._errors import FastpacaError
+from ._errors import ignore
 from ._keep_alive import KeepAlive
 from ._nodes import group_of
 from ._sender import BATCH_BYTES_MAX, CHUNKS_MAX, Batch, Caller, Outbox, sender_of
@@ -138,11 +138,8 @@ class AsyncDraft:
         draft_id = await find(self._transport, self._drafts, self.id)
         if draft_id is None:
             return
-        try:
+        with ignore("draft_ended"):
             await self._transport.send("POST", f"{self._drafts}/{segment(draft_id)}/stop")
-        except FastpacaError as error:
-            if error.code != "draft_ended":
-                raise
 
     async def delete(self) -> None:
         """Ends the draft without a message."""

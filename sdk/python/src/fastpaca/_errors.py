@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any, Literal
 
 Outcome = Literal["not_applied", "unknown"]
@@ -53,6 +55,16 @@ class FastpacaError(Exception):
 
 def _restore(message: str, facts: dict[str, Any]) -> FastpacaError:
     return FastpacaError(message, **facts)
+
+
+@contextmanager
+def ignore(*codes: str) -> Iterator[None]:
+    """Leaves the block if a call is refused with one of the codes."""
+    try:
+        yield
+    except FastpacaError as error:
+        if error.code not in codes:
+            raise
 
 
 def refusal(url: str, status: int, request_id: str | None, body: bytes) -> FastpacaError:

@@ -1,14 +1,16 @@
-"""Reads and conversions that the adapters for Pydantic AI, Google ADK and Claude's agents share."""
+"""Arguments, reads and conversions that the adapters share."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Literal
 
-from ._context import AsyncContext
-from ._errors import FastpacaError
+from ._blocking import Client, Context, client_over
+from ._client import AsyncClient
+from ._context import AsyncContext, api_settings
+from ._errors import ignore
+from ._net import AsyncioNet
 from ._types import Message
 
 History = Literal["window", "all"]
@@ -21,24 +23,42 @@ OPENING = "[The conversation shown begins with the assistant.]"
 """User text before a window whose question was cut. Providers want the user to speak first."""
 
 
+def async_client(client: Client | AsyncClient | None) -> AsyncClient:
+    """The same client for asyncio; by default that of ``FASTPACA_URL``."""
+    return client_over(AsyncioNet(), client)
+
+
+def async_context(
+    context: str | Context | AsyncContext,
+    client: Client | AsyncClient | None = None,
+    settings: Mapping[str, Any] | None = None,
+) -> AsyncContext:
+    """A context for asyncio, from an id or either kind of context. ``settings`` override its own."""
+    if isinstance(context, str):
+        return async_client(client).context(context, **api_settings(settings or {}))
+    inner = context._inner if isinstance(context, Context) else context
+    if not isinstance(inner, AsyncContext):
+        raise TypeError(f"The context is {context!r}. Pass an id or client.context(id).")
+    if client is not None:
+        raise TypeError(f"{context!r} has a client already. Leave out client.")
+    merged = api_settings(inner._settings) | api_settings(settings or {})
+    return AsyncContext(inner._transport.over(AsyncioNet()), inner.id, merged)
+
+
 def checked_history(history: History) -> History:
     if history not in ("window", "all"):
         raise ValueError(f"history is {history!r}. Pass 'window' or 'all'.")
     return history
 
 
-@contextmanager
-def ignore_missing() -> Iterator[None]:
-    """Leaves the block if the context does not exist."""
-    try:
-        yield
-    except FastpacaError as error:
-        if error.code != "context_not_found":
-            raise
+async def find_message(context: AsyncContext, message_id: str) -> Message | None:
+    with ignore("context_not_found", "message_not_found"):
+        return await context.get(message_id)
+    return None
 
 
 async def read_log(context: AsyncContext) -> list[Message]:
-    with ignore_missing():
+    with ignore("context_not_found"):
         return [message async for message in context.messages()]
     return []
 

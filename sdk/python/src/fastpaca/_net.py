@@ -11,24 +11,9 @@ import contextlib
 import sys
 import time
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator
-from typing import Any, Protocol, TypeVar
+from typing import Any, TypeVar
 
 T = TypeVar("T")
-
-
-class Net(Protocol):
-    is_async: bool
-
-    async def sleep(self, seconds: float) -> None: ...
-
-    async def call(self, function: Callable[[], T], discard: Callable[[T], None] | None = None) -> T:
-        """Calls a blocking function. ``discard`` gets a result that arrives after a cancellation."""
-
-    async def within(self, seconds: float, call: Coroutine[Any, Any, T]) -> T:
-        """Raises ``TimeoutError`` for a late call. A blocking call must limit its own waits."""
-
-    async def gather(self, calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
-        """All results, in order. With asyncio the calls run at the same time."""
 
 
 def run(call: Any) -> Any:
@@ -57,6 +42,7 @@ class BlockingNet:
         return function()
 
     async def within(self, seconds: float, call: Coroutine[Any, Any, T]) -> T:
+        """A blocking call must limit its own waits."""
         return await call
 
     async def gather(self, calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
@@ -70,6 +56,8 @@ class AsyncioNet:
         await asyncio.sleep(seconds)
 
     async def call(self, function: Callable[[], T], discard: Callable[[T], None] | None = None) -> T:
+        """Calls a blocking function. ``discard`` gets a result that arrives after a cancellation."""
+
         def clean_up(task: asyncio.Task[T]) -> None:
             if not task.cancelled() and task.exception() is None and discard:
                 discard(task.result())
@@ -82,6 +70,7 @@ class AsyncioNet:
             raise
 
     async def within(self, seconds: float, call: Coroutine[Any, Any, T]) -> T:
+        """Raises ``TimeoutError`` for a late call."""
         if sys.version_info >= (3, 11):
             # wait_for can swallow a cancellation before Python 3.12.
             async with asyncio.timeout(seconds):
@@ -94,3 +83,6 @@ class AsyncioNet:
 
     async def gather(self, calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
         return await asyncio.gather(*calls)
+
+
+Net = BlockingNet | AsyncioNet

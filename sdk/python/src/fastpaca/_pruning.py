@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._context import AsyncContext
-from ._errors import FastpacaError
+from ._errors import FastpacaError, ignore
 from ._types import Message
 
 Key = tuple[str, str]
@@ -115,14 +115,11 @@ class ThreadIndex:
                     raise
 
     async def _delete(self, seq: int, marker: dict[str, Any] | None) -> None:
-        try:
+        with ignore("message_not_found"):
             if marker is None:
                 await self.context.remove(seq, erase=True)
             else:
                 await self.context.replace(seq, _marker(marker))
-        except FastpacaError as error:
-            if error.code != "message_not_found":
-                raise
 
 
 def _marker(metadata: dict[str, Any]) -> dict[str, Any]:

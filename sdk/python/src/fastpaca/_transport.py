@@ -124,36 +124,27 @@ class Transport:
 
     def over(self, net: Net) -> Transport:
         """The same nodes, key and pools for the other kind of caller."""
-        transport = copy.copy(self)
-        transport.net = net
-        return transport
+        return self._copy(net=net)
 
     def without_retries(self, timeout: float) -> Transport:
         """The same nodes, key and pools. Each node is asked once, for at most ``timeout`` seconds."""
-        transport = copy.copy(self)
-        transport._timeout = min(timeout, self._timeout)
-        transport._retries = 0
-        return transport
+        return self._copy(_timeout=min(timeout, self._timeout), _retries=0)
 
     def impatient(self) -> Transport:
         """For calls that readers of a draft wait for: a node that hangs is left soon."""
-        transport = copy.copy(self)
-        transport._timeout = min(IMPATIENT_TIMEOUT, self._timeout)
-        return transport
+        return self._copy(_timeout=min(IMPATIENT_TIMEOUT, self._timeout))
 
     def for_tenant(self, name: str) -> Transport:
         """The same nodes, key and pools in another tenant."""
-        transport = copy.copy(self)
-        transport._tenant = _checked_tenant(name)
-        transport._borrows_pools = True
-        return transport
+        return self._copy(_tenant=_checked_tenant(name), _borrows_pools=True)
 
     def with_current_key(self) -> Transport:
         """For calls that another thread or task makes for this caller."""
-        if not callable(self._key):
-            return self
+        return self._copy(_key=self._key()) if callable(self._key) else self
+
+    def _copy(self, **changes: object) -> Transport:
         transport = copy.copy(self)
-        transport._key = self._key()
+        vars(transport).update(changes)
         return transport
 
     def credential(self) -> tuple[Key, str | None] | None:

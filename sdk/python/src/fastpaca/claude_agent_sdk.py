@@ -10,14 +10,13 @@ from weakref import WeakValueDictionary
 
 from claude_agent_sdk import SessionKey, SessionListSubkeysKey, SessionStore, SessionStoreEntry, SessionStoreListEntry
 
-from ._adapter import async_client
 from ._adapters.claude_calls import calls_of, without_copies
 from ._adapters.claude_entries import NAME, batches, decode, encode, name_of, unique
 from ._adapters.usage import report_usage
 from ._blocking import Client
 from ._client import AsyncClient
-from ._errors import FastpacaError
-from ._frameworks import epoch_seconds, ignore_missing, read_log
+from ._errors import FastpacaError, ignore
+from ._frameworks import async_client, epoch_seconds, read_log
 from ._types import ContextInfo
 
 FAILURES_MAX = 10_000
@@ -56,7 +55,7 @@ class FastpacaSessionStore(SessionStore):
         context = self._client.context(context_id, **settings)
         async with self._lock(context_id):
             info = None
-            with ignore_missing():
+            with ignore("context_not_found"):
                 info = await context.info()
             # A deleted session may have had another owner.
             if info is None or info["message_count"] == 0:
@@ -109,7 +108,7 @@ class FastpacaSessionStore(SessionStore):
                 await self.delete({**key, "subpath": subpath})
         context = self._client.context(self._id(key))
         async with self._lock(context.id):
-            with ignore_missing():
+            with ignore("context_not_found"):
                 await context.rewind(0, erase=True)
                 await context.update(metadata=_metadata(key))
 

@@ -35,15 +35,14 @@ from google.adk.tools.base_toolset import BaseToolset
 from google.adk.tools.function_tool import FunctionTool
 from google.adk.tools.tool_context import ToolContext
 
-from ._adapter import async_client
 from ._adapters.adk_events import NAME, Json, decode, delta_of, encode, timestamp_of
 from ._adapters.adk_window import decode_window, is_hidden
 from ._adapters.usage import report_usage
 from ._blocking import Client
 from ._client import AsyncClient
 from ._context import AsyncContext
-from ._errors import FastpacaError
-from ._frameworks import APPEND_MAX, LAYOUT, History, checked_history, ignore_missing, layout_of, read_log
+from ._errors import FastpacaError, ignore
+from ._frameworks import APPEND_MAX, LAYOUT, History, async_client, checked_history, layout_of, read_log
 from ._oversize import save_rest
 from ._types import Message
 from .tools import RecallTools
@@ -145,7 +144,7 @@ class FastpacaSessionService(BaseSessionService):
     async def delete_session(self, *, app_name: str, user_id: str, session_id: str) -> None:
         """Erases the session. Its id stays usable, and the state of its app and user remains."""
         context = self._context((app_name, user_id, session_id.strip()))
-        with ignore_missing():
+        with ignore("context_not_found"):
             await self._client.delete_context(context.id, purge=True, keep_id=True)
 
     async def get_user_state(self, *, app_name: str, user_id: str) -> Json:
@@ -302,7 +301,7 @@ async def _reveal(context: AsyncContext, session: Session, invocation_id: str) -
 
 async def _version_if_current(context: AsyncContext, session: Session) -> int:
     version, tail = 0, []
-    with ignore_missing():
+    with ignore("context_not_found"):
         version = (await context.info())["version"]
         tail = await context.get_tail(limit=1, attachments="links")
     if not tail:

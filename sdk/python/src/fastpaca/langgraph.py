@@ -43,8 +43,8 @@ from ._adapters.usage import report_usage
 from ._blocking import Client, client_over
 from ._client import AsyncClient
 from ._context import AsyncContext
-from ._errors import FastpacaError
-from ._frameworks import ignore_missing
+from ._errors import FastpacaError, ignore
+from ._frameworks import find_message
 from ._net import AsyncioNet, BlockingNet, iterate, run
 from ._pruning import Entry, ThreadIndex
 from ._types import Message
@@ -360,7 +360,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
 
     async def _delete(self, client: AsyncClient, thread_id: str) -> None:
         self._regions.clear()
-        with ignore_missing():
+        with ignore("context_not_found"):
             await client.delete_context(f"{self._prefix}{thread_id}", purge=True, keep_id=True)
 
     async def _get(self, client: AsyncClient, config: RunnableConfig) -> CheckpointTuple | None:
@@ -477,12 +477,7 @@ class _Log:
     async def find(self, message_id: str) -> Message | None:
         if message_id in self._by_id:
             return await self.whole(self._by_id[message_id])
-        try:
-            return await self._context.get(message_id)
-        except FastpacaError as error:
-            if error.code not in ("message_not_found", "context_not_found"):
-                raise
-            return None
+        return await find_message(self._context, message_id)
 
     async def span(self, first: int, last: int) -> Sequence[Message]:
         seqs = range(first, min(last, self._end) + 1)
@@ -492,7 +487,7 @@ class _Log:
 
     async def backwards(self) -> AsyncIterator[Message]:
         last = 0
-        with ignore_missing():
+        with ignore("context_not_found"):
             last = self._end = (await self._context.info())["last_seq"]
         while last > 0:
             page = await self.span(max(1, last - PAGE + 1), last)

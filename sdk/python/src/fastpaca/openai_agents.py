@@ -8,15 +8,14 @@ from collections.abc import Mapping
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
-from ._adapter import async_context
 from ._adapters.agents_calls import UNANSWERED as UNANSWERED
 from ._adapters.agents_calls import reopened, with_valid_ids
 from ._adapters.agents_usage import RunBill
 from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
-from ._errors import FastpacaError
-from ._frameworks import LAYOUT, ignore_missing
+from ._errors import FastpacaError, ignore
+from ._frameworks import LAYOUT, async_context
 from ._oversize import save_rest
 from ._types import Message, NewMessage
 
@@ -89,7 +88,7 @@ class FastpacaSession:
         """The runner passes ``wrapper`` only if all four methods take it."""
         await self._bill.follow(wrapper)
         limit = self._limit(limit)
-        with ignore_missing():
+        with ignore("context_not_found"):
             # The runner checks its own writes with a limit, and must then get the log.
             if limit is None and await self._uses_window():
                 return await self._window()
@@ -107,14 +106,11 @@ class FastpacaSession:
     async def pop_item(self, *, wrapper: RunContextWrapper[Any] | None = None) -> TResponseInputItem | None:
         while messages := await self._newest():
             items = await self._items_of(messages)
-            try:
+            # Somebody else may have taken it.
+            with ignore("message_not_found"):
                 await self._context.remove(messages[0]["seq"])
                 if items:
                     return items[-1]
-            except FastpacaError as error:
-                # Somebody else has taken it.
-                if error.code != "message_not_found":
-                    raise
         return None
 
     async def clear_session(self, *, wrapper: RunContextWrapper[Any] | None = None) -> None:
@@ -149,12 +145,9 @@ class FastpacaSession:
             stored = [message async for message in self._context.messages(from_seq=read[0]["seq"])]
             if stored[: len(read)] != read:
                 break
-            try:
+            with ignore("conflict"):
                 await self._context.rewind(0, [*replacement, *stored[len(read) :]], if_version=version)
                 return True
-            except FastpacaError as error:
-                if error.code != "conflict":
-                    raise
         raise FastpacaError(
             f"Session {session_id} changed during its compaction. Compact it again.", code="conflict", status=409
         )
@@ -209,7 +202,7 @@ class FastpacaSession:
     async def _newest(self, limit: int | None = 1) -> list[Message]:
         if limit is not None and limit <= 0:
             return []
-        with ignore_missing():
+        with ignore("context_not_found"):
             if limit is not None and limit <= TAIL_MAX:
                 return await self._context.get_tail(limit=limit)
             return [message async for message in self._context.messages()][-(limit or 0) :]

@@ -14,7 +14,6 @@ from pydantic_ai.capabilities import AgentNode, CapabilityOrdering, WrapRunHandl
 from pydantic_ai.messages import ModelMessage, ModelRequest, repair_messages
 from pydantic_ai.models import ModelRequestContext
 
-from ._adapter import async_context
 from ._adapters.pydantic_messages import (
     decode,
     decode_for_run,
@@ -30,7 +29,8 @@ from ._adapters.pydantic_usage import Meter
 from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
-from ._frameworks import History, checked_history, ignore_missing, read_log
+from ._errors import ignore
+from ._frameworks import History, async_context, checked_history, read_log
 from ._oversize import save_rest
 from ._types import Window
 
@@ -81,15 +81,12 @@ class FastpacaHistory(Meter):
 
     async def clear(self) -> None:
         """Erases all messages. The id stays usable."""
-        with ignore_missing():
+        with ignore("context_not_found"):
             await self._context.rewind(0, erase=True)
 
     def get_ordering(self) -> CapabilityOrdering:
         # Other history processors get the window, which would otherwise undo their work.
         return CapabilityOrdering(position="outermost")
-
-    async def for_run(self, ctx: RunContext[Any]) -> FastpacaHistory:
-        return copy(self)
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
         if ctx.messages and not any(map(ui_id_of, ctx.messages)):
@@ -100,7 +97,7 @@ class FastpacaHistory(Meter):
         turn = last_requests(ctx.messages)
         self._question_id = await begin_turn(self._context, turn)
         stored: list[ModelMessage] = []
-        with ignore_missing():
+        with ignore("context_not_found"):
             stored = await self._load(None)
         self._remember(stored)
         ctx.messages[:] = [*stored, *new_requests(stored, turn)]
@@ -236,9 +233,6 @@ class FastpacaHistory(Meter):
 
 class FastpacaUsage(Meter):
     """For an agent that a tool runs: reports its model calls to the context of the run around it."""
-
-    async def for_run(self, ctx: RunContext[Any]) -> FastpacaUsage:
-        return copy(self)
 
     async def prepare_model_request(
         self, ctx: RunContext[Any], request_context: ModelRequestContext

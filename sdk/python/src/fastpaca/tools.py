@@ -9,11 +9,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from types import EllipsisType
 from typing import Any, NamedTuple
 
-from ._adapter import async_client, async_context
 from ._blocking import Client, Context
 from ._client import AsyncClient, recall_scope
 from ._context import AsyncContext
 from ._errors import FastpacaError
+from ._frameworks import async_client, async_context
 from ._net import BlockingNet, run
 from ._transport import encode
 

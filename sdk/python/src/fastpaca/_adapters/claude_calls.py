@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from .._client import AsyncClient
-from .._errors import FastpacaError
+from .._frameworks import find_message
 from .claude_entries import message_id_of
 
 Entry = Mapping[str, Any]
@@ -45,15 +45,12 @@ async def without_copies(
     is_fork = None
     for root in known + roots:
         async for other in client.contexts(prefix=prefix, metadata={"claude_root": str(root)}):
-            try:
-                is_fork = is_fork or other["id"] != info["id"] or None
-                # Copies come first.
-                while calls and other["id"] != info["id"]:
-                    await client.context(other["id"]).get(message_id_of(calls[0][0]))
-                    calls = calls[1:]
-            except FastpacaError as error:
-                if error.status != 404:
-                    raise
+            is_fork = is_fork or other["id"] != info["id"] or None
+            # Copies come first.
+            while calls and other["id"] != info["id"]:
+                if not await find_message(client.context(other["id"]), message_id_of(calls[0][0])):
+                    break
+                calls = calls[1:]
     if roots:
         body = {"metadata": {"claude_root": roots[-1], "claude_fork": is_fork}}
         context = client.context(info["id"])

@@ -13,6 +13,7 @@ from pydantic_ai.messages import ModelMessage, ModelRequest, ModelResponse, Tool
 
 from .._context import AsyncContext
 from .._errors import FastpacaError
+from .._frameworks import find_message
 from .._types import Message
 from .pydantic_messages import encode
 
@@ -42,10 +43,10 @@ async def begin_turn(context: AsyncContext, turn: list[ModelRequest]) -> str | N
 async def _take_back(context: AsyncContext, message_id: str, prompt: Any) -> str:
     """Takes back a question that the user regenerates or edits, and all behind it. Returns a free id."""
     conflicts = 0
-    while await _find(context, message_id):
+    while await find_message(context, message_id):
         # The decision must hold for the version that is rewound.
         version = (await context.info())["version"]
-        if not (message := await _find(context, message_id)):
+        if not (message := await find_message(context, message_id)):
             break
         if _last_prompt(message["parts"]) == prompt and await _is_overtaken(context, message):
             # A late retry has no answer to replace. It is a new question, whose id its own repeats find.
@@ -72,15 +73,6 @@ async def _is_overtaken(context: AsyncContext, question: Message) -> bool:
         if _last_prompt(message["parts"]) is not None:
             return True
     return False
-
-
-async def _find(context: AsyncContext, message_id: str) -> Message | None:
-    try:
-        return await context.get(message_id)
-    except FastpacaError as error:
-        if error.code in ("context_not_found", "message_not_found"):
-            return None
-        raise
 
 
 def _last_prompt(parts: Sequence[Mapping[str, Any]]) -> Any:

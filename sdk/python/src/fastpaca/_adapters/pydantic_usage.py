@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from asyncio import CancelledError
 from copy import copy
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 from uuid import uuid4
 
 import anyio
@@ -15,6 +15,8 @@ from pydantic_core import to_jsonable_python
 
 from .._context import AsyncContext
 from .usage import report_usage
+
+M = TypeVar("M")
 
 
 class Ended(NamedTuple):
@@ -39,6 +41,9 @@ class Meter(AbstractCapability[Any]):
     @classmethod
     def get_serialization_name(cls) -> None:
         return None
+
+    async def for_run(self: M, ctx: RunContext[Any]) -> M:
+        return copy(self)
 
     async def wrap_run(self, ctx: RunContext[Any], *, handler: WrapRunHandler) -> AgentRunResult[Any]:
         # Concurrent runs may add to a usage that was passed in.
