@@ -10,7 +10,7 @@ from typing import Any
 
 import anyio
 from pydantic_ai import AgentRunResult, RunContext, UserError, UserPromptNode
-from pydantic_ai.capabilities import AgentNode, CapabilityOrdering, WrapRunHandler
+from pydantic_ai.capabilities import AbstractCapability, AgentNode, CapabilityOrdering, WrapRunHandler
 from pydantic_ai.messages import ModelMessage, ModelRequest, repair_messages
 from pydantic_ai.models import ModelRequestContext
 
@@ -38,7 +38,7 @@ _bill: ContextVar[AsyncContext | None] = ContextVar("fastpaca_bill", default=Non
 """Billed context of the enclosing run that has a ``FastpacaHistory``."""
 
 
-class FastpacaHistory(Meter):
+class FastpacaHistory(Meter, AbstractCapability[Any]):
     """Keeps one conversation: ``agent.run(question, capabilities=[FastpacaHistory(context)])``.
 
     ``context`` is a ``client.context(…)``, or an id for ``client``, by default that of
@@ -56,6 +56,7 @@ class FastpacaHistory(Meter):
         history: History = "window",
         report_usage: bool = True,
     ) -> None:
+        super().__init__()
         self._reports_usage = report_usage
         self._history = checked_history(history)
         self._context = async_context(context, client, settings)
@@ -231,10 +232,10 @@ class FastpacaHistory(Meter):
         return outdated
 
 
-class FastpacaUsage(Meter):
+class FastpacaUsage(Meter, AbstractCapability[Any]):
     """For an agent that a tool runs: reports its model calls to the context of the run around it."""
 
-    async def prepare_model_request(
+    async def before_model_request(
         self, ctx: RunContext[Any], request_context: ModelRequestContext
     ) -> ModelRequestContext:
         if not any(isinstance(other, FastpacaHistory) for other in ctx.capabilities.values()):

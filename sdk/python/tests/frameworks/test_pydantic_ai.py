@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 from pydantic_ai import Agent, BinaryContent, DeferredToolRequests, ModelHTTPError, RunContext, Tool, UserError
 from pydantic_ai.capabilities import Hooks, ProcessHistory
-from pydantic_ai.exceptions import FallbackExceptionGroup, ModelRetry, RetryModelRequest
+from pydantic_ai.exceptions import FallbackExceptionGroup, ModelRetry, RetryModelRequest, SkipModelRequest
 from pydantic_ai.messages import (
     FilePart,
     InstructionPart,
@@ -315,6 +315,17 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         await self.ask(self.agent(capabilities=[Hooks(after_model_request=judge)]), "Hi")
         calls = [Call("claude-sonnet-4-6", 1, 1), Call("claude-sonnet-4-6", 2, 2)]
         await assert_billed(0, calls, self.client, self.context.id)
+
+    async def test_a_cached_response_is_not_billed(self) -> None:
+        def cached(*_: Any) -> Any:
+            raise SkipModelRequest(ModelResponse([TextPart("rain")], model_name="claude-sonnet-4-6"))
+
+        async def expert() -> str:
+            inner = self.agent(capabilities=[FastpacaUsage(), Hooks(before_model_request=cached)])
+            return (await inner.run("Hi")).output
+
+        await self.ask(self.agent(expert), "Weather?")
+        await assert_billed(0, [Call("claude-sonnet-4-6", 1, 1)] * 2, self.client, self.context.id)
 
     async def test_a_shared_usage_is_not_billed_twice(self) -> None:
         is_asked, is_answered = asyncio.Event(), asyncio.Event()

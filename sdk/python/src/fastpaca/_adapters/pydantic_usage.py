@@ -10,6 +10,7 @@ from uuid import uuid4
 import anyio
 from pydantic_ai import AgentRunResult, FallbackExceptionGroup, ModelAPIError, ModelMessage, ModelResponse, RunContext
 from pydantic_ai.capabilities import AbstractCapability, AgentNode, WrapModelRequestHandler, WrapRunHandler
+from pydantic_ai.exceptions import SkipModelRequest
 from pydantic_ai.models import ModelRequestContext
 from pydantic_core import to_jsonable_python
 
@@ -32,11 +33,12 @@ class Ended(NamedTuple):
 class Meter(AbstractCapability[Any]):
     """Uses hooks only: durable agents refuse a capability that wraps their model."""
 
-    _billed: AsyncContext | None = None
-    """A subclass sets it when a request goes to the model."""
-    _window_version: int | None = None
-    _is_window = False
-    _ended: Ended | None = None
+    def __init__(self) -> None:
+        self._billed: AsyncContext | None = None
+        """A subclass sets it when a request goes to the model."""
+        self._window_version: int | None = None
+        self._is_window = False
+        self._ended: Ended | None = None
 
     @classmethod
     def get_serialization_name(cls) -> None:
@@ -116,6 +118,9 @@ class Meter(AbstractCapability[Any]):
 def _listed_calls(ended: Ended) -> list[ModelResponse]:
     # A response that continues a suspended one includes its usage, which an earlier run has reported.
     if any(isinstance(last, ModelResponse) and last.usage.total_tokens for last in ended.request.messages[-1:]):
+        return []
+    # A hook gave its own response, for example from a cache.
+    if isinstance(ended.outcome, SkipModelRequest):
         return []
     # A response that a hook has made up names no model.
     found = [each for each in (ended.outcome, *ended.history[ended.length :]) if isinstance(each, ModelResponse)]
