@@ -242,6 +242,11 @@ class Bills(unittest.TestCase):
             asyncio.run(Runner.run(agent, "Hi", session=session))
         self.assertEqual(self.stored(self.name), self.script.ledger)
 
+    def test_a_call_counts_once_if_another_session_of_its_context_has_metered_it(self) -> None:
+        agent = self.agent.clone(model=FastpacaSession(self.name).meter(self.agent.model))
+        asyncio.run(Runner.run(agent, "Hi", session=FastpacaSession(self.name)))
+        self.assertEqual(self.stored(self.name), self.script.ledger)
+
     def test_a_sub_agent_with_its_own_session_has_its_own_bill(self) -> None:
         inner = self.agent.clone(model=agents.OpenAIResponsesModel("small", self.openai))
         self.agent.tools = [inner.as_tool("research", "Research.", session=FastpacaSession(f"{self.name}-inner"))]

@@ -14,8 +14,9 @@ from typing import Any
 from .._context import AsyncContext
 from .usage import report_usage
 
-METERED_MAX = 1000
-"""A failed run never claims its metered calls, so the oldest are dropped."""
+_metered: deque[tuple[str, int, int]] = deque(maxlen=10_000)
+"""Context and counts of each call that a wrapped model has reported. A run's usage has no ids. A failed run never
+claims its calls, so the oldest are dropped."""
 _runs: dict[int, tuple[list[RunBill], int]] = {}
 """By the ``id`` of a run's usage, which its sub-agents share: their bills, and the first unreported call."""
 
@@ -24,8 +25,7 @@ class RunBill:
     def __init__(self, context: AsyncContext | None) -> None:
         """Without a context, nothing is sent."""
         self._context = context
-        # Counts of the calls that a wrapped model has reported. A run's usage has no ids.
-        self._metered: deque[tuple[int, int]] = deque(maxlen=METERED_MAX)
+        self._id = context.id if context else ""
 
     async def follow(self, wrapper: Any, version: int | None = None) -> None:
         """Reports a run's new calls. Those that it had when a session first saw it are from before a pause."""
@@ -39,8 +39,8 @@ class RunBill:
         _runs[key] = bills, len(calls)
         for call in calls[first:]:
             counts = call.input_tokens, call.output_tokens
-            if bill := next((each for each in bills if counts in each._metered), None):
-                bill._metered.remove(counts)
+            if bill := next((each for each in bills if (each._id, *counts) in _metered), None):
+                _metered.remove((bill._id, *counts))
             elif any(counts):
                 # The calls before a sub-agent begins are its caller's.
                 await (bills[0] if version is None else self)._send(call, version=version)
@@ -93,7 +93,7 @@ class RunBill:
             if responses:
                 told = getattr(responses[-1], "__dict__", {})
                 if usage := told.get("usage"):
-                    self._metered.append((usage.input_tokens, usage.output_tokens))
+                    _metered.append((self._id, usage.input_tokens, usage.output_tokens))
                 # Only a stream of the Responses API tells its tier. Otherwise the requested one applies.
                 asked = {
                     **(getattr(settings, "extra_args", None) or {}),
