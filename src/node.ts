@@ -12,6 +12,7 @@ import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts'
 import { Bill, ContextService, Listing, LongReads, messageExporter, Recall, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
+import type * as Models from './models/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
 import type { Config } from './config/config.ts';
 import { readPricesFile, type OwnPrices } from './config/prices-file.ts';
@@ -77,7 +78,8 @@ export class Node {
       cluster = new ClusterNode({ ...base, address, fatal, restart });
       cluster.checkFormats();
       const access = await openAccess(base, cluster);
-      const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster)) };
+      const models = config.upstream === null ? null : await import('./models/index.ts');
+      const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster), models) };
       metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
       await services.ingest.warmUp();
       const app = await serve(base, cluster, services);
@@ -104,10 +106,11 @@ export class Node {
 
   private async stopAll(): Promise<void> {
     const { app, cluster } = this;
-    const { streams, connections, ingest, longReads, backups, webhook, erasure, expiry, archive, authenticator, audit } = this.services;
+    const { streams, connections, ingest, longReads, backups, webhook, summaries, erasure, expiry, archive, authenticator, audit } = this.services;
     const { storage, tls, traces } = this.base;
     // Clients reconnect to other nodes while this node transfers its leaderships.
     const streamsClosed = streams.close();
+    await summaries?.close();
     let serverClosed: Promise<void> | undefined;
     let threadsClosed: Promise<unknown> | undefined;
     await stopServing({
@@ -182,7 +185,7 @@ async function openAccess({ config, logger, metrics, identity }: Base, { keys, v
 }
 
 /** Step 3: the service room, streams and background jobs. */
-function buildServices({ config, logger, metrics, storage, identity, prices }: Base, cluster: ClusterNode, archive: Archive | null) {
+function buildServices({ config, logger, metrics, storage, identity, prices }: Base, cluster: ClusterNode, archive: Archive | null, models: typeof Models | null) {
   const { host, router, links: network, machine, clock, view } = cluster;
   const leads = (group: number): boolean => host.isLeader(group);
   const now = (): number => clock.now();
@@ -233,7 +236,8 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archive?.reader ?? null, logger });
   const expiry = new Expiry({ host, storage, router, logger, now });
-  const jobs = () => [archive?.flushes.job.report() ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), storage.scrubberHealth()];
+  const summaries = models && config.upstream && models.openSummaries(config.upstream, { store, leads, logger, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) });
+  const jobs = () => [archive?.flushes.job.report() ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
   machine.subscribe({ draftRenewed: (context, draft) => expiry.renewDraft(context, draft) });
   machine.subscribe({
@@ -247,6 +251,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     },
     applied: (group, context, header, call) => {
       recent.applied(group, context, header);
+      summaries?.notice(group, context, header);
       if (call !== undefined) void bill.add({ group, context, header, call });
     },
     restored: (group) => {
@@ -262,6 +267,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     jobs,
     led: (group) => {
       webhook?.takeOver(group);
+      summaries?.takeOver(group);
       erasure.check(group);
     },
     joined: (clusterId) => {
@@ -271,7 +277,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, erasure, expiry };
+  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, erasure, expiry };
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */

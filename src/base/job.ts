@@ -9,7 +9,15 @@
 import { ApiError, messageOf } from './errors.ts';
 import { pause } from './pause.ts';
 
-export const JOB_NAMES = ['archive', 'expiry', 'erasure', 'webhook', 'scrubber', 'backup'] as const;
+export const JOB_NAMES = [
+  'archive',
+  'expiry',
+  'erasure',
+  'webhook',
+  'summaries',
+  'scrubber',
+  'backup',
+] as const;
 export const JOB_STATES = ['ok', 'behind', 'failing', 'off'] as const;
 export type JobName = (typeof JOB_NAMES)[number];
 

@@ -107,6 +107,10 @@ export const VARIABLES = {
   FASTPACA_TLS_CLIENT_AUTH: { defaultText: 'none', meaning: 'Whether clients need a certificate from FASTPACA_TLS_CA: none or require. /health never needs one.' },
   FASTPACA_COMPACTION_WEBHOOK: { defaultText: '', meaning: 'http or https URL that gets a POST when a window needs compaction. Unset: none.', isSecret: true },
   FASTPACA_COMPACTION_WEBHOOK_SECRET: { defaultText: '', meaning: 'Key that signs webhook calls, 16 characters or more. Required with the webhook.', isSecret: true, refuseEmpty: true },
+  FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1. It writes summaries. Unset: the node calls no model." },
+  FASTPACA_UPSTREAM_KEY: { defaultText: '', meaning: 'Key of the upstream. A node that has it, and no keys of its own, starts only on loopback.', isSecret: true, refuseEmpty: true },
+  FASTPACA_SUMMARY_MODEL: { defaultText: '', meaning: "Model that writes summaries. Unset: each context's model, or else the upstream's only one." },
+  FASTPACA_SUMMARY_CONCURRENCY: { defaultText: '8', meaning: 'Calls for summaries that this node has under way at once.' },
 } as const satisfies Readonly<Record<string, Variable>>;
 
 type VariableName = keyof typeof VARIABLES;
@@ -179,6 +183,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     /** null: the archive is neither written nor read. */
     archiver: archiverConfig(from, env),
     webhook: webhookConfig(from),
+    upstream: upstreamConfig(from),
   });
 }
 
@@ -248,6 +253,17 @@ function otlpEndpoint(from: Reader): string | null {
   const url = from.optional('OTEL_EXPORTER_OTLP_ENDPOINT', /^https?:\/\/[^\s?#]+$/, allowed);
   if (url !== null && !URL.canParse(url)) throw from.bad('OTEL_EXPORTER_OTLP_ENDPOINT', allowed);
   return url;
+}
+
+function upstreamConfig(from: Reader) {
+  const allowed = 'a URL that starts with http:// or https://, without a user name';
+  const url = from.optional('FASTPACA_UPSTREAM_URL', /^https?:\/\/[^\s#]+$/, allowed);
+  const key = from.optional('FASTPACA_UPSTREAM_KEY', /^[!-~]+$/, 'visible ASCII characters without spaces');
+  const summaryModel = from.optional('FASTPACA_SUMMARY_MODEL', /^[!-~]{1,256}$/, 'the name of a model, without spaces');
+  const summaryConcurrency = from.integer('FASTPACA_SUMMARY_CONCURRENCY', 1, 1024);
+  if (url === null) return null;
+  if (!URL.canParse(url) || new URL(url).username !== '' || new URL(url).password !== '') throw from.bad('FASTPACA_UPSTREAM_URL', allowed);
+  return Object.freeze({ url, key, summaryModel, summaryConcurrency });
 }
 
 function webhookConfig(from: Reader): { readonly url: string; readonly secret: string } | null {

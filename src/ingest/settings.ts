@@ -1,6 +1,6 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
 import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
-import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, FLOOR_FORMAT, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
+import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, defaultConfig, FLOOR_FORMAT, LIFE_FORMAT, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { DIALECTS } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import { MASK_FIELDS, parseSavings, SAVINGS_FIELDS } from './savings.ts';
@@ -16,6 +16,8 @@ export interface PutSettings {
   readonly policy?: Policy;
   /** The client set policy.config.target_ratio, so mergeSettings must not lower it. */
   readonly targetRatioGiven?: boolean;
+  /** The policy has neither `limit` nor `cache`. */
+  readonly hasDefaultLimit?: boolean;
   /** JSON object text whose numbers survive a double. */
   readonly metadataText?: Uint8Array;
   readonly model?: string;
@@ -34,21 +36,26 @@ const METADATA = { type: 'object', additionalProperties: true } as const;
 const RATIO = { type: 'number', exclusiveMinimum: 0, maximum: 1 } as const;
 const TARGET_RATIO = { target_ratio: { ...RATIO, default: DEFAULT_POLICY.targetRatio, description: 'Share of token_budget that a compaction cuts to; at most trigger_ratio.' } } as const;
 const PIN = { pin: { type: 'boolean', default: true, description: 'Keep leading system messages and a replacement until everything else is gone.' } } as const;
-const LIMIT = { limit: { type: 'integer', minimum: 1, maximum: POLICY_LIMIT_MAX, default: DEFAULT_POLICY.limit } } as const;
+const LIMIT = { limit: { type: 'integer', minimum: 1, maximum: POLICY_LIMIT_MAX, default: POLICY_LIMIT_MAX } } as const;
 const SKIP_KINDS = { skip_kinds: { type: 'array', minItems: 1, maxItems: SKIP_KINDS_MAX, items: { type: 'string', minLength: 1, maxLength: 128 }, default: DEFAULT_SKIP_KINDS } } as const;
+const SUMMARY = {
+  instructions: { type: 'string', minLength: 1, maxLength: 8192, description: 'For the model that writes the summary; replaces the default.' },
+  summary_tokens: { type: 'integer', minimum: 16, maximum: 100_000, description: 'Size of the summary; absent: a fifth of token_budget, at most 4000. It gets at most three quarters of the target.' },
+} as const;
 
 /** Schema of a policy by its strategy. */
 export const POLICIES = {
   last_n: policySchema('last_n', { ...LIMIT, ...TARGET_RATIO, ...PIN, ...SAVINGS_FIELDS }),
   skip_parts: policySchema('skip_parts', { ...LIMIT, ...SKIP_KINDS, ...TARGET_RATIO, ...PIN, ...SAVINGS_FIELDS, ...MASK_FIELDS }),
   manual: policySchema('manual', PIN),
+  summary: policySchema('summary', { ...LIMIT, ...TARGET_RATIO, ...PIN, ...SAVINGS_FIELDS, ...SUMMARY }),
 } as const satisfies Readonly<Record<Strategy, Schema>>;
 
 export const PUT_BODY = {
   ...closed({
     token_budget: { type: 'integer', minimum: 1, maximum: 100_000_000, description: `${DEFAULT_CONFIG.tokenBudget} for a new context.` },
     trigger_ratio: { ...RATIO, description: `${DEFAULT_CONFIG.triggerRatio} for a new context, 1 if its policy has \`cache\`.` },
-    policy: { type: 'object', examples: [{ strategy: 'last_n', config: { limit: DEFAULT_POLICY.limit, target_ratio: DEFAULT_POLICY.targetRatio, pin: true } }] },
+    policy: { type: 'object', examples: [{ strategy: 'last_n', config: { target_ratio: DEFAULT_POLICY.targetRatio, pin: true } }] },
     metadata: METADATA,
     model: { type: ['string', 'null'], maxLength: 128, pattern: MODEL_NAME.source, description: "Selects the tokenizer and the dialect; null: the server's default." },
     dialect: { type: ['string', 'null'], enum: [...DIALECTS, null], description: 'Family of models that provider formats are fitted to; null: that of model.' },
@@ -100,16 +107,21 @@ export function parseMetadataPatch(body: Buffer, limits: { readonly depthMax: nu
  * follows trigger_ratio down. Throws ApiError invalid_request if one that it sets is above trigger_ratio.
  */
 export function mergeSettings(current: ContextConfig | null, settings: PutSettings): ContextConfig {
-  const before = current ?? DEFAULT_CONFIG;
+  const before = current ?? defaultConfig(LIFE_FORMAT);
+  // Clients send their settings again and again. That must not take the former default from a stored context.
+  const keepsLimit = settings.hasDefaultLimit === true && before.policy.limit === DEFAULT_POLICY.limit;
+  const policy = settings.policy === undefined ? before.policy : { ...settings.policy, ...(keepsLimit && { limit: before.policy.limit }) };
+  const tokenBudget = settings.tokenBudget ?? before.tokenBudget;
+  if ((settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
   // With `cache` the server chooses when to cut, anywhere within the budget.
   const isFree = current === null && settings.policy?.savings?.cache != null;
   const triggerRatio = settings.triggerRatio ?? (isFree ? 1 : before.triggerRatio);
   const dialect = settings.dialect ?? before.dialect;
   return {
     ...(dialect === undefined ? {} : { dialect }),
-    tokenBudget: settings.tokenBudget ?? before.tokenBudget,
+    tokenBudget,
     triggerRatio,
-    policy: fitTarget(settings.policy ?? before.policy, triggerRatio, settings.policy !== undefined && settings.targetRatioGiven === true),
+    policy: fitTarget(policy, triggerRatio, settings.policy !== undefined && settings.targetRatioGiven === true),
     metadataText: settings.metadataText ?? before.metadataText,
     model: settings.model ?? before.model,
     ttlSeconds: settings.ttlSeconds ?? before.ttlSeconds,
@@ -120,6 +132,7 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
 export function assertStorable({ policy, dialect }: Pick<PutSettings, 'policy' | 'dialect'>, format: number): void {
   const remedy = 'a newer version on every node. Finish the upgrade first.';
   if (policy?.savings !== undefined && format < SAVINGS_FORMAT) throw invalid('policy.config', `cache, mask and max_result_tokens need ${remedy}`);
+  if (policy?.strategy === 'summary' && format < LIFE_FORMAT) throw invalid('policy.strategy', `The policy summary needs ${remedy}`);
   if (dialect !== undefined && format < FLOOR_FORMAT) throw invalid('dialect', `dialect needs ${remedy}`);
 }
 
@@ -130,7 +143,7 @@ export function patchMetadataText(current: Uint8Array, patch: JsonObject): Buffe
   return text;
 }
 
-function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy; targetRatioGiven: boolean } {
+function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy; targetRatioGiven: boolean; hasDefaultLimit: boolean } {
   const { config: givenConfig, ...others } = given;
   // Clients may send an unset object as null.
   const value = givenConfig === null ? others : given;
@@ -138,17 +151,18 @@ function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy;
   validate({ type: 'string', enum: Object.keys(POLICIES) }, strategy, 'policy.strategy');
   const schema = POLICIES[strategy as Strategy];
   validate(schema, value, 'policy');
-  const { config = {} } = value as ValueOf<typeof POLICIES.skip_parts>;
+  const { config = {} } = value as ValueOf<typeof POLICIES.skip_parts> & ValueOf<typeof POLICIES.summary>;
   const policy = {
     strategy: strategy as Strategy,
-    limit: config.limit ?? (config.cache == null ? DEFAULT_POLICY.limit : POLICY_LIMIT_MAX),
+    limit: config.limit ?? POLICY_LIMIT_MAX,
     skipKinds: strategy === 'skip_parts' ? (config.skip_kinds ?? DEFAULT_SKIP_KINDS) : [],
     targetRatio: config.target_ratio ?? DEFAULT_POLICY.targetRatio,
     pin: config.pin ?? true,
     ...parseSavings(config),
+    ...(strategy === 'summary' && { summary: { instructions: config.instructions ?? '', tokens: config.summary_tokens ?? 0 } }),
   };
   const targetRatioGiven = config.target_ratio !== undefined;
-  return { policy: fitTarget(policy, triggerRatio, targetRatioGiven), targetRatioGiven };
+  return { policy: fitTarget(policy, triggerRatio, targetRatioGiven), targetRatioGiven, hasDefaultLimit: config.limit === undefined && config.cache == null };
 }
 
 function fitTarget(policy: Policy, triggerRatio: number, isGiven: boolean): Policy {

@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../raft/ports.ts';
 import type { ConfState, Entry, GroupId, SnapshotMeta } from '../../raft/types.ts';
-import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, summaryPlace, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
 import { commandBytes, unpackCommand } from '../ingest/index.ts';
 import { DamageError, type Storage } from '../storage/index.ts';
 import { ContextCache } from './context-cache.ts';
@@ -119,6 +119,7 @@ class GroupRows implements Rows {
     if (header === undefined) return false;
     const { window, lastSeq } = header;
     if (table === 'message') return key <= lastSeq && !isTrimmed(header, key);
+    if (-key === summaryPlace(window)) return true;
     const position = key - replacementKey(window.replacementVersion, 0);
     return window.replacementVersion > 0 && position >= 0 && position < window.replacementCount;
   }

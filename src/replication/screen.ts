@@ -23,6 +23,7 @@ const WITH_CONTENT = new Set<string | undefined>([
   'append',
   'edit',
   'compact',
+  'summarise',
   'attach',
   'draft_open',
   'draft_add',

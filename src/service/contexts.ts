@@ -22,6 +22,7 @@ import { decodeSettings } from './replica-reads.ts';
 import type { CompactionsQuery, Consistency, ExplainQuery, Freshness, MessagesQuery, ReadAnswer, SliceQuery, TailQuery, WindowAnswer, WindowQuery } from './queries.ts';
 import { accepted, contextNotFound, notApplied, replyError } from './reply-errors.ts';
 import { proposeRestoring } from './restored-messages.ts';
+import { Summaries } from './summaries.ts';
 import { assertUnderstood } from './windows.ts';
 import { cacheTtlOf, windowRequest, type WindowRequest, type Written } from './write-window.ts';
 
@@ -60,6 +61,7 @@ export class ContextService {
   readonly drafts: DraftService;
   readonly attachments: Attachments;
   readonly scanner: Scanner;
+  readonly summaries: Summaries;
   private readonly options: ContextServiceOptions;
   private readonly groupQueues = new Map<number, FairQueue>();
 
@@ -70,6 +72,12 @@ export class ContextService {
     this.attachments = new Attachments({
       propose: (id, command) => this.proposeInTurn(id, command, NO_CLIENT),
       read: (id, verb) => this.reads.read(id, verb, 'linearizable', NO_CLIENT),
+    });
+    this.summaries = new Summaries({
+      read: (id, verb, client) => this.reads.read(id, verb, 'linearizable', client),
+      propose: (command) => this.propose(command),
+      prepare: (id, body, client) => this.prepareCompaction(id, body, client),
+      assertSupported: () => this.deadlineWith(LIFE_FORMAT),
     });
     this.drafts = new DraftService({
       ...options.drafts,
@@ -171,13 +179,17 @@ export class ContextService {
 
   /** `body`: the request body, {"replacement":[…],"if_version"?,"keep_from_seq"?,"claim"?}. */
   async compact(id: string, body: Buffer, client: ClientName = NO_CLIENT): Promise<{ body: Buffer }> {
-    // Apply cannot check the model of this command, so it is read first: the count must not depend on the node.
-    const current = await this.settings(id);
-    if (current === null) throw await this.absent(id);
-    const format = await this.options.commandFormat(this.newDeadline());
-    const made = await this.prepare(id, body, { kind: 'compact', model: current.config.model, idempotencyKey: null, format }, client);
+    const { made } = await this.prepareCompaction(id, body, client);
     const { version } = accepted(id, 'compact', await this.proposeWithFiles(id, made, client, this.newDeadline()));
     return { body: Buffer.from(`{"version":${version}}\n`) };
+  }
+
+  /** Apply cannot check the model of such a command, so it is read first: the count must not depend on the node. */
+  private async prepareCompaction(id: string, body: Buffer, client: ClientName): Promise<{ made: MadeCommand; config: ContextConfig }> {
+    const { config } = (await this.settings(id)) ?? {};
+    if (config === undefined) throw await this.absent(id);
+    const format = await this.options.commandFormat(this.newDeadline());
+    return { config, made: await this.prepare(id, body, { kind: 'compact', model: config.model, idempotencyKey: null, format }, client) };
   }
 
   /** Gives one worker the exclusive right to compact until the claim expires. */

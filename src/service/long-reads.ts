@@ -44,7 +44,7 @@ export class LongReads {
 
   /** `rows` for a read on the main thread: `get` throws TooLong once the read has cost too much. */
   metered(rows: Rows, verb: ReadVerb): Rows {
-    const isParsed = ((verb.verb === 'window' || verb.verb === 'explain') && (verb.query.provider ?? null) !== null) || (verb.verb === 'messages' && verb.query.asItems === true);
+    const isParsed = ((verb.verb === 'window' || verb.verb === 'explain') && (verb.query.provider ?? null) !== null) || (verb.verb === 'messages' && verb.query.asItems === true) || verb.verb === 'piece';
     let left = isParsed ? this.costMax * PROVIDER_SHARE : this.costMax;
     const get: Rows['get'] = (table, context, key) => {
       if (left < 0) throw new TooLong();

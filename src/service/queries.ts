@@ -1,6 +1,7 @@
 /** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
 import type { ContextStatus, CostsQuery, ForkQuery } from '../contexts/index.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
+import type { PieceQuery } from './summary-piece.ts';
 
 export type Consistency = 'linearizable' | 'stale';
 /** With `afterVersion`, any state of the context that has at least this version. */
@@ -131,6 +132,8 @@ export type ReadVerb =
   | { readonly verb: 'window'; readonly query: WindowQuery }
   | { readonly verb: 'explain'; readonly query: ExplainQuery }
   | { readonly verb: 'compactions'; readonly query: CompactionsQuery }
+  /** The next piece of a summary, as the JSON of a Piece. */
+  | { readonly verb: 'piece'; readonly query: PieceQuery }
   | { readonly verb: 'costs'; readonly query: CostsQuery }
   /** The next command of a fork. */
   | { readonly verb: 'copy'; readonly query: CopyQuery }

@@ -3,7 +3,7 @@
  * append extends a cached text, so a read renders only new messages. An edit, removal or rewind drops the context's entry.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { ANSWER_BYTES_MAX, decodeCompaction, inWindow, replacementPlaces, sameSelection, wholeElement, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, inWindow, replacementPlaces, sameSelection, summaryPlace, summarySegment, wholeElement, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { NO_DIALECT, type Dialect } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
@@ -219,6 +219,8 @@ class WholeWindow extends RenderedWindow {
   /** Replacement and pinned messages that are not added yet, then the seq that follows. */
   private readonly leading: number[];
   private next: number;
+  /** Place of the summary until it is added, after the system prompt; else 0. */
+  private summary: number;
   /** Places of the messages, in their order. */
   private readonly added: number[] = [];
 
@@ -226,7 +228,8 @@ class WholeWindow extends RenderedWindow {
     super(provider, dialect);
     this.dialect = dialect;
     this.window = window;
-    this.leading = [...replacementPlaces(window), ...window.pinned];
+    this.summary = summaryPlace(window);
+    this.leading = [...replacementPlaces(window).filter((place) => place !== this.summary), ...window.pinned];
     this.next = window.firstSeq;
   }
 
@@ -249,7 +252,13 @@ class WholeWindow extends RenderedWindow {
       if (inWindow(this.window, this.next)) this.addPlace(prompts, this.next, before);
       if (this.size > TEXT_BYTES_MAX || !this.settle()) return false;
     }
+    this.addSummary(prompts);
     return true;
+  }
+
+  private addSummary(prompts: Prompts): void {
+    if (this.summary !== 0) this.addPlace(prompts, this.summary, undefined);
+    this.summary = 0;
   }
 
   private copyKept(before: WholeWindow | undefined, seq: number): boolean {
@@ -260,19 +269,15 @@ class WholeWindow extends RenderedWindow {
 
   private addPlace(prompts: Prompts, place: number, before: WholeWindow | undefined): void {
     const { rows, context: id, view } = prompts.read;
+    if (place > view.leadingSeq) this.addSummary(prompts);
     const last = this.segments.at(-1);
     if (place > 0) {
       if (!this.copyKept(before, place)) this.add(wholeElement(view, place, messageRow(storedRow(rows, id, 'message', place))), prompts);
       if (last?.type === 'live' && last.toSeq === place - 1) last.toSeq = place;
       else this.segments.push({ type: 'live', fromSeq: place, toSeq: place });
     } else {
-      const { replacementVersion } = this.window;
       const row = messageRow(storedRow(rows, id, 'replacement', -place));
-      if (last === undefined) {
-        const stored = rows.get('compaction', id, replacementVersion);
-        const { fromSeq, toSeq } = (stored === undefined ? null : decodeCompaction(stored)) ?? { fromSeq: 0, toSeq: 0 };
-        this.segments.push({ type: 'summary', fromSeq, toSeq });
-      }
+      if (this.segments[0]?.type !== 'summary') this.segments.unshift({ ...summarySegment(rows, id, this.window) });
       this.add(wholeElement(view, place, row), prompts);
     }
     this.added.push(place);

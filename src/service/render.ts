@@ -72,6 +72,8 @@ export function policyText(policy: Policy): string {
     ...(policy.strategy === 'manual' ? {} : { target_ratio: policy.targetRatio }),
     pin: policy.pin,
     ...(policy.savings === undefined ? {} : savingsJson(policy.savings)),
+    instructions: policy.summary?.instructions || undefined,
+    summary_tokens: policy.summary?.tokens || undefined,
   };
   return JSON.stringify({ strategy: policy.strategy, config });
 }

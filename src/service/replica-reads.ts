@@ -10,6 +10,7 @@ import { costsAnswer } from './costs.ts';
 import { renderDrafts } from './drafts.ts';
 import { messageRow, renderContext, renderMessage, storedRow, withItems } from './render.ts';
 import type { RenderCache } from './render-cache.ts';
+import { pieceAnswer } from './summary-piece.ts';
 import { compactionsAnswer, explainAnswer, hasNewMarks, windowAnswer } from './windows.ts';
 import type { CopyQuery, MessagesQuery, ReadResult, ReadVerb, SliceQuery, TailQuery } from './queries.ts';
 import { contextNotFound, messageNotFound, replyError } from './reply-errors.ts';
@@ -58,6 +59,8 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
       return plain(explainAnswer(new TieredRows(rows, fetched), id, header, verb.query));
     case 'compactions':
       return plain(compactionsAnswer(rows, id, verb.query));
+    case 'piece':
+      return plain(pieceAnswer({ rows: new TieredRows(rows, fetched), context: id, header, config }, verb.query));
     case 'costs':
       return plain(costsAnswer(rows, id, verb.query));
     case 'copy':

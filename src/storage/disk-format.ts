@@ -123,6 +123,7 @@ const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean 
   attachmentPiece: { code: 22, isNumeric: false },
   cost: { code: 23, isNumeric: true },
   callId: { code: 24, isNumeric: false },
+  summary: { code: 25, isNumeric: false },
 };
 
 export const TABLES: readonly Table[] = Object.keys(TABLE).filter((name): name is Table => name in TABLE);

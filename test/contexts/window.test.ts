@@ -291,7 +291,7 @@ describe('bounds', () => {
 
   it('the newest unit keeps 1,024 messages', () => {
     const results = Array(600).fill(tool('a'));
-    assert.equal(created({ tokenBudget: 100_000 }, [assistant(call('a')), ...results], results).head.window.count, 1024);
+    assert.equal(created({ tokenBudget: 100_000, policy: policy() }, [assistant(call('a')), ...results], results).head.window.count, 1024);
   });
 
   it('a read finds the question among the newest 32,768 messages', () => {

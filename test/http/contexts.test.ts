@@ -23,7 +23,7 @@ table(
   'changes of settings are shown, and counted apart from versions',
 )(`
   PUT ~ => 201 id: settings, status: active, version: 0, config_revision: 0, model: null, ttl_seconds: null
-  GET ~ => 200 policy: {strategy: last_n, config: {limit: 400, target_ratio: 0.5, pin: true}}, last_usage: null
+  GET ~ => 200 policy: {strategy: last_n, config: {limit: 10000, target_ratio: 0.5, pin: true}}, last_usage: null
   GET ~ => 200 token_budget: 8000, trigger_ratio: 0.7, metadata: {}, calibration: 1, fixed_tokens: 0
   GET ~ => 200 tokenizer: absent, forked_from: absent, erasing: absent, archived_seq: 0, trimmed_seq: 0
   wait 1000
@@ -40,14 +40,14 @@ table(
   ${policy('manual', 'pin: false')} => 200 policy.config.pin: false
   ${policy('last_n', 'cache: gemini')} => 200 policy.config.limit: 10000, policy.config.cache: gemini
   ${policy('skip_parts', 'cache: openai, limit: 7')} => 200 policy.config.limit: 7, trigger_ratio: 0.3
-  ${policy('last_n', 'max_result_tokens: 9')} => 200 policy.config.limit: 400, policy.config.max_result_tokens: 9
+  ${policy('last_n', 'max_result_tokens: 9')} => 200 policy.config.limit: 10000, policy.config.max_result_tokens: 9
   ${policy('skip_parts', 'mask: true, keep_tools: [a]')} => 200 policy.config.keep_tools: [a]
   ${policy('skip_parts', 'keep_tools: [a]')} => 400 path: policy.config.keep_tools
   ${policy('last_n', 'mask: true')} => 400 path: policy.config.mask
   ${policy('manual', 'cache: openai')} => 400 path: policy.config.cache
-  ${policy('skip_parts', '')} => 200 policy.config: {limit: 400, skip_kinds: [tool, reasoning], target_ratio: 0.3, pin: true}
+  ${policy('skip_parts', '')} => 200 policy.config: {limit: 10000, skip_kinds: [tool, reasoning], target_ratio: 0.3, pin: true}
   PUT ~ {trigger_ratio: 1} => 200
-  ${policy('skip_parts', 'skip_kinds: [a], target_ratio: 1, pin: false')} => 200 policy.config: {limit: 400, skip_kinds: [a], target_ratio: 1, pin: false}
+  ${policy('skip_parts', 'skip_kinds: [a], target_ratio: 1, pin: false')} => 200 policy.config: {limit: 10000, skip_kinds: [a], target_ratio: 1, pin: false}
   PUT ~-cache {policy: {strategy: last_n, config: {cache: openai}}} => 201 trigger_ratio: 1
   PUT ~-given {trigger_ratio: 0.8, policy: {strategy: last_n, config: {cache: openai}}} => 201 trigger_ratio: 0.8
   PUT ~-mask {policy: {strategy: skip_parts, config: {mask: true}}} => 201 trigger_ratio: 0.7

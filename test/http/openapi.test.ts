@@ -50,7 +50,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     'getClusterHistory', 'getClusterJobs', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getWindow', 'listCompactions',
     'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMetadata', 'ping', 'putContext', 'readRecalled', 'ready', 'recall', 'recordBackup',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'restoreContext', 'rewindMessages',
-    'searchMessages', 'searchRecent', 'stopDraft', 'sumCosts', 'transferGroup', 'undeleteContext', 'undrainNode', 'updateConversation',
+    'searchMessages', 'searchRecent', 'stopDraft', 'sumCosts', 'summarise', 'transferGroup', 'undeleteContext', 'undrainNode', 'updateConversation',
   ]);
 });
 

@@ -46,6 +46,7 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
   };
   readonly #config: Config;
 
+  readonly summaries: StoreApi['summaries'] = { exchange: async () => ANSWER };
   readonly attachments: StoreApi['attachments'] = { piece: async () => null, content: async function* () {}, renderTail: (_id, { body }) => body, render: (_id, { body }) => body };
 
   readonly message = this.#reader('message');

@@ -37,6 +37,10 @@ const WORDS: Readonly<Record<Job['name'], { readonly unit: string; readonly reme
     remedy: 'Erased content is still on disks. Start the node, or repair Postgres.',
   },
   webhook: { unit: 'notice', remedy: 'Check the receiver of FASTPACA_COMPACTION_WEBHOOK.' },
+  summaries: {
+    unit: 'context',
+    remedy: 'Check the upstream, its key and the model. Windows lack their summaries meanwhile.',
+  },
   scrubber: {
     unit: 'group',
     remedy: 'Check the disk. A damaged replica is rebuilt from the others.',

@@ -54,7 +54,6 @@ export interface components {
          * @example {
          *       "strategy": "last_n",
          *       "config": {
-         *         "limit": 400,
          *         "target_ratio": 0.5,
          *         "pin": true
          *       }
@@ -64,7 +63,7 @@ export interface components {
             /** @enum {string} */
             strategy: "last_n";
             config?: {
-                /** @default 400 */
+                /** @default 10000 */
                 limit?: number;
                 /**
                  * Share of token_budget that a compaction cuts to; at most trigger_ratio.
@@ -93,7 +92,7 @@ export interface components {
             /** @enum {string} */
             strategy: "skip_parts";
             config?: {
-                /** @default 400 */
+                /** @default 10000 */
                 limit?: number;
                 /**
                  * @default [
@@ -138,6 +137,39 @@ export interface components {
                  * @default true
                  */
                 pin?: boolean;
+            };
+        } | {
+            /** @enum {string} */
+            strategy: "summary";
+            config?: {
+                /** @default 10000 */
+                limit?: number;
+                /**
+                 * Share of token_budget that a compaction cuts to; at most trigger_ratio.
+                 * @default 0.5
+                 */
+                target_ratio?: number;
+                /**
+                 * Keep leading system messages and a replacement until everything else is gone.
+                 * @default true
+                 */
+                pin?: boolean;
+                /** The provider's prompt cache. The server then cuts when that costs least. */
+                cache?: ("anthropic" | "openai" | "gemini") | {
+                    /** Price of an uncached token, as a multiple of the input price. */
+                    write: number;
+                    /** Price of a cached token; at most `write`. */
+                    read: number;
+                    ttl_seconds: number;
+                    /** Longer prompts cost more for each token. */
+                    step_tokens?: number;
+                };
+                /** Longer tool results are shown by head and tail. */
+                max_result_tokens?: number;
+                /** For the model that writes the summary; replaces the default. */
+                instructions?: string;
+                /** Size of the summary; absent: a fifth of token_budget, at most 4000. It gets at most three quarters of the target. */
+                summary_tokens?: number;
             };
         };
         /**
@@ -559,7 +591,7 @@ export interface components {
         ClusterJobs: {
             jobs: {
                 /** @enum {string} */
-                name: "archive" | "expiry" | "erasure" | "webhook" | "scrubber" | "backup";
+                name: "archive" | "expiry" | "erasure" | "webhook" | "summaries" | "scrubber" | "backup";
                 /** Null for backups, which belong to the cluster. */
                 node: string | null;
                 /** @enum {string} */
@@ -1124,6 +1156,54 @@ export interface operations {
             };
         };
         responses: never;
+    };
+    summarise: {
+        parameters: {
+            query?: never;
+        };
+        requestBody: {
+            content: {
+                /**
+                 * @example {
+                 *       "shorten": true
+                 *     }
+                 */
+                "application/json": {
+                    /** From the last answer. Without text, gives it back. */
+                    piece?: string;
+                    /** The summary of the messages of that piece. */
+                    text?: string;
+                    /** true: files become notes. */
+                    shorten?: boolean;
+                    /** Tokens of the new messages in a piece; absent: what fits the budget. */
+                    piece_tokens?: number;
+                    /** Under manual: share of the budget that stays as messages; absent: 0.3. */
+                    keep_ratio?: number;
+                    /** Other workers get no piece for so long; absent: 120. */
+                    ttl_seconds?: number;
+                };
+            };
+        };
+        responses: {
+            /** Done. */
+            200: {
+                content: {
+                    "application/json": {
+                        /** False without a text, or if an edit or another worker came first. */
+                        stored: boolean;
+                        /** null: nothing is due, or another worker has the piece. */
+                        piece: string | null;
+                        /** The summary so far, which has no seq, and the next messages. */
+                        messages: components["schemas"]["Message"][];
+                        /** The messages have files in base64. */
+                        has_files: boolean;
+                        instructions: string;
+                        /** Under the policy summary, a longer text is cut off. */
+                        summary_tokens: number;
+                    };
+                };
+            };
+        };
     };
     reportUsage: {
         parameters: {

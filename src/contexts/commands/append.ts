@@ -23,6 +23,7 @@ import type { ContextEvent, Outcome, Target } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
 import { isByPolicy, isRefillDue, refill } from '../window/refill.ts';
 import { HotRows } from './restore-messages.ts';
+import { cutBySummary, withoutNext } from './summarise.ts';
 import { minus, withRange } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { shrunkResults, tokensShownOf } from '../window/shrink-results.ts';
@@ -193,7 +194,9 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   // Late results must leave first: the refill waits for the next append.
   const refilled = isDue && growth.late.length === 0 ? refill(target, { ...input, early: null }, { plain: plain?.window ?? grown, writes }) : null;
   if (refilled !== null && 'needed' in refilled) return answer({ ok: false, code: 'rows_needed', ranges: refilled.needed, erasedVersion: before.erasedVersion, incarnation: incarnationOf(before), isOptional: true });
-  const cut = refilled?.cut ?? plain;
+  const hasSummary = config.policy.strategy === 'summary' && (header.summary?.next ?? grown.summary) !== undefined;
+  const followsSummary = hasSummary && isNew && refilled?.cut == null && plain?.hasDropped === true;
+  const cut = followsSummary ? cutBySummary(target, input, writes) : (refilled?.cut ?? plain);
   const window = cut?.window ?? grown;
   if (cut !== null && !sameWindow(grown, window)) {
     const record = {
@@ -216,7 +219,7 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const versions = (answered?.placed ?? []).map(({ version: each }) => each);
   const result = { firstSeq: header.lastSeq + 1, firstVersion: answered?.firstVersion ?? header.version + 1, tokens: (answered?.messages ?? messages).map(({ tokens }) => tokens) };
   const ring = idempotency === null ? {} : rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions }, writes);
-  const next = { ...header, version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
+  const next = { ...(followsSummary ? withoutNext(header) : header), version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
   if (header.rules !== undefined && (refilled !== null || (cut !== null && isByPolicy(cut.kind)))) {
     const done = refilled !== null ? { isRefillDue: refilled.isPending, isWaiting: refilled.isPending, refilledVersion: version } : { isRefillDue: isDue || header.rules.isRefillDue };
     next.rules = { ...header.rules, ...done, cutTokens: Math.ceil(triggerTokens(config, header)) };

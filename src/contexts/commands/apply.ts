@@ -22,6 +22,7 @@ import { firstRules } from '../window/refill.ts';
 import { restore } from './restore.ts';
 import { restoreMessages } from './restore-messages.ts';
 import { skipVersions } from './skip-versions.ts';
+import { summarise, withSummaryState } from './summarise.ts';
 import { listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
 import { plainId } from '../records/tenants.ts';
@@ -45,7 +46,8 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
   const rows = isUpgrade ? withHeader(stored, context, header) : stored;
   const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
-  const outcome = decideInLife(rows, Math.max(stamp, header === undefined ? 0 : writtenAt(header)), command, { header, format });
+  const decided = decideInLife(rows, Math.max(stamp, header === undefined ? 0 : writtenAt(header)), command, { header, format });
+  const outcome = withSummaryState({ rows, context }, decided);
   const writes = [...outcome.writes];
   if (outcome.header !== null && (outcome.header.mayHaveAttachments || format >= LIFE_FORMAT)) {
     const references = referenceWrites(rows, command, writes);
@@ -130,6 +132,8 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
       return changeSettings(target, command, format);
     case 'compact':
       return compact(target, command);
+    case 'summarise':
+      return summarise(target, command);
     case 'claim':
       return claim(target, command);
     case 'usage':

@@ -12,10 +12,11 @@ import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import { forEachSeq, gaps, lastOf, within } from '../../base/seq-ranges.ts';
 import type { Write } from '../records/tables.ts';
+import { nextWrite, withoutNext } from './summarise.ts';
 import { CallTracker } from '../records/tool-calls.ts';
 import { encodeCompaction, encodeCut } from '../records/window-history.ts';
 import { RowSource, withWrites } from '../window/window-items.ts';
-import { inWindow, liveRanges } from '../records/window-state.ts';
+import { inWindow, liveRanges, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 
 /** Most log messages that can stay behind a replacement: apply reads each of them. */
@@ -49,7 +50,8 @@ function replaceWindow(target: Target, replacement: readonly NewMessage[], keepF
   const cutCount = header.cutCount + 1;
   writes.push({ table: 'compaction', context, key: version, value: encodeCompaction({ ...cut, countBefore: before.count, tokensBefore: before.tokens }) });
   writes.push({ table: 'cut', context, key: cutCount, value: encodeCut({ ...cut, kind: 'compact', configRevision, lastSeq, leadingSeq: header.leadingSeq, late, before }) });
-  const next = { ...header, version, updatedAt: stampMs, window, cutCount, claim: null };
+  if (header.summary?.next) writes.push(nextWrite(context, null));
+  const next = { ...withoutNext(header), version, updatedAt: stampMs, window, cutCount, claim: null };
   return {
     reply: { ok: true, type: 'compact', version },
     events: [
@@ -84,7 +86,7 @@ function replacedWindow({ header, config }: Target, source: RowSource, keepFrom:
   const version = header.version + 1;
   const { from, torn } = wholeUnitsFrom(source, old, lastSeq, keepFrom);
   const window: WindowState = {
-    ...old,
+    ...withSummary(old, undefined),
     replacementVersion: replacementCount === 0 ? 0 : version,
     replacementCount,
     replacementFirst: 0,

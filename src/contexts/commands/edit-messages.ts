@@ -3,7 +3,7 @@
  * (past-messages.ts), and a cut of the window's history records each change.
  */
 import { equalBytes } from '../../base/codec.ts';
-import { REFILL_DUE, withRules } from '../records/context-record.ts';
+import { LIFE_FORMAT, REFILL_DUE, withRules } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { isOfModel, isQuestion } from '../window/floor.ts';
 import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind } from '../records/message.ts';
@@ -14,13 +14,16 @@ import { PartialWindow, readFloor } from '../window/partial-window.ts';
 import { currentMessage, messageAt, Removals } from '../records/past-messages.ts';
 import { countOf, forEachSeq, within, withRange } from '../../base/seq-ranges.ts';
 import { sumsOf } from '../window/skip-parts.ts';
+import { nextWrite } from './summarise.ts';
+import { isBefore, positionOf, type Position } from '../records/summary.ts';
+import { changeOf, summaryBefore } from '../window/summary-ranges.ts';
 import type { Rows, Write } from '../records/tables.ts';
 import { callsIn, CallTracker, isOrphan } from '../records/tool-calls.ts';
 import { Cuts, encodeCut, versionOfSeq, windowAt } from '../records/window-history.ts';
 import type { EditKind } from '../records/window-history.ts';
 import { readWindow, RowSource, withWrites } from '../window/window-items.ts';
 import type { WindowItem } from '../window/window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced } from '../records/window-state.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 
 /** Messages after the last one that a rewind keeps: calls that these answered become unanswered again. */
@@ -81,12 +84,21 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   return changed(target, {
     kind: 'replaced',
     was: row,
+    sameParts: endsOpening ? 0 : sameParts(messageOf(row), message),
     hasIds: message.idText.length > 0,
     range: [seq, seq],
     writes,
     leadingSeq: endsOpening ? seq - 1 : header.leadingSeq,
     event: { type: 'message_replaced', context, seq, version, tokens: message.tokens },
   });
+}
+
+/** CutRecord.sameParts. */
+function sameParts(before: NewMessage, after: NewMessage): number {
+  if (!equalBytes(before.roleText, after.roleText)) return 0;
+  const textAt = ({ parts, partsText }: NewMessage, i: number): Uint8Array => partsText.subarray(parts[i]?.start ?? 0, parts[i]?.end ?? 0);
+  const longer = before.parts.length > after.parts.length ? before : after;
+  return longer.parts.findIndex((_, i) => !equalBytes(textAt(before, i), textAt(after, i)));
 }
 
 /** Removes one current message. */
@@ -127,7 +139,7 @@ export function rewind(target: Target, toSeq: number): Step {
 export function windowUpTo(target: Target, toSeq: number): WindowState {
   const { rows, context, header } = target;
   const [first] = new Removals(rows, context).firstCurrent(toSeq + 1, header.lastSeq + 1, 1);
-  return first === undefined ? header.window : rewoundWindow(target, rows, { toSeq, since: versionOfSeq(rows, context, first) }).window;
+  return first === undefined ? header.window : withValidSummary(target, rewoundWindow(target, rows, { toSeq, since: versionOfSeq(rows, context, first) }).window, positionOf(toSeq + 1));
 }
 
 interface EditInput {
@@ -139,6 +151,7 @@ interface EditInput {
   readonly leadingSeq?: number;
   /** The message before it was replaced or removed. */
   readonly was?: MessageRow | undefined;
+  readonly sameParts?: number;
   /** The new content has an id. */
   readonly hasIds?: boolean;
   /** Messages that are no longer current. */
@@ -148,14 +161,20 @@ interface EditInput {
   readonly since?: number;
 }
 
-function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event, leadingSeq, removed = 0, removals, since = 0, hasIds = false, was }: EditInput): Step {
+function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event, leadingSeq, removed = 0, removals, since = 0, hasIds = false, was, sameParts: same = 0 }: EditInput): Step {
   const { rows, context, header, stampMs } = target;
   const { version, lastSeq, window: before } = { ...header, version: header.version + 1 };
   const after = withWrites(rows, writes);
   const opening = leadingSeq ?? header.leadingSeq;
-  const { window, orphans } = kind === 'rewound' && (since > 0 || fromSeq === 1) ? rewoundWindow(target, after, { toSeq: fromSeq - 1, since }) : editedWindow(target, after, { seq: fromSeq, isRemoved: kind === 'removed', leadingSeq: opening });
+  const { window: edited, orphans } = kind === 'rewound' && (since > 0 || fromSeq === 1) ? rewoundWindow(target, after, { toSeq: fromSeq - 1, since }) : editedWindow(target, after, { seq: fromSeq, isRemoved: kind === 'removed', leadingSeq: opening });
   const cutCount = header.cutCount + 1;
+  const marks = header.summary === undefined ? {} : { sameParts: kind !== 'rewound' && fromSeq <= opening ? -1 : same };
+  const change = changeOf({ kind, fromSeq, ...marks });
+  const window = withValidSummary(target, edited, change);
+  const next = header.summary?.next;
+  const losesNext = next != null && change !== null && isBefore(change, next.end);
   const record = {
+    ...marks,
     kind, version, stampMs, configRevision: header.configRevision, lastSeq, leadingSeq: header.leadingSeq, fromSeq, toSeq,
     replacementCount: 0, late: orphans, countAfter: window.count, tokensAfter: window.tokens, before,
   };
@@ -168,6 +187,7 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
   return {
     header: {
       ...(needsRefill ? withRules(header, REFILL_DUE) : header),
+      ...(losesNext && { summary: { isBehind: header.summary?.isBehind === true, next: null } }),
       version,
       leadingSeq: isOpen ? lastSeq : opening,
       removedCount: header.removedCount + removed,
@@ -179,9 +199,16 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
       // Its holder may be summarising the old content.
       claim: null,
     },
-    writes: [...writes, { table: 'cut', context, key: cutCount, value: encodeCut(record) }],
+    writes: [...writes, { table: 'cut', context, key: cutCount, value: encodeCut(record) }, ...(losesNext ? [nextWrite(context, null)] : [])],
     events: [event],
   };
+}
+
+/** Withdraws a summary that covers the change. An earlier one that does not takes its place. */
+function withValidSummary(target: Target, window: WindowState, change: Position | null): WindowState {
+  if (target.header.window.summary === undefined || change === null) return window;
+  const summary = summaryBefore(target, change);
+  return summary?.version === window.summary?.version ? window : { ...withSummary(window, summary), stableSinceVersion: target.header.version + 1 };
 }
 
 /** Whether the newest question or step is now one that a cut has dropped. `window`: after the edit. */
@@ -223,13 +250,15 @@ function editedWindow({ rows, context, header }: Target, after: Pick<Rows, 'get'
 }
 
 /** The window as it was before version `since` added the first message that a rewind takes back, with the edits made since then. */
-function rewoundWindow({ rows, context, header }: Target, after: Pick<Rows, 'get'>, { toSeq, since }: { readonly toSeq: number; readonly since: number }): ChangedWindow {
+function rewoundWindow({ rows, context, header, format }: Target, after: Pick<Rows, 'get'>, { toSeq, since }: { readonly toSeq: number; readonly since: number }): ChangedWindow {
   // Clients clear a session this way, so no summary may stay.
   if (toSeq === 0) return { window: { ...EMPTY_WINDOW, firstSeq: header.lastSeq + 1, stableSinceVersion: header.version + 1 }, orphans: [] };
   const view = windowAt(rows, context, since - 1);
   const remaining = (): ChangedWindow => ({ window: remainingWindow(after, context, header, { toSeq, since }), orphans: [] });
   if (view === null || 'code' in view) return remaining();
-  const { window: then, lastSeq } = view;
+  const { lastSeq } = view;
+  // The caller chooses the summary: an edit since may have withdrawn that one.
+  const then = withSummary(view.window, undefined);
   // An erasure may have deleted the summary meanwhile. Then only reading the rest tells its sums.
   const hasSummary = then.replacementVersion === 0 || after.get('replacement', context, replacementKey(then.replacementVersion, 0)) !== undefined;
   if (!hasSummary && countOf(liveRanges(then, lastSeq)) > 2 * SPAN_MAX) return remaining();
@@ -252,7 +281,9 @@ function rewoundWindow({ rows, context, header }: Target, after: Pick<Rows, 'get
   const torn = edited.size === 0 ? [] : tornPlaces(source, next, header.lastSeq, edited);
   next = without(next, torn);
   // Within an append, sums do not tell yet what skip_parts takes out. Such a window is short.
-  const isShort = next.stripped.length > 0 && countOf(liveRanges(next, header.lastSeq)) <= 2 * SPAN_MAX;
+  // Nor does an erased message tell what it counted while it was shortened.
+  const isShortened = format >= LIFE_FORMAT && edited.size > 0 && (then.reduced ?? then.shrink) !== undefined;
+  const isShort = (next.stripped.length > 0 || isShortened) && countOf(liveRanges(next, header.lastSeq)) <= 2 * SPAN_MAX;
   if (isShort || !hasSummary) return { window: { ...next, ...sumsOf(readWindow(source, next, header.lastSeq), next, header.leadingSeq) }, orphans: [] };
   const window = edited.size === 0 ? next : recounted({ context, window: then, next, places: [...edited, ...torn], header, leadingSeq: header.leadingSeq, rows, after, then: { version: since - 1, lastSeq } });
   return { window, orphans: [] };

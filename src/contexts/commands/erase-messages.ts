@@ -17,6 +17,7 @@ import { decodeKeyed } from '../records/idempotency.ts';
 import { EDITS_MAX, REPLACEMENT_SPAN, rowParts } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import { CostRows } from '../records/model-calls.ts';
+import { summaryPlace } from '../records/window-state.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
@@ -57,7 +58,9 @@ export function canErase({ rows, context, header }: Target): boolean {
 /** Lists removed messages to be erased, and discards ended drafts, which may hold their text. */
 export function eraseRange({ rows, context, header }: Target, { fromSeq, endSeq }: Pick<ErasedRange, 'fromSeq' | 'endSeq'>, rest: Partial<Pick<ErasedRange, 'sinceVersion'>> = {}): Step {
   const { version } = header;
-  const erasure = { version, fromSeq, endSeq, sinceVersion: version, ...rest };
+  // Every past summary since the first message may hold its text.
+  const sinceVersion = header.summary === undefined ? version : Math.max(1, versionOfSeq(rows, context, fromSeq));
+  const erasure = { version, fromSeq, endSeq, sinceVersion, ...rest };
   const drafts = discardDrafts(rows, context, { withOpen: erasure.sinceVersion === 0 });
   return {
     header: { ...header, erasing: true, erasedVersion: version },
@@ -119,7 +122,7 @@ function numberedRow(table: Table, key: number, { header, value, isRemoved }: Ro
     case 'former':
       return isRemoved(Math.floor(key / EDITS_MAX)) ? value : undefined;
     case 'replacement':
-      return Math.floor(key / REPLACEMENT_SPAN) === header.window.replacementVersion ? undefined : null;
+      return Math.floor(key / REPLACEMENT_SPAN) === header.window.replacementVersion || -key === summaryPlace(header.window) ? undefined : null;
     case 'cost':
       return key < (header.costKeys?.from ?? 0) ? null : undefined;
     case 'keyedRing':

@@ -6,7 +6,7 @@ import type { ContextConfig, ContextHeader, Rules } from '../records/context-rec
 import { windowUpTo } from './edit-messages.ts';
 import { isCompacted } from './fork.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
-import { replacementKey } from '../records/message.ts';
+import { messageOf, replacementKey } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import type { Reply } from '../records/outcome.ts';
 import { messageAt, Removals } from '../records/past-messages.ts';
@@ -15,8 +15,9 @@ import { countOf, gaps, holds, within, withRange } from '../../base/seq-ranges.t
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows } from '../records/tables.ts';
 import type { WindowRead } from '../window/window-changes.ts';
+import { RowSource } from '../window/window-items.ts';
 import { Cuts, hadVersion, versionOfSeq, windowNow } from '../records/window-history.ts';
-import { EMPTY_WINDOW, withReduced, withShrink, withWholeParts } from '../records/window-state.ts';
+import { EMPTY_WINDOW, summaryPlace, withReduced, withShrink, withSummary, withWholeParts } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 
 /** Rows in one command: it ends before the message that would exceed it, but holds at least one. */
@@ -116,8 +117,11 @@ function planOf(source: ForkSource, { seq, current, metadata }: PlanInput): Fork
   const { rows, id, header, config } = source;
   const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt, format: COMMAND_FORMAT }, seq);
   const { replacementVersion, replacementCount } = window;
-  const copied = renumbered(window, current, seq);
+  const copied = renumbered(withSummary(window, undefined), current, seq);
+  const end = window.summary?.end;
+  const summary = end && new RowSource(rows, id).message(summaryPlace(window));
   return {
+    ...(header.summary && { summary: summary ? { message: messageOf(summary), end: { ...end, seq: rankOf(current, end.seq - 1) + 1 } } : null }),
     ...(header.rules === undefined ? {} : { rules: rulesOfCopy(source, header.rules, { seq, current, window: copied }) }),
     ...(header.imported === undefined ? {} : { importedSeq: rankOf(current, header.imported.seq) }),
     forkedFrom: { id, seq, version: header.version },

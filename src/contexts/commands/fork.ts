@@ -14,6 +14,7 @@ import { indexWrites } from '../records/metadata-index.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { Outcome } from '../records/outcome.ts';
 import { configWrites } from './put.ts';
+import { nextWrite, showNext, withoutNext } from './summarise.ts';
 import { countOf } from '../../base/seq-ranges.ts';
 import { sumsOf } from '../window/skip-parts.ts';
 import { listing } from '../records/tables.ts';
@@ -60,15 +61,17 @@ function copied({ forkedFrom, lastSeq, status }: ContextHeader): Outcome {
   return forkedFrom === null ? refuse('context_exists') : answer({ ok: true, type: 'copy', forkedFrom, lastSeq, complete: status !== 'copying' });
 }
 
-function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments, rules, importedSeq }: ForkPlan, stampMs: number): ContextHeader {
+function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments, rules, importedSeq, summary }: ForkPlan, stampMs: number): ContextHeader {
   const imported = importedSeq === undefined ? {} : { imported: { seq: importedSeq, stampMs } };
-  return { ...newHeader(stampMs), ...imported, status: 'copying', forkedFrom, window: { ...window, tokens: 0, count: 0 }, leadingSeq, calibration, fixedTokens, mayHaveAttachments, ...(rules === undefined ? {} : { rules }) };
+  const waiting = summary !== undefined && { summary: { isBehind: false, next: summary && { end: summary.end, isReady: true } } };
+  return { ...newHeader(stampMs), ...imported, ...waiting, status: 'copying', forkedFrom, window: { ...window, tokens: 0, count: 0 }, leadingSeq, calibration, fixedTokens, mayHaveAttachments, ...(rules === undefined ? {} : { rules }) };
 }
 
 /** Rows of the settings and of the replacement; null if the plan is invalid. */
-function planWrites({ context, format }: Pick<CopyTarget, 'context' | 'format'>, { config, window, replacement }: ForkPlan, header: ContextHeader): Write[] | null {
+function planWrites({ context, format }: Pick<CopyTarget, 'context' | 'format'>, { config, window, replacement, summary }: ForkPlan, header: ContextHeader): Write[] | null {
   if (!validConfig(config) || replacement.length !== window.replacementCount || replacement.length > MESSAGES_MAX) return null;
   const writes = [...configWrites(context, header, config, 0).filter(({ table }) => table !== 'expiring'), listing('expiring', context, true)];
+  if (summary) writes.push(nextWrite(context, summary.message));
   const calls = new CallTracker(null, { context, format });
   for (const [position, bytes] of replacement.entries()) {
     const row = decodeMessageRow(bytes);
@@ -131,6 +134,7 @@ class Copying {
     this.#calls.flush(this.#target.writes);
     this.#index();
     if (isLast) this.#strip();
+    if (isLast && this.#header.summary?.next) this.#showSummary();
     return { ...this.#header, updatedAt: this.#target.stampMs, status: isLast ? 'active' : 'copying' };
   }
 
@@ -183,6 +187,15 @@ class Copying {
     const { tokens, count } = sumsOf(readWindow(this.#source, window, lastSeq), window, leadingSeq);
     this.#header = { ...this.#header, window: { ...window, tokens, count, stableSinceVersion: version } };
     this.#addCut({ kind: window.stripped.length === 0 ? 'recount' : 'skip_parts', version, stampMs: this.#target.stampMs, fromSeq: 0, toSeq: 0, replacementCount: 0, countAfter: count, tokensAfter: tokens, before });
+  }
+
+  /** The summary enters at the last version, so that an erasure of any message finds it. */
+  #showSummary(): void {
+    const header = this.#header;
+    const { window: before, version } = header;
+    const window = showNext({ ...this.#target, rows: this.#rows, header }, header, this.#target.writes);
+    this.#header = { ...withoutNext(header), window };
+    this.#addCut({ kind: 'recount', version, stampMs: this.#target.stampMs, fromSeq: 0, toSeq: 0, replacementCount: 0, countAfter: window.count, tokensAfter: window.tokens, before });
   }
 
   #addCut(cut: Omit<CutRecord, 'configRevision' | 'lastSeq' | 'leadingSeq' | 'late'>): void {

@@ -24,6 +24,7 @@ import { validIdBlock } from '../records/message-ids.ts';
 import { indexWrites } from '../records/metadata-index.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { ContextEvent, Outcome } from '../records/outcome.ts';
+import { NEXT_SUMMARY_ROW, summaryKey } from '../records/summary.ts';
 import { listing } from '../records/tables.ts';
 import type { Rows, Table, Write } from '../records/tables.ts';
 import { decodeCompaction, decodeCut, decodeRevision } from '../records/window-history.ts';
@@ -60,6 +61,7 @@ export const RESTORED_TABLES: Readonly<Partial<Record<Table, TableRule>>> = {
   keyedRing: { keys: 'number' },
   keyed: { keys: 'string' },
   callId: { keys: 'string' },
+  summary: { keys: 'string', decode: NEXT_SUMMARY_ROW.decode },
   openCall: { keys: 'string' },
   attachment: { keys: 'string' },
   attachmentPiece: { keys: 'string' },
@@ -199,7 +201,7 @@ function validHeader(header: ContextHeader): boolean {
 function isWhole(
   rows: Rows,
   context: string,
-  { lastSeq, cutCount, costKeys, window }: ContextHeader,
+  { lastSeq, cutCount, costKeys, window, summary }: ContextHeader,
   { restoring: { message, cut, cost }, writes }: Received,
 ): boolean {
   const missing = [
@@ -213,5 +215,8 @@ function isWhole(
     const key = replacementKey(window.replacementVersion, position);
     if (all.get('replacement', context, key) === undefined) return false;
   }
-  return true;
+  if (summary?.next && all.get('summary', context, '') === undefined) return false;
+  return (
+    !window.summary || all.get('replacement', context, summaryKey(window.summary)) !== undefined
+  );
 }

@@ -3,7 +3,7 @@ import { CALIBRATION_MAX, CALIBRATION_ONE, CALIBRATION_UNPROVEN_MAX, costAfterRe
 import type { Cost, Usage, UsageSample } from '../records/budget.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { withRules, type ContextHeader } from '../records/context-record.ts';
-import { hourTokensOf } from '../records/model-calls.ts';
+import { hourTokensOf, isOfPrompt } from '../records/model-calls.ts';
 import { isKnownCall, withCall } from '../window/costs.ts';
 import { projectView } from '../window/fit-window.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
@@ -30,7 +30,7 @@ export function reportUsage(given: Target, command: CommandOf<'usage' | 'model_c
   if (!isValid) return refuse('invalid_command');
   const version = billing?.isNewest === true ? given.header.version : command.version;
   const usage: Usage = { version, inputTokens, outputTokens, cachedTokens, toolTokens, ...(details === undefined ? {} : { details }) };
-  const hourTokens = hourTokensOf(usage);
+  const hourTokens = isOfPrompt(usage) ? hourTokensOf(usage) : undefined;
   const target = hourTokens === undefined ? given : { ...given, header: withRules(given.header, { hasHourMarks: hourTokens > 0 }) };
   const { rows, context, header } = target;
   const isBilled = type === 'model_call' && details?.refused !== true;
@@ -42,7 +42,7 @@ export function reportUsage(given: Target, command: CommandOf<'usage' | 'model_c
   if (view === null) return refuse('context_not_found');
   if ('code' in view) return answer({ ok: false, ...view });
   if (isBilled && isKnownCall(target, usage)) return answerWith(header, false);
-  const outcome = isBillOnly || inputTokens === 0 ? answerWith(header, false) : calibrate(target, view, withoutBilling(usage));
+  const outcome = isBillOnly || !isOfPrompt(usage) ? answerWith(header, false) : calibrate(target, view, withoutBilling(usage));
   return isBilled ? withCall(outcome, target, { usage, view }) : outcome;
 }
 

@@ -5,6 +5,7 @@
 import { BOOL, DOUBLE, list, nullable, oneOf, record, STRING, UINT, withOptional } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import { KIND_UNITS_MAX } from './message.ts';
+import { SUMMARY_SETTINGS } from './summary.ts';
 
 export interface Cost {
   /** Provider tokens for each counted one, in 1/CALIBRATION_ONE. */
@@ -63,6 +64,8 @@ const BILLING = record({
   tier: STRING,
   /** The report names no version, and gets that of the context. */
   isNewest: BOOL,
+  /** The node made the call, with a prompt of its own. It says nothing about the window or its cache. */
+  isAside: BOOL,
   /** Empty if the price depends on no counts beyond those of the report. */
   passes: list(PASS),
 });
@@ -134,7 +137,7 @@ function median(values: readonly number[]): number {
   return values.toSorted((a, b) => a - b)[(values.length - 1) >> 1] ?? 0;
 }
 
-export type Strategy = 'last_n' | 'skip_parts' | 'manual';
+export type Strategy = 'last_n' | 'skip_parts' | 'manual' | 'summary';
 
 /** A provider's prompt cache (cache-cuts.ts). */
 const CACHE_PRICES = record({
@@ -176,7 +179,7 @@ export const SAVINGS_FORMAT = 3;
 export const KEEP_TOOLS_MAX = 64;
 
 const BASE_POLICY = record({
-  strategy: oneOf<Strategy>('last_n', 'skip_parts', 'manual'),
+  strategy: oneOf<Strategy>('last_n', 'skip_parts', 'manual', 'summary'),
   /** Messages beyond which compaction is due; ignored by manual. */
   limit: UINT,
   /** Prefixes of the part types that skip_parts removes. */
@@ -186,14 +189,15 @@ const BASE_POLICY = record({
   /** Keep leading system messages and a compaction's replacement until everything else is gone. */
   pin: BOOL,
 });
-/** A complete policy; the edge fills in defaults. */
-export const POLICY = withOptional(BASE_POLICY, 'savings', SAVINGS);
+/** A complete policy; the edge fills in defaults. The strategy `summary` and its settings need LIFE_FORMAT. */
+export const POLICY = withOptional(withOptional(BASE_POLICY, 'savings', SAVINGS), 'summary', SUMMARY_SETTINGS, 1);
 export interface Policy extends ValueOf<typeof POLICY> {}
 
 /** A cut reads the whole window in one step, so its length is bounded. */
 export const POLICY_LIMIT_MAX = 10_000;
 /** Each at most KIND_UNITS_MAX long. */
 export const SKIP_KINDS_MAX = 32;
+/** The default before LIFE_FORMAT. From then on a new context has the highest `limit`, so that its budget decides. */
 export const DEFAULT_POLICY: Policy = { strategy: 'last_n', limit: 400, skipKinds: [], targetRatio: 0.5, pin: true };
 /** For a `skip_parts` policy without `skip_kinds`. */
 export const DEFAULT_SKIP_KINDS: readonly string[] = ['tool', 'reasoning'];
@@ -239,9 +243,9 @@ export function triggerTokens(limits: Limits, cost: Cost): number {
   return countedBudget(Math.min(tokenBudget * triggerRatio, ceiling), cost);
 }
 
-/** `needs_compaction` of a window of `tokens` counted tokens. */
-export function needsCompaction(limits: Limits, tokens: number, cost: Cost): boolean {
-  return tokens > triggerTokens(limits, cost);
+/** `needs_compaction` of a window of `tokens` counted tokens. A header also tells whether a summary is missing. */
+export function needsCompaction(limits: Limits, tokens: number, cost: Cost & { readonly summary?: { readonly isBehind: boolean } }): boolean {
+  return tokens > triggerTokens(limits, cost) || cost.summary?.isBehind === true;
 }
 
 /** Whether an append that leaves a window of this size must run the policy. */

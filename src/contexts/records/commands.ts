@@ -14,6 +14,7 @@ import type { Codec, ValueOf } from '../../base/codec.ts';
 import { CONFIG, FORKED_FROM, LIFE_FORMAT, RULES, SETTINGS } from './context-record.ts';
 import { NEW_MESSAGE, NEW_MESSAGES } from './message.ts';
 import type { NewMessage } from './message.ts';
+import { POSITION, SUMMARISE_COMMAND } from './summary.ts';
 import { ERASED_TABLES } from './tables.ts';
 import type { RowKey } from './tables.ts';
 import { WINDOW_STATE } from './window-state.ts';
@@ -54,8 +55,8 @@ const BASE_PLAN = record({
   fixedTokens: UINT,
   mayHaveAttachments: BOOL,
 });
-/** `importedSeq`: the last copied message that an import added. Needs FLOOR_FORMAT. */
-const FORK_PLAN = withOptional(withOptional(BASE_PLAN, 'rules', RULES), 'importedSeq', UINT, 1);
+/** `importedSeq`: the last copied message that an import added. Needs FLOOR_FORMAT. `summary`: enters the window with the last message, and is null if the source has none at present; needs LIFE_FORMAT. */
+const FORK_PLAN = withOptional(withOptional(withOptional(BASE_PLAN, 'rules', RULES), 'importedSeq', UINT, 1), 'summary', nullable(record({ end: POSITION, message: NEW_MESSAGE })), 2);
 export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}
 
 const ROW_REF = record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY });
@@ -182,6 +183,8 @@ const COMMANDS = {
     /** The rows of the tables header, config and purging; the last one is empty unless messages were being erased. */
     last: nullable(record({ header: BYTES, config: BYTES, erasures: BYTES })),
   }), 'config', BYTES),
+  /** Stores the text of a piece of a summary. Needs LIFE_FORMAT. */
+  summarise: SUMMARISE_COMMAND,
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

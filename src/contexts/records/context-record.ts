@@ -2,11 +2,12 @@
  * Stored records of a context: its settings, and its header with the counters and the window, which every change rewrites. A
  * new setting or header field is a field here, with its default and its bounds.
  */
-import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
+import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, POLICY_LIMIT_MAX, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import type { Pace } from './budget.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
+import { SUMMARY_STATE } from './summary.ts';
 import { EMPTY_WINDOW, WINDOW_STATE } from './window-state.ts';
 
 const FIELDS = {
@@ -36,6 +37,11 @@ export const DEFAULT_CONFIG: ContextConfig = {
   model: '',
   ttlSeconds: 0,
 };
+
+/** The settings of a context that a command of this format creates. */
+export function defaultConfig(format: number): ContextConfig {
+  return format < LIFE_FORMAT ? DEFAULT_CONFIG : { ...DEFAULT_CONFIG, policy: { ...DEFAULT_POLICY, limit: POLICY_LIMIT_MAX } };
+}
 
 /** The last millisecond that can be written as a date. */
 export const STAMP_MAX = 8_640_000_000_000_000;
@@ -163,10 +169,10 @@ const RESTORED = record({
 /** The latest append of an import: its last message, and its stamp. From FLOOR_FORMAT on. */
 const IMPORTED = record({ seq: UINT, stampMs: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE> }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
-  return withOptional(withOrigin, 'skipTo', UINT, 5);
+  return withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6);
 }
 
 const BASE_CALL_MARKS = record({

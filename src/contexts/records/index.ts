@@ -22,6 +22,7 @@ export { currentMessage, formerMessages, isNewest, messageAt, Removals } from '.
 export { isReasoning, marked, marksOf } from './part-marks.ts';
 export * from './metadata-index.ts';
 export * from './model-calls.ts';
+export * from './summary.ts';
 export { listing, ERASED_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, StoredRow, Write } from './tables.ts';
 export { plainId, quotedId, storedId, TENANT_FORMAT, tenantOf, tenantTerm } from './tenants.ts';

@@ -65,6 +65,11 @@ export function isMeasured(usage: Usage): boolean {
   return tokensOf(usage) > 0 || (usage.details?.billing?.passes.length ?? 0) > 0;
 }
 
+/** Whether the call's counts tell of the application's prompt, and so of its cache. */
+export function isOfPrompt({ inputTokens, details }: Usage): boolean {
+  return inputTokens > 0 && details?.billing?.isAside !== true;
+}
+
 /** Tokens that were written to the cache for an hour; undefined if the report does not say. */
 export function hourTokensOf({ details }: Usage): number | undefined {
   const all = details?.billing?.passes.flatMap(({ units }) => units) ?? [];

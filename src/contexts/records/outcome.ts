@@ -22,6 +22,7 @@ export type Reply =
   | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' }
   | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'restore'; /** `purging`: nothing was written; repeat the command. */ readonly status: 'copying' | 'purging' | 'restored' }
+  | { readonly ok: true; readonly type: 'summarise'; /** False: the piece is out of date. */ readonly isStored: boolean }
   | { readonly ok: true; readonly type: 'expire'; readonly purged: boolean }
   | { readonly ok: true; readonly type: 'claim'; /** 0: given back. */ readonly expiresAt: number }
   | { readonly ok: true; readonly type: 'usage'; readonly calibration: number; readonly fixedTokens: number; readonly changed: boolean }

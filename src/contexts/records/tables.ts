@@ -30,11 +30,12 @@ export type Table =
   | 'attachmentPiece' // key SHA-256/piece
   | 'cost' // key within the header's costKeys. Reported model calls and their sums (model-calls.ts)
   | 'callId' // key id of a model call. The tokens of its report (model-calls.ts)
+  | 'summary' // key ''. The text of a summary that is not in the window yet (summary.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)
 export type RowKey = number | string;
 
 /** Tables whose rows a purge deletes step by step. Log entries store positions in this list: append only. */
-export const ERASED_TABLES: readonly Table[] = ['message', 'replacement', 'compaction', 'openCall', 'keyed', 'keyedRing', 'cut', 'revision', 'answers', 'removal', 'former', 'messageId', 'draft', 'draftChunk', 'attachment', 'attachmentPiece', 'cost', 'callId'];
+export const ERASED_TABLES: readonly Table[] = ['message', 'replacement', 'compaction', 'openCall', 'keyed', 'keyedRing', 'cut', 'revision', 'answers', 'removal', 'former', 'messageId', 'draft', 'draftChunk', 'attachment', 'attachmentPiece', 'cost', 'callId', 'summary'];
 
 export interface Write {
   readonly table: Table;

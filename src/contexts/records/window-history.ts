@@ -5,7 +5,7 @@
  */
 import { firstWhere } from '../../base/binary-search.ts';
 import { POLICY } from './budget.ts';
-import { ASCENDING, DOUBLE, oneOf, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
+import { ASCENDING, BOOL, DOUBLE, oneOf, record, row, STRING, UINT, UINT_OR_NONE, withOptional } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import { isVisible } from './context-record.ts';
 import type { ContextConfig, ContextHeader } from './context-record.ts';
@@ -100,8 +100,12 @@ const BASE_CUT = record({
   /** The window before: for `compact` that of the version before, else as the append at work had let it grow. */
   before: WINDOW_STATE,
 });
-/** `firstSkipped`: the versions from this one to that of the cut changed nothing (skip-versions.ts). */
-const CUT = withOptional(BASE_CUT, 'firstSkipped', UINT);
+/**
+ * `firstSkipped`: the versions from this one to that of the cut changed nothing (skip-versions.ts).
+ * `bySummary`: a `compact` that summarise.ts made. `sameParts`: first parts that an edit left as they were, or -1 if it
+ * changed nothing that a summary reads; only in contexts with summaries.
+ */
+const CUT = withOptional(withOptional(withOptional(BASE_CUT, 'firstSkipped', UINT), 'bySummary', BOOL, 1), 'sameParts', UINT_OR_NONE, 2);
 export interface CutRecord extends ValueOf<typeof CUT> {}
 export const { encode: encodeCut, decode: decodeCut } = row(CUT);
 

@@ -5,6 +5,7 @@ import { replacementKey } from './message.ts';
 import type { Place } from './message.ts';
 import { gaps, holds, join, rangesOf } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
+import { SHOWN_SUMMARY, summaryKey, type ShownSummary } from './summary.ts';
 import { firstWhere } from '../../base/binary-search.ts';
 
 /** One run of skip_parts: log messages below `before` are shown without parts whose kind starts with one of `kinds`. */
@@ -59,7 +60,7 @@ const REDUCED = record({
   resultTokensMax: UINT,
 });
 export interface Reduced extends ValueOf<typeof REDUCED> {}
-export const WINDOW_STATE = withOptional(withOptional(BASE_STATE, 'shrink', SHRINK), 'reduced', list(REDUCED), 1);
+export const WINDOW_STATE = withOptional(withOptional(withOptional(BASE_STATE, 'shrink', SHRINK), 'reduced', list(REDUCED), 1), 'summary', SHOWN_SUMMARY, 2);
 export interface WindowState extends ValueOf<typeof WINDOW_STATE> {}
 
 /** The window with other results shrunk. Its sums stay. */
@@ -76,6 +77,18 @@ export function withWholeParts(window: WindowState): WindowState {
 /** The window with other messages reduced. Its sums stay. */
 export function withReduced({ reduced: _, ...window }: WindowState, reduced: readonly Reduced[]): WindowState {
   return reduced.length === 0 ? window : { ...window, reduced };
+}
+
+/** The window with another summary or none, and with its sums. */
+export function withSummary({ summary: before, ...window }: WindowState, summary: ShownSummary | undefined): WindowState {
+  const tokens = window.tokens - (before?.tokens ?? 0) + (summary?.tokens ?? 0);
+  const count = window.count - Number(before !== undefined) + Number(summary !== undefined);
+  return { ...window, tokens, count, ...(summary && { summary }) };
+}
+
+/** 0 if the window has no summary. */
+export function summaryPlace({ summary }: WindowState): Place {
+  return summary === undefined ? 0 : -summaryKey(summary);
 }
 
 /** The window with these messages whole again. Its sums stay. */
@@ -103,6 +116,7 @@ export const EMPTY_WINDOW: WindowState = {
 /** Whether the window holds the message at `place` (skip_parts aside). */
 export function inWindow(window: WindowState, place: Place): boolean {
   if (place > 0) return place >= window.firstSeq ? !holds(window.excluded, place) : includes(window.pinned, place);
+  if (place < 0 && place === summaryPlace(window)) return true;
   const position = -place - replacementKey(window.replacementVersion, 0);
   if (window.replacementVersion === 0 || position < window.replacementFirst || position >= window.replacementCount) return false;
   return !includes(window.replacementExcluded, position);
@@ -118,12 +132,13 @@ export function logRanges(window: WindowState, lastSeq: number): SeqRanges {
   return join(rangesOf(window.pinned.filter((seq) => seq <= lastSeq)), liveRanges(window, lastSeq));
 }
 
-/** Places of the replacement messages in the window, in order. */
+/** Places of the replacement messages in the window, in order, then that of its summary. */
 export function replacementPlaces(window: WindowState): Place[] {
   const places: Place[] = [];
   for (let position = window.replacementFirst; position < window.replacementCount; position++) {
     if (!includes(window.replacementExcluded, position)) places.push(-replacementKey(window.replacementVersion, position));
   }
+  if (window.summary !== undefined) places.push(summaryPlace(window));
   return places;
 }
 
@@ -140,6 +155,7 @@ function sameNumbers(a: readonly number[], b: readonly number[]): boolean {
 export function sameSelection(a: WindowState, b: WindowState): boolean {
   return (
     a.firstSeq === b.firstSeq &&
+    a.summary?.version === b.summary?.version &&
     (a.shrink === b.shrink || JSON.stringify(a.shrink) === JSON.stringify(b.shrink)) &&
     (a.reduced === b.reduced || JSON.stringify(a.reduced) === JSON.stringify(b.reduced)) &&
     a.replacementCount === b.replacementCount &&

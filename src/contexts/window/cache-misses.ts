@@ -3,7 +3,13 @@
  * It reads no messages, which may have been archived or erased.
  */
 import { CALIBRATION_ONE } from '../records/budget.ts';
-import { MISS_CAUSES, type Miss, type MissCause, type ModelCall } from '../records/model-calls.ts';
+import {
+  isOfPrompt,
+  MISS_CAUSES,
+  type Miss,
+  type MissCause,
+  type ModelCall,
+} from '../records/model-calls.ts';
 import { isEdit, type CutKind, type Cuts } from '../records/window-history.ts';
 
 const NO_MISS: Miss = { cause: null, extraTokens: 0 };
@@ -16,7 +22,7 @@ const CUTS_MAX = 256;
 export function missOf(cuts: Cuts, previous: ModelCall | undefined, call: ModelCall): Miss {
   const { inputTokens, cachedTokens } = call.usage;
   const missed = inputTokens - cachedTokens;
-  if (inputTokens === 0) return NO_MISS;
+  if (!isOfPrompt(call.usage)) return NO_MISS;
   if (previous === undefined) return { cause: missed > 0 ? 'first' : null, extraTokens: 0 };
   if (cachedTokens >= previous.usage.inputTokens) return NO_MISS;
   const { causes, addedTokens } = changesBetween(cuts, previous, call);

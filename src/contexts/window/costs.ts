@@ -8,6 +8,7 @@ import {
   CALL_ROW,
   CostRows,
   isMeasured,
+  isOfPrompt,
   LATER_CALLS_MAX,
   MISS_CAUSES,
   NO_CALLS,
@@ -46,8 +47,8 @@ export function withCall(
       : corrected(replaced.call, usage);
   const cuts = new Cuts(rows, context);
   const own = { call, miss: missOf(cuts, previous, call) };
-  // The miss of a call depends on the measured call before it.
-  const next = isMeasured(usage) ? later.find((cost) => isMeasured(cost.call.usage)) : undefined;
+  // The miss of a call depends on the call of the prompt before it.
+  const next = isOfPrompt(usage) ? later.find((cost) => isOfPrompt(cost.call.usage)) : undefined;
   const renewed = next && { call: next.call, miss: missOf(cuts, call, next.call) };
   let sums = stored.sums();
   for (const cost of [replaced, next]) if (cost) sums = addToSums(sums, cost, -1);
@@ -86,7 +87,7 @@ export function withCall(
 }
 
 interface Place {
-  /** The nearest earlier call that is measured. */
+  /** The nearest earlier call of the prompt. */
   previous?: ModelCall;
   /** The stored call with the report's id. */
   replaced?: CallCost;
@@ -105,7 +106,7 @@ function placeOf(stored: CostRows, usage: Usage): Place | null {
     const isLater = isCorrection ? place.replaced === undefined : other.version > usage.version;
     if (isCorrection && idOf(other) === idOf(usage)) place.replaced = cost;
     else if (isLater) place.later.unshift(cost);
-    else if (isMeasured(other)) place.previous ??= cost.call;
+    else if (isOfPrompt(other)) place.previous ??= cost.call;
     if (place.previous !== undefined && (isCorrection || other.version < usage.version)) break;
   }
   const isLate = place.later.length + Number(isCorrection) > LATER_CALLS_MAX;

@@ -18,7 +18,7 @@ import { floorIn, UnitSet } from './unit-set.ts';
 import type { CutKind } from '../records/window-history.ts';
 import { readWindow } from './window-items.ts';
 import type { RowSource, WindowItem } from './window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withReduced, withShrink } from '../records/window-state.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, summaryPlace, withReduced, withShrink } from '../records/window-state.ts';
 import type { Reduced, Stripped, WindowState } from '../records/window-state.ts';
 
 /** Most messages and ranges that a WindowState lists one by one. */
@@ -57,6 +57,8 @@ export interface CutInput {
   readonly isRefill?: boolean;
   /** The policy runs even if shortening large results has made room. */
   readonly wasDue?: boolean;
+  /** First drops all that the window's summary covers. */
+  readonly followsSummary?: boolean;
 }
 
 /** Whether a cut must read the texts of messages, not only their heads. */
@@ -88,6 +90,8 @@ export function cutWindow(input: CutInput): CutWindow {
   const unitsOf = (through: number): UnitSet => {
     const set = new UnitSet(items, through, hasFloor ? floorIn(items) : null);
     if (policy.strategy !== 'manual') set.releaseEarlierStep(countedBudget(config.tokenBudget, cost));
+    set.keep(summaryPlace(stored));
+    if (input.followsSummary === true && stored.summary !== undefined) set.dropBefore(stored.summary.end, leadingSeq);
     return set;
   };
   const hasCache = policy.savings?.cache != null;
@@ -137,7 +141,7 @@ export function cutWindow(input: CutInput): CutWindow {
       stripped: runs.some((run) => run.before <= lowest) ? runs.filter((run) => run.before > lowest) : runs,
       stableSinceVersion: changed ? version : window.stableSinceVersion,
     },
-    kind: due && policy.strategy !== 'manual' ? policy.strategy : otherKind,
+    kind: due && policy.strategy !== 'manual' ? (policy.strategy === 'skip_parts' ? 'skip_parts' : 'last_n') : otherKind,
     late,
     pinnedTokens: units.pinnedTokens,
     hasDropped: units.hasDropped,
@@ -289,7 +293,7 @@ function describeWindow(input: DescribeInput): WindowState {
   const firstSeq = bestFirstSeq(input);
   return {
     ...withReduced(window, reducedOf(needed)),
-    ...describeReplacement(window, needed.flatMap(({ place }) => (place < 0 ? [-place % REPLACEMENT_SPAN] : []))),
+    ...describeReplacement(window, needed.flatMap(({ place }) => (place < 0 && place !== summaryPlace(window) ? [-place % REPLACEMENT_SPAN] : []))),
     firstSeq,
     pinned: needed.flatMap(({ place }) => (place > 0 && place < firstSeq ? [place] : [])),
     excluded: excludedFrom(input, firstSeq),

@@ -175,7 +175,7 @@ function explained({ seq, row, item, chosen, past, view }: MessageInput): Explai
   const base = { seq, version: row.version, tokensCounted: row.tokens, ...(isIn ? past.returned(seq) : {}) };
   if (!isIn) {
     const { rule, atVersion, summarised } = past.left(seq, row);
-    return { ...base, state: summarised ? 'summarised' : 'dropped', rule, atVersion, tokensShown: 0, partsTaken: [] };
+    return { ...base, state: summarised || isCovered(view, seq) ? 'summarised' : 'dropped', rule, atVersion, tokensShown: 0, partsTaken: [] };
   }
   const kept = item?.kept ?? null;
   const partsTaken = kept === null ? [] : partsWithout(row, kept);
@@ -253,8 +253,10 @@ class PastCuts {
     const windows = [number, ...this.#returns.filter((later) => later > number)].map((at) => this.#after(at));
     const others = [...windows.map((window) => logRanges(window, cut.lastSeq)), rangesOf(cut.late)];
     const left = others.reduce(minus, within(logRanges(cut.before, cut.lastSeq), seq, end));
-    const state = isSummary(cut) ? 'summarised' : 'dropped';
-    return { fromSeq: seq, toSeq: (left[1] ?? end) - 1, state, rule: ruleOf(cut, seq), atVersion: cut.version };
+    const covered = isCovered(this.#view, seq);
+    const state = isSummary(cut) || covered ? 'summarised' : 'dropped';
+    const stateEnd = covered ? (this.#view.window.summary?.end.seq ?? end) : end;
+    return { fromSeq: seq, toSeq: Math.min(left[1] ?? end, stateEnd) - 1, state, rule: ruleOf(cut, seq), atVersion: cut.version };
   }
 
   /** Number of the cut that removed the message; one beyond the last if none did. */
@@ -300,8 +302,12 @@ class PastCuts {
   }
 }
 
-function isSummary({ kind, replacementCount }: CutRecord): boolean {
-  return kind === 'compact' && replacementCount > 0;
+function isSummary({ kind, replacementCount, bySummary }: CutRecord): boolean {
+  return kind === 'compact' && replacementCount > 0 && bySummary !== true;
+}
+
+function isCovered({ window, leadingSeq }: WindowView, seq: number): boolean {
+  return seq > leadingSeq && seq < (window.summary?.end.seq ?? 0);
 }
 
 function ruleOf(cut: CutRecord, seq: number): MessageRule {

@@ -12,6 +12,7 @@ import type { Rows } from '../records/tables.ts';
 import type { UnitSet } from './unit-set.ts';
 import { decodeCompaction } from '../records/window-history.ts';
 import type { WindowView } from '../records/window-history.ts';
+import { summaryPlace, type WindowState } from '../records/window-state.ts';
 import { NONE_SHRUNK, RowSource, WindowItem } from './window-items.ts';
 import type { ShrunkResult } from './window-items.ts';
 
@@ -105,7 +106,7 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
   const { window, settings } = view;
   const { units, source, budget } = fitUnits(rows, context, view, query);
   const used = usedTokens(units.tokens, settings);
-  const kept = source.exhausted ? [] : units.items.filter((item) => units.keeps(item));
+  const kept = source.exhausted ? [] : inShownOrder(units.items.filter((item) => units.keeps(item)), view);
   return {
     version: view.version,
     configRevision: settings.revision,
@@ -114,13 +115,29 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
     countedTokens: units.tokens,
     needsCompaction: needsCompaction(settings, window.tokens, settings),
     tokenBudget: settings.tokenBudget,
-    segments: segmentsOf(rows, context, window.replacementVersion, units),
+    segments: segmentsOf(rows, context, window, units),
     truncated: units.count < window.count || units.tokens < window.tokens,
     overBudget: used > budget,
     stableSinceVersion: window.stableSinceVersion,
     tooLarge: source.exhausted,
     missing: source.exhausted ? 0 : source.missing + units.items.filter(({ row }) => row.isErased === true).length,
   };
+}
+
+/** A summary follows the system prompt. */
+function inShownOrder(items: WindowItem[], { window, leadingSeq }: WindowView): WindowItem[] {
+  const at = window.summary === undefined ? -1 : items.findIndex(({ place }) => place === summaryPlace(window));
+  const summary = at === -1 ? [] : items.splice(at, 1);
+  items.splice(items.findLastIndex(({ place }) => place <= leadingSeq) + 1, 0, ...summary);
+  return items;
+}
+
+/** The segment of the window's summary and replacement. */
+export function summarySegment(rows: Rows, context: string, { summary, replacementVersion }: WindowState): Segment {
+  if (summary !== undefined) return { type: 'summary', fromSeq: Math.min(1, summary.end.seq - 1), toSeq: summary.end.seq - 1 };
+  const row = rows.get('compaction', context, replacementVersion);
+  const { fromSeq = 0, toSeq = 0 } = (row && decodeCompaction(row)) ?? {};
+  return { type: 'summary', fromSeq, toSeq };
 }
 
 /** Results get `room` tokens together. Token counts stay, as a caller chooses by them which turns to keep. */
@@ -145,15 +162,11 @@ export function wholeElement(view: WindowView, place: Place, row: MessageRow): P
 }
 
 /** Runs of log messages without a gap, a summary before them. A message that skip_parts left nothing of makes no gap. */
-function segmentsOf(rows: Rows, context: string, replacementVersion: number, units: UnitSet): Segment[] {
+function segmentsOf(rows: Rows, context: string, window: WindowState, units: UnitSet): Segment[] {
   const { items } = units;
   const segments: Segment[] = [];
   const first = items.find((item) => units.keeps(item));
-  if (first !== undefined && first.place < 0) {
-    const row = rows.get('compaction', context, replacementVersion);
-    const record = row === undefined ? null : decodeCompaction(row);
-    segments.push({ type: 'summary', fromSeq: record?.fromSeq ?? 0, toSeq: record?.toSeq ?? 0 });
-  }
+  if (first !== undefined && first.place < 0) segments.push(summarySegment(rows, context, window));
   let fromSeq = 0;
   /** Runs ahead of the last segment over hidden messages. */
   let reached = 0;

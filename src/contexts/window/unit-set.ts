@@ -6,12 +6,15 @@ import type { Size } from '../records/budget.ts';
 import {
   floorOf,
   largeResultLimit,
+  leaveSteps,
   limitResults,
   resultsByStep,
   shedSteps,
+  stepStarts,
   type Floor,
 } from './floor.ts';
 import { RoleKind, type Place } from '../records/message.ts';
+import type { Position } from '../records/summary.ts';
 import { shortenedTo, tokensOf } from './shrink-results.ts';
 import type { WindowItem } from './window-items.ts';
 
@@ -101,6 +104,40 @@ export class UnitSet {
       if (isPrompt || isStep || place === question || place === remark) this.#floorUnits.add(unit);
     }
     this.#laterPrompts.push(...prompts.slice(1).toReversed());
+  }
+
+  /** Makes the message at `place` stay as the floor does, if the window has it. */
+  keep(place: Place): void {
+    const item = place === 0 ? undefined : this.items.find((each) => each.place === place);
+    if (item !== undefined) this.#floorUnits.add(item.unit);
+  }
+
+  /** Drops the units and steps that a summary of the log before `end` stands for. The floor stays. */
+  dropBefore(end: Position, leadingSeq: number): void {
+    const staying = new Set<number>();
+    let isPrompt = true;
+    for (const item of this.items) {
+      const { place, unit, row } = item;
+      isPrompt = place < 0 ? isPrompt && row.roleKind === RoleKind.system : place <= leadingSeq;
+      if (isPrompt || place >= end.seq || this.isOfFloor(unit)) staying.add(unit);
+    }
+    for (const item of this.items) {
+      const { place, unit, row } = item;
+      if (!staying.has(unit)) this.drop(unit);
+      else if (
+        place > leadingSeq &&
+        place <= end.seq &&
+        this.items[unit] === item &&
+        this.keeps(item)
+      ) {
+        const shorter = item.copy();
+        leaveSteps(
+          shorter,
+          stepStarts(row).filter((at) => place < end.seq || at <= end.part).length,
+        );
+        if (shorter.stepsLeft > item.stepsLeft && !shorter.hidden) this.#replace(item, shorter);
+      }
+    }
   }
 
   isOfFloor(unit: number): boolean {

@@ -2,7 +2,7 @@
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { CLAIM_BODY, CLAIM_PATTERN, createSettings, parseClaim, parseFields } from '../../ingest/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import { assertCompatible, cacheTtlOf, readReport, USAGE_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
+import { assertCompatible, cacheTtlOf, readReport, SUMMARY_BODY, USAGE_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { calibration, CONSISTENCY, CONTEXT, count, CREATE, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
@@ -96,6 +96,32 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/compact/claim', { schema: claimCompaction, ...smallBody(deps) }, async (request, reply) => {
     const { body } = await store.claim(request.params.id, parseClaim(bodyOf(request), config));
     return sender.send(reply, 200, body);
+  });
+
+  const summarise = operation({
+    call: { name: 'summarise', rights: ['read', 'write'] },
+    summary: 'Hand in the text of a piece of a summary, and get the next piece',
+    description: 'For the policies summary and manual. Repeat it until piece is null.',
+    params: CONTEXT,
+    body: SUMMARY_BODY,
+    success: {
+      200: closed({
+        stored: { type: 'boolean', description: 'False without a text, or if an edit or another worker came first.' },
+        piece: { type: ['string', 'null'], description: 'null: nothing is due, or another worker has the piece.' },
+        messages: { type: 'array', items: ref('Message'), description: 'The summary so far, which has no seq, and the next messages.' },
+        has_files: { type: 'boolean', description: 'The messages have files in base64.' },
+        instructions: { type: 'string' },
+        summary_tokens: { ...count, description: 'Under the policy summary, a longer text is cut off.' },
+      }),
+    },
+    errors: [...WRITE_ERRORS, 'archive_unavailable'],
+  });
+  api.post('/contexts/:id/summary', { schema: summarise }, async (request, reply) => {
+    const { id } = request.params;
+    const body = bodyOf(request);
+    const fields = body.length === 0 ? {} : parseFields(body, SUMMARY_BODY, config.depthMax).fields;
+    const answer = await answers.hold(request, reply, async (client) => ({ body: await store.summaries.exchange(id, fields, client), appliedIndex: null, mayHaveAttachments: true }));
+    return sender.sendRead(reply, answer, store.attachments.render(id, answer, 'inline'));
   });
 
   const listCompactions = operation({

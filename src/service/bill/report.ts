@@ -85,8 +85,8 @@ export const USAGE_BODY = {
 } as const;
 export type ReportFields = ValueOf<typeof USAGE_BODY>;
 
-/** Throws ApiError invalid_request, with `path`. */
-export async function readReport(fields: ReportFields): Promise<Usage> {
+/** `isAside`: see budget.ts. Throws ApiError invalid_request, with `path`. */
+export async function readReport(fields: ReportFields, isAside = false): Promise<Usage> {
   const { version, tool_tokens: toolTokens = 0, step = 0, refused = false, at } = fields;
   const { provider, passes } = await passesOf(fields);
   const sum = (unit: string): number =>
@@ -125,6 +125,7 @@ export async function readReport(fields: ReportFields): Promise<Usage> {
     provider,
     tier: nameIn(fields.service_tier || rawOf(fields)['service_tier']),
     isNewest: version === undefined,
+    isAside,
     passes: storedPasses(passes),
   };
   const usage = {

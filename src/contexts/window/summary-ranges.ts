@@ -1,0 +1,220 @@
+/** Which part of the log a summary covers, which it is to cover next, and which edits withdraw it. */
+import { countOf, forEachSeq, gaps } from '../../base/seq-ranges.ts';
+import {
+  CALIBRATION_ONE,
+  countedBudget,
+  cutTarget,
+  triggerTokens,
+  usedTokens,
+} from '../records/budget.ts';
+import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
+import { Removals } from '../records/past-messages.ts';
+import { isBefore, positionOf, summaryKey } from '../records/summary.ts';
+import type { Position, ShownSummary } from '../records/summary.ts';
+import type { Rows } from '../records/tables.ts';
+import { Cuts, decodeCompaction, isEdit, windowNow } from '../records/window-history.ts';
+import type { CutRecord } from '../records/window-history.ts';
+import {
+  inWindow,
+  logRanges,
+  replacementPlaces,
+  withReduced,
+  type WindowState,
+} from '../records/window-state.ts';
+import { fitUnits } from './fit-window.ts';
+import { isQuestion, stepStarts } from './floor.ts';
+import { RowSource } from './window-items.ts';
+
+/** Records of cuts that one search reads. */
+const CUTS_MAX = 2048;
+/** The default size of a summary is this share of the budget, up to so many tokens. */
+const DEFAULT_SHARE = 0.2;
+const DEFAULT_TOKENS_MAX = 4000;
+/** A cut leaves at least the rest of its target to messages. */
+const TARGET_SHARE_MAX = 0.75;
+const TOKENS_MIN = 16;
+
+export interface Summarised {
+  readonly rows: Rows;
+  readonly context: string;
+  readonly header: ContextHeader;
+  readonly config: ContextConfig;
+}
+
+export function takesSummaries({ policy }: ContextConfig): boolean {
+  return policy.strategy === 'summary' || policy.strategy === 'manual';
+}
+
+/** Counted tokens that a summary may have under the policy `summary`. */
+export function summaryTokensMax({ config, header }: Omit<Summarised, 'rows' | 'context'>): number {
+  const byDefault = Math.min(DEFAULT_TOKENS_MAX, config.tokenBudget * DEFAULT_SHARE);
+  const wanted =
+    ((config.policy.summary?.tokens || byDefault) * CALIBRATION_ONE) / header.calibration;
+  const room = cutTarget(config, header).tokens * TARGET_SHARE_MAX;
+  return Math.max(TOKENS_MIN, Math.floor(Math.min(wanted, room)));
+}
+
+/** The start of the next piece. */
+export function coveredEnd(target: Summarised): Position {
+  return target.header.summary?.next?.end ?? shownEnd(target);
+}
+
+/** Whether the window has all of a client's replacement, which then stands for the log before it. */
+export function hasWholeReplacement(window: WindowState): boolean {
+  const { replacementVersion, replacementFirst, replacementExcluded } = window;
+  return replacementVersion > 0 && replacementFirst + replacementExcluded.length === 0;
+}
+
+function shownEnd({ rows, context, header }: Summarised): Position {
+  const { window, leadingSeq, lastSeq } = header;
+  if (window.summary !== undefined) return window.summary.end;
+  const stored =
+    hasWholeReplacement(window) && rows.get('compaction', context, window.replacementVersion);
+  const replaced = (stored && decodeCompaction(stored)?.toSeq) || 0;
+  // Under `manual`, the first summary leaves out what the client has taken from the window.
+  const [, firstShown] = gaps(logRanges(window, lastSeq), leadingSeq + 1, lastSeq + 1);
+  const isSkipped = header.summary === undefined && !inWindow(window, leadingSeq + 1);
+  return positionOf(Math.max(leadingSeq + 1, replaced + 1, isSkipped ? (firstShown ?? 0) : 0));
+}
+
+/** The position after the last current message or step that `window` lacks; at least `from`. */
+function leftEnd(
+  { rows, context, header }: Summarised,
+  window: WindowState,
+  from: Position,
+): Position {
+  const removals = new Removals(rows, context);
+  const lacking = gaps(logRanges(window, header.lastSeq), from.seq, header.lastSeq + 1);
+  let end = from;
+  for (let i = lacking.length - 2; i >= 0 && end === from; i -= 2) {
+    const last = removals.current(lacking[i] ?? 0, lacking[i + 1] ?? 0).at(-1);
+    if (last !== undefined) end = positionOf(last);
+  }
+  for (const { seq, stepsLeft } of window.reduced ?? []) {
+    const row = stepsLeft > 0 && seq >= end.seq ? new RowSource(rows, context).message(seq) : null;
+    const after = positionOf(seq, row === null ? 0 : stepStarts(row)[stepsLeft - 1]);
+    if (row !== null && isBefore(end, after)) end = after;
+  }
+  return end;
+}
+
+export function isBehind(target: Summarised): boolean {
+  if (!takesSummaries(target.config)) return false;
+  const from = shownEnd(target);
+  return isBefore(from, leftEnd(target, target.header.window, from));
+}
+
+/**
+ * Counted tokens to which a summary that is made now should let the window shrink; null if it is
+ * too early. The window grows until its cut, and then has about the size that `last_n` would leave.
+ */
+export function aheadTokens({
+  config,
+  header,
+}: Omit<Summarised, 'rows' | 'context'>): number | null {
+  if (config.policy.strategy !== 'summary' || header.summary?.next?.isReady === true) return null;
+  const [trigger, { tokens: target }] = [triggerTokens(config, header), cutTarget(config, header)];
+  const { tokens, summary } = header.window;
+  const lead = Math.min((trigger - target) / 2, target / 4);
+  // With `cache`, the cut may come at any size above the target.
+  const cutAt = config.policy.savings?.cache == null ? trigger : target + 2 * lead;
+  if (tokens <= cutAt - lead) return null;
+  const firstSummary = summary === undefined ? summaryTokensMax({ config, header }) / 2 : 0;
+  return target - Math.max(0, cutAt - tokens) - firstSummary;
+}
+
+/**
+ * The part of the log that is due for a summary; null if there is none. It is empty if only the
+ * waiting text has to enter the window. `keepRatio`: share of the budget that `manual` keeps.
+ */
+export function dueRange(target: Summarised, keepRatio: number): [Position, Position] | null {
+  const { header, config } = target;
+  const from = coveredEnd(target);
+  const isOver =
+    config.policy.strategy === 'manual' && header.window.tokens > triggerTokens(config, header);
+  const kept = isOver
+    ? pinnedTokens(target) + countedBudget(config.tokenBudget * keepRatio, header)
+    : aheadTokens(target);
+  const owed = leftEnd(target, header.window, from);
+  const to = kept === null ? owed : leftEnd(target, windowWithin(target, kept, from), owed);
+  const isWaiting = header.summary?.next != null && (isOver || header.summary.isBehind);
+  return isBefore(from, to) || isWaiting ? [from, to] : null;
+}
+
+function pinnedTokens({ rows, context, header: { window, leadingSeq } }: Summarised): number {
+  const source = new RowSource(rows, context);
+  const places = replacementPlaces(window);
+  forEachSeq(logRanges(window, leadingSeq), (seq) => places.push(seq));
+  return places.reduce((sum, place) => sum + (source.message(place)?.tokens ?? 0), 0);
+}
+
+/** The messages that stay if the window shrinks to `tokens`. */
+function windowWithin(target: Summarised, tokens: number, from: Position): WindowState {
+  const { rows, context, header, config } = target;
+  const view = windowNow(rows, context);
+  if (view === null) return header.window;
+  const budgetTokens = usedTokens(Math.max(1, Math.floor(tokens)), header);
+  const { units } = fitUnits(rows, context, view, { budgetTokens, full: false });
+  const { turnStart } = units;
+  const kept = units.items.filter((item) => item.place > 0 && units.keeps(item));
+  const only = (firstSeq: number) => ({
+    ...withReduced(header.window, []),
+    firstSeq,
+    pinned: [],
+    excluded: [],
+  });
+  const reduced = kept.map(({ place, stepsLeft }) => ({
+    seq: place,
+    stepsLeft,
+    resultTokensMax: 0,
+  }));
+  const fitted = { ...only(header.lastSeq + 1), pinned: kept.map(({ place }) => place), reduced };
+  // The newest turn loses steps only once all turns before it are covered.
+  if (countOf(new Removals(rows, context).current(from.seq, turnStart)) === 0) return fitted;
+  const { seq } = leftEnd(target, fitted, from);
+  if (seq >= turnStart) return only(turnStart);
+  if (config.policy.strategy !== 'manual') return fitted;
+  return only(kept.find(({ place, row }) => place >= seq && isQuestion(row))?.place ?? turnStart);
+}
+
+/** The first position that a cut has changed; null if it changed nothing that a summary reads. */
+export function changeOf(
+  cut: Pick<CutRecord, 'kind' | 'fromSeq' | 'sameParts' | 'bySummary'>,
+): Position | null {
+  if (cut.kind === 'compact' && cut.bySummary !== true) return positionOf(0);
+  return isEdit(cut.kind) && cut.sameParts !== -1 ? positionOf(cut.fromSeq, cut.sameParts) : null;
+}
+
+/** Whether the log before `end` is as it was at `version`, and no client has compacted since. */
+export function isUnchanged(
+  { rows, context }: Summarised,
+  end: Position,
+  version: number,
+): boolean {
+  const cuts = new Cuts(rows, context);
+  for (let number = cuts.count; number > cuts.count - CUTS_MAX; number--) {
+    const cut = cuts.at(number);
+    if (cut === null || cut.version <= version) return true;
+    if (isBefore(changeOf(cut) ?? end, end)) return false;
+  }
+  return false;
+}
+
+/** The newest summary in the window's history that ends before `change`, and before all edits since. */
+export function summaryBefore(
+  { rows, context, header }: Summarised,
+  change: Position,
+): ShownSummary | undefined {
+  const cuts = new Cuts(rows, context);
+  let [{ summary }, limit] = [header.window, change];
+  for (let number = cuts.count; summary !== undefined && number > cuts.count - CUTS_MAX; number--) {
+    const isValid = !isBefore(limit, summary.end);
+    // An erasure deletes all past summaries that were written after its message.
+    if (isValid && rows.get('replacement', context, summaryKey(summary))) return summary;
+    const cut = cuts.at(number);
+    const earlier = (cut && changeOf(cut)) ?? limit;
+    if (isBefore(earlier, limit)) limit = earlier;
+    summary = cut?.before.summary;
+  }
+  return undefined;
+}

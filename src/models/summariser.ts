@@ -1,0 +1,192 @@
+/** Has the upstream write one piece of a summary, and learns how much its model takes. */
+import { randomUUID } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ApiError } from '../base/errors.ts';
+import type { JsonObject } from '../base/json.ts';
+import { LruCache } from '../base/lru-cache.ts';
+import { headOf, partText, readReport, SUMMARY_PREFIX } from '../service/index.ts';
+import type { ContextService, Piece } from '../service/index.ts';
+import { UpstreamError, type Upstream } from './upstream.ts';
+
+/** Bounds of a call in counted tokens. Half is for new messages, and a quarter for each summary. */
+const [CALL_TOKENS_MIN, CALL_TOKENS_MAX] = [512, 32_000];
+const INSTRUCTION_TOKENS = 150;
+/** After "context too long", a call gets this share of the size that was refused. */
+const SHRINK = 0.6;
+/** One text that is dense in tokens must not keep all later pieces small. */
+const LIMITS_MS = 3_600_000;
+const MODELS_MAX = 1000;
+const THINKING_TOKENS_MAX = 8192;
+const WORDS_PER_TOKEN = 0.6;
+/** Ollama silently drops the start of a prompt that is too long, and counts only the rest. */
+const TRUNCATED = { tokensMin: 1024, share: 0.5 };
+/** A text that was paid for outlasts the election of a leader. */
+const STORE_ATTEMPTS = 5;
+const STORE_PAUSE_MS = 1000;
+const CLIENT = () => 'summaries';
+
+/** Facts about a model that its refusals and answers have shown. */
+interface Limits {
+  readonly expiresAt: number;
+  callTokens: number;
+  /** OpenAI's newer models refuse the first, and many servers do not know the second. */
+  field: 'max_tokens' | 'max_completion_tokens';
+  thinks: boolean;
+}
+
+interface Completion {
+  readonly choices?: readonly { message?: { content?: unknown }; finish_reason?: string }[];
+  readonly usage?: {
+    readonly prompt_tokens?: number;
+    readonly completion_tokens_details?: { readonly reasoning_tokens?: number };
+  };
+}
+
+export interface SummariserOptions {
+  readonly upstream: Upstream;
+  readonly store: Pick<ContextService, 'summaries' | 'usage'>;
+  /** Null: that of each context. */
+  readonly model: string | null;
+}
+
+export class Summariser {
+  readonly #options: SummariserOptions;
+  readonly #limits = new LruCache<Limits>(MODELS_MAX, () => 1);
+
+  constructor(options: SummariserOptions) {
+    this.#options = options;
+  }
+
+  close(): Promise<void> {
+    return this.#options.upstream.close();
+  }
+
+  /** Works on the next piece. False if none is due. Throws UpstreamError and ApiError. */
+  async step(context: string, contextModel: string): Promise<boolean> {
+    const { upstream, store } = this.#options;
+    const named = this.#options.model ?? contextModel;
+    const limits = this.#limitsOf(named);
+    const asked = { ...limits };
+    const tokens = Math.floor(asked.callTokens / 2) - INSTRUCTION_TOKENS;
+    const piece = await store.summaries.piece(context, { tokens, shorten: true }, CLIENT);
+    if (piece === null) return false;
+    const model = named || (await this.#onlyModel());
+    const { body, size } = requestOf(piece, asked);
+    const shrink = (): true => {
+      if (asked.callTokens === CALL_TOKENS_MIN) throw failure(model, 'takes too few tokens');
+      const smaller = Math.floor(SHRINK * Math.min(size, asked.callTokens));
+      limits.callTokens = Math.max(CALL_TOKENS_MIN, Math.min(limits.callTokens, smaller));
+      return true;
+    };
+    let answer: JsonObject & Completion;
+    try {
+      answer = await upstream.call('/chat/completions', { model, ...body });
+    } catch (error) {
+      if (!(error instanceof UpstreamError)) throw error;
+      const wantsOther = asked.field === 'max_tokens' && error.mentions(/max_completion_tokens/);
+      if (wantsOther) limits.field = 'max_completion_tokens';
+      if (wantsOther || (error.isTooLong && shrink())) return true;
+      if (!error.isOutage) error.message += ` (model ${model})`;
+      throw error;
+    }
+    await this.#bill(context, model, answer);
+    const read = answer.usage?.prompt_tokens ?? 0;
+    if (read >= TRUNCATED.tokensMin && read < piece.tokens * TRUNCATED.share) return shrink();
+    const { text, lacksRoom } = textOf(answer);
+    if (lacksRoom && !asked.thinks) return (limits.thinks = true);
+    if (text === '') throw failure(model, 'answered without a text');
+    await persist(() => store.summaries.store(context, piece, text, CLIENT));
+    return true;
+  }
+
+  #limitsOf(model: string): Limits {
+    const known = this.#limits.get(model);
+    if (known !== undefined && known.expiresAt > Date.now()) return known;
+    const expiresAt = Date.now() + LIMITS_MS;
+    const limits: Limits = {
+      expiresAt,
+      callTokens: CALL_TOKENS_MAX,
+      field: 'max_tokens',
+      thinks: false,
+    };
+    this.#limits.keep(model, limits);
+    return limits;
+  }
+
+  /** Servers such as llama.cpp and vLLM have one model. */
+  async #onlyModel(): Promise<string> {
+    const { data } = await this.#options.upstream.call('/models');
+    const [only, other] = Array.isArray(data) ? data : [];
+    if (typeof only?.id === 'string' && other === undefined) return only.id;
+    throw new Error('a context has no model: set its model, or FASTPACA_SUMMARY_MODEL');
+  }
+
+  async #bill(context: string, asked: string, answer: JsonObject): Promise<void> {
+    const { upstream, store } = this.#options;
+    const text = (name: string) => (typeof answer[name] === 'string' ? answer[name] : null);
+    const call = {
+      id: `summary-${randomUUID()}`,
+      provider: upstream.url,
+      model: text('model') || asked,
+      service_tier: text('service_tier'),
+    };
+    // A usage that cannot be read leaves the call unmeasured.
+    const report = await readReport({ ...call, usage: Object(answer['usage']) }, true).catch(() =>
+      readReport(call, true),
+    );
+    await persist(() => store.usage(context, report));
+  }
+}
+
+/** `size`: the counted tokens of the request and its answer. */
+function requestOf(piece: Piece, { callTokens, field, thinks }: Limits) {
+  const answerTokens = Math.min(piece.summaryTokens, Math.floor(callTokens / 4));
+  const earlier = piece.messages.filter(({ seq }) => seq === undefined);
+  const added = piece.messages.slice(earlier.length);
+  const textIn = ({ parts }: Piece['messages'][number]) =>
+    parts.map(partText).filter(Boolean).join('\n');
+  const earlierTokens = earlier.reduce((sum, { token_count }) => sum + Number(token_count), 0);
+  const whole = earlier.map(textIn).join('\n\n').replace(SUMMARY_PREFIX, '');
+  // Another model may have written more than this one can read.
+  const share = Math.min(1, callTokens / 2 / Math.max(1, earlierTokens));
+  const summary = headOf(whole, Math.ceil(whole.length * share));
+  const transcript = added.map((message) => `${message.role}: ${textIn(message)}`).join('\n\n');
+  const prompt = [
+    ...(summary === '' ? [] : [`<summary_so_far>\n${summary}\n</summary_so_far>`]),
+    `<new_messages>\n${transcript}\n</new_messages>`,
+    `Write the summary now, in at most ${Math.ceil(answerTokens * WORDS_PER_TOKEN)} words.`,
+  ];
+  const messages = [
+    { role: 'system', content: piece.instructions },
+    { role: 'user', content: prompt.join('\n\n') },
+  ];
+  const room = answerTokens + (thinks ? Math.min(THINKING_TOKENS_MAX, callTokens) : 0);
+  const size = INSTRUCTION_TOKENS + earlierTokens * share + piece.tokens + room;
+  return { body: { messages, [field]: room }, size };
+}
+
+/** `lacksRoom`: thinking has taken tokens that the text needed. */
+function textOf({ choices, usage }: Completion): { text: string; lacksRoom: boolean } {
+  const { message, finish_reason: reason } = choices?.[0] ?? {};
+  const content = typeof message?.content === 'string' ? message.content : '';
+  const text = content.replace(/^\s*<think>.*?(?:<\/think>|$)/s, '').trim();
+  const hasThought = text === '' || (usage?.completion_tokens_details?.reasoning_tokens ?? 0) > 0;
+  return { text, lacksRoom: reason === 'length' && hasThought };
+}
+
+function failure(model: string, fact: string): Error {
+  return new Error(`the model ${model} ${fact}: set FASTPACA_SUMMARY_MODEL to another one`);
+}
+
+/** Repeats a write that changes nothing the second time. */
+async function persist(write: () => Promise<unknown>): Promise<unknown> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await write();
+    } catch (error) {
+      const isPassing = error instanceof ApiError && error.status >= 429;
+      if (!isPassing || attempt === STORE_ATTEMPTS) throw error;
+      await sleep(STORE_PAUSE_MS, null, { ref: false });
+    }
+  }
+}

@@ -1,0 +1,182 @@
+/**
+ * Hands out the pieces of a summary and stores their texts, for the node's own job and for workers
+ * of the application. Only the latter take claims: a group has one leader, and apply refuses a
+ * piece that is out of date.
+ */
+import { randomBytes } from 'node:crypto';
+import { ApiError } from '../base/errors.ts';
+import type { ClientName } from '../base/fair-queue.ts';
+import { closed, invalid, type ValueOf } from '../base/validation.ts';
+import {
+  CLAIM_TOKEN_BYTES,
+  CLAIM_TTL_SECONDS_MAX,
+  decodeCommand,
+  encodeCommand,
+  LIFE_FORMAT,
+  type Command,
+  type ContextConfig,
+  type NewMessage,
+  type Reply,
+} from '../contexts/index.ts';
+import { unpackCommand, type MadeCommand } from '../ingest/index.ts';
+import type { ReadAnswer, ReadVerb } from './queries.ts';
+import { accepted } from './reply-errors.ts';
+import { headOf, type Piece, type PieceQuery } from './summary-piece.ts';
+
+export const SUMMARY_PREFIX = 'Summary of the conversation so far: ';
+const KEEP_RATIO_DEFAULT = 0.3;
+const TTL_SECONDS_DEFAULT = 120;
+
+export const SUMMARY_BODY = {
+  ...closed(
+    {
+      piece: { type: 'string', description: 'From the last answer. Without text, gives it back.' },
+      text: { type: 'string', description: 'The summary of the messages of that piece.' },
+      shorten: { type: 'boolean', description: 'true: files become notes.' },
+      piece_tokens: {
+        type: 'integer',
+        minimum: 16,
+        maximum: 100_000_000,
+        description: 'Tokens of the new messages in a piece; absent: what fits the budget.',
+      },
+      keep_ratio: {
+        type: 'number',
+        minimum: 0,
+        maximum: 1,
+        description: `Under manual: share of the budget that stays as messages; absent: ${KEEP_RATIO_DEFAULT}.`,
+      },
+      ttl_seconds: {
+        type: 'integer',
+        minimum: 1,
+        maximum: CLAIM_TTL_SECONDS_MAX,
+        description: `Other workers get no piece for so long; absent: ${TTL_SECONDS_DEFAULT}.`,
+      },
+    },
+    [],
+  ),
+  examples: [{ shorten: true }],
+} as const;
+
+interface SummariesOptions {
+  readonly read: (id: string, verb: ReadVerb, client: ClientName) => Promise<ReadAnswer>;
+  readonly propose: (command: Command) => Promise<Reply>;
+  /** Encodes the body of a compaction, with the tokenizer of the context. */
+  readonly prepare: (id: string, body: Buffer, client: ClientName) => Promise<Prepared>;
+  /** Rejects while a node is too old for summaries. */
+  readonly assertSupported: () => Promise<unknown>;
+}
+
+interface Prepared {
+  readonly made: MadeCommand;
+  readonly config: ContextConfig;
+}
+
+export class Summaries {
+  readonly #options: SummariesOptions;
+
+  constructor(options: SummariesOptions) {
+    this.#options = options;
+  }
+
+  /** Null if nothing is due. A text that only has to enter the window does so here. */
+  async piece(id: string, query: Partial<PieceQuery>, client: ClientName): Promise<Piece | null> {
+    await this.#options.assertSupported();
+    const { tokens = null, keepRatio = KEEP_RATIO_DEFAULT, shorten = false } = query;
+    const verb = { verb: 'piece', query: { tokens, keepRatio, shorten } } as const;
+    const { body } = await this.#options.read(id, verb, client);
+    const piece: Piece | null = JSON.parse(body.toString());
+    if (piece === null || piece.messages.length > 0) return piece;
+    await this.#options.propose({ type: 'summarise', context: id, ...piece.range, message: null });
+    return null;
+  }
+
+  /** False if the piece is out of date. */
+  async store(id: string, piece: HeldPiece, text: string, client: ClientName): Promise<boolean> {
+    const message = await this.#messageOf(id, text, piece.summaryTokens, client);
+    const command = { type: 'summarise', context: id, ...piece.range, message } as const;
+    const reply = await this.#options.propose(command);
+    if (!reply.ok && reply.code === 'invalid_command') throw unknownPiece();
+    return accepted(id, 'summarise', reply).isStored;
+  }
+
+  /** POST …/summary: takes a text, and answers with the next piece. */
+  async exchange(
+    id: string,
+    body: ValueOf<typeof SUMMARY_BODY>,
+    client: ClientName,
+  ): Promise<Buffer> {
+    const { text, shorten = false, ttl_seconds: ttlSeconds = TTL_SECONDS_DEFAULT } = body;
+    const held = body.piece === undefined ? null : decodeTicket(body.piece);
+    if (text !== undefined && held === null)
+      throw invalid('piece', 'text needs the piece that it summarises.');
+    if (text?.trim() === '') throw invalid('text', 'text is empty. Send the summary of the piece.');
+    const token = held?.claim ?? randomBytes(CLAIM_TOKEN_BYTES);
+    const claim = async (seconds: number): Promise<boolean> =>
+      (await this.#options.propose({ type: 'claim', context: id, ttlSeconds: seconds, token })).ok;
+    const query = {
+      shorten,
+      tokens: body.piece_tokens ?? null,
+      keepRatio: body.keep_ratio ?? KEEP_RATIO_DEFAULT,
+    };
+    const stored =
+      held !== null && text !== undefined && (await this.store(id, held, text, client));
+    const due = held === null || stored ? await this.piece(id, query, client) : null;
+    const piece = due !== null && (await claim(ttlSeconds)) ? due : null;
+    if (piece === null && held !== null) await claim(0);
+    const answer = {
+      stored,
+      piece: piece && encodeTicket(piece, token),
+      messages: piece?.messages ?? [],
+      has_files: piece?.hasFiles ?? false,
+      instructions: piece?.instructions ?? '',
+      summary_tokens: piece?.summaryTokens ?? 0,
+    };
+    return Buffer.from(`${JSON.stringify(answer)}\n`);
+  }
+
+  async #messageOf(
+    id: string,
+    text: string,
+    tokensMax: number,
+    client: ClientName,
+  ): Promise<NewMessage> {
+    // A model may repeat the beginning that it was shown.
+    const content = SUMMARY_PREFIX + text.toWellFormed().replace(SUMMARY_PREFIX, '');
+    const body = Buffer.from(JSON.stringify({ replacement: [{ role: 'user', content }] }));
+    const { made, config } = await this.#options.prepare(id, body, client);
+    const command = decodeCommand(unpackCommand(made.command) ?? made.command);
+    const [message] = command?.type === 'compact' ? command.replacement : [];
+    if (message === undefined || made.attachments.length > 0) {
+      throw new ApiError('payload_too_large', 'A summary must fit FASTPACA_MAX_MESSAGE_BYTES.');
+    }
+    const isBounded = config.policy.strategy === 'summary';
+    if (!isBounded || message.tokens <= tokensMax || text.length <= 2) return message;
+    const chars = Math.floor((text.length * tokensMax) / message.tokens) - 2;
+    return this.#messageOf(id, headOf(text, Math.max(1, chars)), tokensMax, client);
+  }
+}
+
+type HeldPiece = Pick<Piece, 'range' | 'summaryTokens'>;
+
+/** A worker's ticket: its claim, the bound of the text, and the command without its message. */
+function encodeTicket({ range, summaryTokens }: HeldPiece, claim: Uint8Array): string {
+  const command = encodeCommand(
+    { type: 'summarise', context: '', ...range, message: null },
+    LIFE_FORMAT,
+  );
+  return `${summaryTokens}.${Buffer.concat([claim, command]).toString('base64url')}`;
+}
+
+function decodeTicket(ticket: string): HeldPiece & { readonly claim: Uint8Array } {
+  const [, tokens, encoded = ''] = /^(\d{1,9})\.([\w-]+)$/.exec(ticket) ?? [];
+  const bytes = Buffer.from(encoded, 'base64url');
+  const command = decodeCommand(bytes.subarray(CLAIM_TOKEN_BYTES));
+  if (command?.type !== 'summarise') throw unknownPiece();
+  const { version, from, to, isLast, incarnation = 0 } = command;
+  const range = { version, from, to, isLast, incarnation };
+  return { range, summaryTokens: Number(tokens), claim: bytes.subarray(0, CLAIM_TOKEN_BYTES) };
+}
+
+function unknownPiece(): ApiError {
+  return invalid('piece', 'piece must be the string that the last answer of this call had.');
+}
