@@ -15,11 +15,11 @@ const INSTRUCTION_TOKENS = 150;
 const SHRINK = 0.6;
 /** One text that is dense in tokens must not keep all later pieces small. */
 const LIMITS_MS = 3_600_000;
-const MODELS_MAX = 1000;
+const LIMITS_MAX = 10_000;
 const THINKING_TOKENS_MAX = 8192;
 const WORDS_PER_TOKEN = 0.6;
 /** Ollama silently drops the start of a prompt that is too long, and counts only the rest. */
-const TRUNCATED = { tokensMin: 1024, share: 0.5 };
+const READ_TOKENS_MIN = 1024;
 /** A text that was paid for outlasts the election of a leader. */
 const STORE_ATTEMPTS = 5;
 const STORE_PAUSE_MS = 1000;
@@ -28,11 +28,17 @@ const CLIENT = () => 'summaries';
 /** Facts about a model that its refusals and answers have shown. */
 interface Limits {
   readonly expiresAt: number;
-  callTokens: number;
+  readonly callTokens: number;
   /** OpenAI's newer models refuse the first, and many servers do not know the second. */
-  field: 'max_tokens' | 'max_completion_tokens';
-  thinks: boolean;
+  readonly field: 'max_tokens' | 'max_completion_tokens';
+  readonly thinks: boolean;
 }
+const FIRST_LIMITS: Limits = {
+  expiresAt: 0,
+  callTokens: CALL_TOKENS_MAX,
+  field: 'max_tokens',
+  thinks: false,
+};
 
 interface Completion {
   readonly choices?: readonly { message?: { content?: unknown }; finish_reason?: string }[];
@@ -51,7 +57,8 @@ export interface SummariserOptions {
 
 export class Summariser {
   readonly #options: SummariserOptions;
-  readonly #limits = new LruCache<Limits>(MODELS_MAX, () => 1);
+  /** By model, and by model and context. A refusal counts for other contexts only after a success. */
+  readonly #limits = new LruCache<Limits>(LIMITS_MAX, () => 1);
 
   constructor(options: SummariserOptions) {
     this.#options = options;
@@ -65,52 +72,49 @@ export class Summariser {
   async step(context: string, contextModel: string): Promise<boolean> {
     const { upstream, store } = this.#options;
     const named = this.#options.model ?? contextModel;
-    const limits = this.#limitsOf(named);
-    const asked = { ...limits };
-    const tokens = Math.floor(asked.callTokens / 2) - INSTRUCTION_TOKENS;
+    const trial = this.#known(`${named} ${context}`);
+    const limits = trial ?? this.#known(named) ?? FIRST_LIMITS;
+    const tokens = Math.floor(limits.callTokens / 2) - INSTRUCTION_TOKENS;
     const piece = await store.summaries.piece(context, { tokens, shorten: true }, CLIENT);
     if (piece === null) return false;
     const model = named || (await this.#onlyModel());
-    const { body, size } = requestOf(piece, asked);
-    const shrink = (): true => {
-      if (asked.callTokens === CALL_TOKENS_MIN) throw failure(model, 'takes too few tokens');
-      const smaller = Math.floor(SHRINK * Math.min(size, asked.callTokens));
-      limits.callTokens = Math.max(CALL_TOKENS_MIN, Math.min(limits.callTokens, smaller));
+    const { body, size, chars } = requestOf(piece, limits);
+    const retry = (change: Partial<Limits>): true => {
+      const expiresAt = Date.now() + LIMITS_MS;
+      this.#limits.keep(`${named} ${context}`, { ...limits, ...change, expiresAt });
       return true;
+    };
+    const shrink = (): true => {
+      if (limits.callTokens === CALL_TOKENS_MIN) throw failure(model, 'takes too few tokens');
+      const smaller = Math.floor(SHRINK * Math.min(size, limits.callTokens));
+      return retry({ callTokens: Math.max(CALL_TOKENS_MIN, smaller) });
     };
     let answer: JsonObject & Completion;
     try {
       answer = await upstream.call('/chat/completions', { model, ...body });
     } catch (error) {
       if (!(error instanceof UpstreamError)) throw error;
-      const wantsOther = asked.field === 'max_tokens' && error.mentions(/max_completion_tokens/);
-      if (wantsOther) limits.field = 'max_completion_tokens';
-      if (wantsOther || (error.isTooLong && shrink())) return true;
+      const field = 'max_completion_tokens';
+      if (limits.field !== field && error.mentions(/max_completion_tokens/))
+        return retry({ field });
+      if (error.isTooLong) return shrink();
       if (!error.isOutage) error.message += ` (model ${model})`;
       throw error;
     }
     await this.#bill(context, model, answer);
     const read = answer.usage?.prompt_tokens ?? 0;
-    if (read >= TRUNCATED.tokensMin && read < piece.tokens * TRUNCATED.share) return shrink();
+    if (read >= READ_TOKENS_MIN && read < Math.min(piece.tokens / 2, chars / 8)) return shrink();
     const { text, lacksRoom } = textOf(answer);
-    if (lacksRoom && !asked.thinks) return (limits.thinks = true);
+    if (lacksRoom && !limits.thinks) return retry({ thinks: true });
     if (text === '') throw failure(model, 'answered without a text');
+    if (trial !== undefined) this.#limits.keep(named, trial);
     await persist(() => store.summaries.store(context, piece, text, CLIENT));
     return true;
   }
 
-  #limitsOf(model: string): Limits {
-    const known = this.#limits.get(model);
-    if (known !== undefined && known.expiresAt > Date.now()) return known;
-    const expiresAt = Date.now() + LIMITS_MS;
-    const limits: Limits = {
-      expiresAt,
-      callTokens: CALL_TOKENS_MAX,
-      field: 'max_tokens',
-      thinks: false,
-    };
-    this.#limits.keep(model, limits);
-    return limits;
+  #known(key: string): Limits | undefined {
+    const limits = this.#limits.get(key);
+    return limits !== undefined && limits.expiresAt > Date.now() ? limits : undefined;
   }
 
   /** Servers such as llama.cpp and vLLM have one model. */
@@ -162,7 +166,7 @@ function requestOf(piece: Piece, { callTokens, field, thinks }: Limits) {
   ];
   const room = answerTokens + (thinks ? Math.min(THINKING_TOKENS_MAX, callTokens) : 0);
   const size = INSTRUCTION_TOKENS + earlierTokens * share + piece.tokens + room;
-  return { body: { messages, [field]: room }, size };
+  return { body: { messages, [field]: room }, size, chars: transcript.length };
 }
 
 /** `lacksRoom`: thinking has taken tokens that the text needed. */

@@ -7,8 +7,8 @@ const CALL_MS_MAX = 600_000;
 const ANSWER_BYTES_MAX = 8 * 1024 * 1024;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** No two servers word this refusal alike. */
-const TOO_LONG =
-  /context.{0,20}(?:length|size|window)|too (?:long|large|many tokens)|maximum.{0,40}tokens/i;
+const CONTEXT_FULL = /context.{0,20}(?:length|size|window)|request too large/i;
+const TOO_LONG = /too (?:long|large|many tokens)|maximum.{0,40}tokens/i;
 
 /** Its message has no text of the upstream, which may quote a key or a conversation. */
 export class UpstreamError extends Error {
@@ -29,10 +29,9 @@ export class UpstreamError extends Error {
   }
 
   get isTooLong(): boolean {
-    // OpenAI also refuses a single request that exceeds its limit for a minute.
-    return (
-      this.status === 413 || this.mentions(this.status === 429 ? /request too large/i : TOO_LONG)
-    );
+    // A timeout or a rate limit may use the vaguer words too.
+    const isRefusal = [400, 422].includes(this.status) && this.mentions(TOO_LONG);
+    return isRefusal || this.status === 413 || this.mentions(CONTEXT_FULL);
   }
 
   /** Whether other requests would fail too. */
