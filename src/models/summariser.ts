@@ -44,6 +44,7 @@ interface Completion {
   readonly choices?: readonly { message?: { content?: unknown }; finish_reason?: string }[];
   readonly usage?: {
     readonly prompt_tokens?: number;
+    readonly total_tokens?: number;
     readonly completion_tokens_details?: { readonly reasoning_tokens?: number };
   };
 }
@@ -78,7 +79,7 @@ export class Summariser {
     const piece = await store.summaries.piece(context, { tokens, shorten: true }, CLIENT);
     if (piece === null) return false;
     const model = named || (await this.#onlyModel());
-    const { body, size, chars } = requestOf(piece, limits);
+    const { body, size, chars, room } = requestOf(piece, limits);
     const retry = (change: Partial<Limits>): true => {
       const expiresAt = Date.now() + LIMITS_MS;
       this.#limits.keep(`${named} ${context}`, { ...limits, ...change, expiresAt });
@@ -104,8 +105,10 @@ export class Summariser {
     await this.#bill(context, model, answer);
     const read = answer.usage?.prompt_tokens ?? 0;
     if (read >= READ_TOKENS_MIN && read < Math.min(piece.tokens / 2, chars / 8)) return shrink();
-    const { text, lacksRoom } = textOf(answer);
+    const { text, isCutOff, lacksRoom } = textOf(answer);
     if (lacksRoom && !limits.thinks) return retry({ thinks: true });
+    // llama.cpp takes any prompt that fits its context, and ends the answer where the context ends.
+    if (isCutOff && (answer.usage?.total_tokens ?? Infinity) - read < room) return shrink();
     if (text === '') throw failure(model, 'answered without a text');
     if (trial !== undefined) this.#limits.keep(named, trial);
     await persist(() => store.summaries.store(context, piece, text, CLIENT));
@@ -166,16 +169,17 @@ function requestOf(piece: Piece, { callTokens, field, thinks }: Limits) {
   ];
   const room = answerTokens + (thinks ? Math.min(THINKING_TOKENS_MAX, callTokens) : 0);
   const size = INSTRUCTION_TOKENS + earlierTokens * share + piece.tokens + room;
-  return { body: { messages, [field]: room }, size, chars: transcript.length };
+  return { body: { messages, [field]: room }, size, chars: transcript.length, room };
 }
 
 /** `lacksRoom`: thinking has taken tokens that the text needed. */
-function textOf({ choices, usage }: Completion): { text: string; lacksRoom: boolean } {
+function textOf({ choices, usage }: Completion) {
   const { message, finish_reason: reason } = choices?.[0] ?? {};
   const content = typeof message?.content === 'string' ? message.content : '';
   const text = content.replace(/^\s*<think>.*?(?:<\/think>|$)/s, '').trim();
   const hasThought = text === '' || (usage?.completion_tokens_details?.reasoning_tokens ?? 0) > 0;
-  return { text, lacksRoom: reason === 'length' && hasThought };
+  const isCutOff = reason === 'length';
+  return { text, isCutOff, lacksRoom: isCutOff && hasThought };
 }
 
 function failure(model: string, fact: string): Error {

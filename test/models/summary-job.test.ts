@@ -160,6 +160,9 @@ const QUIRKS: Record<string, (request: Request) => Reply | false> = {
     refusal(400, 'the request exceeds the available context size'),
   'drops the start of long prompts': (request) =>
     JSON.stringify(request).length > 9000 && said('F29', {}, { prompt_tokens: 1024 }),
+  'stops its answer at the end of its context': (request) =>
+    JSON.stringify(request).length > 9000 &&
+    said('F0', { finish_reason: 'length' }, { total_tokens: 109 }),
   'refuses max_tokens': (request) =>
     'max_tokens' in request && refusal(400, "Use 'max_completion_tokens' instead."),
   'thinks first': ({ max_tokens: room = 0 }) =>
