@@ -6,7 +6,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
-import { call, ClusterProcesses } from '../../support/processes.ts';
+import { call, ClusterProcesses, until } from '../../support/processes.ts';
 import { ROOT } from '../../support/programs.ts';
 import { CONTEXT_TOKENS, MODELS, serveModel, SMOLLM, TEXT, THOUGHT } from './llama-server.ts';
 import type { Model } from './llama-server.ts';
@@ -151,6 +151,41 @@ test('after "context too long", one report makes the next window fit', async (t)
     }
     assert.ok(refusals >= 1 && refusals <= 3, `${refusals} refusals`);
   }
+});
+
+test('a model with a context of 2,048 tokens summarises a conversation of 50,000', async (t) => {
+  // Like a small real model, it writes more than it was asked for.
+  const server = await serveModel(t, { ...SMOLLM, script: [RESULT.repeat(10)] }, 2048);
+  const own = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: `${server}/v1` });
+  t.after(() => own.stop());
+  const [chat, budget] = [`${own.node(0).url}/v1/contexts/long`, 2000];
+  await call(chat, 'PUT', { token_budget: budget, policy: { strategy: 'summary' } });
+  await post(`${chat}/messages`, { message: say('system', 'You help customers.') });
+  /** The server counts the window too. */
+  async function readWindow(): Promise<void> {
+    const { messages, used_tokens: used } = await post(`${chat}/context?for=openai`);
+    const { prompt } = await post(`${server}/apply-template`, { messages });
+    const { tokens } = await post(`${server}/tokenize`, { content: prompt });
+    assert.ok(Math.max(used, tokens.length) <= budget, `${used} and ${tokens.length} tokens`);
+  }
+
+  let total = 0;
+  for (let turn = 1; total < 50_000; turn++) {
+    const messages = [question(turn), say('assistant', RESULT)];
+    const added = await post(`${chat}/messages`, { messages });
+    for (const { token_estimate: tokens } of added['messages']) total += tokens;
+    await readWindow();
+  }
+  await until('the summary', async () => !(await post(chat))['needs_compaction']);
+  await readWindow();
+  const { messages, segments } = await post(`${chat}/context`);
+  assert.ok(messages[1].parts[0].text.startsWith(`Summary of the conversation so far: ${RESULT}`));
+  const summary = segments.find(({ type }: Json) => type === 'summary');
+  assert.equal(summary.to_seq + 1, messages[2].seq);
+  // The bill has the server's own counts, so it shows that the model has read what has left.
+  const { calls } = await post(`${chat}/costs?limit=1000`);
+  const read = calls.reduce((sum: number, one: Json) => sum + one['input_tokens'], 0);
+  assert.ok(read >= total - budget, `the model has read ${read} of ${total} tokens`);
 });
 
 test('the turn of docs/own-models.md runs as printed', async (t) => {

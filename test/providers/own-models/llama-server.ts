@@ -65,20 +65,25 @@ export const MODELS: readonly Model[] = [
 const MARKER = /<\|\w+\|>|<\/?(?:\w+_\w+|think)>|\[\/?[A-Z_]{4,}\]/g;
 
 /** Serves the model until the test ends. Returns the server's address. */
-export async function serveModel(t: TestContext, { template, script }: Model): Promise<string> {
+export async function serveModel(
+  t: TestContext,
+  { template, script }: Model,
+  contextTokens = CONTEXT_TOKENS,
+): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'fastpaca-model-'));
   t.after(() => rm(folder, { recursive: true }));
   const model = join(folder, 'model.gguf');
   const file = template === undefined ? null : modelFile(`templates/${template}.jinja`);
   const markers = file === null ? [] : ((await readFile(file, 'utf8')).match(MARKER) ?? []);
   await python(['scripted_model.py', modelFile('tokenizer'), model], { markers, script });
-  return serve(t, ['--model', model, ...(file === null ? [] : ['--chat-template-file', file])]);
+  const options = ['--model', model, '--ctx-size', String(contextTokens)];
+  return serve(t, [...options, ...(file === null ? [] : ['--chat-template-file', file])]);
 }
 
 async function serve(t: TestContext, options: readonly string[]): Promise<string> {
   const port = await freePort();
   // One slot and no second cache: only the previous prompt can be a hit.
-  const fixed = `--host 127.0.0.1 --port ${port} --ctx-size ${CONTEXT_TOKENS} --parallel 1 --cache-ram 0 --threads 1 --temp 0`;
+  const fixed = `--host 127.0.0.1 --port ${port} --parallel 1 --cache-ram 0 --threads 1 --temp 0`;
   const server = spawn(tool('llama-server', 'llama'), [...fixed.split(' '), ...options], {
     env: { OMP_NUM_THREADS: '1' },
     stdio: ['ignore', 'ignore', 'pipe'],
