@@ -4,6 +4,9 @@
 #   curl localhost:4000/health/ready      # the nodes: 4000, 4001, 4002; Prometheus: 9090
 #
 # The API is open. deploy/compose/access.yml adds keys and an audit trail, deploy/compose/backup.yml nightly backups.
+#
+# For summaries, set FASTPACA_UPSTREAM_URL in your shell or in .env. With FASTPACA_UPSTREAM_KEY, the nodes refuse an open
+# API: add deploy/compose/access.yml, and give a key the right generate.
 
 x-node: &node
   build: .
@@ -27,6 +30,10 @@ x-environment: &environment
   FASTPACA_CLUSTER_SECRET: ${FASTPACA_CLUSTER_SECRET:-compose-peers-only}
   FASTPACA_ARCHIVER_ENABLED: "true"
   DATABASE_URL: postgres://fastpaca:fastpaca@postgres:5432/fastpaca
+  # Without a value, Compose passes a variable on only if it is set.
+  FASTPACA_UPSTREAM_URL:
+  FASTPACA_UPSTREAM_KEY:
+  FASTPACA_SUMMARY_MODEL:
 
 services:
   fastpaca-1:

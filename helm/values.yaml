@@ -66,6 +66,17 @@ archiver:
   # Name of a Secret whose key ca.crt has the authority of the database's certificate. Sets PGSSLROOTCERT.
   caSecret: ""
 
+# The model server that writes summaries: docs/summaries.md.
+upstream:
+  # Base URL of OpenAI's API, such as https://api.openai.com/v1. Empty: the members call no model.
+  url: ""
+  # Its key, or an existing Secret and its key. Both empty: the server needs none.
+  key: ""
+  existingSecret: ""
+  existingSecretKey: upstream-key
+  # Empty: each context's model, or else the server's only one.
+  summaryModel: ""
+
 # Encrypted backups to a restic repository: docs/off-site.md.
 backup:
   enabled: false
@@ -136,10 +147,12 @@ networkPolicy:
   # Items of ingress.from, such as the ingress controller and Prometheus.
   from: []
   egress:
-    # Limits outgoing traffic to the members, DNS, the port of auth.jwt.jwksUrl and `rules`.
+    # Limits outgoing traffic to the members, DNS, the ports of auth.jwt.jwksUrl and upstream.url, and `rules`.
     enabled: false
     # Items of egress.to for auth.jwt.jwksUrl. Empty: any address, since a policy cannot name a host.
     jwksTo: []
+    # The same for upstream.url.
+    upstreamTo: []
     # Items of egress, such as Postgres, the webhook and the trace collector.
     rules: []
 

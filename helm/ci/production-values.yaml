@@ -1,4 +1,4 @@
-# All features: archive, backups, TLS, monitoring, rotated and named keys, JWTs, tenants, audit, custom scheduling and resources.
+# All features: archive, summaries, backups, TLS, monitoring, rotated and named keys, JWTs, tenants, audit, custom scheduling and resources.
 image:
   tag: 0.1.0@sha256:9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08
   pullSecrets: [{name: registry}]
@@ -22,6 +22,7 @@ archiver:
   enabled: true
   databaseUrl: postgres://fastpaca:p%40ss@db.example:5432/fastpaca
   caSecret: postgres-ca
+upstream: {url: "https://models.example.com:8443/v1", key: the-key-of-the-upstream, summaryModel: small}
 backup:
   enabled: true
   existingSecret: fastpaca-backup

@@ -1,4 +1,4 @@
-{{- /* Keys, JWTs, tenants and audit. After `helm upgrade --reuse-values` from an older chart, these values are absent. */ -}}
+{{- /* Keys, JWTs, tenants, audit and the upstream. After `helm upgrade --reuse-values` from an older chart, these values are absent. */ -}}
 
 {{- /* The variables that are not secret, as a YAML map. */ -}}
 {{- define "fastpaca.accessVariables" -}}
@@ -31,6 +31,12 @@ FASTPACA_CORS_ORIGINS: {{ join "," . | quote }}
 {{- if (.Values.audit | default dict).enabled }}
 FASTPACA_AUDIT: stdout
 {{- end }}
+{{- with (.Values.upstream | default dict).url }}
+FASTPACA_UPSTREAM_URL: {{ . | quote }}
+{{- end }}
+{{- with (.Values.upstream | default dict).summaryModel }}
+FASTPACA_SUMMARY_MODEL: {{ . | quote }}
+{{- end }}
 {{- end }}
 
 {{- define "fastpaca.isOpen" -}}
@@ -51,6 +57,14 @@ FASTPACA_AUDIT: stdout
 {{- if and $jwt.jwksUrl $jwt.jwksSecret }}{{ fail "give auth.jwt.jwksUrl or auth.jwt.jwksSecret, not both" }}{{ end }}
 {{- if and (or $jwt.issuer $jwt.audience $jwt.contexts $jwt.tenant $jwt.rights) (not (or $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret)) }}{{ fail "auth.jwt.contexts, tenant, rights, issuer and audience need auth.jwt.existingSecret, jwksUrl or jwksSecret" }}{{ end }}
 {{- if and $jwt.existingSecret (hasKey $config "FASTPACA_JWT_SECRET") }}{{ fail "give auth.jwt.existingSecret or config.FASTPACA_JWT_SECRET, not both" }}{{ end }}
+{{- $upstream := .Values.upstream | default dict }}
+{{- $hasKey := or $upstream.key $upstream.existingSecret }}
+{{- if and $upstream.key $upstream.existingSecret }}{{ fail "give upstream.key or upstream.existingSecret, not both" }}{{ end }}
+{{- /* Secrets of configSecrets may have the URL, or keys. */}}
+{{- if not .Values.configSecrets }}
+{{- if and (or $hasKey $upstream.summaryModel) (not $upstream.url) }}{{ fail "upstream.key, existingSecret and summaryModel need upstream.url" }}{{ end }}
+{{- if and $hasKey (include "fastpaca.isOpen" .) }}{{ fail "anyone could spend the upstream's key: set auth.enabled, auth.keysSecret or auth.jwt" }}{{ end }}
+{{- end }}
 {{- range $name, $_ := include "fastpaca.accessVariables" . | fromYaml }}
 {{- if hasKey $config $name }}{{ fail (printf "another value sets %s already: remove config.%s" $name $name) }}{{ end }}
 {{- end }}

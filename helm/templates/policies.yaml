@@ -46,6 +46,12 @@ spec:
       to: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- end }}
+    {{- with (.Values.upstream | default dict).url }}
+    - ports: [{port: {{ include "fastpaca.port" . }}, protocol: TCP}]
+      {{- with $egress.upstreamTo }}
+      to: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
     {{- with $egress.rules }}{{ toYaml . | nindent 4 }}{{ end }}
   {{- end }}
 {{- end }}

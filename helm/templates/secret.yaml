@@ -40,3 +40,14 @@ type: Opaque
 data:
   DATABASE_URL: {{ .Values.archiver.databaseUrl | b64enc | quote }}
 {{- end }}
+{{- with (.Values.upstream | default dict).key }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ include "fastpaca.name" $ }}-upstream
+  labels: {{- include "fastpaca.labels" $ | nindent 4 }}
+type: Opaque
+data:
+  upstream-key: {{ . | b64enc | quote }}
+{{- end }}

@@ -1,5 +1,6 @@
 {{- $databaseCa := and .Values.archiver.enabled .Values.archiver.caSecret -}}
 {{- $jwt := .Values.auth.jwt | default dict -}}
+{{- $upstream := .Values.upstream | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -26,6 +27,9 @@ spec:
       annotations:
         # Restarts the members when given secrets change.
         checksum/given-secrets: {{ toJson (list (omit .Values.auth "keysSecret" "jwt") .Values.archiver.databaseUrl .Values.metrics.token) | sha256sum }}
+        {{- with $upstream.key }}
+        checksum/upstream-key: {{ sha256sum . }}
+        {{- end }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ include "fastpaca.name" . }}
@@ -101,6 +105,13 @@ spec:
             {{- range $name, $value := include "fastpaca.accessVariables" . | fromYaml }}
             - name: {{ $name }}
               value: {{ $value | quote }}
+            {{- end }}
+            {{- if $upstream.key }}
+            - name: FASTPACA_UPSTREAM_KEY
+              valueFrom: {secretKeyRef: {name: {{ include "fastpaca.name" . }}-upstream, key: upstream-key}}
+            {{- else if $upstream.existingSecret }}
+            - name: FASTPACA_UPSTREAM_KEY
+              valueFrom: {secretKeyRef: {name: {{ $upstream.existingSecret | quote }}, key: {{ $upstream.existingSecretKey | default "upstream-key" | quote }}}}
             {{- end }}
             {{- if .Values.metrics.token }}
             - name: FASTPACA_METRICS_TOKEN

@@ -86,11 +86,11 @@ test('the notes call a release open exactly if its nodes are', async (t) => {
   }
 });
 
-test('limited egress includes the members, DNS and the key set', async () => {
+test('limited egress includes the members, DNS, the key set and the upstream', async () => {
   const egress = async (...set: string[]) =>
     the(await render({ values: PRODUCTION, set }), 'NetworkPolicy', '-fastpaca').spec?.egress;
   const ports = (await egress())?.map((rule) => rule.ports.map(({ port }) => port).join());
-  assert.deepEqual(ports, ['4000', '53,53', '443', '5432', '4318']);
+  assert.deepEqual(ports, ['4000', '53,53', '443', '8443', '5432', '4318']);
   const narrowed = await egress(
     'auth.jwt.jwksUrl=http://login.example.com:8080/keys',
     'networkPolicy.egress.jwksTo[0].ipBlock.cidr=192.0.2.0/24',
@@ -105,7 +105,7 @@ test('limited egress includes the members, DNS and the key set', async () => {
 test('values of an older release, as --reuse-values passes them, give the same pods', async () => {
   const dir = newDirectory();
   cpSync(CHART, dir, { recursive: true });
-  const added = ['keysSecret', 'jwt', 'tenantLimits', 'corsOrigins', 'audit', 'egress'];
+  const added = ['keysSecret', 'jwt', 'tenantLimits', 'corsOrigins', 'audit', 'egress', 'upstream'];
   const values = parse(readFileSync(join(CHART, 'values.yaml'), 'utf8'), (key, value) =>
     added.includes(String(key)) ? undefined : value,
   );

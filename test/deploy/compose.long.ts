@@ -17,7 +17,7 @@ const IMAGE = { NODE_ENV: 'production', FASTPACA_RAFT_DATA_DIR: Hosts.DATA, FAST
 
 interface Service {
   readonly build?: string;
-  readonly environment?: Readonly<Record<string, string>>;
+  readonly environment?: Readonly<Record<string, string | null>>;
   readonly ports?: readonly string[];
   readonly volumes: readonly string[];
   readonly cap_drop?: readonly string[];
@@ -36,9 +36,10 @@ function compose(): { file: File; services: File['services']; nodes: [string, Se
   return { file, services: file.services, nodes: Object.entries(file.services).filter(([name]) => name.startsWith('fastpaca-')) };
 }
 
-/** Fills in ${NAME:-default} as Compose does without the variable. */
-function environment(service: Service): Record<string, string> {
-  return Object.fromEntries(Object.entries(service.environment ?? {}).map(([name, value]) => [name, value.replace(/\$\{\w+:-([^}]*)\}/g, '$1')]));
+/** Fills in ${NAME:-default} as Compose does without the variable. A name without a value has that of `shell`, if any. */
+function environment(service: Service, shell: Record<string, string> = {}): Record<string, string> {
+  const all = Object.entries(service.environment ?? {}).map(([name, value]) => [name, value?.replace(/\$\{\w+:-([^}]*)\}/g, '$1') ?? shell[name]]);
+  return Object.fromEntries(all.filter(([, value]) => value !== undefined));
 }
 
 test('docker-compose.yml matches the Compose schema, and its parts fit each other', () => {
@@ -77,6 +78,9 @@ test('deploy/compose/access.yml mounts the folder of the keys, and keeps the aud
     const { keysFile, audit } = loadConfig({ FASTPACA_RAFT_DATA_DIR: '/data', ...environment(node), ...environment(added) });
     assert.ok(added.volumes[0]?.endsWith(`}:${dirname(keysFile ?? '')}:ro`), name);
     assert.deepEqual(audit, { path: '/data/audit.jsonl' });
+    const spending = environment(node, { FASTPACA_UPSTREAM_URL: 'http://models/v1', FASTPACA_UPSTREAM_KEY: 'k', FASTPACA_SUMMARY_MODEL: 'm' });
+    assert.throws(() => loadConfig(spending), /could spend/);
+    assert.deepEqual(loadConfig({ ...spending, ...environment(added) }).upstream, { url: 'http://models/v1', key: 'k', summaryModel: 'm', summaryConcurrency: 8 });
   }
 });
 

@@ -64,6 +64,10 @@ test('misspelt, missing and contradictory values are refused', async () => {
     ['auth.jwt.jwksUrl=/keys.json', /jwksUrl/],
     ['auth.jwt.jwksUrl=https://login.example.com,auth.jwt.jwksSecret=issuer', /not both/],
     ['auth.jwt.audience=fastpaca', /audience need/],
+    ['upstream.url=models.example', /upstream.url/],
+    ['upstream.existingSecret=models', /need upstream\.url/],
+    ['upstream.url=http://models,upstream.key=k,upstream.existingSecret=models', /not both/],
+    ['upstream.url=http://models,upstream.key=k,auth.enabled=false', /could spend/],
     ['tenantLimits.request=5', /tenantLimits/],
     ['tenantLimits.acme.streams=0', /streams/],
     ['corsOrigins={chat.example.com}', /corsOrigins/],
@@ -119,7 +123,7 @@ test('each documented value and default reaches its object', async () => {
     'replicas=3': [
       '"storage":"20Gi"', '"updateStrategy":{"type":"RollingUpdate"}', '"from":[{"podSelector":{}}]', '"policyTypes":["Ingress"]', 'Execution":[{"topologyKey":"kubernetes.io/hostname"',
       `"FASTPACA_ZONE","valueFrom":{"fieldRef":{"fieldPath":"metadata.labels['topology.kubernetes.io/zone']"`, '"requests":{"cpu":"1","memory":"2Gi"}',
-      '!storageClassName', '!ServiceMonitor', '!PrometheusRule', '!ConfigMap', '!CronJob', '!FASTPACA_AUDIT', '!FASTPACA_ARCHIVER', '!FASTPACA_CORS', '!FASTPACA_TENANT',
+      '!storageClassName', '!ServiceMonitor', '!PrometheusRule', '!ConfigMap', '!CronJob', '!FASTPACA_AUDIT', '!FASTPACA_ARCHIVER', '!FASTPACA_CORS', '!FASTPACA_TENANT', '!upstream',
     ],
     'replicas=5,podAntiAffinity=soft,image.repository=mine,image.tag=v2': ['"replicas":5', '"FASTPACA_CLUSTER_SIZE","value":"3"', 'preferredDuring', '!requiredDuring', '"image":"mine:v2"'],
     'podAntiAffinity=off,auth.existingSecret=mine': ['!podAntiAffinity', '!"kind":"Secret"', '{"name":"mine","key":"api-key"}', '{"name":"mine","key":"cluster-secret"}'],
@@ -127,6 +131,7 @@ test('each documented value and default reaches its object', async () => {
     'networkPolicy.from[0].ipBlock.cidr=192.0.2.0/24,metrics.dashboard.enabled=true': ['"from":[{"podSelector":{}},{"ipBlock"', '"grafana_dashboard":"1"', '"fastpaca.json":"{'],
     'service.type=NodePort,service.port=80,service.annotations.a=1a,podLabels.b=2b,podAnnotations.c=3c,networkPolicy.enabled=false,podDisruptionBudget.enabled=false': ['"type":"NodePort"', '"port":80,', '"a":"1a"', '"b":"2b"', '"c":"3c"', '!NetworkPolicy', '!PodDisruptionBudget'],
     'nodeSelector.a=b,tolerations[0].key=c,priorityClassName=high,topologyKey=rack,image.pullSecrets[0].name=pull,clusterDomain=own.test': ['"nodeSelector":{"a":"b"}', '"tolerations":[{"key":"c"}]', '"priorityClassName":"high"', '"topologyKey":"rack"', '"imagePullSecrets":[{"name":"pull"}]', '.svc.own.test:4000'],
+    'upstream.url=http://models:8080/v1,upstream.existingSecret=models,networkPolicy.egress.enabled=true,networkPolicy.egress.upstreamTo[0].ipBlock.cidr=192.0.2.0/24': ['{"name":"models","key":"upstream-key"}', '{"port":8080,"protocol":"TCP"}],"to":[{"ipBlock"'],
     'metrics.token=scrape-me-with-this,metrics.serviceMonitor.enabled=true': ['FASTPACA_METRICS_TOKEN', '"credentials":{"name":"demo-fastpaca-metrics","key":"metrics-token"}'],
   };
   for (const [set, parts] of Object.entries(expected)) {
@@ -214,6 +219,7 @@ test('every rendered environment is a valid configuration', async () => {
     for (const name of Object.keys(env)) assert.ok(name in VARIABLES || /^(OTEL_|PGSSLROOTCERT$)/.test(name), `${values}: ${name}`);
     const config = loadConfig(env);
     assert.equal(config.advertise, 'demo-fastpaca-0.demo-fastpaca-peers.chat.svc.cluster.local:4000');
+    if (values.includes('production')) assert.deepEqual(config.upstream, { url: 'https://models.example.com:8443/v1', key: 'the-key-of-the-upstream', summaryModel: 'small', summaryConcurrency: 8 });
     if (values.includes('production')) assert.equal(config.traces.variables['OTEL_TRACES_SAMPLER_ARG'], '0.05');
     if (values.includes('production')) assert.deepEqual([config.rateLimit, config.apiKeys, config.archiver !== null], [6_000_000, ['the-new-key-of-clients', 'the-old-key-of-clients'], true]);
   }
