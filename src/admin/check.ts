@@ -29,6 +29,7 @@ export async function checkStart(environment: Environment): Promise<Findings> {
   for (const { type, message } of config.archiver === null ? [] : connectionWarnings(config.archiver)) {
     (type === 'archive_unusable' ? problems : notes).push(message);
   }
+  if (config.upstream !== null) notes.push(`the upstream is ${new URL(config.upstream.url).origin}; it was not called`);
   if (isOpen(config)) notes.push('FASTPACA_API_KEY is not set: the API is open');
   if (config.clusterSeeds.length > 0 && config.clusterSecrets.length === 0) notes.push('FASTPACA_CLUSTER_SECRET is not set: any node can be a founding member of the cluster, and none can join later');
   return { problems, notes };

@@ -107,7 +107,7 @@ export const VARIABLES = {
   FASTPACA_TLS_CLIENT_AUTH: { defaultText: 'none', meaning: 'Whether clients need a certificate from FASTPACA_TLS_CA: none or require. /health never needs one.' },
   FASTPACA_COMPACTION_WEBHOOK: { defaultText: '', meaning: 'http or https URL that gets a POST when a window needs compaction. Unset: none.', isSecret: true },
   FASTPACA_COMPACTION_WEBHOOK_SECRET: { defaultText: '', meaning: 'Key that signs webhook calls, 16 characters or more. Required with the webhook.', isSecret: true, refuseEmpty: true },
-  FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1. It writes summaries. Unset: the node calls no model." },
+  FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1. It writes summaries. Unset: the node calls no model.", isSecret: true },
   FASTPACA_UPSTREAM_KEY: { defaultText: '', meaning: 'Key of the upstream. A node that has it, and no keys of its own, starts only on loopback.', isSecret: true, refuseEmpty: true },
   FASTPACA_SUMMARY_MODEL: { defaultText: '', meaning: "Model that writes summaries. Unset: each context's model, or else the upstream's only one." },
   FASTPACA_SUMMARY_CONCURRENCY: { defaultText: '8', meaning: 'Calls for summaries that this node has under way at once.' },
@@ -132,7 +132,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     throw from.bad('FASTPACA_MAX_BODY_BYTES', `at least FASTPACA_MAX_MESSAGE_BYTES (${messageBytesMax})`);
   }
   const dataDir = from.path('FASTPACA_RAFT_DATA_DIR');
-  return Object.freeze({
+  const config = Object.freeze({
     /** null: random. */
     nodeName: from.optional('FASTPACA_NODE_NAME', NODE_NAME, 'a name of 1 to 64 letters, digits, ".", "_" or "-", starting with a letter or digit'),
     host,
@@ -185,6 +185,15 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     webhook: webhookConfig(from),
     upstream: upstreamConfig(from),
   });
+  if (config.upstream?.key != null && isOpen(config) && !isLoopback(host)) {
+    const message = `Anyone who reaches ${host} could spend FASTPACA_UPSTREAM_KEY. Set FASTPACA_API_KEY, or FASTPACA_HOST=127.0.0.1.`;
+    throw new ConfigError('FASTPACA_API_KEY', message, 'FASTPACA_UPSTREAM_KEY');
+  }
+  return config;
+}
+
+export function isLoopback(host: string): boolean {
+  return /^(127(\.\d+){1,3}|::1|localhost)$/.test(host);
 }
 
 /** Whether the API asks for no credential. */
@@ -258,9 +267,10 @@ function otlpEndpoint(from: Reader): string | null {
 function upstreamConfig(from: Reader) {
   const allowed = 'a URL that starts with http:// or https://, without a user name';
   const url = from.optional('FASTPACA_UPSTREAM_URL', /^https?:\/\/[^\s#]+$/, allowed);
-  const key = from.optional('FASTPACA_UPSTREAM_KEY', /^[!-~]+$/, 'visible ASCII characters without spaces');
-  const summaryModel = from.optional('FASTPACA_SUMMARY_MODEL', /^[!-~]{1,256}$/, 'the name of a model, without spaces');
+  const key = from.optional('FASTPACA_UPSTREAM_KEY', /^(?!["'])[!-~]+$/, 'visible ASCII characters without spaces');
+  const summaryModel = from.optional('FASTPACA_SUMMARY_MODEL', /^(?!["'])[!-~]{1,256}$/, 'the name of a model, without spaces');
   const summaryConcurrency = from.integer('FASTPACA_SUMMARY_CONCURRENCY', 1, 1024);
+  if (url === null && (key ?? summaryModel) !== null) throw missing('FASTPACA_UPSTREAM_URL', key === null ? 'FASTPACA_SUMMARY_MODEL' : 'FASTPACA_UPSTREAM_KEY');
   if (url === null) return null;
   if (!URL.canParse(url) || new URL(url).username !== '' || new URL(url).password !== '') throw from.bad('FASTPACA_UPSTREAM_URL', allowed);
   return Object.freeze({ url, key, summaryModel, summaryConcurrency });

@@ -19,7 +19,8 @@ export function takeSettings(args: readonly string[]): { settings: Settings; oth
   const rest = [...args];
   for (let arg = rest.shift(); arg !== undefined; arg = rest.shift()) {
     const [option, attached] = arg.split(/=(.*)/s);
-    const [name, variable] = ALL.find(([known]) => optionOf(known) === option) ?? [];
+    const whole = option === '--upstream' ? '--upstream-url' : option;
+    const [name, variable] = ALL.find(([known]) => optionOf(known) === whole) ?? [];
     if (name === undefined || variable === undefined) {
       others.push(arg);
       continue;

@@ -1,6 +1,6 @@
 /** The log for a person at a terminal: the addresses of the node, then problems as plain lines. */
 import { resolve } from 'node:path';
-import { isOpen, type Config } from '../config/config.ts';
+import { isLoopback, isOpen, type Config } from '../config/config.ts';
 import { PROGRAM_VERSION } from '../base/constants.ts';
 import { createLogger, type NodeLogger } from './log.ts';
 
@@ -58,7 +58,7 @@ function accessOf(config: Config): string {
   const { host, tls, jwt } = config;
   if (!isOpen(config)) return jwt === null ? 'with an API key' : 'with an API key or a JWT';
   if (tls?.clientAuth === 'require') return 'with a client certificate';
-  if (/^(127\.[\d.]+|::1|localhost)$/.test(host)) return 'this machine only, without an API key';
+  if (isLoopback(host)) return 'this machine only, without an API key';
   return 'open to your network: set FASTPACA_API_KEY or --host 127.0.0.1';
 }
 

@@ -36,6 +36,15 @@ describe('the server\'s command line', () => {
     }
   });
 
+  test('--check names the host of --upstream, and refuses its key on an open port', async () => {
+    const args = ['--check', '--upstream', 'http://127.0.0.1:1/v1?key=hunter2'];
+    const env = { FASTPACA_UPSTREAM_KEY: 'hunter2' };
+    const [good, open] = await Promise.all([server([...args, '--host', '127.0.0.1'], env), server([...args, '--host', '0.0.0.0'], env)]);
+    assert.match(good.out, /^note: the upstream is http:\/\/127\.0\.0\.1:1; it was not called$/m);
+    assert.match(open.err, /^fastpaca: .*FASTPACA_UPSTREAM_KEY.*\n$/);
+    assert.deepEqual([good.code, open.code, JSON.stringify([good, open]).includes('hunter2')], [0, 1, false]);
+  });
+
   test('--check verifies the TLS files and the name in the certificate', async () => {
     const authority = await Authority.create(directory, 'authority');
     const pair = await authority.issue('node', { names: 'DNS:node-1.example' });

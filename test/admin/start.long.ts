@@ -72,11 +72,14 @@ test('--cluster runs three nodes with the settings of .env, and stops them', asy
   const [cwd, port] = [newFolder(), await freePort(3)];
   writeFileSync(join(cwd, '.env'), `FASTPACA_API_KEY=${KEY}\nFASTPACA_NODE_NAME=single\n`);
   const words = [...FASTPACA, 'start', '--cluster', `--port=${port}`];
+  words.push('--upstream', 'http://127.0.0.1:1/v1');
   const { child, closed } = await launch(t, words, { cwd, awaited: `:${port}/console/` });
   const at = (node: number): string => `http://127.0.0.1:${port + node}/v1/contexts/chat`;
   await call(at(0), 'PUT', {}, WITH_KEY);
   assert.equal((await call(at(1))).status, 401);
   assert.equal((await call(at(2), 'GET', undefined, WITH_KEY)).status, 200);
+  const jobs = await call(`http://127.0.0.1:${port}/v1/cluster/jobs`, 'GET', undefined, WITH_KEY);
+  assert.match(jobs.text, /"summaries","node":"node-1","state":"ok"/);
   assert.ok(existsSync(join(cwd, 'data/cluster/node-3/db')));
   child.kill('SIGHUP');
   assert.deepEqual(await closed, [0, null]);

@@ -157,6 +157,37 @@ test('TLS needs a certificate and its key; an authority or certificates of clien
   assert.equal(refused({ ...pair, FASTPACA_TLS_CLIENT_AUTH: 'request' }).variable, 'FASTPACA_TLS_CLIENT_AUTH');
 });
 
+test('the upstream needs a URL, and no error repeats its key or query', () => {
+  const url = 'https://models.example/v1?key=hunter2';
+  const env = { FASTPACA_UPSTREAM_URL: url, FASTPACA_API_KEY: SECRET };
+  assert.equal(loadConfig({ FASTPACA_UPSTREAM_URL: '' }).upstream, null);
+  assert.deepEqual(loadConfig(env).upstream, { url, key: null, summaryModel: null, summaryConcurrency: 8 });
+  const all = { ...env, FASTPACA_UPSTREAM_KEY: 'hunter2', FASTPACA_SUMMARY_MODEL: 'org/small:8b', FASTPACA_SUMMARY_CONCURRENCY: '1' };
+  assert.deepEqual(loadConfig(all).upstream, { url, key: 'hunter2', summaryModel: 'org/small:8b', summaryConcurrency: 1 });
+  const bad = {
+    FASTPACA_UPSTREAM_URL: ['', 'models.example?key=hunter2', 'https://me:hunter2@models.example', 'http://[?key=hunter2', `"${url}"`],
+    FASTPACA_UPSTREAM_KEY: ['', 'Bearer hunter2', '"hunter2"'],
+    FASTPACA_SUMMARY_MODEL: ['gpt 5', "'gpt-5'"],
+    FASTPACA_SUMMARY_CONCURRENCY: ['0', '1025'],
+  };
+  for (const [name, values] of Object.entries(bad)) {
+    for (const value of values) {
+      const { variable, message } = refused({ ...all, [name]: value });
+      assert.deepEqual([variable, message.includes('hunter2')], [name, false], message);
+    }
+  }
+  for (const name of ['FASTPACA_UPSTREAM_KEY', 'FASTPACA_SUMMARY_MODEL']) assert.equal(refused({ [name]: 'x' }).message, `FASTPACA_UPSTREAM_URL must be set where ${name} is.`);
+});
+
+test("a node with the upstream's key and no keys of its own starts only on loopback", () => {
+  const keyless = { FASTPACA_UPSTREAM_URL: 'https://models.example/v1' };
+  const env = { ...keyless, FASTPACA_UPSTREAM_KEY: 'hunter2' };
+  for (const host of ['', '0.0.0.0', '::', '192.0.2.1', '127.0.0.1.example', '127.1.1.1.1']) assert.match(refused({ ...env, FASTPACA_HOST: host }).message, /FASTPACA_API_KEY.*127\.0\.0\.1/);
+  const accepted = [{ FASTPACA_API_KEY: SECRET }, { FASTPACA_KEYS_FILE: 'keys.json' }, { FASTPACA_JWT_SECRET: SECRET }, ...['127.0.0.2', '::1', 'localhost'].map((host) => ({ FASTPACA_HOST: host }))];
+  for (const more of accepted) assert.equal(loadConfig({ ...env, ...more }).upstream?.key, 'hunter2');
+  assert.equal(loadConfig(keyless).host, '0.0.0.0');
+});
+
 test('a webhook needs a URL and a key, and neither is repeated in an error', () => {
   const url = 'https://example.com/hook?token=abc';
   assert.equal(loadConfig({}).webhook, null);
