@@ -34,7 +34,7 @@ export const ALL_CONTEXTS: readonly string[] = ['*'];
 export const ALL_RIGHTS = {
   tenant: '',
   contexts: ALL_CONTEXTS,
-  rights: ['read', 'write', 'admin'],
+  rights: ['read', 'write', 'admin', 'generate'],
   expiresAt: Infinity,
 } as const;
 export const OPEN: Key = { ...ALL_RIGHTS, via: 'open', name: '', client: '', sha256: '' };

@@ -17,7 +17,7 @@ const ENTRY = closed(
     key_sha256: { type: 'string' },
     tenant: { type: 'string' },
     contexts: CONTEXTS,
-    rights: { type: 'array', minItems: 1, maxItems: 4, items: { type: 'string', enum: RIGHTS } },
+    rights: { type: 'array', minItems: 1, maxItems: 5, items: { type: 'string', enum: RIGHTS } },
     expires_at: { type: ['string', 'null'] },
   },
   ['name', 'key_sha256', 'rights'],

@@ -7,7 +7,7 @@ import { hkdfSync } from 'node:crypto';
 import { base64url, decodeJwt, SignJWT } from 'jose';
 import { closed, invalid, type ValueOf } from '../base/validation.ts';
 import { ApiError } from '../base/errors.ts';
-import type { Right } from '../base/rights.ts';
+import { TOKEN_RIGHTS, type Right } from '../base/rights.ts';
 import { checkPatterns, CONTEXTS, covers, type Grant, type Key } from './grant.ts';
 import { verifiedBy } from './jwt.ts';
 
@@ -24,8 +24,8 @@ export const TOKEN_BODY = {
       rights: {
         type: 'array',
         minItems: 1,
-        maxItems: 3,
-        items: { type: 'string', enum: ['read', 'append', 'write'] },
+        maxItems: TOKEN_RIGHTS.length,
+        items: { type: 'string', enum: TOKEN_RIGHTS },
         default: ['read'],
       },
       ttl_seconds: TTL_SECONDS,

@@ -1,8 +1,10 @@
 /** Rights and patterns of contexts, as the server, the command line and the console read them. */
 
 /** `write` includes `append`. No other right includes one. */
-export const RIGHTS = ['read', 'append', 'write', 'admin'] as const;
+export const RIGHTS = ['read', 'append', 'write', 'admin', 'generate'] as const;
 export type Right = (typeof RIGHTS)[number];
+
+export const TOKEN_RIGHTS = ['read', 'append', 'write', 'generate'] as const;
 
 export const PATTERNS_MAX = 100;
 export const STAR_RULE = 'may have * only at its end, as in user-17/*';

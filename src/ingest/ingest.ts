@@ -17,6 +17,7 @@ import { encodingOf, type EncodingName } from './tokenizer/models.ts';
 import { OUTLINE_SYNC_BYTES_MAX, outlineOf } from './outline.ts';
 import { assertStorable } from './settings.ts';
 import type { JsonObject } from '../base/json.ts';
+import { RIGHTS, type Right } from '../base/rights.ts';
 import { ServiceThread } from '../base/threads.ts';
 
 /** Largest body for the main thread: 3 ms for the worst text (random characters of rare scripts) on a busy core. */
@@ -45,8 +46,8 @@ export interface CommandRequest {
   readonly model: string;
   /** Appends only. */
   readonly idempotencyKey: string | null;
-  /** Appends only: refuse `upsert`. */
-  readonly isAppendOnly?: boolean;
+  /** Appends only: the caller's rights. Absent: all. */
+  readonly rights?: readonly Right[];
   /** Edits only: the message to replace. */
   readonly message?: MessageName;
   /** Rewinds only: erase what is taken back. */
@@ -205,7 +206,7 @@ interface RequestBody {
 }
 
 function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: CommandRequest, configured: IngestLimits, count: (text: string) => number): MadeCommand {
-  const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, format } = request;
+  const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, format, rights = RIGHTS } = request;
   // Older nodes would show the stand-ins of large texts to clients.
   const isLarge = format >= FLOOR_FORMAT && body.length > configured.messageBytesMax;
   const limits = !isLarge ? configured : { ...configured, messageBytesMax: Infinity };
@@ -225,11 +226,11 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
   }
   if (kind === 'append' || kind === 'rewind') {
     const { messages, ifVersion, many, upsert, create, imported, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
-    if (upsert && request.isAppendOnly === true) throw new ApiError('forbidden', 'upsert replaces messages, which needs the right "write".');
-    if (imported !== undefined && request.isAppendOnly === true) throw new ApiError('forbidden', 'imported changes the times of the context, which needs the right "write".');
+    if (upsert && !rights.includes('write')) throw new ApiError('forbidden', 'upsert replaces messages, which needs the right "write".');
+    if (imported !== undefined && !rights.includes('write')) throw new ApiError('forbidden', 'imported changes the times of the context, which needs the right "write".');
     if (imported !== undefined && format < FLOOR_FORMAT) throw new ApiError('invalid_request', 'imported needs a newer version on every node. Finish the upgrade first.', { path: 'imported' });
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
-    assertStorable(create ?? {}, format);
+    assertStorable(create ?? {}, format, rights);
     const storable = format < GIVEN_TIME_FORMAT ? messages.map(withoutTime) : messages;
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;

@@ -3,6 +3,7 @@ import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
 import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, defaultConfig, FLOOR_FORMAT, LIFE_FORMAT, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { DIALECTS } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
+import type { Right } from '../base/rights.ts';
 import { MASK_FIELDS, parseSavings, SAVINGS_FIELDS } from './savings.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
 import { closed, invalid, shorten, validate, type Schema, type ValueOf } from '../base/validation.ts';
@@ -128,8 +129,14 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   };
 }
 
-/** Throws ApiError invalid_request while a member of the cluster could not read the settings. */
-export function assertStorable({ policy, dialect }: Pick<PutSettings, 'policy' | 'dialect'>, format: number): void {
+/**
+ * Every write of settings passes here. Throws ApiError: forbidden if the caller's `rights` do not allow them, invalid_request
+ * while a member of the cluster could not read them.
+ */
+export function assertStorable({ policy, dialect }: Pick<PutSettings, 'policy' | 'dialect'>, format: number, rights: readonly Right[]): void {
+  if (policy?.strategy === 'summary' && !rights.includes('generate')) {
+    throw new ApiError('forbidden', 'The policy summary calls a model, which needs the right "generate". GET /v1/access shows your rights.');
+  }
   const remedy = 'a newer version on every node. Finish the upgrade first.';
   if (policy?.savings !== undefined && format < SAVINGS_FORMAT) throw invalid('policy.config', `cache, mask and max_result_tokens need ${remedy}`);
   if (policy?.strategy === 'summary' && format < LIFE_FORMAT) throw invalid('policy.strategy', `The policy summary needs ${remedy}`);

@@ -9,6 +9,7 @@ import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { groupOf } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
+import { RIGHTS, type Right } from '../base/rights.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { Attachments } from './attachments.ts';
 import { assertCostsStored } from './costs.ts';
@@ -91,9 +92,10 @@ export class ContextService {
     });
   }
 
-  /** Creates or updates a context. `body`: the context as `get` returns it. `isAppendOnly`: an update must change nothing. */
-  async put(id: string, settings: PutSettings, isAppendOnly = false): Promise<{ created: boolean; body: Buffer }> {
-    assertStorable(settings, await this.options.commandFormat(this.newDeadline()));
+  /** Creates or updates a context. `body`: the context as `get` returns it. Without the right `write`, an update must change nothing. */
+  async put(id: string, settings: PutSettings, rights: readonly Right[] = RIGHTS): Promise<{ created: boolean; body: Buffer }> {
+    assertStorable(settings, await this.options.commandFormat(this.newDeadline()), rights);
+    const isAppendOnly = !rights.includes('write');
     return this.changeSettings(id, (current) => {
       const merged = mergeSettings(current, settings);
       if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(merged)) !== 0) {
@@ -155,8 +157,8 @@ export class ContextService {
   }
 
   /** `body`: the request body, {"message":…} or {"messages":[…]}. */
-  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, isAppendOnly = false): Promise<Written> {
-    return this.add(id, body, { kind: 'append', idempotencyKey, isAppendOnly }, client);
+  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, rights: readonly Right[] = RIGHTS): Promise<Written> {
+    return this.add(id, body, { kind: 'append', idempotencyKey, rights }, client);
   }
 
   /** Takes back all messages after one, and appends others. `body`: {"to_seq":…,"messages"?:[…]}. `erase`: also erases their content. */
@@ -199,7 +201,7 @@ export class ContextService {
   }
 
   /** Calibrates the context's token estimate, and stores the call once all nodes can. `create`: settings for a context that does not exist. */
-  async usage(id: string, report: Usage, create: ContextConfig | null = null): Promise<{ body: Buffer }> {
+  async usage(id: string, report: Usage, create: ContextConfig | null = null, rights: readonly Right[] = RIGHTS): Promise<{ body: Buffer }> {
     const deadline = this.newDeadline();
     const commandFormat = await this.options.commandFormat(deadline);
     const type = commandFormat >= SAVINGS_FORMAT ? 'model_call' : 'usage';
@@ -211,7 +213,7 @@ export class ContextService {
     }
     if (create !== null) {
       if (commandFormat < FLOOR_FORMAT) throw new ApiError('invalid_request', 'create needs a newer version on every node. Finish the upgrade first.');
-      assertStorable(create, commandFormat);
+      assertStorable(create, commandFormat, rights);
     }
     const send = (): Promise<Reply> => this.propose({ type, context: id, ...report }, 'normal', deadline);
     let reply = await send();

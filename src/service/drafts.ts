@@ -3,6 +3,7 @@ import { listDrafts, readDraft, type Command, type Reply, type Rows } from '../c
 import { ApiError } from '../base/errors.ts';
 import type { ChunksRequest, DraftRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
+import type { Right } from '../base/rights.ts';
 import type { Urgency } from '../replication/index.ts';
 import type { Consistency, ReadAnswer } from './queries.ts';
 import { timestamp } from './render.ts';
@@ -17,7 +18,7 @@ interface DraftServiceOptions {
   /** For commands with content, which clients propose in turn. Throws ApiError. */
   readonly proposeInTurn: (command: Command, client: ClientName) => Promise<Reply>;
   /** Appends messages and ends the draft. Throws ApiError. */
-  readonly append: (id: string, body: Buffer, options: { idempotencyKey: string | null; draft: string; client: ClientName; isAppendOnly?: boolean }) => Promise<Written>;
+  readonly append: (id: string, body: Buffer, options: { idempotencyKey: string | null; draft: string; client: ClientName; rights?: readonly Right[] }) => Promise<Written>;
   readonly read: (id: string, consistency: Consistency) => Promise<ReadAnswer>;
 }
 
@@ -44,7 +45,7 @@ export class DraftService {
   }
 
   /** `body`: as of an append. */
-  finish(id: string, draft: string, body: Buffer, options: { idempotencyKey: string | null; client: ClientName; isAppendOnly?: boolean }): Promise<Written> {
+  finish(id: string, draft: string, body: Buffer, options: { idempotencyKey: string | null; client: ClientName; rights?: readonly Right[] }): Promise<Written> {
     return this.options.append(id, body, { ...options, draft });
   }
 

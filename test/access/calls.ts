@@ -118,6 +118,8 @@ export const CALLS: readonly Example[] = [
     ],
   ),
   ...needing(['read', 'write'], [['forkContext', 'POST ~/fork', 201, { id: '{id}-fork' }]]),
+  // The default policy takes no summary.
+  ...needing(['read', 'write'], [['summarise', 'POST ~/summary', 400, {}]]),
   ...needing(['key', 'read'], [['createToken', 'POST /tokens', 201, { contexts: ['own-1'] }]]),
   ...needing(['admin', 'all contexts'], [['eraseTenant', 'DELETE /tenants/acme', 202]]),
   ...needing(

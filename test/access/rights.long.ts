@@ -23,6 +23,7 @@ const cluster = await GuardedCluster.start(
     scoped: { tenant, rights: ALL, contexts: 'own-*' },
     other: { tenant: 'other', rights: ALL },
     plain: { rights: ['read', 'write'] },
+    spender: { tenant, rights: RIGHTS },
     onCall: { rights: ['admin'] },
     expired: { tenant, rights: ALL, expires_at: '2020-01-01' },
     revoked: { tenant, rights: ALL },
@@ -370,6 +371,54 @@ test('of two calls that create one context, that with the right to append change
       by: 'write',
     });
   }
+});
+
+const SUMMARY = { policy: { strategy: 'summary' } };
+
+test('only the right generate chooses the policy summary, by any call', async () => {
+  const spending = { ...everything, rights: ['read', 'append', 'write', 'generate'] };
+  assert.equal((await owner('POST', '/tokens', spending)).status, 403);
+  const refused = [keyOf('owner'), keyOf('append'), await jwt(claims)];
+  refused.push(await cluster.token(OPERATOR, everything));
+  const allowed = [OPERATOR, keyOf('spender'), await jwt({ tenant, scope: 'write generate' })];
+  allowed.push(await cluster.token(keyOf('spender'), spending));
+  const write = { message: said('Hello'), create: SUMMARY };
+  const calls = [
+    ['PUT', '', SUMMARY],
+    ['POST', '/messages', write],
+    // A worker reads a body of this size.
+    ['POST', '/messages', { ...write, message: said('Hello. '.repeat(3000)) }],
+    ['POST', '/usage', { input_tokens: 5, create: SUMMARY }],
+  ] as const;
+  for (const [i, credential] of [...refused, ...allowed].entries()) {
+    const ask = cluster.as(credential);
+    const expected = allowed.includes(credential) ? /^20\d / : /^403 .*right \\"generate/;
+    const check = async (...request: Parameters<typeof ask>): Promise<void> => {
+      const { status, text } = await ask(...request);
+      assert.match(`${status} ${text}`, expected, request[1]);
+    };
+    for (const [n, [method, path, body]] of calls.entries()) {
+      await check(method, `/contexts/spent-${i}-${n}${path}`, body);
+    }
+    await ask('PUT', `/contexts/spent-${i}`, {});
+    await ask('POST', `/contexts/spent-${i}/drafts`, { id: 'd' });
+    await check('POST', `/contexts/spent-${i}/drafts/d/finish`, write);
+  }
+  assert.equal((await owner('GET', '/contexts/spent-0-1')).status, 404);
+  for (const path of ['/conversations', '/conversations/spent-0']) {
+    assert.equal((await owner('POST', path, { metadata: {}, ...SUMMARY })).status, 400);
+  }
+});
+
+test('a caller without generate appends to, changes and forks a context with summaries', async () => {
+  await cluster.as(keyOf('spender'))('PUT', '/contexts/summarised', SUMMARY);
+  const answers = [
+    await owner('POST', '/contexts/summarised/messages', { message: said('Hi'), create: true }),
+    await owner('PUT', '/contexts/summarised', { trigger_ratio: 0.9 }),
+    await owner('POST', '/contexts/summarised/fork', { id: 'summarised-too' }),
+  ];
+  assert.equal(answers.map(({ status }) => status).join(), '201,200,201');
+  assert.match(answers[2]?.text ?? '', /"strategy":"summary"/);
 });
 
 test('a caller with two prefixes creates no conversation, which might land in a shared one', async () => {

@@ -1,6 +1,7 @@
 /** `fastpaca token`: asks a node for a short-lived token with some of the key's rights. */
 import { InvalidArgumentError, type Command } from 'commander';
 import type { TokenRequest } from '../../../sdk/src/index.ts';
+import { TOKEN_RIGHTS } from '../../../src/base/rights.ts';
 import { parseDuration } from '../../../src/base/time.ts';
 import { contextsOption, rightsOption } from '../access-options.ts';
 import { authorize, printResult } from '../connection.ts';
@@ -22,7 +23,7 @@ export function token(program: Command): void {
     .summary('get a short-lived token')
     .description("Get a token with some of the key's rights. It ends with the key at the latest.")
     .addOption(contextsOption().makeOptionMandatory())
-    .addOption(rightsOption(['read', 'append', 'write']))
+    .addOption(rightsOption(TOKEN_RIGHTS))
     .option('--expires <duration>', 'up to 24h; default: 15m', ttlOf)
     .option('--subject <name>', 'its holder in the audit trail')
     .addHelpText('after', HELP)

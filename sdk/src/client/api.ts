@@ -1471,7 +1471,7 @@ export interface operations {
                         tenant: string | null;
                         /** Ids, and prefixes that end in *. */
                         contexts: string[];
-                        rights: ("read" | "append" | "write" | "admin")[];
+                        rights: ("read" | "append" | "write" | "admin" | "generate")[];
                         /** May see and run the cluster, and act in any tenant. */
                         operator: boolean;
                         /**
@@ -1515,7 +1515,7 @@ export interface operations {
                      *       "read"
                      *     ]
                      */
-                    rights?: ("read" | "append" | "write")[];
+                    rights?: ("read" | "append" | "write" | "generate")[];
                     /** @default 900 */
                     ttl_seconds?: number;
                     /** The user's name in the audit trail and in rate limits. */

@@ -170,7 +170,7 @@ export interface Access extends AnswerOf<'getAccess', 200> {}
 export interface Token extends AnswerOf<'createToken', 201> {}
 export interface TokenOptions extends CallOptions, Optional<Pick<BodyOf<'createToken'>, 'ttl_seconds' | 'subject'>> {
   /** Default: `['read']`. */
-  readonly rights?: readonly ('read' | 'append' | 'write')[] | undefined;
+  readonly rights?: readonly ('read' | 'append' | 'write' | 'generate')[] | undefined;
 }
 export interface TokenRequest extends TokenOptions {
   /** 1 to 100 ids, or prefixes that end in `*`. */

@@ -82,11 +82,6 @@ export function assertRight(grant: Grant, right: Right): void {
   throw forbidden(grant, `lacks the right ${right === 'append' ? '"write" or ' : ''}"${right}"`);
 }
 
-/** Whether the caller may add to a context, but not change what it has. Handlers tell the store. */
-export function isAppendOnly({ grant }: FastifyRequest): boolean {
-  return !hasRight(grant, 'write');
-}
-
 /** Throws ApiError forbidden, whether or not the context exists. */
 export function assertContext(grant: Grant, id: string): void {
   if (coversContext(grant, id)) return;

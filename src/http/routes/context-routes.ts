@@ -6,7 +6,7 @@ import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts'
 import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../../contexts/index.ts';
 import { LIST_ORDERS, RecentSearch } from '../../service/index.ts';
 import { CONTEXT_ID_BYTES_MAX, FILTERS_MAX } from '../../base/constants.ts';
-import { isAppendOnly, listedPrefix } from '../hooks/rights.ts';
+import { listedPrefix } from '../hooks/rights.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
 import { TIME_RANGE, timeRangeOf } from './time-range.ts';
@@ -142,7 +142,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: WRITE_ERRORS,
   });
   api.put('/contexts/:id', { schema: putContext, ...smallBody(deps) }, async (request, reply) => {
-    const { created, body } = await store.put(request.params.id, parsePut(bodyOf(request), config), isAppendOnly(request));
+    const { created, body } = await store.put(request.params.id, parsePut(bodyOf(request), config), request.grant.rights);
     return sender.send(reply, created ? 201 : 200, body);
   });
 

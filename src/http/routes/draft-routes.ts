@@ -3,7 +3,6 @@ import { ApiError } from '../../base/errors.ts';
 import { ADDS_BODY, ADDS_BODY_BYTES_MAX, checkDraftId, CHUNKS_BODY, DRAFT_BODY, parseAdds, parseChunks, parseDraft } from '../../ingest/index.ts';
 import { closed } from '../../base/validation.ts';
 import { grantedId } from '../hooks/callers.ts';
-import { isAppendOnly } from '../hooks/rights.ts';
 import { PRICE_MS } from '../hooks/tenant-shares.ts';
 import { APPEND_BODY, APPENDED, idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
@@ -90,7 +89,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/contexts/:id/drafts/:draft/finish', { schema: finishDraft }, async (request, reply) => {
     const { id, draft } = request.params;
-    const options = { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), client: () => clientOf(request), isAppendOnly: isAppendOnly(request) };
+    const options = { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), client: () => clientOf(request), rights: request.grant.rights };
     const written = await drafts.finish(id, checkDraftId(draft, 'draft'), bodyOf(request), options);
     await sendWritten(deps, reply.code(201), written);
     return reply;

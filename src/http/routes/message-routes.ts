@@ -2,7 +2,7 @@
 import { ID_BYTES_MAX, MESSAGES_MAX } from '../../base/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import type { MessageName } from '../../ingest/index.ts';
-import { acceptsLines, isAppendOnly } from '../hooks/rights.ts';
+import { acceptsLines } from '../hooks/rights.ts';
 import { LineExports } from './line-exports.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CREATE, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
@@ -56,7 +56,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/messages', { schema: appendMessages }, async (request, reply) => {
     const started = performance.now();
     const { id } = request.params;
-    const written = await store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), isAppendOnly(request));
+    const written = await store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), request.grant.rights);
     await sendWritten(deps, reply.code(201), written);
     const elapsed = performance.now() - started;
     metrics.appendDuration.observe(elapsed);

@@ -210,7 +210,7 @@ class AsyncClient:
         self,
         contexts: str | Sequence[str],
         *,
-        rights: Sequence[Literal["read", "append", "write"]] | None = None,
+        rights: Sequence[Literal["read", "append", "write", "generate"]] | None = None,
         ttl_seconds: int | None = None,
         subject: str | None = None,
     ) -> Token:

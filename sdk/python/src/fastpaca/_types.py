@@ -175,7 +175,7 @@ class Access(TypedDict):
     name: str | None
     tenant: str | None
     contexts: list[str]
-    rights: list[Literal["read", "append", "write", "admin"]]
+    rights: list[Literal["read", "append", "write", "admin", "generate"]]
     operator: bool
     expires_at: str | None
     limits: dict[str, int]
