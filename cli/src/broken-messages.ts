@@ -23,11 +23,13 @@ export interface Examined {
   readonly context: Context;
   readonly version: number;
   readonly found: readonly Found[];
+  readonly awaitsSummary: boolean;
 }
 
 export async function examine(context: Context): Promise<Examined> {
-  const { version } = await context.info();
-  return { context, version, found: findProblems(context.id, await collect(context.messages({ attachments: 'links' }))) };
+  const { version, policy, needs_compaction: isDue } = await context.info();
+  const awaitsSummary = isDue && policy.strategy === 'summary';
+  return { context, version, awaitsSummary, found: findProblems(context.id, await collect(context.messages({ attachments: 'links' }))) };
 }
 
 /** Fails with `conflict` if somebody has changed the conversation since. */

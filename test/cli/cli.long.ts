@@ -156,6 +156,13 @@ test('doctor finds what is broken, and mends it', async () => {
   assert.match(JSON.stringify(removed), /One moment/);
 });
 
+test('doctor tells that a conversation waits for a summary, and that no node has an upstream', async () => {
+  const messages = Array.from({ length: 20 }, (_, i) => ({ role: i % 2 === 0 ? 'user' : 'assistant', content: `Fact ${i}. `.repeat(30) }));
+  await api('waiting/messages', { messages, create: { token_budget: 1000, policy: { strategy: 'summary' } } });
+  assert.match(await output('doctor', 'waiting'), /Summaries are due in 1 conversation\. No upstream is set on node-1/);
+  await cli('rm', 'waiting', '--purge', '--yes');
+});
+
 test('doctor keeps a message of which a window shows something', async () => {
   const parts = [{ type: 'text', value: 'My order is 17.' }, { type: 'text', text: null, body: 'Hi' }, { type: 'text', text: [] }, { text: '', thoughtSignature: 'c2ln' }, { type: 'text', text: ' ' }, { text: '' }];
   await api('shown/messages', { create: true, messages: parts.map((part) => ({ role: 'assistant', parts: [part] })) });

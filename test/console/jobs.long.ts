@@ -55,5 +55,8 @@ test('the archive fails while Postgres hangs or is stopped, and recovers by itse
   });
   const { jobs } = JSON.parse((await cluster('jobs', '--json')).out);
   const states = jobs.map(({ name, state }: Record<string, string>) => `${name} ${state}`);
-  assert.equal(states.join(), 'archive ok,expiry ok,erasure ok,webhook off,scrubber ok,backup off');
+  assert.equal(
+    states.join(),
+    'archive ok,expiry ok,erasure ok,webhook off,summaries off,scrubber ok,backup off',
+  );
 });

@@ -4,7 +4,8 @@ import { coversContext } from '../../../src/base/rights.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { assertRights } from '../access.ts';
 import type { Examined, Found } from '../broken-messages.ts';
-import { authorize, isJson } from '../connection.ts';
+import { authorize, isJson, type Session } from '../connection.ts';
+import { jobProblems, type Jobs } from '../diagnostics/jobs.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
 import { listIds } from '../listing.ts';
@@ -32,10 +33,15 @@ export function doctor(program: Command): void {
 It finds:
   tool results without their call, and calls that the conversation went on without an answer to
   messages that repeat the one before within a minute, as after a retry; messages without content
+  with an operator's key, why no summaries are written; without conversations, it checks only that
 
 --fix keeps calls and results, which windows mend for providers, and what a user repeats.`,
     )
     .action(async (ids: readonly string[], { all, fix }: { readonly all?: true; readonly fix?: true }) => {
+      if (ids.length === 0 && all !== true && fix !== true) {
+        const session = await authorize(command);
+        if (session.access.operator) return checkSummaries(command, session, null);
+      }
       if ((ids.length > 0) === (all === true)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all');
       const { client, access } = await authorize(command, { rights: ['read'], patient: true });
       if (fix === true) assertRights(access, ['write'], 'doctor --fix');
@@ -44,8 +50,10 @@ It finds:
       const progress = new Progress('Checking', checked.length);
       const { examine, mend } = await import('../broken-messages.ts');
       const broken: Examined[] = [];
+      let waiting = 0;
       for await (const examined of inOrder(checked, (id) => examine(client.context(id)))) {
         if (examined.found.length > 0) broken.push(examined);
+        if (examined.awaitsSummary) waiting++;
         progress.add(1);
       }
       progress.clear();
@@ -75,5 +83,22 @@ It finds:
           process.exitCode = ExitCode.refused;
         });
       }
+      if (access.operator) await checkSummaries(command, { client, access }, waiting);
     });
+}
+
+/** `waiting`: conversations whose summary is due; null: none were checked. */
+async function checkSummaries(command: Command, { client }: Session, waiting: number | null): Promise<void> {
+  const answer = await client.request<Jobs>({ path: '/cluster/jobs' });
+  const jobs = answer.jobs.filter(({ name }) => name === 'summaries');
+  const without = jobs.filter(({ state }) => state === 'off').map(({ node }) => node);
+  const [problem] = jobProblems({ ...answer, jobs });
+  const say = isJson(command) ? note : print;
+  if (problem !== undefined) {
+    say(`${problem.text} ${problem.remedy}`);
+    process.exitCode = ExitCode.refused;
+  } else if (without.length > 0 && waiting !== 0) {
+    const due = waiting === null ? '' : `Summaries are due in ${counted(waiting, 'conversation')}. `;
+    say(`${due}No upstream is set on ${without.join(', ')}: set FASTPACA_UPSTREAM_URL, or write summaries with compactWith.`);
+  } else if (waiting === null) say('The summaries job has no problems.');
 }
