@@ -157,6 +157,25 @@ test('an answer that grows, new metadata and a new system prompt keep the summar
   assert.equal(chat.head.window.summary, undefined);
 });
 
+test('an answer that grows step by step loses no fact, and is not cut at each step', () => {
+  for (const config of [SUMMARY, { strategy: 'manual' } as const]) {
+    const chat = new Chat(config);
+    const steps = chat.steps(1);
+    chat.add(chat.say('user'), message('assistant', steps, { each: 50 }));
+    const starts = new Set<number | undefined>();
+    for (let i = 0; i < 60; i++) {
+      steps.push(...chat.steps(1));
+      chat.log.set(2, message('assistant', steps, { each: 50 }));
+      chat.must(edit(2, chat.log.get(2) ?? null));
+      assert.deepEqual(chat.summarise().known, chat.facts);
+      assert.ok(chat.head.window.tokens <= BUDGET, `${chat.head.window.tokens}`);
+      starts.add(chat.head.window.reduced?.[0]?.stepsLeft);
+    }
+    checkSums(chat, config.strategy ?? '');
+    assert.ok(starts.size <= 20 && chat.calls <= 40, `${starts.size} cuts, ${chat.calls} calls`);
+  }
+});
+
 test('after an edit, the work begins at the last summary before it', () => {
   const chat = new Chat();
   for (let i = 0; i < 40; i++) chat.turns(1).summarise();

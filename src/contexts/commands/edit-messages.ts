@@ -5,7 +5,7 @@
 import { equalBytes } from '../../base/codec.ts';
 import { LIFE_FORMAT, REFILL_DUE, withRules } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
-import { isOfModel, isQuestion } from '../window/floor.ts';
+import { isOfModel, isQuestion, stepStarts } from '../window/floor.ts';
 import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind } from '../records/message.ts';
 import type { MessageRow, NewMessage, Place } from '../records/message.ts';
 import { idsOf } from '../records/message-ids.ts';
@@ -23,7 +23,7 @@ import { Cuts, encodeCut, versionOfSeq, windowAt } from '../records/window-histo
 import type { EditKind } from '../records/window-history.ts';
 import { readWindow, RowSource, withWrites } from '../window/window-items.ts';
 import type { WindowItem } from '../window/window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced, withSummary } from '../records/window-state.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced, withReduced, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
 
 /** Messages after the last one that a rewind keeps: calls that these answered become unanswered again. */
@@ -166,7 +166,7 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
   const { version, lastSeq, window: before } = { ...header, version: header.version + 1 };
   const after = withWrites(rows, writes);
   const opening = leadingSeq ?? header.leadingSeq;
-  const { window: edited, orphans } = kind === 'rewound' && (since > 0 || fromSeq === 1) ? rewoundWindow(target, after, { toSeq: fromSeq - 1, since }) : editedWindow(target, after, { seq: fromSeq, isRemoved: kind === 'removed', leadingSeq: opening });
+  const { window: edited, orphans } = kind === 'rewound' && (since > 0 || fromSeq === 1) ? rewoundWindow(target, after, { toSeq: fromSeq - 1, since }) : editedWindow(target, after, { seq: fromSeq, isRemoved: kind === 'removed', leadingSeq: opening, same });
   const cutCount = header.cutCount + 1;
   const marks = header.summary === undefined ? {} : { sameParts: kind !== 'rewound' && fromSeq <= opening ? -1 : same };
   const change = changeOf({ kind, fromSeq, ...marks });
@@ -234,15 +234,24 @@ interface MessageEdit {
   readonly isRemoved: boolean;
   /** Of the context after the edit. */
   readonly leadingSeq: number;
+  /** Number of first parts that are unchanged; -1: all. */
+  readonly same: number;
 }
 
 /** The present window after an edit or removal of one message. */
-function editedWindow({ rows, context, header }: Target, after: Pick<Rows, 'get'>, { seq, isRemoved, leadingSeq }: MessageEdit): ChangedWindow {
+function editedWindow({ rows, context, header, format }: Target, after: Pick<Rows, 'get'>, { seq, isRemoved, leadingSeq, same }: MessageEdit): ChangedWindow {
   const { window, version } = header;
   if (!inWindow(window, seq)) return { window, orphans: [] };
   const orphans = orphansOf(rows, after, { context, window, lastSeq: header.lastSeq, seq, isRemoved });
   const left = isRemoved ? [seq, ...orphans] : orphans;
-  const next = { ...withoutReduced(without(window, left), (other) => other === seq), stableSinceVersion: version + 1 };
+  const reduced = (window.reduced ?? []).flatMap((one) => {
+    if (one.seq !== seq) return [one];
+    // Unchanged steps that have left stay out. Otherwise each new step of an answer would cause a cut.
+    const row = isRemoved || format < LIFE_FORMAT ? null : new RowSource(after, context).message(seq);
+    const start = row === null ? undefined : stepStarts(row)[one.stepsLeft - 1];
+    return start !== undefined && (same === -1 || start < same) ? [{ ...one, resultTokensMax: 0 }] : [];
+  });
+  const next = { ...withReduced(without(window, left), reduced), stableSinceVersion: version + 1 };
   // skip_parts spares the opening, which an edit may end.
   const places = [seq, ...orphans];
   for (let other = leadingSeq + 1; other <= header.leadingSeq; other++) places.push(other);
