@@ -79,6 +79,139 @@ async function crashInAnswer(id: string): Promise<void> {
   assert.match(await response.text(), /could not be saved/);
 }
 
+describe('a tool loop over its budget', { concurrency: true }, () => {
+  const BUDGET = 1000;
+  const reads = (n: number): Script => [
+    { type: 'tool-call', toolCallId: `call-${n}`, toolName: 'read', input: `{"n":${n}}` },
+  ];
+  const execute = ({ n }: { n: number }) => `page-${n}.${' word'.repeat(300)}`;
+  const pagesIn = (value: unknown) =>
+    [...JSON.stringify(value).matchAll(/page-(\d+)\./g)].map(([, n]) => Number(n));
+  const ALL = [1, 2, 3, 4, 5, 6];
+  /** Six steps of 300 tokens, then `last`. */
+  const loop = (id: string, last: Script = says('a1')) => ({
+    id,
+    model: scripted(...ALL.map(reads), last),
+    tools: { read: tool({ inputSchema, execute }) },
+    stopWhen: stepCountIs(9),
+    settings: { budget: BUDGET },
+  });
+  const reached = ({ model }: ReturnType<typeof loop>) =>
+    until('the last step', () => model.doStreamCalls.length === 7);
+
+  function assertFits({ model }: ReturnType<typeof loop>): void {
+    assert.equal(model.doStreamCalls.length, 7);
+    for (const [step, { prompt }] of model.doStreamCalls.entries()) {
+      assert.ok(pagesIn(prompt).length * 300 < BUDGET, `step ${step}: ${pagesIn(prompt)}`);
+      assert.equal(pagesIn(prompt).at(-1) ?? 0, step);
+      assert.match(JSON.stringify(prompt), /"q1"/);
+    }
+  }
+
+  async function assertStored(id: string, text: string, metadata?: object): Promise<void> {
+    const chat = await store.loadChat(id);
+    assert.deepEqual([await texts(id), pagesIn(chat), chat[1]?.metadata], [text, ALL, metadata]);
+    assert.doesNotMatch(JSON.stringify(await client.context(id).getTail()), /checkpoint/);
+  }
+
+  test('sends windows with cache marks, which prepareStep gets too', async () => {
+    const shown: number[][] = [];
+    const prepareStep = ({ messages }: { messages: object }) => {
+      shown.push(pagesIn(messages));
+      return { instructions: 'Own rules' };
+    };
+    const options = loop('loop');
+    await answered({ ...options, prepareStep, cache: '5m' });
+    assertFits(options);
+    const prompts = options.model.doStreamCalls.map(({ prompt }) => prompt);
+    assert.deepEqual(shown, prompts.map(pagesIn));
+    assert.equal(prompts.at(-1)?.[0]?.content, 'Own rules');
+    assert.match(JSON.stringify(prompts.at(-1)?.at(-1)), /cacheControl/);
+    await assertStored('loop', 'q1 a1');
+  });
+
+  test('writes the answer once if there is room', async () => {
+    await answered({ ...loop('loop-room'), settings: { budget: 32_000 } });
+    assert.equal((await client.context('loop-room').info()).version, 2);
+  });
+
+  test('is resumed, joined by its repeated request, and stopped', async () => {
+    const options = loop('loop-stop', [...says('half'), NEVER]);
+    const first = answered(options);
+    await reached(options);
+    const page = await open('loop-stop');
+    const resumed = page.resumeStream();
+    await shows(page, 'half');
+    const repeated = { ...options, message: ui('q1'), trigger: 'submit-message' } as const;
+    const joined = await store.answer(repeated);
+    await store.stop('loop-stop');
+    await Promise.all([first, resumed]);
+    assert.match(await joined.text(), /half/);
+    await assertStored('loop-stop', 'q1 half', { unfinished: 'stopped' });
+    assert.deepEqual(plain(page.messages), await store.loadChat('loop-stop'));
+  });
+
+  test('is regenerated while it runs', async () => {
+    const gate = Promise.withResolvers<void>();
+    const options = {
+      ...loop('loop-again'),
+      model: scripted(reads(1), reads(2), reads(3), [gate.promise, ...reads(4)]),
+    };
+    const first = answered(options);
+    await until('step 4', () => options.model.doStreamCalls.length === 4);
+    const again = { id: 'loop-again', trigger: 'regenerate-message' } as const;
+    await answered({ ...again, model: scripted(says('a2')) });
+    gate.resolve();
+    await first;
+    assert.deepEqual(
+      [await texts(again.id), pagesIn(await store.loadChat(again.id))],
+      ['q1 a2', []],
+    );
+  });
+
+  test('keeps its own question when another tab asks', async () => {
+    const options = loop('loop-tabs');
+    const other = { id: options.id, message: ui('q2'), model: scripted(says('a2')) };
+    const read = tool({
+      inputSchema,
+      execute: async (input) => (input.n === 4 && (await answered(other)), execute(input)),
+    });
+    await answered({ ...options, tools: { read } });
+    assertFits(options);
+    assert.doesNotMatch(JSON.stringify(options.model.doStreamCalls), /"q2"/);
+    await assertStored('loop-tabs', 'q1 a1 q2 a2');
+  });
+
+  for (const isApproved of [false, true]) {
+    test(`is saved once after its server died${isApproved ? ', behind an approval' : ''}`, async () => {
+      const options = loop(`loop-dead-${isApproved}`, [...says('half'), NEVER]);
+      const { id } = options;
+      const needsApproval = ({ n }: { n: number }) => isApproved && n === 4;
+      const tools = { read: tool({ inputSchema, execute, needsApproval }) };
+      let message: UIMessage = ui('q1');
+      if (isApproved) {
+        await answered({ ...options, tools });
+        const asked = JSON.stringify((await store.loadChat(id))[1]);
+        message = JSON.parse(
+          asked.replace('-requested', '-responded').replace('"approval":{', '$&"approved":true,'),
+        );
+      }
+      const { death, server } = mortal();
+      const dying = { ...options, tools, message, abortSignal: death.signal, onError() {} };
+      const response = await server.answer(dying);
+      for await (const chunk of client.context(id).draft('latest').stream())
+        if (JSON.stringify(chunk).includes('half')) break;
+      death.abort();
+      await response.text();
+      assertFits(options);
+      const page = await open(id, {}, createChatStore(client, { writerTimeoutMs: 2000 }));
+      await page.resumeStream();
+      assert.deepEqual(pagesIn(page.messages), ALL);
+      await assertStored(id, 'q1 half', { unfinished: 'interrupted' });
+    });
+  }
+});
+
 describe('answer', { concurrency: true }, () => {
   test('saves the question first, and goes on after a reload', async () => {
     const gate = Promise.withResolvers<void>();

@@ -10,11 +10,12 @@ import { withMarks, type Prompt } from './cache-marks.ts';
 import { BROKE_OFF, HEARTBEAT, HEARTBEAT_MS, idOf, unfinished } from './drafts.ts';
 import type { AnswerDrafts, OpenDraft } from './drafts.ts';
 import { conflict } from './log.ts';
-import { callsOf } from './messages.ts';
+import { callsOf, type WindowName } from './messages.ts';
 import { saveRequest, type ChatRequest, type Turn } from './question.ts';
 import { respond, toChunks, type Send } from './response.ts';
 import { placementOf, saveAnswer, type Placement } from './save-answer.ts';
 import { watchCalls } from './step-usage.ts';
+import { watchLoop } from './tool-loop.ts';
 import { messagesOf, nameOf, readWindow } from './window.ts';
 
 export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatRequest {
@@ -56,6 +57,13 @@ interface Writing {
   readonly options: AnswerOptions;
 }
 
+/** The answer so far, and the ways to store it. */
+interface Output {
+  readonly chunks: readonly UIMessageChunk[];
+  readonly emit: (chunk: UIMessageChunk) => Promise<void>;
+  readonly checkpoint: () => Promise<ProviderWindow | null>;
+}
+
 /** Errors of a draft after which nobody wants the answer. After others it only cannot be resumed. */
 const FENCED = [
   'draft_ended',
@@ -79,7 +87,7 @@ export async function answer(
   await drafts.recoverAbandoned();
   const turn = await saveRequest(chat, options.messages ?? [options.message], options);
   const { anchor, version, answer: stored } = turn;
-  if (stored !== undefined) {
+  if (stored !== undefined && turn.isPartial !== true) {
     if (anchor.role === 'assistant')
       throw conflict(`The answer ${anchor.id} was continued already.`);
     return respond(async (send) => toChunks(stored).forEach(send));
@@ -96,6 +104,7 @@ export async function answer(
       await chat.draft(open.draft).delete();
     if (turn.kind === 'repeated' && other.anchor === anchor.id) return join(open);
   }
+  if (stored !== undefined) return respond(async (send) => toChunks(stored).forEach(send));
   // Only the request that stored an approval runs its tool.
   if (
     turn.kind === 'repeated' &&
@@ -104,10 +113,7 @@ export async function answer(
     throw conflict(`The approval in ${anchor.id} was sent before, and its tool may have run.`);
   }
   const window = await readWindow(chat, turn, options);
-  const placement = await placementOf(anchor, {
-    version,
-    ...(window['ui_steps'] === true && { ui_steps: true }),
-  });
+  const placement = await placementOf(anchor, windowName(version, window));
   const draft = await drafts.open(placement);
   if (draft === null)
     return join({ draft: idOf(placement), offset: 0, metadata: { fastpaca_answer: placement } });
@@ -122,6 +128,10 @@ export async function answer(
     options.waitUntil?.(work);
     await saving.catch(() => send({ type: 'error', errorText: 'The answer could not be saved.' }));
   });
+}
+
+function windowName(version: number, window: ProviderWindow): WindowName {
+  return { version, ...(window['ui_steps'] === true && { ui_steps: true }) };
 }
 
 /** Runs to the end whether or not the page reads. If saving fails, the draft stays for recovery. */
@@ -144,18 +154,36 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
     send(chunk);
     return store(chunk);
   };
+  const { tools } = options;
+  let sent: WindowName | undefined;
+  const checkpoint = async (): Promise<ProviderWindow | null> => {
+    // A regeneration has ended the draft, which shows when its chunks are stored.
+    await draft.open().catch(() => store());
+    if (signal.aborted) return null;
+    // The last save reports what was too large.
+    const how = { tools, window: sent, isCheckpoint: true, report: () => undefined };
+    const saved = await saveAnswer(chat, placement, chunks, how);
+    if (saved === null) fence.abort();
+    if (saved === null) return null;
+    const window = await readWindow(chat, saved, options);
+    sent = windowName(saved.version, window);
+    return window;
+  };
   try {
-    const end = await generate(writing, emit, signal).catch(async (error: unknown) => {
-      await report(options, error);
-      return BROKE_OFF;
-    });
+    const end = await generate(writing, { chunks, emit, checkpoint }, signal).catch(
+      async (error: unknown) => {
+        await report(options, error);
+        return BROKE_OFF;
+      },
+    );
     // A stream that closes before the provider's last event finishes too.
     const isWhole = end.type === 'finish' && !/^(interrupted|error)$/.test(end.finishReason ?? '');
     if (!isWhole) await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
     const saved = fence.signal.aborted
       ? null
       : await saveAnswer(chat, placement, [...chunks, end], {
-          tools: options.tools,
+          tools,
+          window: sent,
           report: (error) => report(options, error),
         });
     // The end comes after the save: a page that has seen it finds the answer in the chat.
@@ -166,7 +194,7 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
     await draft.open().catch(() => undefined);
     await draft.delete().catch(() => undefined);
     send(last);
-    return saved;
+    return saved?.answer ?? null;
   } finally {
     clearInterval(heartbeat);
   }
@@ -175,7 +203,7 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
 /** Emits the model's chunks, and returns the one that ends the answer. */
 async function generate(
   { chat, turn, window, reports, options }: Writing,
-  emit: (chunk: UIMessageChunk) => Promise<void>,
+  { chunks, emit, checkpoint }: Output,
   abortSignal: AbortSignal,
 ): Promise<UIMessageChunk> {
   const ai = await import('ai');
@@ -187,32 +215,29 @@ async function generate(
     messageId,
     seen,
     settings,
-    cache = 'off',
+    cache,
     reportUsage,
     ui,
     onSaved,
     waitUntil,
     ...call
   } = options;
-  // With `cache`, the store's system text is a message with its own marks.
-  const instructions = [call.instructions ?? [], window.system?.content ?? window.system ?? []]
-    .flat()
-    .map((content) => (typeof content === 'string' ? { role: 'system', content } : content));
-  const plain: Prompt = {
-    ...call,
-    instructions,
-    messages: await messagesOf(chat, window, call.tools),
-  };
-  const key = window.prompt_cache_key;
-  const prompt =
-    cache === 'off' ? plain : withMarks(plain, { model: nameOf(call.model), ttl: cache, key });
+  const loop = watchLoop({
+    window,
+    chunks,
+    // The answer outlives a store that is away.
+    checkpoint: () => checkpoint().catch((error) => report(options, error).then(() => null)),
+    promptOf: (next) => promptOf(chat, next, options),
+    prepareStep: call.prepareStep,
+  });
   // An approved tool runs first, and the first call is sent its result too.
   const isWindow = !callsOf(turn.anchor).some(({ state }) => state === 'approval-responded');
   const { version } = turn;
   const calls = watchCalls((each) => reports.send(chat, { ...each, version }), isWindow);
   const { stream } = ai.streamText({
     ...call,
-    ...prompt,
+    ...(await promptOf(chat, window, options)),
+    prepareStep: loop.prepareStep,
     abortSignal,
     onLanguageModelCallStart(start) {
       const own = call.providerOptions?.[start.provider.replace(/\..*/, '')] ?? {};
@@ -246,12 +271,25 @@ async function generate(
     for (let read = await reader.read(); !read.done; read = await reader.read()) {
       if (['finish', 'abort', 'error'].includes(read.value.type)) end ??= read.value;
       else await emit(read.value);
+      loop.onChunk();
     }
   } finally {
     abortSignal.removeEventListener('abort', cancel);
     calls.close(abortSignal.aborted || end?.type === 'abort');
   }
   return end ?? (abortSignal.aborted ? { type: 'abort' } : BROKE_OFF);
+}
+
+async function promptOf(chat: Context, window: ProviderWindow, options: AnswerOptions) {
+  const { cache = 'off', model, tools, providerOptions } = options;
+  // With `cache`, the store's system text is a message with its own marks.
+  const instructions = [options.instructions ?? [], window.system?.content ?? window.system ?? []]
+    .flat()
+    .map((content) => (typeof content === 'string' ? { role: 'system', content } : content));
+  const messages = await messagesOf(chat, window, tools);
+  const plain: Prompt = { instructions, messages, ...(providerOptions && { providerOptions }) };
+  const key = window.prompt_cache_key;
+  return cache === 'off' ? plain : withMarks(plain, { model: nameOf(model), ttl: cache, key });
 }
 
 /** As `streamText` reports its errors. Never throws. */

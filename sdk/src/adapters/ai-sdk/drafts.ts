@@ -13,7 +13,7 @@ import { pause } from '../../client/transport.ts';
 import { indexOf, readLog } from './log.ts';
 import { NO_WINDOW } from './messages.ts';
 import { toChunks, type Send } from './response.ts';
-import { digestOf, placementOf, saveAnswer, type Placement } from './save-answer.ts';
+import { anchorOf, placementOf, saveAnswer, type Placement } from './save-answer.ts';
 
 /** Changes nothing in a page, so any reader may pass it on. */
 export const HEARTBEAT = { type: 'message-metadata', messageMetadata: null } as const;
@@ -121,11 +121,12 @@ export class AnswerDrafts {
     const placement = open.metadata.fastpaca_answer;
     if (placement === undefined) return this.#followPlain(open, send, left);
     const log = await readLog(this.#chat, [placement.anchor]);
-    const anchor = log.entries[indexOf(log, placement.anchor)]?.message;
+    const entry = log.entries[indexOf(log, placement.anchor)];
+    const anchor = await anchorOf(entry, placement);
     // A page that resumes empties the message, so a continued answer begins with its stored parts.
-    const isContinued = anchor?.role === 'assistant';
-    if (isContinued) toChunks(anchor).forEach(send);
-    const isSaved = isContinued && (await digestOf(anchor)) !== placement.digest;
+    const isContinued = entry?.message.role === 'assistant';
+    if (isContinued) toChunks(anchor ?? entry.message).forEach(send);
+    const isSaved = isContinued && anchor === undefined;
     if (isSaved) return this.#chat.draft(open.draft).delete();
     const ended = new AbortController();
     const signal = AbortSignal.any([left, ended.signal]);

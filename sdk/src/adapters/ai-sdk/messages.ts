@@ -11,6 +11,16 @@ export const WINDOW = 'fastpaca_window';
 export const NO_WINDOW = 0;
 /** Metadata field with the ids of earlier messages that its writer did not have. Pages never see it. */
 export const UNSEEN = 'fastpaca_unseen';
+/** Metadata field of an answer that was saved in the middle of its tool loop. Pages never see it. */
+export const CHECKPOINT = 'fastpaca_checkpoint';
+
+/** The value of the field CHECKPOINT. */
+export interface Checkpoint {
+  /** Version of the writer's first window. */
+  readonly version: number;
+  /** Number of parts that the answer had before this writer. */
+  readonly parts: number;
+}
 
 /** The value of the field WINDOW. */
 export interface WindowName {
@@ -49,6 +59,7 @@ export interface ChatEntry {
   readonly seq: number;
   /** It stands for several. */
   isJoined: boolean;
+  readonly checkpoint: Checkpoint | undefined;
 }
 
 export function toChat(stored: readonly HistoryMessage[]): readonly ChatEntry[] {
@@ -71,6 +82,7 @@ class Chat {
   add(message: HistoryMessage): void {
     const { role, items } = message;
     const { [WINDOW]: _, [UNSEEN]: __, [OUTPUTS]: outputs, ...metadata } = message.metadata;
+    delete metadata[CHECKPOINT];
     const parts = joinOutputs(message.parts as UIMessage['parts'], outputs);
     if (items === undefined)
       this.#begin(message, {
@@ -81,11 +93,15 @@ class Chat {
     for (const item of items ?? []) this.#addItem(message, item);
   }
 
-  #begin({ id, seq }: Message, { role, parts, ...rest }: Omit<UIMessage, 'id'>): ChatEntry {
+  #begin(
+    { id, seq, metadata }: Message,
+    { role, parts, ...rest }: Omit<UIMessage, 'id'>,
+  ): ChatEntry {
     const entry = {
       message: { id: id ?? `seq-${seq}`, role, parts, ...rest },
       seq,
       isJoined: false,
+      checkpoint: metadata[CHECKPOINT] as Checkpoint | undefined,
     };
     this.entries.push(entry);
     for (const part of parts)
@@ -163,11 +179,12 @@ export interface Origin {
   /** The window that the model was sent. Only reasoning depends on it. */
   readonly window?: WindowName | undefined;
   readonly unseen?: readonly string[] | undefined;
+  readonly checkpoint?: Checkpoint | undefined;
 }
 
 export async function fromUi(
   message: UIMessage,
-  { tools, window, unseen = [] }: Origin = {},
+  { tools, window, unseen = [], checkpoint }: Origin = {},
 ): Promise<NewMessage> {
   const { id, role, metadata } = message;
   const { parts, outputs } = await splitOutputs(message.parts, tools);
@@ -175,6 +192,7 @@ export async function fromUi(
     ...(window && parts.some(({ type }) => type === 'reasoning') && { [WINDOW]: window }),
     ...(outputs && { [OUTPUTS]: outputs }),
     ...(unseen.length > 0 && { [UNSEEN]: unseen }),
+    ...(checkpoint && { [CHECKPOINT]: checkpoint }),
   };
   const stored = Object.keys(own).length > 0 ? { ...(metadata as object), ...own } : metadata;
   return { id, role, parts, metadata: stored ?? {} };

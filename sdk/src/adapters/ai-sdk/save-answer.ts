@@ -5,7 +5,7 @@ import { retryRaces } from '../history.ts';
 import { saveRest, type Report } from '../oversize.ts';
 import type { Message, NewMessage } from '../../client/types.ts';
 import { indexOf, readLog } from './log.ts';
-import { fromUi, jsonOf, NO_WINDOW, WINDOW, type WindowName } from './messages.ts';
+import { fromUi, jsonOf, NO_WINDOW, WINDOW, type ChatEntry, type WindowName } from './messages.ts';
 import { toMessage } from './response.ts';
 
 /** All that another server needs to save an answer from its chunks. It is the draft's metadata. */
@@ -25,41 +25,75 @@ export async function digestOf({ id, role, parts }: UIMessage): Promise<string> 
   return btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest('SHA-256', bytes))));
 }
 
-/** The answer; null if the chat has no place for it any more. An answer without content is not stored. */
+/** The anchor as the writer of `placement` found it; undefined if another has changed it. */
+export async function anchorOf(
+  entry: ChatEntry | undefined,
+  { digest, version }: Placement,
+): Promise<UIMessage | undefined> {
+  if (entry === undefined) return undefined;
+  const { message, checkpoint } = entry;
+  if (checkpoint?.version === version)
+    return { ...message, parts: message.parts.slice(0, checkpoint.parts) };
+  return (await digestOf(message)) === digest ? message : undefined;
+}
+
+interface SaveOptions {
+  readonly tools?: ToolSet | undefined;
+  readonly report?: Report;
+  /** The answer goes on, and a later save replaces it. */
+  readonly isCheckpoint?: boolean;
+  /** The window of the writer's last checkpoint. */
+  readonly window?: WindowName | undefined;
+}
+
+/**
+ * The answer, and a version at which it is the newest message if it is a checkpoint. Null if the
+ * chat has no place for it any more. An answer without content is not stored.
+ */
 export function saveAnswer(
   chat: Context,
-  { anchor, digest, version, ui_steps }: Placement,
+  placement: Placement,
   chunks: readonly UIMessageChunk[],
-  { tools, report }: { readonly tools?: ToolSet | undefined; readonly report?: Report } = {},
-): Promise<UIMessage | null> {
+  { tools, report, isCheckpoint = false, window }: SaveOptions = {},
+): Promise<{ readonly answer: UIMessage; readonly version: number } | null> {
+  const { anchor, version, ui_steps } = placement;
   return retryRaces(async () => {
     const log = await readLog(chat, [anchor]);
     const at = indexOf(log, anchor);
     const entry = log.entries[at];
-    if (entry === undefined || (await digestOf(entry.message)) !== digest) return null;
-    const answer = await toMessage(chunks, entry.message);
-    if (answer.parts.every(({ type }) => type === 'step-start')) return answer;
-    const message = await fromUi(answer, {
-      tools,
-      window: { version, ...(ui_steps && { ui_steps }) },
-    });
+    const base = await anchorOf(entry, placement);
+    if (entry === undefined || base === undefined) return null;
+    const answer = await toMessage(chunks, base);
     const if_version = log.version;
-    if (answer.id === anchor) {
-      await saveRest([message], (own) => chat.append(own, { if_version, upsert: true }), report);
-      return answer;
-    }
+    if (answer.parts.every(({ type }) => type === 'step-start')) return { answer, version };
+    const saved = log.entries.slice(at).find((each) => each.checkpoint?.version === version);
+    // Somebody has removed or finished the checkpoint.
+    if (window !== undefined && saved === undefined) return null;
+    const own = saved ?? (answer.id === anchor ? entry : undefined);
     const next =
-      log.entries.slice(at + 1).find((each) => each.message.role === 'user')?.seq ?? Infinity;
+      own?.seq ??
+      log.entries.slice(at + 1).find((each) => each.message.role === 'user')?.seq ??
+      Infinity;
     // Messages without an id are notes of the application, not answers of this store.
     const between = log.stored.filter(({ seq }) => seq > entry.seq && seq < next);
     if (between.some(({ role, id }) => role === 'assistant' && id != null)) return null;
-    const later = log.stored.filter(({ seq }) => seq >= next).map(moved);
+    // Only a move gives a version whose window ends with this answer.
+    const isInPlace = own !== undefined && (!isCheckpoint || own.isJoined);
+    const later = log.stored.filter(({ seq }) => !isInPlace && seq >= next && seq !== own?.seq);
+    // A moved answer has thinking of several windows. Only its writer knows the last of them.
+    const isUnknown = own !== undefined && later.length > 0;
+    const sent = window ?? (saved ? { version: NO_WINDOW } : { version, ui_steps });
+    const message = await fromUi(answer, {
+      tools,
+      window: isUnknown ? { version: NO_WINDOW } : sent,
+      checkpoint: isCheckpoint ? { version, parts: base.parts.length } : undefined,
+    });
     const write = (messages: readonly NewMessage[]) =>
       later.length === 0
-        ? chat.append(messages, { if_version })
+        ? chat.append(messages, { if_version, upsert: own !== undefined })
         : chat.rewind(next - 1, messages, { if_version });
-    await saveRest([message, ...later], write, report);
-    return answer;
+    const written = await saveRest([message, ...later.map(moved)], write, report);
+    return { answer, version: written.version - later.length };
   });
 }
 
