@@ -4,9 +4,10 @@ import subprocess
 import unittest
 import uuid
 
-from agents import Agent, OpenAIResponsesModel, RunConfig, Runner, function_tool
+from agents import Agent, Model, ModelResponse, OpenAIResponsesModel, RunConfig, Runner, Usage, function_tool
 from agents.memory import OpenAIResponsesCompactionSession, SessionSettings
 from openai import AsyncOpenAI
+from openai.types.responses import ResponseFunctionToolCall, ResponseOutputMessage, ResponseOutputText
 
 import run
 from fastpaca import AsyncClient
@@ -21,6 +22,28 @@ def weather() -> str:
 @function_tool(needs_approval=True)
 def pay() -> str:
     return "pay done"
+
+
+@function_tool
+def page() -> str:
+    return "word " * 300
+
+
+class Reader(Model):
+    """Calls the tool ``page`` six times."""
+
+    stream_response = None
+
+    def __init__(self):
+        self.inputs = []
+
+    async def get_response(self, *, input, **_):
+        self.inputs.append(input)
+        step = len(self.inputs)
+        call = ResponseFunctionToolCall(type="function_call", call_id=f"c{step}", name="page", arguments="{}")
+        text = ResponseOutputText(type="output_text", text="Done", annotations=[])
+        end = ResponseOutputMessage(id="m", type="message", role="assistant", status="completed", content=[text])
+        return ModelResponse([call if step <= 6 else end], Usage(), None)
 
 
 def values(items, name):
@@ -58,6 +81,19 @@ class WindowTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(len(await self.session.get_items(100)), 76)
         roles = values((await self.chat.window(for_="openai"))["messages"], "role")
         self.assertEqual(roles[-6:-2], ["user", "assistant", "tool", "assistant"])
+
+    async def test_each_step_of_a_tool_loop_fits_the_budget(self) -> None:
+        await self.chat.update(budget=1000)
+        config = RunConfig(tracing_disabled=True, call_model_input_filter=self.session.fit_input)
+        model, stranger = Reader(), Reader()
+        await Runner.run(Agent(name="a", model=model, tools=[page]), "Read", session=self.session, run_config=config)
+        for step, sent in enumerate(model.inputs[1:], 1):
+            self.assertEqual((values(sent, "role"), sent[-1]["call_id"]), (["user"], f"c{step}"))
+            self.assertLessEqual(len(values(sent, "output")), 3)
+        self.assertEqual(len(values(await self.session.get_items(100), "output")), 6)
+        await self.session.clear_session()
+        await Runner.run(Agent(name="b", model=stranger, tools=[page]), "No session", run_config=config)
+        self.assertEqual(len(values(stranger.inputs[-1], "output")), 6)
 
     async def test_only_the_model_gets_a_shortened_result(self) -> None:
         await self.chat.update(policy={"strategy": "last_n", "config": {"max_result_tokens": 200}})

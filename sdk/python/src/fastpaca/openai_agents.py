@@ -6,6 +6,7 @@ import logging
 import sys
 from collections.abc import Mapping
 from contextvars import ContextVar
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from ._adapters.agents_calls import UNANSWERED as UNANSWERED
@@ -22,6 +23,7 @@ from ._types import Message, NewMessage
 if TYPE_CHECKING:
     from agents import RunContextWrapper, TResponseInputItem
     from agents.memory import SessionSettings
+    from agents.run import CallModelData, ModelInputData
 
 _Metered = TypeVar("_Metered")
 TAIL_MAX = 1000
@@ -81,6 +83,14 @@ class FastpacaSession:
         model, also if the run fails or is stopped. ``provider``: its name or base URL, for the price."""
         self._lacks_meter = False
         return cast("_Metered", self._bill.meter(target, str(provider or "")))
+
+    async def fit_input(self, data: CallModelData[Any]) -> ModelInputData:
+        """A ``call_model_input_filter`` that sends the window at each step of a tool loop."""
+        given = data.model_data
+        call = given.input[-1].get("call_id") if given.input else None
+        window = await self._window() if call and await self._uses_window() else []
+        # An agent that runs as a tool inherits the filter, but not the session.
+        return replace(given, input=window) if any(item.get("call_id") == call for item in window) else given
 
     async def get_items(
         self, limit: int | None = None, *, wrapper: RunContextWrapper[Any] | None = None
