@@ -159,6 +159,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
       // The store looks for the key before it compares the version.
       await saveRest(added, (rest) => this.#context.rewind(messages[kept - 1]?.seq ?? 0, rest, { ...options, if_version: isExpected ? version : NEVER }));
     } catch (error) {
+      // A summary raises the version, and leaves the items as they were.
+      if (hasCode(error, 'conflict') && isExpected) return this.applyHistoryTransaction({ operationId, transaction });
       if (hasCode(error, 'conflict')) throw new Error(`The last items of session ${this.#context.id} are no longer those that the run has stored. Start a new run from the session.`, { cause: error });
       const isRepeated = hasCode(error, 'idempotency_conflict') && sortedJson(await this.getItems(Infinity)).includes(sortedJson(replacement).slice(1, -1));
       if (!isRepeated) throw error;
