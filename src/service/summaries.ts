@@ -18,7 +18,7 @@ import {
   type NewMessage,
   type Reply,
 } from '../contexts/index.ts';
-import { unpackCommand, type MadeCommand } from '../ingest/index.ts';
+import { CLAIM_BODY, decodeClaimToken, unpackCommand, type MadeCommand } from '../ingest/index.ts';
 import type { ReadAnswer, ReadVerb } from './queries.ts';
 import { accepted } from './reply-errors.ts';
 import { headOf, type Piece, type PieceQuery } from './summary-piece.ts';
@@ -32,6 +32,10 @@ export const SUMMARY_BODY = {
     {
       piece: { type: 'string', description: 'From the last answer. Without text, gives it back.' },
       text: { type: 'string', description: 'The summary of the messages of that piece.' },
+      claim: {
+        ...CLAIM_BODY.properties.claim,
+        description: '32 random digits, so that a first call can be repeated.',
+      },
       shorten: { type: 'boolean', description: 'true: files become notes.' },
       piece_tokens: {
         type: 'integer',
@@ -110,7 +114,8 @@ export class Summaries {
     if (text !== undefined && held === null)
       throw invalid('piece', 'text needs the piece that it summarises.');
     if (text?.trim() === '') throw invalid('text', 'text is empty. Send the summary of the piece.');
-    const token = held?.claim ?? randomBytes(CLAIM_TOKEN_BYTES);
+    const named = body.claim === undefined ? null : decodeClaimToken(body.claim);
+    const token = held?.claim ?? named ?? randomBytes(CLAIM_TOKEN_BYTES);
     const claim = async (seconds: number): Promise<boolean> =>
       (await this.#options.propose({ type: 'claim', context: id, ttlSeconds: seconds, token })).ok;
     const query = {

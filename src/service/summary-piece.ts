@@ -203,7 +203,9 @@ class PieceReader {
     const chars = Math.ceil(this.#tokensMax * Math.min(CHARS_MAX, Math.max(CHARS_MIN, density)));
     const text = headOf(whole.slice(offset), chars);
     this.tokens = this.#tokensMax;
-    this.messages.push({ ...message, parts: [{ type: 'text', text }], token_count: this.tokens });
+    // A part that is large by its files stays as it is, for a summariser that reads them.
+    const shown = text === whole ? message.parts : [{ type: 'text', text }];
+    this.messages.push({ ...message, parts: shown, token_count: this.tokens });
     if (offset + text.length < whole.length) return { seq, part, offset: offset + text.length };
     const after = part + 1 < parts.length ? positionOf(seq, part + 1) : positionOf(seq + 1);
     return isBefore(after, end) ? after : end;

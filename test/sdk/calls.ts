@@ -34,6 +34,13 @@ export const calls: Cases = {
     matches((await all(chat.messages())).map(textOf), ['ONE', 'four', 'five']);
   },
 
+  'writes a summary in pieces': async ({ context }) => {
+    const chat = context('summary', { budget: 1000, policy: { strategy: 'summary' } });
+    await chat.append(['one', 'two', 'three'].map((text) => ({ ...user(text), token_count: 400 })));
+    matches(await chat.compactWith((messages) => messages.map(textOf).join(), { piece_tokens: 500 }), true);
+    matches((await chat.window()).messages.map(textOf), ['Summary of the conversation so far: one,two', 'three']);
+  },
+
   'compacts under a claim, and reports usage': async ({ context }) => {
     const chat = context('compact');
     await chat.append([user('one'), user('two')]);

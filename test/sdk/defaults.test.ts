@@ -182,23 +182,25 @@ test('every method takes a signal', async () => {
   assert.deepEqual(sent, []);
 });
 
-test('compactWith costs one read without need, else keeps 0.3 and aborts after 90 s', async (t) => {
+test('compactWith keeps 0.3, aborts after 90 s, and gives back the piece after 100', async (t) => {
   const { mock } = t.mock.method(AbortSignal, 'timeout');
-  const messages = [700, 1, 299, 1].map((token_count, i) => {
-    return { seq: i + 1, role: 'user', parts: [], token_count };
-  });
-  const answer = { needs_compaction: false, token_budget: 1000, messages, turns: [1, 2, 3, 4] };
+  const answer = { stored: false, piece: null as string | null, messages: [] };
   const { chat, sent } = scripted(() => answer);
   assert.deepEqual([await chat.compactWith(assert.fail as never), sent.length], [false, 1]);
-  answer.needs_compaction = true;
-  for (const [options, seq, seconds] of [
-    [{}, 3, 120],
-    [{ keep_ratio: 0, ttl_seconds: 8 }, 4, 8],
+  Object.assign(answer, { stored: true, piece: 'p' });
+  for (const [options, keep_ratio, ttl_seconds] of [
+    [{}, 0.3, 120],
+    [{ keep_ratio: 0, ttl_seconds: 8 }, 0, 8],
   ] as const) {
-    await chat.compactWith(() => 'short', options);
-    const [claim, , compact] = sent.slice(-3).map(({ body }) => JSON.parse(String(body)));
-    const seen = [compact.keep_from_seq, claim.ttl_seconds, mock.calls.at(-1)?.arguments[0]];
-    assert.deepEqual(seen, [seq, seconds, seconds * 750]);
+    const summarise = t.mock.fn(() => 'short');
+    assert.equal(await chat.compactWith(summarise, options), true);
+    assert.deepEqual(JSON.parse(String(sent.at(-1)?.body)), {
+      keep_ratio,
+      ttl_seconds,
+      piece: 'p',
+    });
+    const seen = [summarise.mock.callCount(), mock.calls.at(-2)?.arguments[0]];
+    assert.deepEqual(seen, [100, ttl_seconds * 750]);
   }
 });
 

@@ -27,7 +27,7 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
             self.chat.append(LATE)
             return str(len(messages))
 
-        self.assertTrue(await AsyncClient().context(self.chat.id).compact_with(summarise))
+        self.assertTrue(await AsyncClient().context(self.chat.id).compact_with(summarise, piece_tokens=20_000))
         expected = ["Help.", "Summary of the conversation so far: 18", *[TURNS[-1]["content"]] * 2, "late"]
         self.assertEqual([text(m) for m in self.chat.window()["messages"]], expected)
         self.assertFalse(self.chat.compact_with(self.fail))
@@ -38,7 +38,7 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
             call = {"type": "tool_use", "id": name, "name": "find", "input": {}}
             result = {"type": "tool_result", "tool_use_id": name, "content": "word " * 500}
             self.chat.append([{"role": "assistant", "parts": [call]}, {"role": "user", "parts": [result]}])
-        self.assertTrue(self.chat.compact_with(lambda messages: str(len(messages))))
+        self.assertTrue(self.chat.compact_with(lambda messages: str(len(messages)), piece_tokens=20_000))
         kept = self.chat.window(full=True)["messages"]
         self.assertEqual([text(m) for m in kept[:3]], ["Help.", "Summary of the conversation so far: 20", "late"])
 
@@ -63,7 +63,7 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
             chat.append([{"role": "user", "parts": files}, *TURNS])
             seen = []
             chat.compact_with(lambda messages: seen.extend(messages) or "short", **options)
-            return seen[0]["parts"]
+            return [part for message in seen if message.get("seq") == 1 for part in message["parts"]]
 
         large = base64.b64encode(bytes(range(256)) * 1000).decode()
         small = base64.urlsafe_b64encode(bytes(range(256)) * 80).decode()
@@ -75,29 +75,28 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
         with self.assertLogs("fastpaca", "WARNING"):
             self.assertEqual(summarised(), files)
 
-    def test_it_shortens_long_tool_results_to_the_budget_if_asked(self) -> None:
-        long = "HEAD " + "word " * 20_000 + "TAIL"
-        parts = [
-            {"type": "tool_result", "tool_use_id": "a", "content": [{"type": "text", "text": long}]},
-            {"type": "text", "tool_call_id": "b", "text": long},
-            {"type": "function_call_output", "call_id": "c", "output": long},
-            {"part_kind": "tool-return", "tool_call_id": "d", "tool_name": "read", "content": long},
-            {"functionResponse": {"name": "read", "response": {"text": long}}},
-        ]
+    def test_each_message_reaches_the_function_once_in_pieces_that_fit_the_budget(self) -> None:
+        pieces = []
+        self.assertTrue(self.chat.compact_with(lambda messages: pieces.append(messages) or "short"))
+        self.assertEqual([m["seq"] for piece in pieces for m in piece if "seq" in m], list(range(2, 20)))
+        self.assertLessEqual(max(sum(m["token_count"] for m in piece) for piece in pieces), 4000)
 
-        def summarised(**options):
-            chat = Client().context(new_id(), budget=4000, policy={"strategy": "manual"})
-            chat.append([{"role": "user", "content": long}, {"role": "tool", "parts": parts}, LATE])
-            seen = []
-            chat.compact_with(lambda messages: seen.extend(messages) or "short", **options)
-            self.assertEqual(seen[0]["parts"][0]["text"], long)
-            return seen[1]["parts"]
+    def test_only_parameters_without_a_default_get_the_settings(self) -> None:
+        self.chat.update(policy={"strategy": "summary", "config": {"instructions": "Brief.", "summary_tokens": 50}})
+        for summarise, expected in (
+            (lambda _, instructions, *, summary_tokens: f"{instructions} {summary_tokens}", "Brief. 50"),
+            (lambda _, instructions="Mine.", **others: f"{instructions} {others}", "Mine. {}"),
+        ):
+            self.chat.append(TURNS)
+            self.assertTrue(self.chat.compact_with(summarise))
+            self.assertEqual(text(self.chat.window()["messages"][1]), f"Summary of the conversation so far: {expected}")
 
-        self.assertEqual(summarised(), parts)
-        short = summarised(shorten=True)
-        self.assertLess(len(str(short)), 4000 * 4)
-        for part in short:
-            self.assertRegex(str(part), "HEAD.*characters not shown.*TAIL")
+    def test_a_client_warns_once_under_a_policy_that_takes_no_summary(self) -> None:
+        self.chat.update(policy={"strategy": "last_n"})
+        client = Client()
+        with self.assertLogs("fastpaca", "WARNING") as logs:
+            self.assertEqual([client.context(self.chat.id).compact_with(self.fail) for _ in range(2)], [False] * 2)
+        self.assertEqual(["policy last_n" in line for line in logs.output], [True])
 
     def test_it_reports_a_compaction_whose_answer_was_lost(self) -> None:
         proxy = Proxy(is_lossy=True)
@@ -129,6 +128,14 @@ class SessionSettingsTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(await self.session.get_items(), TURNS[:-1])
         self.chat.compact([LATE])
         self.assertEqual(len(await self.session.get_items()), 1)
+
+    async def test_it_returns_the_summary_of_the_policy_summary(self) -> None:
+        self.chat.update(budget=4000, policy={"strategy": "summary"})
+        self.assertTrue(self.chat.compact_with(lambda _: "They counted."))
+        await self.session.add_items([LATE])
+        items = await self.session.get_items()
+        self.assertRegex(str(items), "They counted.*late")
+        self.assertEqual(await FastpacaSession(self.chat.id, history="all").get_items(), [*TURNS, LATE])
 
     async def test_session_settings_may_be_a_dictionary(self) -> None:
         self.assertEqual(await FastpacaSession(self.chat.id, None, {"limit": 3}).get_items(), TURNS[-3:])

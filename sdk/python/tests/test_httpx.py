@@ -88,18 +88,18 @@ class HttpxTest(unittest.TestCase):
     def test_100_calls_run_at_once_and_a_silent_writer_has_15_minutes(self) -> None:
         self.assertEqual((_pools.CALLS_MAX, _keep_alive.SILENCE_MAX), (100, 900))
 
-    def test_compact_with_costs_one_read_without_need_and_passes_its_options(self) -> None:
-        messages = [{"seq": i, "role": "user", "token_count": n} for i, n in enumerate((700, 1, 299, 1), 1)]
-        answer = {"needs_compaction": False, "token_budget": 1000, "messages": messages, "claim": "c"}
-        answer["turns"] = [1, 2, 3, 4]
+    def test_compact_with_passes_its_options_and_gives_back_the_piece_after_100(self) -> None:
+        answer = {"stored": False, "piece": None, "messages": [], "has_files": False}
         seen = mock.Mock(side_effect=lambda _: httpx.Response(200, json=answer))
         chat = mocked(seen).context("c")
         self.assertEqual((chat.compact_with(self.fail), seen.call_count), (False, 1))
-        answer["needs_compaction"] = True
-        for options, expected in (({}, (3, 120)), ({"keep_ratio": 0, "ttl_seconds": 8}, (4, 8))):
-            chat.compact_with(lambda _: "short", **options)
-            claim, compact = (json.loads(seen.call_args_list[i][0][0].content) for i in (-3, -1))
-            self.assertEqual((compact["keep_from_seq"], claim["ttl_seconds"]), expected)
+        answer.update(stored=True, piece="p")
+        for options in ({}, {"keep_ratio": 0, "ttl_seconds": 8, "piece_tokens": 50}):
+            summarise = mock.Mock(return_value="short")
+            self.assertEqual((chat.compact_with(summarise, **options), summarise.call_count), (True, 100))
+            last, release = (json.loads(call[0][0].content) for call in seen.call_args_list[-2:])
+            self.assertEqual(last, {"keep_ratio": 0.3, "ttl_seconds": 120, **options, "piece": "p", "text": "short"})
+            self.assertEqual(release, {"piece": "p"})
 
     def test_wrong_options_are_refused(self) -> None:
         with self.assertRaisesRegex(TypeError, "httpx.AsyncClient"):

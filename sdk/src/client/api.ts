@@ -1173,6 +1173,8 @@ export interface operations {
                     piece?: string;
                     /** The summary of the messages of that piece. */
                     text?: string;
+                    /** 32 random digits, so that a first call can be repeated. */
+                    claim?: string;
                     /** true: files become notes. */
                     shorten?: boolean;
                     /** Tokens of the new messages in a piece; absent: what fits the budget. */

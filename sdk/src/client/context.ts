@@ -9,7 +9,7 @@ import { Subscription } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type {
   Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, Costs, CostsOptions, DraftOptions, FindOptions, ForkOptions, FoundMessage, Frame, GeminiWindow, Message, MessagesOptions,
-  MessageInput, Provider, ProviderWindow, ResponsesWindow, ReturnedMessage, RewindOptions, Settings, StreamOptions, Summarise, TailOptions, Token, TokenOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
+  MessageInput, Provider, ProviderWindow, ResponsesWindow, ReturnedMessage, RewindOptions, Settings, StreamOptions, SummarisePiece, TailOptions, Token, TokenOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
 } from './types.ts';
 import { write } from './write.ts';
 
@@ -154,11 +154,11 @@ export class Context {
   }
 
   /**
-   * Replaces the older turns of the window by a summary, if the context `needs_compaction`. Returns false if there is no need or no
-   * older turn, if another worker is compacting, or if a message was edited meanwhile.
+   * Has `summarise` write the summary that is due under the policy `summary` or `manual`, in up to 100 pieces. Returns false if none
+   * is due, if another worker has the piece, or if a message was edited meanwhile. Under another policy it warns and returns false.
    */
-  compactWith(summarise: Summarise, options: CompactWithOptions = {}): Promise<boolean> {
-    return compactWith(this, summarise, options);
+  compactWith(summarise: SummarisePiece, options: CompactWithOptions = {}): Promise<boolean> {
+    return compactWith({ transport: this.#transport, path: `${this.#path}/summary`, claim: randomId() }, summarise, options);
   }
 
   /** Claims the right to compact, so that one worker at a time summarises. Pass `claim` to extend one, and `ttl_seconds: 0` to return it. */

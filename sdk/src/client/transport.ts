@@ -74,6 +74,8 @@ interface Sending {
 }
 
 export class Transport {
+  /** `compactWith` has warned of a policy that takes no summary. */
+  hasWarned = false;
   readonly urls: readonly string[];
   readonly canShareCalls: boolean;
   readonly #key: () => string | Promise<string>;

@@ -135,12 +135,23 @@ export type Provider = Exclude<QueryOf<'getWindow'>['for'], 'openai-responses' |
 export interface CompactOptions extends CallOptions, Omit<Optional<BodyOf<'compact'>>, 'replacement'> {}
 /** Returns the summary of the messages, which begin with the last summary if there is one. It must stop on the signal. */
 export type Summarise = (messages: readonly WindowMessage[], signal: AbortSignal) => string | PromiseLike<string>;
+/** The summary so far, if there is one, and the next messages. */
+export interface SummaryPiece extends ReadonlyArray<WindowMessage> {
+  /** The context's instructions for the model that writes the summary, or their default. */
+  readonly instructions: string;
+  /** Under the policy `summary`, a longer text is cut off. */
+  readonly summary_tokens: number;
+}
+/** A `Summarise` that may also read the context's settings. */
+export type SummarisePiece = (messages: SummaryPiece, signal: AbortSignal) => string | PromiseLike<string>;
 export interface CompactWithOptions extends CallOptions {
-  /** `true`, for a text prompt: files become notes, and long tool results their head and tail. Default: as stored, with a warning about files. */
+  /** `true`, for a text prompt: files become notes. Default: as stored, with a warning about files. */
   readonly shorten?: boolean | undefined;
-  /** Share of the budget for the newest turns, which stay unchanged. The last turn always stays. Default: 0.3. */
+  /** Tokens of the new messages in one piece. Default: what fits the budget. */
+  readonly piece_tokens?: number | undefined;
+  /** Under `manual`: share of the budget for the newest turns, which stay unchanged. Default: 0.3. */
   readonly keep_ratio?: number | undefined;
-  /** Time of the claim, of which the summary may take three quarters. Default: 120. */
+  /** Time for which other workers wait for a piece, of which its summary may take three quarters. Default: 120. */
   readonly ttl_seconds?: number | undefined;
 }
 export interface ForkOptions extends CallOptions, Optional<Omit<BodyOf<'forkContext'>, 'id'>> {}

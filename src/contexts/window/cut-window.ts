@@ -90,6 +90,8 @@ export function cutWindow(input: CutInput): CutWindow {
   const unitsOf = (through: number): UnitSet => {
     const set = new UnitSet(items, through, hasFloor ? floorIn(items) : null);
     if (policy.strategy !== 'manual') set.releaseEarlierStep(countedBudget(config.tokenBudget, cost));
+    // Under manual, a summary replaces whole turns: their last answer does not stay beside it.
+    else if (input.followsSummary === true) set.releaseEarlierStep(0);
     set.keep(summaryPlace(stored));
     if (input.followsSummary === true && stored.summary !== undefined) set.dropBefore(stored.summary.end, leadingSeq);
     return set;

@@ -5,13 +5,17 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { createOpenAI } from '@ai-sdk/openai';
+import { AIMessage, HumanMessage } from '@langchain/core/messages';
+import { simulateReadableStream } from 'ai';
+import { MockLanguageModelV4 } from 'ai/test';
 import type { Context, MessageInput, Summarise } from '../../../sdk/src/index.ts';
 import { RESULT_LAYOUTS, toolStep } from '../../providers/result-layouts.ts';
 import { textOf, user } from '../cases.ts';
 import { startModel } from '../model.ts';
-import { compile, documentedCode } from '../package.ts';
+import { compile, documentedCode, importAdapters } from '../package.ts';
 import { app, client, sdk, url } from '../setup.ts';
 
+const { aiSdk, langchain, openaiAgents } = await importAdapters(app);
 const SUMMARY = 'Summary of the conversation so far: ';
 const never = (): string => assert.fail('summarised');
 const shown = async (chat: Context) => (await chat.window({ full: true })).messages.map(textOf);
@@ -58,14 +62,12 @@ describe('compactWith', () => {
     assert.equal(
       await chat.compactWith(async (messages) => {
         assert.equal(await chat.compactWith(never), false);
-        await chat.append(user('q4'));
+        if (messages[0]?.seq === 2) await chat.append(user('q4'));
         return messages.map(textOf).join();
       }),
       true,
     );
-    assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}q1,a1,q2,a2`, 'q3', 'a3', 'q4']);
-    await chat.compactWith((messages) => `${messages.length} messages`);
-    assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}3 messages`, 'q4']);
+    assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}q1,a1,q2,a2,q3,a3`, 'q4']);
     assert.equal(await chat.compactWith(never), false);
     assert.equal(await (await longChat('one turn', ['q', 'a'])).compactWith(never), false);
   });
@@ -120,9 +122,11 @@ describe('compactWith', () => {
 
   test('reports a compaction whose answer was lost', async () => {
     const { id } = await longChat('lost');
+    let count = 0;
     const lossy: typeof fetch = async (to, init) => {
       const answer = await fetch(to, init);
-      if (answer.ok && String(to).endsWith('/compact')) throw new TypeError('fetch failed');
+      if (answer.ok && String(to).endsWith('/summary') && count++ % 2 === 0)
+        throw new TypeError('fetch failed');
       return answer;
     };
     const chat = sdk.createClient({ baseUrl: url, fetch: lossy }).context(id);
@@ -139,38 +143,62 @@ describe('compactWith', () => {
     ] as const) {
       const summarise = t.mock.fn<Summarise>(() => 'short');
       await (await chatWithFiles(`files ${shorten}`)).compactWith(summarise, { shorten });
-      assert.deepEqual(summarise.mock.calls[0]?.arguments[0][0]?.parts, parts);
+      const messages = summarise.mock.calls.flatMap(({ arguments: [piece] }) => piece);
+      assert.deepEqual(
+        messages.flatMap((message) => (message.seq === 2 ? message.parts : [])),
+        parts,
+      );
       assert.equal(warn.mock.callCount(), warnings);
     }
     await (await longChat('no files')).compactWith(() => 'short');
     assert.equal(warn.mock.callCount(), 1);
   });
 
-  test('shortens long tool results of every layout to the budget, if asked', async () => {
-    const long = `HEAD ${'word 🚲 '.repeat(9000)} TAIL`;
-    const asked = 'Read these. '.repeat(1000);
+  test('passes long tool results of every layout in pieces of the size asked for', async () => {
+    const long = `HEAD ${'word 🚲 '.repeat(900)} TAIL`;
     const steps = Object.entries(RESULT_LAYOUTS).flatMap(([name, layout]) =>
       toolStep(layout(name, long)),
     );
-    for (const shorten of [true, undefined]) {
-      const policy = { strategy: 'manual' } as const;
-      const chat = client.context(`results ${shorten}`, { budget: 8000, policy });
-      await chat.append([user(asked), ...(steps as MessageInput[]), user('Next.')]);
-      let prompt = '';
-      await chat.compactWith(
-        (messages) => {
-          prompt = JSON.stringify(messages.map(({ parts }) => parts));
-          return 'short';
-        },
-        { shorten },
-      );
-      const results = shorten
-        ? prompt.match(/HEAD.*?characters not shown.*?TAIL/g)
-        : prompt.split(long).slice(1);
-      assert.equal(results?.length, Object.keys(RESULT_LAYOUTS).length);
-      assert.ok(prompt.includes(asked) && !prompt.includes('\\ud'));
-      if (shorten) assert.ok(prompt.length < asked.length + 8000 * 4, `${prompt.length}`);
-    }
+    const chat = client.context('results', { budget: 8000, policy: { strategy: 'manual' } });
+    await chat.append([user('Read these.'), ...(steps as MessageInput[]), user('Next.')]);
+    const prompts: string[] = [];
+    const summarise: Summarise = (messages) => String(prompts.push(JSON.stringify(messages)));
+    assert.equal(await chat.compactWith(summarise, { shorten: true, piece_tokens: 2000 }), true);
+    const layouts = Object.keys(RESULT_LAYOUTS).length;
+    assert.equal(prompts.join().match(/HEAD.*?TAIL/g)?.length, layouts);
+    assert.equal(prompts.join().match(/🚲/g)?.length, 900 * layouts);
+    assert.ok(prompts.every((prompt) => prompt.length < long.length));
+  });
+
+  test('has the settings of the policy summary beside the messages', async () => {
+    const config = { instructions: 'Be brief.', summary_tokens: 50 };
+    const chat = await longChat('settings');
+    await chat.update({ policy: { strategy: 'summary', config } });
+    await chat.append(user('q4'));
+    await chat.compactWith((messages, _, ...others) => {
+      assert.deepEqual([others, messages], [[], [...messages]]);
+      return `${messages.instructions} ${messages.summary_tokens}`;
+    });
+    assert.deepEqual((await shown(chat)).slice(0, 2), ['rules', `${SUMMARY}Be brief. 50`]);
+  });
+
+  test('warns once for each client under a policy that takes no summary', async (t) => {
+    const warn = t.mock.method(console, 'warn', () => undefined);
+    const own = sdk.createClient({ baseUrl: url });
+    await own.context('summary never').append(user('Hello'));
+    for (let call = 0; call < 2; call++)
+      assert.equal(await own.context('summary never').compactWith(never), false);
+    assert.equal(warn.mock.callCount(), 1);
+    assert.match(warn.mock.calls[0]?.arguments[0], /policy last_n .* summary or manual/);
+    await assert.rejects(own.context('summary never').compactWith(never, { piece_tokens: 1 }), {
+      path: 'piece_tokens',
+    });
+    const bad = {
+      method: 'POST',
+      path: '/contexts/summary%20never/summary',
+      body: { claim: 'x' },
+    } as const;
+    await assert.rejects(own.request(bad), { path: 'claim' });
   });
 
   test('a shortened window keeps its token counts, and both ends of many results', async () => {
@@ -191,9 +219,10 @@ describe('compactWith', () => {
   });
 
   test('runs the code of docs/summaries.md', async (t) => {
-    await compile(app, 'summaries', documentedCode('docs/summaries.md').join(''), [
-      '--skipLibCheck',
-    ]);
+    const opening = `import { createClient } from '@fastpaca/client';
+      const client = createClient({ baseUrl: '${url}' });`;
+    const code = opening + documentedCode('docs/summaries.md').join('');
+    await compile(app, 'summaries', code, ['--skipLibCheck']);
     const { compact } = await import(join(app, 'summaries.mjs'));
     const { server, baseUrl } = await startModel();
     t.after(() => void server.close());
@@ -204,8 +233,92 @@ describe('compactWith', () => {
       chat,
       createOpenAI({ baseURL: baseUrl, apiKey: 'none', fetch: sent }).chat('fake'),
     );
-    assert.equal(sent.mock.callCount(), 1);
-    assert.ok(String(sent.mock.calls[0]?.arguments[1]?.body).length < SMALL.length);
-    assert.deepEqual(await shown(chat), ['rules', `${SUMMARY}Hello Ada!`, 'q2', 'a2']);
+    const prompts = sent.mock.calls.map(({ arguments: [, init] }) => init?.body).join();
+    assert.ok(prompts.includes('You keep the memory') && prompts.length < SMALL.length);
+    assert.ok(prompts.includes(`${SUMMARY}Hello Ada!`), 'the next piece has the summary so far');
+    assert.match((await shown(chat)).join(), /^rules,Summary of .*: Hello [^,]*,q2,a2$/);
+  });
+});
+
+describe('adapters under the policy summary', () => {
+  const settings = { budget: 300, policy: { strategy: 'summary' } } as const;
+  const LONG = 'word '.repeat(250);
+
+  /** A client before whose writes each summary that is owed arrives. `late` counts them. */
+  function racing(id: string) {
+    const race = { late: 0 };
+    const send: typeof fetch = async (to, init) => {
+      const isWrite =
+        init?.method === 'POST' && /\/(messages|rewind|finish)(\?|$)/.test(String(to));
+      const chat = client.context(id);
+      const isOwed = isWrite && (await chat.info().catch(() => null))?.needs_compaction;
+      if (isOwed && (await chat.compactWith(() => 'Her name is Bo.'))) race.late++;
+      return fetch(to, init);
+    };
+    return { race, client: sdk.createClient({ baseUrl: url, fetch: send }) };
+  }
+
+  test('answer saves its answer, and only the model sees the summary', async () => {
+    const { race, client: own } = racing('late answer');
+    const store = aiSdk.createChatStore(own, { settings });
+    const usage = { inputTokens: {}, outputTokens: {} } as never;
+    const chunks = [
+      { type: 'text-start', id: '0' },
+      { type: 'text-delta', id: '0', delta: 'Noted.' },
+      { type: 'text-end', id: '0' },
+      { type: 'finish', finishReason: { unified: 'stop', raw: 'stop' }, usage },
+    ] as const;
+    const model = new MockLanguageModelV4({
+      doStream: async () => ({ stream: simulateReadableStream({ chunks: [...chunks] }) }),
+    });
+    for (const [i, text] of [LONG, 'Hello', 'My name?'].entries()) {
+      const message = {
+        id: `q${i}`,
+        role: 'user' as const,
+        parts: [{ type: 'text' as const, text }],
+      };
+      await (await store.answer({ id: 'late answer', message, model })).text();
+    }
+    assert.equal(race.late, 1);
+    assert.match(JSON.stringify(model.doStreamCalls.at(-1)?.prompt), /Her name is Bo.*My name\?/);
+    const loaded = await store.loadChat('late answer');
+    assert.equal(loaded.map(({ role }) => role[0]).join(''), 'uauaua');
+    assert.doesNotMatch(JSON.stringify(loaded), /Her name/);
+  });
+
+  test('a session replaces its last items, and reads the summary', async () => {
+    const { race, client: own } = racing('late session');
+    const options = { client: own, sessionId: 'late session', settings };
+    const session = new openaiAgents.FastpacaSession(options);
+    const said = (content: string) => ({ type: 'message', role: 'user', content }) as const;
+    await session.addItems([said(LONG), said('Hello')]);
+    await session.applyHistoryTransaction({
+      operationId: 'guardrail',
+      transaction: {
+        type: 'replace_suffix',
+        expectedSuffix: [said('Hello')],
+        replacement: [said('Hi')],
+      },
+    });
+    assert.equal(race.late, 1);
+    assert.match(JSON.stringify(await session.getItems()), /Her name is Bo.*Hi/);
+    assert.deepEqual(await session.getItems(Infinity), [said(LONG), said('Hi')]);
+  });
+
+  test("LangChain's history has the summary, unless all messages are asked for", async () => {
+    const options = { client: racing('late chain').client, sessionId: 'late chain', settings };
+    const { FastpacaChatMessageHistory: History } = langchain;
+    const history = new History(options);
+    await history.addMessages([new HumanMessage(LONG), new AIMessage('a'), new HumanMessage('q')]);
+    await history.addMessages([new AIMessage('b')]);
+    const texts = async (from: typeof history) =>
+      (await from.getMessages()).map(({ text }) => text);
+    assert.deepEqual(await texts(history), [`${SUMMARY}Her name is Bo.`, 'a', 'q', 'b']);
+    assert.deepEqual(await texts(new History({ ...options, history: 'all' })), [
+      LONG,
+      'a',
+      'q',
+      'b',
+    ]);
   });
 });

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import inspect
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from datetime import datetime
 from typing import Any, Literal, overload
 
 from ._append import append, arguments, given, keyed, time_text, with_bytes, write
-from ._compaction import Messages, compact_with
+from ._compaction import Summarise, compact_with
 from ._draft import AsyncDraft
 from ._errors import FastpacaError
 from ._stream import AsyncStream, ContextFeed
@@ -246,27 +245,20 @@ class AsyncContext:
 
     async def compact_with(
         self,
-        summarise: Callable[[Messages], Awaitable[str] | str],
+        summarise: Summarise,
         *,
         shorten: bool | None = None,
         keep_ratio: float = 0.3,
         ttl_seconds: int = 120,
+        piece_tokens: int | None = None,
     ) -> bool:
-        """Replaces the older messages of the window with the text that ``summarise(messages)`` returns. The newest
-        turns stay, up to ``keep_ratio`` of the budget. Other workers are kept out for ``ttl_seconds``. False if there
-        is no need, another worker is compacting, or a message was changed meanwhile. ``shorten=True``, for a text
-        prompt: files become notes, and long tool results their head and tail. Default: as stored, with a warning about
-        files."""
-
-        async def text(messages: Messages) -> str:
-            summary = summarise(messages)
-            if not inspect.isawaitable(summary):
-                return summary
-            if not self._transport.net.is_async:
-                raise TypeError("summarise is asynchronous. Use an AsyncClient, or a blocking function.")
-            return await summary
-
-        return await compact_with(self, text, shorten=shorten, keep_ratio=keep_ratio, ttl_seconds=ttl_seconds)
+        """Has ``summarise(messages)`` write the summary that is due under the policy ``summary`` or ``manual``, in up
+        to 100 pieces. It also gets ``instructions`` and ``summary_tokens``, if it has such parameters without defaults.
+        False if none is due, another worker has the piece, or a message was changed meanwhile. Under another policy it
+        warns and returns False. ``shorten=True``, for a text prompt: files become notes. Default: as stored, with a
+        warning about files."""
+        options = given(shorten=shorten, keep_ratio=keep_ratio, ttl_seconds=ttl_seconds, piece_tokens=piece_tokens)
+        return await compact_with(self._transport, f"{self._path}/summary", summarise, options)
 
     async def claim(self, *, ttl_seconds: int = 120, claim: str | None = None) -> Claim:
         """Claims the right to compact, so that one worker at a time summarises. Pass ``claim`` to extend one, and

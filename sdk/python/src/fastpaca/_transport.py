@@ -110,6 +110,8 @@ class Transport:
             if urlsplit(url).scheme not in ("http", "https") or not urlsplit(url).hostname:
                 raise ValueError(f"base_url must be the address of a node, such as http://localhost:4000, not {url!r}.")
         self.net = net
+        self.warned: set[str] = set()
+        """Subjects of the warnings that a client gives once. Copies share the set."""
         self._tenant = None if tenant is None else _checked_tenant(tenant)
         self._key = os.environ.get("FASTPACA_API_KEY", "").split(",")[0] if key is None else key
         self._timeout = timeout

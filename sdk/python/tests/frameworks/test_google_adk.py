@@ -211,6 +211,16 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
         await self.service.append_event(session, change({"a": 1}))
         self.assertEqual((await self.ask("What is my name?")).content.parts[0].text, "Your name is Bo.")
 
+    async def test_a_late_summary_of_the_policy_reaches_the_model_and_not_the_log(self) -> None:
+        await self.ask("word " * 300)
+        await self.context.update(budget=300, policy={"strategy": "summary"})
+        await self.ask("Hi")
+        session = await self.service.get_session(**KEY)
+        self.assertTrue(await self.context.compact_with(lambda _: "My name is Bo"))
+        await self.service.append_event(session, change({"a": 1}))
+        self.assertEqual((await self.ask("What is my name?")).content.parts[0].text, "Your name is Bo.")
+        self.assertNotIn("Summary of", str(await self.service.get_session(**KEY, config=GetSessionConfig())))
+
     async def test_one_of_concurrent_creators_succeeds(self) -> None:
         calls = (self.service.create_session(**KEY, state={f"user:{n}": n}) for n in range(8))
         results = await asyncio.gather(*calls, return_exceptions=True)

@@ -213,6 +213,17 @@ class HistoryTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual((await self.ask(agent, "What is my name?")).output, "Your name is Bo.")
         self.assertIn("Be brief.", str(self.model.requests[-1]["system"]))
 
+    async def test_a_late_summary_during_a_run_reaches_the_model_and_not_the_log(self) -> None:
+        await self.context.update(budget=300, policy={"strategy": "summary"})
+        agent = self.agent(system_prompt="Be brief.")
+        await self.ask(agent, "word " * 250)
+        self.model.on_request = lambda: Client().context(self.id()).compact_with(lambda _: "My name is Bo")
+        await self.ask(agent, "Weather?")
+        self.model.on_request = lambda: None
+        self.assertEqual((await self.ask(agent, "What is my name?")).output, "Your name is Bo.", self.model.last)
+        self.assertIn("Be brief.", str(self.model.requests[-1]["system"]))
+        self.assertEqual(await self.kinds(), ["system-prompt", *TURN, *TOOL_TURN, *TURN])
+
     async def test_concurrent_runs_lose_nothing(self) -> None:
         agent = self.agent()
         await asyncio.gather(*(self.ask(agent, f"Weather? {number}") for number in range(10)))
