@@ -15,7 +15,7 @@ const FILTER_MAX = 256;
 const SHOWN_MAX = 200;
 /** Screens with room for the facts beside the messages (conversations.css). */
 const WIDE = '(min-width: 901px)';
-const POLICIES: Readonly<Record<string, string>> = { last_n: 'newest messages', skip_parts: 'old tool parts go first', manual: 'no cuts' };
+const POLICIES: Readonly<Record<string, string>> = { last_n: 'newest messages', skip_parts: 'old tool parts go first', summary: 'a summary, and the newest messages', manual: 'no cuts' };
 
 interface FactsProps {
   readonly info: ContextInfo;
@@ -37,7 +37,7 @@ export function ContextFacts({ info, reload, toggleRemoved }: FactsProps): Html 
       ${status === 'tombstoned' ? html`<${Fact} name="Status"><span class="warn">deleted</span><//>` : null}
       <${Fact} name="Messages">${numberOf(info.message_count)}<//>
       ${toggleRemoved === null ? null : html`<${Fact} name="Removed">${toggleRemoved}<//>`}
-      <${Fact} name="Window">${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${info.needs_compaction ? html` <span class="warn">needs compaction</span>` : null}<//>
+      <${Fact} name="Window">${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${info.needs_compaction ? html` <span class="warn">${policy.strategy === 'summary' ? 'a summary is still owed' : 'needs compaction'}</span>` : null}<//>
       <${Fact} name="Policy">${POLICIES[policy.strategy]} <span class="quiet">(${policy.strategy})</span><//>
       ${model === null ? null : html`<${Fact} name="Model">${model}<//>`}
       ${info.calibration === 1 && info.fixed_tokens === 0 ? null : html`<${Fact} name="Calibration">× ${Number(info.calibration.toFixed(2))}, + ${numberOf(info.fixed_tokens)} tokens<//>`}

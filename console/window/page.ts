@@ -1,6 +1,6 @@
 /** The window that a model was sent, beside the log: what was sent, why the rest was not, and what a prompt cache can reuse. */
 import type { ContextInfo, ProviderWindow } from 'client/types.ts';
-import { loadCompactions, type Compaction } from 'diagnostics/compactions.ts';
+import { loadCompactions, summarySentences, summaryState, type Compaction } from 'diagnostics/compactions.ts';
 import { html } from 'htm/preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { call, client, contextPath, explain } from '../api.ts';
@@ -66,7 +66,7 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
     </div>
     <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${setMoved} />
     ${view.data?.version === latest && view.data.window.config_revision < revision ? html`<p class="quiet">Settings or calibration have changed since this version was made, so a read of now may differ.</p>` : null}
-    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} id=${id} info=${info} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} id=${id} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} onSince=${(one: number) => go(linkWith({ since: one }), true)} />`}`;
+    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} id=${id} info=${info} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} id=${id} info=${info} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} onSince=${(one: number) => go(linkWith({ since: one }), true)} />`}`;
 }
 
 /** Messages that were not sent and are shown one by one, at one version. */
@@ -77,6 +77,7 @@ interface Opened {
 }
 
 interface WindowOfProps {
+  readonly info: ContextInfo;
   readonly id: string;
   readonly view: View;
   /** The last one up to this version. */
@@ -84,7 +85,7 @@ interface WindowOfProps {
   readonly onSince: (version: number) => void;
 }
 
-function WindowOf({ id, view, cut, onSince }: WindowOfProps): Html {
+function WindowOf({ id, info, view, cut, onSince }: WindowOfProps): Html {
   const { version, window, sent, since, before, explanation } = view;
   const [selected, setSelected] = useState<string | null>(null);
   const [opened, setOpened] = useState<Opened>({ version, messages: [], error: null });
@@ -110,6 +111,7 @@ function WindowOf({ id, view, cut, onSince }: WindowOfProps): Html {
     <${Figures} view=${view} cut=${cut} reusedTokens=${reusedTokens} onSince=${onSince} />
     ${fixed === 0 ? null : html`<p class="quiet">${numberOf(fixed)} tokens of the window are in no message: the provider adds them to each call, such as for tool definitions.</p>`}
     ${sent === window ? null : html`<p class="quiet">≈ marks an estimate: the message's share of the tokens by its length. "As stored" has the counts.</p>`}
+    ${summarySentences(summaryState(window, info)).map((sentence) => html`<p class="quiet">${sentence}</p>`)}
     <${CostsLine} id=${id} version=${version} />
     ${explanation.omitted?.length ? html`<${OmittedParts} omitted=${explanation.omitted} />` : null}
     ${rows.length === 0 ? html`<p class="quiet">The log has no message at this version.</p>` : null}

@@ -81,8 +81,8 @@ export function rowsOf({ window, explanation, opened, reused }: Log): Row[] {
   const rows: Row[] = [];
   const tools = resultNames(window.messages);
   for (const [index, row] of sent.entries()) {
-    // A replacement leads the window, and stands for messages before the others.
-    const next = row.seq ?? sent.find(({ seq }) => seq !== null)?.seq ?? Infinity;
+    // A summary or a replacement stands for messages before those that follow it.
+    const next = row.seq ?? sent.slice(index).find(({ seq }) => seq !== null)?.seq ?? Infinity;
     const first = unsent.findIndex((one) => seqOf(one) > next);
     if (index === reused && index > 0) rows.push({ type: 'edge' });
     rows.push(...unsent.splice(0, first === -1 ? unsent.length : first));

@@ -38,7 +38,7 @@ test('a conversation is begun, listed, read, compacted and deleted', async () =>
   assert.match(await output('ls', '--prefix', 'chat'), /^ID +MESSAGES +TOKENS +CHANGED +LAST MESSAGE\nchat +2 +14 +\d+s ago +assistant: On its way\.\n$/);
   // Stored text cannot change the colours of the terminal.
   assert.match(await output('show', 'chat'), /^chat {2}2 messages, window 14 of 8,000 tokens, version 2\n\nuser {2}#1 {2}\d+s ago {2}version 1\n {2}Where is my order\?\n\nassistant {2}#2 {2}\d+s ago {2}version 2\n {2}On its way\.\n$/);
-  assert.match(await output('compact', 'chat', 'They asked for an order.', '--keep', '1'), /^The window of chat went from 14 to \d+ tokens\.\n$/);
+  assert.match(await output('compact', 'chat', 'They asked for an order.', '--keep', '1'), /^The window of chat went from 14 to \d+ tokens\.\nThe summary covers the messages up to #1\.\n$/);
   assert.match(await output('window', 'chat', '--explain'), /#1 {2}summarised +0 of 10 {2}compacted at version 3 {2}user: Where.*\n +#2 {2}in /);
   assert.deepEqual(JSON.parse(await output('window', 'chat', '--for', 'openai', '--at-version', '2')).messages[1], { role: 'assistant', content: 'On its way.' });
   assert.equal(await output('ls', '--prefix', 'chat', '--deleted'), 'No conversation matches.\n');

@@ -54,6 +54,37 @@ test('a cut of a window that was out of tokens names the budget', async () => {
   assert.match((await cli('why', 'tokens', 'b-204')).out, /budget was\s+1,000[^]*raise the budget/);
 });
 
+test('commands tell what the summary of the policy covers, and that one is owed', async () => {
+  const long = (content: string) => user(content + ' word'.repeat(400));
+  const messages = [{ role: 'system', content: 'rules' }, long('It is B-204, in Rome.'), ANSWER];
+  const args = ['import', '-', '--id', 'policy', '--policy', 'summary', '--budget', '1000'];
+  await execute('cli/fastpaca.js', args, { cwd: ROOT, env, input: JSON.stringify({ messages }) });
+  const chat = client.context('policy');
+  const output = async (name: string, ...rest: string[]) =>
+    (await cli(name, 'policy', ...rest)).out.replace(/\s+/g, ' ');
+  await chat.append([long('More'), ANSWER]);
+  assert.match(await output('why', 'b-204'), /cut removed message 2.*budget\. A summary .* owed/);
+  assert.match(await output('window'), /version \d+ A summary .* is still owed\. $/);
+  await chat.compactWith(() => 'It is B-204.');
+  await chat.append([user('Next'), ANSWER]);
+  assert.match(await output('why', 'b-204'), /has it now, in the summary\..* up to #2\./);
+  assert.match(
+    await output('why', 'rome'),
+    /without the phrase took the place of message 2.*summary_tokens/,
+  );
+  assert.match(await output('window'), /rules .* It is B-204\. .* More .* up to #2\. $/);
+  assert.match(
+    await output('window', '--explain'),
+    /#1 in .*#2 summarised .*#3 in .* up to #2\. $/,
+  );
+  await chat.append([long('Again'), ANSWER]);
+  await chat.compactWith(() => 'Nothing.');
+  await chat.append([user('Last'), ANSWER]);
+  assert.match(await output('why', 'b-204'), /replaced the summary without keeping the phrase/);
+  await output('compact', 'All of it.', '--keep', '2');
+  assert.match(await output('window'), /rules .* All of it\. .* Last .* up to #9\. $/);
+});
+
 test('a summary keeps a phrase until a later compaction drops it', async () => {
   const chat = client.context('summary', {});
   await chat.append([user('It is B-204.'), ANSWER]);

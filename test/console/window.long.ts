@@ -65,6 +65,19 @@ describe('the pages of windows and calls', () => {
     });
   });
 
+  test('shows that a summary is owed, and then what it covers, after the system prompt', async () => {
+    const chat = browser.client.context('summed', { token_budget: 1000, policy: { strategy: 'summary' } });
+    await chat.append({ role: 'system', content: 'Be brief.' });
+    for (const content of ['It is B-204.', 'Thanks.']) await chat.append([{ role: 'user', content, token_count: 400 }, { role: 'assistant', content: 'Noted.' }]);
+    await browser.inAllViews('window-owed', '#/conversations/summed/window', (page) => page.getByText('A summary of what has left the window is still owed.').waitFor());
+    await browser.inAllViews('conversation-owed', '#/conversations/summed', (page) => page.getByText('a summary is still owed').waitFor({ state: 'attached' }));
+    await chat.compactWith(() => 'Her number is B-204.');
+    await browser.inAllViews('window-summary', '#/conversations/summed/window', async (page) => {
+      await page.getByText('The summary covers the messages up to #2.').waitFor();
+      assert.match((await page.locator('ol.window').innerText()).replace(/\s+/g, ' '), /Be brief.*2 1 replaced by a summary.*Her number is B-204.*Noted.*Thanks/);
+    });
+  });
+
   test('shows messages that returned, steps that left, and a result that was shortened to fit', async () => {
     const chat = browser.client.context('refilled', { token_budget: 1000 });
     for (const content of ['It is B-204.', 'Thanks.']) await chat.append([{ role: 'user', content, token_count: 400 }, { role: 'assistant', content: 'Noted.' }]);

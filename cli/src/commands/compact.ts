@@ -6,6 +6,7 @@ import { CliError, ExitCode } from '../errors.ts';
 import { textOrInput } from '../input.ts';
 import { counted, print, printJson } from '../terminal.ts';
 import { wholeNumber } from './ls.ts';
+import { printSummary } from './window.ts';
 
 /** For the program that writes the summary. */
 const CLAIM_SECONDS = 600;
@@ -41,5 +42,6 @@ export function compact(program: Command): void {
       }
       const { used_tokens: after } = await context.info();
       print(`The window of ${id} went from ${before.toLocaleString('en')} to ${counted(after, 'token')}.`);
+      await printSummary(context, await context.window({ attachments: 'links' }));
     });
 }

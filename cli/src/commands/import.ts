@@ -9,7 +9,7 @@ import type { ImportOptions } from '../import/index.ts';
 import { wholeNumber } from './ls.ts';
 import { isObject, parseOr } from '../../../src/base/json.ts';
 
-const STRATEGIES = ['last_n', 'skip_parts', 'manual'];
+const STRATEGIES = ['last_n', 'skip_parts', 'summary', 'manual'];
 
 interface Options extends ImportOptions, Pick<Settings, 'budget' | 'model' | 'policy'> {
   readonly dryRun?: true;

@@ -1,7 +1,8 @@
 /** `fastpaca window`: what the model sees of a conversation, and why. */
 import { Option, type Command } from 'commander';
 import type { components } from '../../../sdk/src/client/api.ts';
-import type { Client, Provider } from '../../../sdk/src/index.ts';
+import type { Client, Context, Provider, Window } from '../../../sdk/src/index.ts';
+import { summarySentences, summaryState } from '../diagnostics/compactions.ts';
 import { byReason, type Omitted } from '../diagnostics/omissions.ts';
 import { connect, isJson } from '../connection.ts';
 import { counted, print, printJson, style, table } from '../terminal.ts';
@@ -35,9 +36,12 @@ export function window(program: Command): void {
     .option('--full', 'also the whole input and result of each tool call')
     .action(async (id: string, options: Options) => {
       const client = await connect(command);
-      if (options.explain === true) return explain(client, id, options, isJson(command));
       const query = { at_version: options.atVersion, config_revision: options.configRevision, budget_tokens: options.budget };
       const context = client.context(id);
+      if (options.explain === true) {
+        await explain(client, id, options, isJson(command));
+        return isJson(command) ? undefined : printSummary(context, await context.window({ ...query, attachments: 'links' }));
+      }
       if (options.for !== undefined) {
         // As JSON: the client's window() would turn Bedrock's files into bytes.
         const answer: Record<string, unknown> = await client.request({ path: `/contexts/${encodeURIComponent(id)}/context`, query: { ...query, for: options.for } });
@@ -55,7 +59,12 @@ export function window(program: Command): void {
         ...(window.needs_compaction ? ['needs compaction'] : []),
       ];
       print(style('dim', [`${counted(turns.length, 'message')}, ${window.used_tokens.toLocaleString('en')} of ${counted(window.token_budget, 'token')}, version ${window.version}`, ...notes].join('; ')));
+      await printSummary(context, window);
     });
+}
+
+export async function printSummary(context: Context, shown: Window): Promise<void> {
+  for (const sentence of summarySentences(summaryState(shown, await context.info()))) print(style('dim', sentence));
 }
 
 const STATES = {

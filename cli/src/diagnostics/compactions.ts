@@ -2,6 +2,7 @@
 import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { contextPath } from '../../../sdk/src/client/context.ts';
+import type { ContextInfo, Window } from '../../../sdk/src/client/types.ts';
 
 export type Compaction = components['schemas']['Compaction'];
 type Page = { readonly compactions: Compaction[]; readonly next_cursor: string | null };
@@ -16,4 +17,22 @@ export async function loadCompactions(client: Client, id: string, signal?: Abort
     cursor = page.next_cursor;
   }
   return all;
+}
+
+export interface SummaryState {
+  /** The last message that the window's summary covers; 0 without one. */
+  readonly to_seq: number;
+  /** Known only of the newest window. */
+  readonly is_owed: boolean;
+}
+
+export function summaryState(window: Window, info: ContextInfo): SummaryState {
+  const to_seq = window.segments.find(({ type }) => type === 'summary')?.to_seq ?? 0;
+  const isDue = info.needs_compaction && window.version === info.version;
+  return { to_seq, is_owed: info.policy.strategy === 'summary' && isDue };
+}
+
+export function summarySentences({ to_seq, is_owed }: SummaryState): string[] {
+  const covers = to_seq === 0 ? [] : [`The summary covers the messages up to #${to_seq}.`];
+  return is_owed ? [...covers, 'A summary of what has left the window is still owed.'] : covers;
 }

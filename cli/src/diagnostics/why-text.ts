@@ -1,5 +1,6 @@
 /** A traced phrase (why.ts) in the words of the command line and the console. */
 import { counted, numberOf } from '../../../src/base/amounts.ts';
+import { summarySentences } from './compactions.ts';
 import type { Cause, Loss, Mention, Trace, Verdict } from './why.ts';
 
 export const LABELS: Readonly<Record<Verdict['state'], string>> = {
@@ -31,7 +32,8 @@ export const timeOf = (at: string): string =>
   new Date(at).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
 const placeOf = (seq: number | null): string => (seq === null ? 'the summary' : `message ${seq}`);
 
-function causeOf({ cause, seq, is_shortened }: Loss): string {
+function causeOf({ cause, seq, is_shortened, is_summarised }: Loss): string {
+  if (is_summarised) return `A summary without the phrase took the place of ${placeOf(seq)}`;
   if (is_shortened)
     return `To fit the budget, the window shortened the tool result in ${placeOf(seq)}`;
   // A newer server may have more rules.
@@ -95,11 +97,14 @@ export function summaryOf(trace: Trace): string[] {
   }
   if (now?.state === 'lost' && last !== undefined)
     sentences.push('The phrase is not in the window now.');
-  if (trace.cut !== null && cause?.state === 'lost' && cause.cause === 'last_n') {
+  if (cause?.state === 'lost' && cause.is_summarised) {
+    sentences.push("To keep more, raise the policy's summary_tokens, or change its instructions.");
+  } else if (trace.cut !== null && cause?.state === 'lost' && cause.cause === 'last_n') {
     const bound = trace.cut.token_budget === null ? "the policy's limit of messages" : 'the budget';
-    sentences.push(`To keep more, raise ${bound}, or summarise.`);
+    const isPending = trace.summary.is_owed || trace.summary.to_seq >= (cause.seq ?? Infinity);
+    sentences.push(`To keep more, raise ${bound}${isPending ? '' : ', or summarise'}.`);
   }
-  return [...sentences, ...limit];
+  return [...sentences, ...summarySentences(trace.summary), ...limit];
 }
 
 function cutText({ seq, at, before, after, token_budget }: NonNullable<Trace['cut']>): string {

@@ -10,7 +10,12 @@ import { keepSpelling, textsOf } from '../../../src/base/parts/message-texts.ts'
 import { matcherOf, textWith } from '../../../src/base/phrases.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 import type { ContextInfo, Message, Window } from '../../../sdk/src/client/types.ts';
-import { loadCompactions, type Compaction } from './compactions.ts';
+import {
+  loadCompactions,
+  summaryState,
+  type Compaction,
+  type SummaryState,
+} from './compactions.ts';
 import { isImported } from './imported.ts';
 
 type Explanation = components['schemas']['Explanation'];
@@ -38,6 +43,8 @@ export type Verdict =
       readonly at_version: number;
       /** With the cause `budget`: the message is in the window, with shortened results. */
       readonly is_shortened?: true;
+      /** After a cut: the window's summary covers the message, but lacks the phrase. */
+      readonly is_summarised?: true;
     }
   | { readonly state: 'unsaid' | 'unavailable' | 'imported' };
 
@@ -84,6 +91,8 @@ export interface Trace {
   readonly next_to_seq: number | null;
   /** The cut of the latest loss, with the budget at that time; null if it had another cause. */
   readonly cut: Cut | null;
+  /** Of the newest window. */
+  readonly summary: SummaryState;
 }
 
 export interface TraceQuery {
@@ -135,7 +144,17 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   );
   const cut =
     loss === undefined ? null : await windows.cutOf(loss, log.byVersion.get(loss.at_version));
-  return { phrase, mentions, answers, now, edits_from_seq: fromSeq, next_to_seq: next, cut };
+  const summary = summaryState(await context.window({ attachments: 'links', signal }), info);
+  return {
+    phrase,
+    mentions,
+    answers,
+    now,
+    edits_from_seq: fromSeq,
+    next_to_seq: next,
+    cut,
+    summary,
+  };
 }
 
 /** The model's answers, the mentions in edited or removed messages, and each version's message. */
@@ -236,11 +255,12 @@ class Windows {
   /** Corrects the loss of one message by what the windows up to `version` had. */
   async #latestLoss(loss: Loss, version: number): Promise<Verdict> {
     const { seq, cause, at_version: at } = loss;
-    const refills = (await this.#allCompactions())
-      .filter((one) => one.rule === 'refill' && at < one.version && one.version < version)
-      .map((one) => one.version);
+    const all = await this.#allCompactions();
+    const since = all.filter((one) => at < one.version && one.version < version);
+    const late = loss.is_summarised && since.find(({ rule }) => rule === 'compact');
+    const returns = since.filter((one) => one.rule === 'refill' || one === late);
     // A summary or an older message may have kept the phrase for longer, or a refill returned one.
-    for (const later of [...refills.reverse(), at]) {
+    for (const later of [...returns.map((one) => one.version).reverse(), at]) {
       if ((await this.#holder(later)) !== undefined) return this.#loss(later, version);
     }
     if (seq === null || cause === 'budget') return loss;
@@ -287,6 +307,8 @@ class Windows {
     const loss = { state: 'lost', seq, cause: one.rule, at_version: one.at_version ?? at } as const;
     const shrunk = await this.#shrunkBy(one);
     if (shrunk === 'budget') return { ...loss, cause: shrunk, at_version: at, is_shortened: true };
+    if (one.state === 'summarised' && one.rule !== 'compact')
+      return { ...loss, is_summarised: true };
     return { ...loss, cause: shrunk ?? loss.cause };
   }
 
@@ -314,7 +336,9 @@ class Windows {
       // A message that loses its steps in several cuts names only one of them.
       return verdict.state === 'lost' ? { ...verdict, at_version: high } : verdict;
     }
-    const cause = (await this.#compaction(high))?.rule ?? 'budget';
+    // Under the policy summary, a cut or an edit puts another summary in the place of the last.
+    const isReplaced = seq === null && this.#info.policy.strategy === 'summary';
+    const cause = isReplaced ? 'compact' : ((await this.#compaction(high))?.rule ?? 'budget');
     return { state: 'lost', seq, cause, at_version: high };
   }
 
