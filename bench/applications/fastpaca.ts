@@ -64,9 +64,9 @@ export async function turns(connection: Connection): Promise<Application> {
   };
 }
 
-/** Creates a context whose window is cut only by the default policy's limit of 400 messages. */
+/** Creates a context whose window is cut only by a limit of 400 messages. */
 export async function createContext(client: Sdk.Client, id: string): Promise<Sdk.Context> {
-  const body = { token_budget: 1_000_000 };
+  const body = { token_budget: 1_000_000, policy: { strategy: 'last_n', config: { limit: 400 } } };
   await client.request({ method: 'PUT', path: `/contexts/${id}`, body });
   return client.context(id);
 }

@@ -1,15 +1,12 @@
 /** Subjects of LangChain. Its messages hold filler with the token count of the real text. */
 import { PartRole, RoleKind } from '../../src/contexts/index.ts';
-import { message as counted } from '../chats.ts';
 import { loadPackage } from '../packages/index.ts';
 import type { Setting, Subject } from './bill.ts';
 import { tokensOf, type Entry, type Shown } from './conversation.ts';
 import { leastLimit, play, type Framework } from './history.ts';
+import { SUMMARY_TOKENS, summaryCost } from './summaries.ts';
 
 const TOKEN = ' word';
-const SUMMARY_TOKENS = 500;
-/** As a multiple of the input price. */
-const OUTPUT_PRICE = 5;
 /** Triggers to try, as shares of the room between the kept tokens and the budget. */
 const TRIGGERS = [1 / 8, 2 / 8, 3 / 8, 4 / 8, 6 / 8, 1];
 
@@ -94,10 +91,7 @@ function summarising(langChain: LangChain, trigger: Trigger): Shorten {
     const update = await middleware.beforeModel({ messages: history }, { context });
     if (update === undefined) return { history };
     const text = prompts.pop();
-    const extra =
-      text === undefined
-        ? 0
-        : counted('user', [{ type: 'text', text }]).tokens + SUMMARY_TOKENS * OUTPUT_PRICE;
+    const extra = text === undefined ? 0 : summaryCost(text);
     // The first message is the order to remove all earlier ones.
     return { history: update.messages.slice(1), extra };
   };

@@ -6,6 +6,7 @@ import { renderMessage } from '../../src/service/render.ts';
 import { append, MemoryRows, put } from '../../test/support/contexts-fixture.ts';
 import type { Setting, Subject } from './bill.ts';
 import { tokensOf, type Entry, type Shown } from './conversation.ts';
+import { summarise, SUMMARY_TOKENS } from './summaries.ts';
 
 const TTL_SECONDS = 300;
 const MESSAGE_MS = 5000;
@@ -15,15 +16,23 @@ const PAUSE_MS = 86_400_000;
 function store(name: string, settingsOf: (setting: Setting) => object): Subject {
   return {
     name: `Fastpaca, ${name}`,
-    *calls(setting) {
+    async *calls(setting) {
       const { log, calls } = setting.conversation;
       const body = JSON.stringify({ token_budget: setting.budget, ...settingsOf(setting) });
       const rows = new MemoryRows();
       rows.run(put(mergeSettings(null, parsePut(Buffer.from(body), { depthMax: 8 }))), 0);
       const answers = new Set(calls);
+      let extra = 0;
       for (const [at, { message, visit }] of log.entries()) {
-        if (answers.has(at)) yield { prompt: rows.window().elements.map((one) => shown(one, log)) };
-        rows.run(append([message]), at * MESSAGE_MS + (setting.isCold ? visit * PAUSE_MS : 0));
+        const stampMs = at * MESSAGE_MS + (setting.isCold ? visit * PAUSE_MS : 0);
+        const window = answers.has(at) ? rows.window() : null;
+        // A summary is too late for the read after an append, and in time for the next append.
+        extra += await summarise(rows, stampMs);
+        if (window !== null) {
+          yield { prompt: window.elements.map((one) => shown(one, log)), extra };
+          extra = 0;
+        }
+        rows.run(append([message]), stampMs);
       }
     },
   };
@@ -31,6 +40,7 @@ function store(name: string, settingsOf: (setting: Setting) => object): Subject 
 
 function shown(element: ProjectionElement, log: readonly Entry[]): Shown {
   const { seq, row, kept, shrunk = [], tokens } = element;
+  if (element.source === 'replacement') return { key: `summary ${row.version}`, tokens, text: '' };
   const whole = kept === null && shrunk.length === 0 ? log[seq - 1] : undefined;
   return (
     whole ?? {
@@ -54,10 +64,19 @@ export const STORE_SUBJECTS: readonly Subject[] = [
   { ...store('`cache`', cached('last_n')), seesPauses: true },
   { ...store('`cache` and `mask`', cached('skip_parts', { mask: true })), seesPauses: true },
   store('cuts at the budget', ({ kept, budget }) => {
-    const config = { limit: 10_000, target_ratio: kept / budget };
+    const config = { target_ratio: kept / budget };
     return { trigger_ratio: 1, policy: { strategy: 'last_n', config } };
   }),
   store('no settings', () => ({})),
+  store('`summary`', () => ({ policy: { strategy: 'summary' } })),
+  {
+    // As in LangChain, the summary comes on top of the guaranteed messages.
+    ...store('`summary` and `cache`', (setting) => {
+      const kept = Math.min(setting.budget, setting.kept + SUMMARY_TOKENS);
+      return cached('summary')({ ...setting, kept });
+    }),
+    seesPauses: true,
+  },
 ];
 
 export const BY_HAND: readonly Subject[] = [

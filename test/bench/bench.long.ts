@@ -87,3 +87,10 @@ test('scale fills a folder, measures a copy of it, and keeps only the folder', a
   assert.match(stdout, /^\| this \| 20( \| [\d.]+){6} \|$/m);
   assert.deepEqual(await readdir(dir), ['20']);
 });
+
+test('appends are timed without and beside summaries, until each context has one', async () => {
+  const args = ['--nodes', '1', '--contexts', '3', '--model-ms', '20', '--rate', '10', '--seconds', '1', '--rounds', '1'];
+  // The exit code tells of the latencies, which a busy machine decides.
+  const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'summaries', ...args]).catch((error: { stdout: string; stderr: string }) => error);
+  assert.match(stdout, /^\| 1( \| [\d.]+ \/ [\d.]+){2} \| [\d.]+ \| 3 in \d+ s \|\n\| All .*\n\nGoal: /m, stderr);
+});

@@ -1,9 +1,11 @@
 /** The minimum of `npm run bench -- cost`, against the bills of all ways to cut. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { message } from '../../bench/chats.ts';
+import { message, synthetic } from '../../bench/chats.ts';
 import { billOf, minimumOf, type Call, type Setting } from '../../bench/cost/bill.ts';
 import { Conversation, tokensOf } from '../../bench/cost/conversation.ts';
+import { STORE_SUBJECTS } from '../../bench/cost/store.ts';
+import { summaryCost } from '../../bench/cost/summaries.ts';
 import { seeded } from '../property/texts.ts';
 
 /** Two visits of three calls each. */
@@ -73,3 +75,19 @@ for (const isCold of [false, true]) {
     }
   });
 }
+
+test('the policy summary shows each new summary with a cut, and is billed for its call', async () => {
+  const conversation = new Conversation([synthetic(30_000, 1)]);
+  const prices = { write: 1.25, read: 0.1 };
+  const setting = { conversation, budget: 16_000, kept: 4000, prices, isCold: false };
+  const subject = STORE_SUBJECTS.find(({ name }) => name === 'Fastpaca, `summary`');
+  const calls = await Array.fromAsync(subject?.calls(setting) ?? []);
+  const shown = calls.flatMap(({ prompt }) =>
+    prompt.filter(({ key }) => key.startsWith('summary')),
+  );
+  const summaries = new Set(shown.map(({ key }) => key)).size;
+  const paid = calls.map(({ extra = 0 }) => extra).filter((extra) => extra > 0);
+  // The last summary may still wait for its cut.
+  assert.ok(summaries > 2 && [0, 1].includes(paid.length - summaries), `${summaries}, ${paid}`);
+  assert.ok(Math.min(...paid) > summaryCost('') + 1000, 'each call pays for its prompt');
+});
