@@ -116,11 +116,13 @@ export function aheadTokens({
   const [trigger, { tokens: target }] = [triggerTokens(config, header), cutTarget(config, header)];
   const { tokens, summary } = header.window;
   const lead = Math.min((trigger - target) / 2, target / 4);
-  // With `cache`, the cut may come at any size above the target.
-  const cutAt = config.policy.savings?.cache == null ? trigger : target + 2 * lead;
-  if (tokens <= cutAt - lead) return null;
+  // With `cache`, the cut may come at any size above the target, which it promises to keep.
+  if (config.policy.savings?.cache != null) {
+    return tokens <= Math.min(trigger - lead, target + 3 * lead) ? null : target;
+  }
+  if (tokens <= trigger - lead) return null;
   const firstSummary = summary === undefined ? summaryTokensMax({ config, header }) / 2 : 0;
-  return target - Math.max(0, cutAt - tokens) - firstSummary;
+  return target - Math.max(0, trigger - tokens) - firstSummary;
 }
 
 /**
