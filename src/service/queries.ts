@@ -16,7 +16,6 @@ export interface ReadAnswer extends Pick<ReadResult, 'mayHaveAttachments'> {
 export interface WindowSelection {
   readonly budgetTokens: number | null;
   readonly full: boolean;
-  readonly shorten?: boolean;
   /** Refuse with `conflict` unless the context is at this version. */
   readonly ifVersion: number | null;
   /** Null: the present version. */

@@ -22,7 +22,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const { provider, cacheTtl: ttl } = query;
   const marks = provider === null || ttl === undefined ? null : { provider, ttl, context: id, model: view.settings.model };
   const cacheKey = marks === null ? null : promptCacheKey(marks);
-  const isWhole = query.turns !== true && query.shorten !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
+  const isWhole = query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
   const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks, dialect) : null;
   if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, cacheKey, dialect }), etag, notModified: false };
   const projection = projectView(rows, id, view, query);
@@ -119,15 +119,14 @@ function etagOf(scope: string, view: WindowView, query: WindowQuery, dialect: Di
   const stored = query.asItems === true ? '-items' : '';
   const shape = query.provider === null ? stored : `-${query.provider}${dialect.keepsUiSteps === true ? '-ui' : ''}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
   const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
-  return `"${scope}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${query.shorten === true ? '-short' : ''}${shape}${marks}"`;
+  return `"${scope}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${shape}${marks}"`;
 }
 
 /** An older node ignores these parameters in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */
-export function assertUnderstood(etag: string, { cacheTtl, dialect = 'none', shorten, asItems }: Partial<WindowQuery>): void {
+export function assertUnderstood(etag: string, { cacheTtl, dialect = 'none', asItems }: Partial<WindowQuery>): void {
   const refuse = (name: string, value: string): never => {
     throw new ApiError('raft_unavailable', `The node that has this context is too old for ${name}=${value}. Finish the upgrade, or leave out ${name}.`);
   };
-  if (shorten === true && !etag.includes('-short')) refuse('shorten', 'true');
   if (cacheTtl !== undefined && !etag.endsWith(`-${cacheTtl}"`)) refuse('cache', cacheTtl);
   if (dialect !== 'none' && !etag.includes(`~${dialect}`)) refuse('dialect', dialect);
   if (asItems === true && !etag.endsWith('-items"')) refuse('parts', 'items');

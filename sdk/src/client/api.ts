@@ -1101,8 +1101,6 @@ export interface operations {
                 config_revision?: number;
                 /** Adds the seqs at which turns begin. Not with for or explain. */
                 turns?: boolean;
-                /** For a summary: tool results are shortened to half the budget together. Token counts stay. Not with for or explain. */
-                shorten?: boolean;
                 /** Return the state of each message of the log, in pages. */
                 explain?: boolean;
                 /** With explain=true: first seq of the page; absent: 1. */

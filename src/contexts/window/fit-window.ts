@@ -6,7 +6,6 @@ import { countedBudget, needsCompaction, usedTokens } from '../records/budget.ts
 import { REPLACEMENT_SPAN } from '../records/message.ts';
 import type { MessageRow, Place } from '../records/message.ts';
 import { readWithin } from './partial-window.ts';
-import { limiterOf, shortenedTo, tokensOf } from './shrink-results.ts';
 import { show } from './skip-parts.ts';
 import type { Rows } from '../records/tables.ts';
 import type { UnitSet } from './unit-set.ts';
@@ -21,8 +20,6 @@ export interface ProjectionQuery {
   readonly budgetTokens: number | null;
   /** The stored window whole, whatever it costs. */
   readonly full: boolean;
-  /** Shortens tool results for a summary. */
-  readonly shorten?: boolean;
 }
 
 /** One message of the answer. */
@@ -75,8 +72,6 @@ export interface Projection {
 
 /** Most bytes of message rows in one answer: more than any provider takes in one request. */
 export const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
-/** With `shorten`, each result keeps this many tokens, however many results there are. */
-const RESULT_TOKENS_MIN = 140;
 
 export interface FittingUnits {
   readonly units: UnitSet;
@@ -110,7 +105,7 @@ export function projectView(rows: Rows, context: string, view: WindowView, query
   return {
     version: view.version,
     configRevision: settings.revision,
-    elements: (query.shorten === true ? withShortResults(kept, budget / 2) : kept).map((item) => elementOf(view, item)),
+    elements: kept.map((item) => elementOf(view, item)),
     usedTokens: used,
     countedTokens: units.tokens,
     needsCompaction: needsCompaction(settings, window.tokens, settings),
@@ -138,13 +133,6 @@ export function summarySegment(rows: Rows, context: string, { summary, replaceme
   const row = rows.get('compaction', context, replacementVersion);
   const { fromSeq = 0, toSeq = 0 } = (row && decodeCompaction(row)) ?? {};
   return { type: 'summary', fromSeq, toSeq };
-}
-
-/** Results get `room` tokens together. Token counts stay, as a caller chooses by them which turns to keep. */
-function withShortResults(items: readonly WindowItem[], room: number): WindowItem[] {
-  const least = tokensOf(items.map((item) => limiterOf(item)(RESULT_TOKENS_MIN)));
-  const shorter = shortenedTo(items, Math.max(least, tokensOf(shortenedTo(items, 0)) + room));
-  return items.map((item, i) => Object.assign(item.copy(), { shrunk: shorter[i]?.shrunk ?? item.shrunk }));
 }
 
 function elementOf({ rulesSince }: WindowView, { place, row, kept, shrunk, tokens }: Pick<WindowItem, 'place' | 'row' | 'kept' | 'shrunk' | 'tokens'>): ProjectionElement {

@@ -20,7 +20,6 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
       at_version: { type: 'integer', minimum: 0, description: 'The window at this version, with the settings under which it was made.' },
       config_revision: { type: 'integer', minimum: 0, description: 'With at_version: a later revision of the settings at that version.' },
       turns: { type: 'boolean', default: false, description: 'Adds the seqs at which turns begin. Not with for or explain.' },
-      shorten: { type: 'boolean', default: false, description: 'For a summary: tool results are shortened to half the budget together. Token counts stay. Not with for or explain.' },
       explain: { type: 'boolean', default: false, description: 'Return the state of each message of the log, in pages.' },
       from_seq: { type: 'integer', minimum: 1, description: 'With explain=true: first seq of the page; absent: 1.' },
       fold: { type: 'boolean', default: false, description: 'With explain=true: the messages of the window, and the others as runs in left_out, without pages.' },
@@ -39,11 +38,10 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     const consistency = freshnessOf(request.query);
     const cacheTtl = cacheTtlOf(request.query);
     assertCompatible(request.query);
-    const selection = { ...(dialect === null ? {} : { dialect }), ...(request.query.ui_steps ? { uiSteps: true } : {}), budgetTokens, full, shorten: request.query.shorten, ifVersion, atVersion, ...(revision === null ? {} : { revision }) };
+    const selection = { ...(dialect === null ? {} : { dialect }), ...(request.query.ui_steps ? { uiSteps: true } : {}), budgetTokens, full, ifVersion, atVersion, ...(revision === null ? {} : { revision }) };
     // An answer that ignored a parameter would be mistaken for the requested one.
     if (atVersion !== null && ifVersion !== null) throw invalid('if_version', 'if_version refers to the newest window, at_version to an older one: send one of them.');
     if (revision !== null && atVersion === null) throw invalid('config_revision', 'config_revision requires at_version.');
-    if (selection.shorten && (explain || provider !== null)) throw invalid('shorten', 'shorten changes stored messages: leave out for and explain.');
     if (turns && (explain || provider !== null)) throw invalid('turns', 'turns names stored messages: leave out for and explain.');
     if (parts === 'items' && (explain || provider !== null)) throw invalid('parts', 'parts=items converts stored messages: leave out for and explain.');
     if (explain) {

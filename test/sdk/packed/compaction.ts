@@ -201,23 +201,6 @@ describe('compactWith', () => {
     await assert.rejects(own.request(bad), { path: 'claim' });
   });
 
-  test('a shortened window keeps its token counts, and both ends of many results', async () => {
-    const policy = { strategy: 'manual' } as const;
-    const chat = client.context('many results', { budget: 500, policy });
-    const layout = RESULT_LAYOUTS['responses'] ?? assert.fail();
-    const long = `HEAD ${'word '.repeat(2000)}TAIL`;
-    const steps = Array.from({ length: 40 }, (_, i) => toolStep(layout(`t${i}`, long))).flat();
-    await chat.append([user('Read these.'), ...(steps as MessageInput[])]);
-    const read = (shorten: boolean) => chat.window({ full: true, shorten });
-    const [whole, short] = [await read(false), await read(true)];
-    const counts = ({ messages }: typeof whole) => messages.map(({ token_count }) => token_count);
-    assert.deepEqual(counts(short), counts(whole));
-    const results = JSON.stringify(short).match(/HEAD (word ){30}.*?not shown.*?( word){30} TAIL/g);
-    assert.equal(results?.length, 40);
-    assert.deepEqual(await read(false), whole);
-    await assert.rejects(chat.window({ for: 'openai', shorten: true }), { path: 'shorten' });
-  });
-
   test('runs the code of docs/summaries.md', async (t) => {
     const opening = `import { createClient } from '@fastpaca/client';
       const client = createClient({ baseUrl: '${url}' });`;

@@ -99,7 +99,6 @@ class AsyncContext:
         at_version: int | None = None,
         config_revision: int | None = None,
         turns: bool | None = None,
-        shorten: bool | None = None,
         after_version: int | None = None,
         attachments: Attachments | None = None,
         consistency: str | None = None,
