@@ -23,6 +23,10 @@ const READ_TOKENS_MIN = 1024;
 /** A text that was paid for outlasts the election of a leader. */
 const STORE_ATTEMPTS = 5;
 const STORE_PAUSE_MS = 1000;
+/** Values of finish_reason after which the text is a fragment. It would replace the whole summary. */
+const BROKEN_OFF = ['content_filter', 'error', 'abort', 'insufficient_system_resource'];
+/** Some templates open the thoughts in the prompt. A tag within a line may be a quotation. */
+const THOUGHTS = /^\s*<think>.*?(?:<\/think>|$)|^(?:(?!<think>).)*?\n<\/think>\n/s;
 const CLIENT = () => 'summaries';
 
 /** Facts about a model that its refusals and answers have shown. */
@@ -105,7 +109,8 @@ export class Summariser {
     await this.#bill(context, model, answer);
     const read = answer.usage?.prompt_tokens ?? 0;
     if (read >= READ_TOKENS_MIN && read < Math.min(piece.tokens / 2, chars / 8)) return shrink();
-    const { text, isCutOff, lacksRoom } = textOf(answer);
+    const { text, reason, isCutOff, lacksRoom } = textOf(answer);
+    if (BROKEN_OFF.includes(reason)) throw failure(model, `broke off its answer (${reason})`);
     if (lacksRoom && !limits.thinks) return retry({ thinks: true });
     // llama.cpp takes any prompt that fits its context, and ends the answer where the context ends.
     if (isCutOff && (answer.usage?.total_tokens ?? Infinity) - read < room) return shrink();
@@ -174,12 +179,16 @@ function requestOf(piece: Piece, { callTokens, field, thinks }: Limits) {
 
 /** `lacksRoom`: thinking has taken tokens that the text needed. */
 function textOf({ choices, usage }: Completion) {
-  const { message, finish_reason: reason } = choices?.[0] ?? {};
-  const content = typeof message?.content === 'string' ? message.content : '';
-  const text = content.replace(/^\s*<think>.*?(?:<\/think>|$)/s, '').trim();
+  const { message, finish_reason: reason = '' } = choices?.[0] ?? {};
+  // Mistral's reasoning models answer with a list of parts.
+  const texts = Array.isArray(message?.content)
+    ? message.content.map((part) => part?.type === 'text' && part.text)
+    : [message?.content];
+  const content = texts.filter((part) => typeof part === 'string').join('');
+  const text = content.replace(THOUGHTS, '').trim();
   const hasThought = text === '' || (usage?.completion_tokens_details?.reasoning_tokens ?? 0) > 0;
   const isCutOff = reason === 'length';
-  return { text, isCutOff, lacksRoom: isCutOff && hasThought };
+  return { text, reason, isCutOff, lacksRoom: isCutOff && hasThought };
 }
 
 function failure(model: string, fact: string): Error {

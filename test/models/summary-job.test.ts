@@ -185,6 +185,37 @@ for (const [name, quirk] of Object.entries(QUIRKS)) {
   });
 }
 
+for (const reason of ['content_filter', 'error', 'abort', 'insufficient_system_resource']) {
+  test(`an answer that ends with ${reason} is no summary, and is asked for again`, async (t) => {
+    let calls = 0;
+    const { logs } = await startJob(t, (request) =>
+      calls++ === 0 ? said('The user', { finish_reason: reason }) : echo(request),
+    );
+    await fill(reason);
+    await summarised(reason);
+    assert.match(JSON.stringify(logs), new RegExp(`broke off its answer .${reason}`));
+  });
+}
+
+const ANSWERS: Record<string, (text: string) => unknown> = {
+  'thoughts whose opening tag was in the prompt': (text) => `Well, well.\n</think>\n\n${text}`,
+  'a list of parts': (text) => [
+    { type: 'thinking', thinking: [{ type: 'text', text: 'Well, well.' }] },
+    { type: 'text', text },
+  ],
+};
+for (const [name, contentOf] of Object.entries(ANSWERS)) {
+  test(`of an answer with ${name}, only the text is kept`, async (t) => {
+    await startJob(t, (request) =>
+      said('', { message: { content: contentOf(factsIn(request).join(' ')) } }),
+    );
+    const id = name.replaceAll(' ', '-');
+    await fill(id);
+    await summarised(id);
+    assert.match((await send('GET', `${id}/context`)).messages[0].parts[0].text, /so far: F0 /);
+  });
+}
+
 test('a summary is cut off at summary_tokens, and instructions replace the default', async (t) => {
   const { requests } = await startJob(t, () => said('word '.repeat(5000)));
   await fill('long', { config: { summary_tokens: 100, instructions: 'In French.' } });
