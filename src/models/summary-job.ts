@@ -163,11 +163,13 @@ export class SummaryJob {
   }
 
   async #run(entry: Entry): Promise<void> {
-    const { writer, leads } = this.#options;
+    const { writer, leads, configOf } = this.#options;
     entry.isChanged = false;
     let hasWorked = false;
     try {
-      hasWorked = leads(entry.group) && (await writer.step(entry.context, entry.model));
+      // Pieces are also handed out under `manual`, where they are the application's to write.
+      const isOurs = leads(entry.group) && configOf(entry.context)?.policy.strategy === 'summary';
+      hasWorked = isOurs && (await writer.step(entry.context, entry.model));
     } catch (error) {
       // The context was erased or deleted, or has another policy now.
       const isOver = error instanceof ApiError && [400, 404, 409, 410].includes(error.status);

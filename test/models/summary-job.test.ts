@@ -258,6 +258,30 @@ test('a wrong model keeps the job failing while others get their summaries', asy
   await until('the recovery', () => state().state === 'ok');
 });
 
+test('a context that changes to manual while it waits causes no further call', async (t) => {
+  const gate = Promise.withResolvers<Reply>();
+  const { state, requests } = await startJob(t, (request) =>
+    requests.length === 1 ? gate.promise : echo(request),
+  );
+  await fill('changed');
+  await until('the call', () => requests.length === 1);
+  await send('PUT', 'changed', { policy: { strategy: 'manual' } });
+  gate.resolve(refusal(404, 'No such model'));
+  await until('the end of the job', () => state().backlog === 0);
+  assert.deepEqual([requests.length, state().state], [1, 'ok']);
+});
+
+test('a late summary and its bill leave updated_at', async (t) => {
+  const gate = Promise.withResolvers<void>();
+  await startJob(t, (request) => gate.promise.then(() => echo(request)));
+  await fill('idle');
+  const { updated_at: before } = await send('GET', 'idle');
+  await until('a later stamp', () => Date.now() > Date.parse(before) + 5);
+  gate.resolve();
+  await summarised('idle');
+  assert.equal((await send('GET', 'idle')).updated_at, before);
+});
+
 test('Retry-After pauses all contexts', async (t) => {
   const { state, requests } = await startJob(t, () => ({
     ...refusal(429, 'Too many tokens'),
