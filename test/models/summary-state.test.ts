@@ -2,11 +2,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { NO_DIALECT } from '../../src/base/dialects.ts';
+import { encodeCommand, LIFE_FORMAT } from '../../src/contexts/index.ts';
 import { isWholeWindow, projectView, windowAt, windowNow } from '../../src/contexts/index.ts';
 import type { Command, NewMessage, Policy, Projection } from '../../src/contexts/index.ts';
+import { screen } from '../../src/replication/screen.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
 import { pieceAnswer, type Piece } from '../../src/service/summary-piece.ts';
 import { checkSums, edit, erase, fork, rewind } from '../contexts/models/edits.ts';
+import { rowsOf, stepOf } from '../contexts/models/restores.ts';
 import { seededRandom } from '../raft/sim/clock.ts';
 import * as fixture from '../support/contexts-fixture.ts';
 import { SEED } from '../support/seed.ts';
@@ -198,6 +201,40 @@ test('a piece is refused after an edit of its messages or a compaction, and a re
     chat.must(command);
     assert.deepEqual([chat.store(piece), chat.store(piece)], [isStored, isStored]);
   }
+});
+
+test('a text that comes after the erasure of its message stays out of the log', async () => {
+  const chat = new Chat().turns(20);
+  const { range } = chat.piece() ?? assert.fail();
+  chat.must(edit(2, null, { erase: true }));
+  await erase(chat);
+  const late = { type: 'summarise', context: 'c', ...range, message: chat.say('user') } as const;
+  const reply = screen(chat, encodeCommand(late, LIFE_FORMAT));
+  assert.deepEqual(reply, { ok: true, type: 'summarise', isStored: false });
+});
+
+test('under last_n, a summary stays until a smaller budget has no room for it', () => {
+  const chat = new Chat().turns(20).summarise();
+  chat.must(put({ policy: policy({}) }));
+  assert.match(chat.turns(20).shown(), /^r/);
+  chat.must(put({ tokenBudget: 200 }));
+  for (let i = 0; i < 5; i++) chat.add(chat.say('user', 10), chat.say('assistant', 10));
+  assert.equal(chat.shown(), '81,82,83,84,85,86,87,88,89,90');
+  checkSums(chat, 'without the summary');
+});
+
+test('a restore keeps the summary and the text that waits, and is refused without either', () => {
+  const saved = new Chat().turns(20).summarise().turns(20);
+  saved.store(saved.piece(500) ?? assert.fail());
+  const chat = new Chat();
+  chat.stored.clear();
+  for (const lost of ['summary', 'replacement']) {
+    const rows = rowsOf(saved).filter(({ table }) => table !== lost);
+    assert.equal(codeOf(chat.run(stepOf(saved, { rows })).reply), 'invalid_command');
+  }
+  chat.must(stepOf(saved));
+  assert.deepEqual([chat.known, chat.piece()?.messages], [saved.known, saved.piece()?.messages]);
+  assert.deepEqual(chat.summarise().known, saved.facts);
 });
 
 test("the first summary takes in a client's replacement, whose system prompt stays", () => {

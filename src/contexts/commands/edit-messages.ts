@@ -14,7 +14,7 @@ import { PartialWindow, readFloor } from '../window/partial-window.ts';
 import { currentMessage, messageAt, Removals } from '../records/past-messages.ts';
 import { countOf, forEachSeq, within, withRange } from '../../base/seq-ranges.ts';
 import { sumsOf } from '../window/skip-parts.ts';
-import { nextWrite } from './summarise.ts';
+import { nextWrite, withoutNext } from './summarise.ts';
 import { isBefore, positionOf, type Position } from '../records/summary.ts';
 import { changeOf, summaryBefore } from '../window/summary-ranges.ts';
 import type { Rows, Write } from '../records/tables.ts';
@@ -173,6 +173,7 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
   const window = withValidSummary(target, edited, change);
   const next = header.summary?.next;
   const losesNext = next != null && change !== null && isBefore(change, next.end);
+  const kept = losesNext ? withoutNext(header) : header;
   const record = {
     ...marks,
     kind, version, stampMs, configRevision: header.configRevision, lastSeq, leadingSeq: header.leadingSeq, fromSeq, toSeq,
@@ -186,8 +187,7 @@ function changed(target: Target, { kind, range: [fromSeq, toSeq], writes, event,
   const needsRefill = cutTokens > 0 && (isTakenBack || (was !== undefined && leavesFloorCut(target, after, { seq: fromSeq, was, isRemoved: kind === 'removed', window })));
   return {
     header: {
-      ...(needsRefill ? withRules(header, REFILL_DUE) : header),
-      ...(losesNext && { summary: { isBehind: header.summary?.isBehind === true, next: null } }),
+      ...(needsRefill ? withRules(kept, REFILL_DUE) : kept),
       version,
       leadingSeq: isOpen ? lastSeq : opening,
       removedCount: header.removedCount + removed,

@@ -14,11 +14,12 @@ import { forEachSeq, gaps, lastOf, within, withRange } from '../../base/seq-rang
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { namesTools, tokensOf } from './shrink-results.ts';
 import { addRun, isHiddenAlone, show } from './skip-parts.ts';
+import { takesSummaries } from './summary-ranges.ts';
 import { floorIn, UnitSet } from './unit-set.ts';
 import type { CutKind } from '../records/window-history.ts';
 import { readWindow } from './window-items.ts';
 import type { RowSource, WindowItem } from './window-items.ts';
-import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, summaryPlace, withReduced, withShrink } from '../records/window-state.ts';
+import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, summaryPlace, withReduced, withShrink, withSummary } from '../records/window-state.ts';
 import type { Reduced, Stripped, WindowState } from '../records/window-state.ts';
 
 /** Most messages and ranges that a WindowState lists one by one. */
@@ -80,6 +81,11 @@ export interface CutWindow {
 export function cutWindow(input: CutInput): CutWindow {
   const { config, version, lastSeq, leadingSeq, cost, hasFloor, early = null } = input;
   const { policy } = config;
+  const target = cutTarget(config, cost);
+  // Nothing writes a shorter summary under this policy, so this one would push the messages out for good.
+  if (!takesSummaries(config) && (input.window.summary?.tokens ?? 0) > target.tokens) {
+    return cutWindow({ ...input, window: { ...withSummary(input.window, undefined), stableSinceVersion: version } });
+  }
   const { items, window: stored, clipped } = read(input);
   show(items, stored, leadingSeq);
   const shown = items.map(({ kept, shrunk }) => ({ kept, shrunk }));
@@ -97,7 +103,6 @@ export function cutWindow(input: CutInput): CutWindow {
     return set;
   };
   const hasCache = policy.savings?.cache != null;
-  const target = cutTarget(config, cost);
 
   let units = unitsOf(pinnedThrough);
   // A policy with `cache` keeps the window near its target, far below the trigger.
