@@ -6,8 +6,8 @@ import { storedId } from '../../src/contexts/index.ts';
 import type { Answer } from '../support/processes.ts';
 import type { Client } from './client.ts';
 import type { Event } from './journal.ts';
-import type { Marker } from './markers.ts';
-import { lineOf, linesOf, logIn, logOf, messagesIn } from './model.ts';
+import { textMarksIn, type Marker } from './markers.ts';
+import { hasVersion, lineOf, linesOf, logOf, messagesIn, showsLog } from './model.ts';
 import type { Conversation, State } from './model.ts';
 import type { Site } from './site.ts';
 
@@ -19,15 +19,27 @@ const ALL_TEXTS = `SELECT encode(body, 'escape') || coalesce(parts::text, '') AS
 
 type Read = [Event, path: string, shows: (json: Answer['json'], state: State) => boolean];
 
+const summaryIn = (json: Answer['json']): string[] =>
+  textMarksIn(JSON.stringify(messagesIn(json).filter(({ seq }) => seq === undefined)));
+
+/** The stand-in's summary lists its markers. They must be the current ones of its segment. */
+function showsSummary(json: Answer['json'], { messages }: State): boolean {
+  const segments = (json['segments'] ?? []) as { type: string; to_seq: number }[];
+  const end = segments.find(({ type }) => type === 'summary')?.to_seq ?? 0;
+  const covered = messages.filter(({ seq }) => seq <= end).map(({ marker }) => marker.text);
+  return summaryIn(json).join() === covered.join();
+}
+
 export function readsOf({ id, path, state }: Conversation) {
   const word = state.messages[0]?.marker.text ?? 'nothing';
-  const isContext: Read[2] = (json, { status, version, lastSeq, messages }) =>
-    [json['status'], json['version'], json['last_seq'], json['message_count']].join() ===
-    [status, version, lastSeq, messages.length].join();
-  const isLog: Read[2] = (json, then) => logIn(json) === logOf(then);
-  // The choice of messages is not judged, only that each is current.
+  const isContext: Read[2] = (json, then) =>
+    hasVersion(then, json['version']) &&
+    [json['status'], json['last_seq'], json['message_count']].join() ===
+      [then.status, then.lastSeq, then.messages.length].join();
+  // Without summaries, the choice of messages is not judged, only that each is current.
   const isWindow: Read[2] = (json, then) =>
-    json['version'] === then.version &&
+    hasVersion(then, json['version']) &&
+    (!then.hasSummaries || showsSummary(json, then)) &&
     messagesIn(json).every((one) => one.seq === undefined || linesOf(then).includes(lineOf(one)));
   const isRecall: Read[2] = ({ error, passages, searched }, then) => {
     if (then.status === 'tombstoned') return error === 'context_tombstoned';
@@ -37,13 +49,17 @@ export function readsOf({ id, path, state }: Conversation) {
   };
   return {
     context: ['context read', path, isContext],
-    log: ['log read', `${path}/messages?limit=1000&attachments=links`, isLog],
+    log: ['log read', `${path}/messages?limit=1000&attachments=links`, showsLog],
     window: ['window read', `${path}/context?attachments=links`, isWindow],
     recall: ['recall', `/v1/recall?context=${id}&q=${word}`, isRecall],
   } satisfies Record<string, Read>;
 }
 
-export async function checkRead(client: Client, chat: Conversation, kind: 'context' | 'log') {
+export async function checkRead(
+  client: Client,
+  chat: Conversation,
+  kind: 'context' | 'log' | 'window',
+) {
   const [[event, path, shows], from] = [readsOf(chat)[kind], chat.floor];
   const answer = await client.send(['GET', path]);
   chat.judge(from, answer, (state) => shows(answer.json, state));
@@ -67,6 +83,18 @@ export async function checkContext(client: Client, chat: Conversation): Promise<
 
 export function awaitErasures(client: Client, chat: Conversation): Promise<void> {
   return client.journal.until(`the erasures of ${chat.name}`, () => checkContext(client, chat));
+}
+
+/** Waits until no summary is missing. Each current message is then in the window or its summary. */
+export async function checkSummary(client: Client, chat: Conversation): Promise<void> {
+  if (!chat.state.hasSummaries) return;
+  const isCovered = async () => !(await checkRead(client, chat, 'context'))['needs_compaction'];
+  await client.journal.until(`the summary of ${chat.name}`, isCovered);
+  const json = await checkRead(client, chat, 'window');
+  const shown = textMarksIn(JSON.stringify(messagesIn(json))).join(' ');
+  const current = chat.state.messages.map(({ marker }) => marker.text).join(' ');
+  assert.ok(shown === current, `forgotten: ${chat.name} shows\n${shown}\nin place of\n${current}`);
+  if (summaryIn(json).length > 0) client.journal.count('summary covers the rest');
 }
 
 export async function checkFile(client: Client, chat: Conversation, marker: Marker): Promise<void> {
@@ -93,7 +121,7 @@ export async function checkReplicas(client: Client, chat: Conversation): Promise
   for (const node of client.site.nodes) {
     await client.journal.until(`${node.name} to hold ${chat.name}, ${log}`, async () => {
       const answer = await client.ask(node, ['GET', `${path}&consistency=stale`]);
-      return typeof answer !== 'boolean' && logIn(answer.json) === log;
+      return typeof answer !== 'boolean' && showsLog(answer.json, chat.state);
     });
     client.journal.count('replica equals log');
   }

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { SseClient, type StreamFrame } from '../support/stream-client.ts';
 import type { Client } from './client.ts';
-import { lineOf, logOf, type Conversation, type State } from './model.ts';
+import { hasVersion, lineOf, logOf, type Conversation, type State } from './model.ts';
 
 export class Follower {
   /** It keeps its cursor while it is offline. */
@@ -80,7 +80,7 @@ export class Follower {
   /** A replay shows a message without content if it was erased later. */
   #holds(state: State): boolean {
     const [{ states }, { messages, version }] = [this.#chat, this.#held];
-    if (state.version !== version || state.messages.length !== messages.size) return false;
+    if (!hasVersion(state, version) || state.messages.length !== messages.size) return false;
     const later = states.slice(states.indexOf(state));
     return state.messages.every(({ seq, marker }) => {
       if (messages.get(seq) !== `${seq}:`) return messages.get(seq) === `${seq}:${marker.text}`;

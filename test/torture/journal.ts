@@ -14,13 +14,14 @@ const OPERATIONS = [
   ...(['rewind', 'fork', 'compact', 'draft', 'delete and undelete', 'late retry'] as const),
   ...(['retry after an erasure', 'erase a message', 'rewind with erase', 'keep_id'] as const),
   ...(['purge', 'erase a user', 'backup and restore', 'erasure arrives after a restore'] as const),
+  ...(['summary', 'slow summary', 'upstream away', 'piece too long'] as const),
 ];
 const CHECKS = [
   ...(['context read', 'log read', 'window read', 'recall', 'file read', 'file gone'] as const),
   ...(['stream equals log', 'stream resumed', 'stream reset', 'watermark', 'listing'] as const),
   ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
   ...(['erased marker sought', 'kept text on a disk', 'kept file on a disk'] as const),
-  'kept text in Postgres' as const,
+  ...(['kept text in Postgres', 'summary covers the rest'] as const),
 ];
 export type Event = (typeof OPERATIONS)[number] | (typeof CHECKS)[number];
 

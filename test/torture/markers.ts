@@ -9,6 +9,11 @@ const WORD = /mark[tf]([0-9a-f]{20})/g;
 /** Above the size from which a file is stored apart from its message. */
 const FILE_BYTES = 52_000;
 
+/** The tokens that a message claims in a conversation with summaries, so that few fill its window. */
+const HEAVY_TOKENS = 700;
+
+export const textMarksIn = (text: string): string[] => text.match(/markt[0-9a-f]{20}/g) ?? [];
+
 export class Marker {
   readonly id: string;
   readonly tenant: string;
@@ -17,6 +22,7 @@ export class Marker {
   readonly holders = new Set<object>();
   /** Conversations that do not hold it, and whose disks may rightly have its text until a purge. */
   readonly excused = new Set<object>();
+  isHeavy = false;
   #releasedAt = 0;
 
   constructor(id: string, tenant: string, hasFile: boolean) {
@@ -38,7 +44,8 @@ export class Marker {
   get message(): object {
     const url = this.hasFile && `data:image/png;base64,${this.file.toString('base64')}`;
     const files = url ? [{ type: 'file', mediaType: 'image/png', url }] : [];
-    return { role: 'user', parts: [{ type: 'text', text: this.text }, ...files] };
+    const parts = [{ type: 'text', text: this.text }, ...files];
+    return { role: 'user', parts, ...(this.isHeavy && { token_count: HEAVY_TOKENS }) };
   }
 
   /** Call when the cluster has said that an erasure, or the purge, is complete. */

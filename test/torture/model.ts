@@ -2,6 +2,9 @@
  * The model. A conversation has one writer, so its states form a list. The writer adds a state
  * before it sends the request, and acknowledges it after the answer. A read is linearizable if it
  * shows a state between the newest that was acknowledged or read before it began, and the last.
+ *
+ * A late summary raises the version at a time that the writer does not know. So with summaries, the
+ * version of a state is a lower bound, which the answer to its write raises.
  */
 import assert from 'node:assert/strict';
 import type { Answer } from '../support/processes.ts';
@@ -16,6 +19,7 @@ export type State = Readonly<typeof EMPTY>;
 
 export const EMPTY = {
   status: 'active' as 'active' | 'tombstoned' | 'purged',
+  hasSummaries: false,
   version: 0,
   /** After a restore, the next change skips the versions up to this one. */
   skipTo: 0,
@@ -30,8 +34,13 @@ export const lineOf = ({ seq, parts }: Message): string => `${seq}:${parts[0]?.t
 export const linesOf = ({ messages }: State) => messages.map((m) => `${m.seq}:${m.marker.text}`);
 export const logOf = (state: State): string => `v${state.version} ${linesOf(state).join(' ')}`;
 export const messagesIn = (json: Answer['json']) => (json['messages'] ?? []) as Message[];
-export const logIn = (json: Answer['json']): string =>
+const logIn = (json: Answer['json']): string =>
   `v${json['version']} ${messagesIn(json).map(lineOf).join(' ')}`;
+export const hasVersion = (state: State, version: unknown): boolean =>
+  state.hasSummaries ? Number(version) >= state.version : version === state.version;
+export const showsLog = (json: Answer['json'], state: State): boolean =>
+  hasVersion(state, json['version']) &&
+  messagesIn(json).map(lineOf).join() === linesOf(state).join();
 
 export class Conversation {
   readonly id: string;
@@ -60,7 +69,11 @@ export class Conversation {
     for (const { marker } of this.state.stored) marker.holders.add(this);
   }
 
-  acknowledge(): void {
+  /** `version`: that which the write of the last state has made, or a lower bound of it. */
+  acknowledge(version = this.state.version): void {
+    const { keyed, version: proposed } = this.state;
+    for (const write of keyed) if (write.version === proposed) write.version = version;
+    Object.assign(this.state, { version });
     this.floor = this.states.length - 1;
   }
 

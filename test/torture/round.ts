@@ -6,7 +6,14 @@ import { History } from '../support/history.ts';
 import type { NodeProcess } from '../support/processes.ts';
 import { checkOutRelease } from '../support/released.ts';
 import { createContexts } from '../support/retrying.ts';
-import { awaitErasures, checkArchive, checkReplicas, checkStorage, readsOf } from './checks.ts';
+import {
+  awaitErasures,
+  checkArchive,
+  checkReplicas,
+  checkStorage,
+  checkSummary,
+  readsOf,
+} from './checks.ts';
 import { injectFaults, type Fault } from './faults.ts';
 import { createSite, type Site } from './site.ts';
 import { USERS, write } from './workload.ts';
@@ -45,6 +52,7 @@ async function compareAtEnd(writer: Writer): Promise<void> {
     await Promise.all([
       checkReplicas(writer, chat),
       checkArchive(writer, chat),
+      checkSummary(writer, chat),
       follower.caughtUp(),
     ]);
   }
@@ -107,7 +115,7 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
 
 export async function runRound(round: Round, signal: AbortSignal) {
   const [{ seed, minutes, faults }, began] = [round, performance.now()];
-  const site = await createSite(3 + (seed % 3));
+  const site = await createSite(3 + (seed % 3), seed);
   const { journal, nodes, cluster } = site;
   signal.addEventListener('abort', () => journal.fail('the round was interrupted'));
   await Promise.race([once(journal.ended.signal, 'abort'), journal.watch(run(site, round))]);

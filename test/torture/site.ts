@@ -1,11 +1,13 @@
 /** Real servers and Postgres, with a relay on every connection and disks that can lose power. */
 import pg from 'pg';
+import { Dice } from '../providers/simulation/dice.ts';
 import { buildFaultyDisk } from '../support/faulty-disk.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../support/processes.ts';
 import { Journal, PATIENCE_MS } from './journal.ts';
 import { Markers } from './markers.ts';
 import { ArchiveRelay, Network } from './relays.ts';
+import { serveUpstream } from './upstream.ts';
 
 /** Little stays in hot storage and in the logs, so that archive and snapshots are always in use. */
 const SETTINGS = {
@@ -23,13 +25,14 @@ export async function viewOf({ url }: NodeProcess): Promise<Record<string, unkno
   return (await call(`${url}/v1/cluster`).catch(() => null))?.json ?? {};
 }
 
-/** Starts Postgres, but no node. */
-export async function createSite(count: number) {
+/** Starts Postgres and the upstream, but no node. */
+export async function createSite(count: number, seed: number) {
   const cluster = await ClusterProcesses.create(count, SETTINGS);
   const { nodes, dir } = cluster;
   const [disk, postgres] = [await buildFaultyDisk(dir), await PostgresServer.start()];
   const [network, archive] = [new Network(), new ArchiveRelay()];
   const journal = new Journal(`${dir}/history.log`);
+  const upstream = await serveUpstream(journal, new Dice(seed));
   const pool = new pg.Pool({ connectionString: postgres.url, max: 2 }).on('error', () => undefined);
   const addresses = await Promise.all(nodes.map((node) => network.connect(node)));
   const host = await archive.connect(postgres.port);
@@ -43,7 +46,9 @@ export async function createSite(count: number) {
   function start(node: NodeProcess, main?: string): void {
     journal.ended.signal.throwIfAborted();
     stopped.delete(node);
-    node.start({}, main);
+    // The release refuses settings that it does not know.
+    const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
+    node.start(main === undefined ? model : {}, main);
     void node.exited().then(async () => {
       if (!stopped.has(node)) journal.fail(`${node.name} ended by itself: ${await node.logTail()}`);
     });
@@ -79,6 +84,7 @@ export async function createSite(count: number) {
     journal.ended.abort();
     await stop(nodes, 'SIGKILL');
     await Promise.all([network.cut([]), pool.end()]);
+    upstream.close();
     await postgres.remove();
     if (journal.violation === null) await cluster.stop();
   }

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { storedId } from '../../src/contexts/index.ts';
 import { execute } from '../support/programs.ts';
-import { awaitErasures, checkArchive, checkContext, checkFile } from './checks.ts';
+import { awaitErasures, checkArchive, checkContext, checkFile, checkSummary } from './checks.ts';
 import type { Event } from './journal.ts';
-import type { Conversation } from './model.ts';
+import { hasVersion, type Conversation } from './model.ts';
 import type { Writer } from './writer.ts';
 
 /** A backup reads all groups, so only one user restores. One seldom waits for an erasure. */
@@ -15,6 +15,8 @@ export const USERS = [RESTORER, STEADY, 'bob', 'eve', 'joe'];
 const CONVERSATIONS_MAX = 3;
 const STATES_MAX = 30;
 const STEADY_STATES_MAX = 150;
+/** A summary must hold all markers, also in a fork of a fork. */
+const SUMMARISED_MAX = 40;
 
 type Step = (writer: Writer, chat: Conversation) => Promise<unknown>;
 
@@ -92,7 +94,7 @@ async function restore(writer: Writer, chat: Conversation): Promise<void> {
   for (const state of saved) chat.propose(state);
   await command(writer, 'restore', folder, '--tenant', tenant, '--context', chat.id);
   const { json } = await writer.send(['GET', chat.path], 200);
-  const restored = saved.find(({ version }) => version === json['version']);
+  const restored = saved.findLast((state) => hasVersion(state, json['version']));
   assert.ok(restored, `${chat.name} is restored at v${json['version']}, which it was not saved at`);
   chat.propose({ ...restored, skipTo });
   chat.acknowledge();
@@ -103,6 +105,14 @@ async function restore(writer: Writer, chat: Conversation): Promise<void> {
   follower.mode = 'online';
   await checkArchive(writer, chat).then(() => readFiles(writer, chat));
   await Promise.all([follower.caughtUp(), rm(folder, { recursive: true })]);
+}
+
+/** Gives the user a conversation that needs a summary. It prefers one that has messages already. */
+async function needSummary(writer: Writer): Promise<void> {
+  const isPlain = ({ state }: Conversation) => state.stored.every(({ seq }) => seq > 0);
+  const old = [...writer.followers.keys()].find(isPlain);
+  if (old !== undefined) await writer.beginSummaries(old);
+  await writer.append(old ?? (await writer.create(true)), Array(12).fill(false));
 }
 
 async function retryAny(writer: Writer, chat: Conversation): Promise<void> {
@@ -142,9 +152,15 @@ export async function write(writer: Writer, isOver: () => boolean): Promise<void
   const statesMax = isSteady ? STEADY_STATES_MAX : STATES_MAX;
   for (let turn = 0, purges = 0; !isOver(); await journal.sleep(dice.between(0, 150))) {
     const { isUpgraded } = site.phase;
-    const chat = followers.size < 2 ? await writer.create() : dice.pick([...followers.keys()]);
-    if (followers.size > CONVERSATIONS_MAX || chat.states.length > statesMax) {
+    const hasNone = ![...followers.keys()].some(({ state }) => state.hasSummaries);
+    if (isUpgraded && !isSteady && hasNone) await needSummary(writer);
+    const chat = followers.size < 2 ? await writer.create(false) : dice.pick([...followers.keys()]);
+    const { hasSummaries, messages } = chat.state;
+    const isFull =
+      chat.states.length > statesMax || (hasSummaries && messages.length > SUMMARISED_MAX);
+    if (followers.size > CONVERSATIONS_MAX || isFull) {
       await Promise.all([followers.get(chat)?.caughtUp(), checkArchive(writer, chat)]);
+      await checkSummary(writer, chat);
       await writer.purge(isUpgraded && purges++ % 3 === 0 ? null : chat);
       for (const [each, follower] of followers) {
         if (each.state.status === 'purged' && followers.delete(each)) follower.mode = 'stopped';
@@ -153,7 +169,9 @@ export async function write(writer: Writer, isOver: () => boolean): Promise<void
     }
     const steps = isSteady ? STEADY_STEPS : isUpgraded ? UPGRADED_STEPS : STEPS;
     let [, event, step] = dice.pick(steps.flatMap((row) => Array<typeof row>(row[0]).fill(row)));
-    if (chat.state.messages.length === 0) [event, step] = ['append', append];
+    // A client's replacement has none of the markers that it stands for.
+    if (messages.length === 0 || (hasSummaries && event === 'compact'))
+      [event, step] = ['append', append];
     if (restores && isUpgraded && turn++ % 20 === 2)
       [event, step] = ['backup and restore', restore];
     await step(writer, chat);

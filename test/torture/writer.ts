@@ -1,31 +1,47 @@
 /** A user, and each write to that user's conversations with its effect on the model. */
 import assert from 'node:assert/strict';
-import { checkContext, checkFile } from './checks.ts';
+import { checkContext, checkFile, checkRead } from './checks.ts';
 import { Client, type Request } from './client.ts';
 import { Follower } from './follower.ts';
 import type { Marker } from './markers.ts';
-import { Conversation, EMPTY, type Entry, type KeyedWrite, type State } from './model.ts';
+import { Conversation, EMPTY, hasVersion, showsLog } from './model.ts';
+import type { Entry, KeyedWrite, State } from './model.ts';
 
 /** A short window, so that most messages are only in the archive. */
 const POLICY = { strategy: 'last_n', config: { limit: 4, pin: false } };
+/** The window takes eight messages, and the summary more than a hundred markers. */
+const SUMMARISED = {
+  token_budget: 8000,
+  policy: { strategy: 'summary', config: { summary_tokens: 3000 } },
+};
 
 export class Writer extends Client {
   user = '';
   readonly followers = new Map<Conversation, Follower>();
 
-  marker(hasFile = false): Marker {
-    return this.site.markers.create(this.tenant, hasFile);
+  marker({ state }: Conversation, hasFile = false): Marker {
+    const marker = this.site.markers.create(this.tenant, hasFile);
+    return Object.assign(marker, { isHeavy: state.hasSummaries });
   }
 
   /** Both tenants count alike, so they use the same ids. */
-  async create(): Promise<Conversation> {
+  async create(hasSummaries: boolean): Promise<Conversation> {
     const [id, metadata] = [this.dice.name(this.user), { user_id: this.user }];
-    await this.send(['PUT', `/v1/contexts/${id}`, { policy: POLICY, metadata }], 200, 201);
-    return this.#follow(new Conversation(this.tenant, id, {}));
+    const settings = hasSummaries ? SUMMARISED : { policy: POLICY };
+    await this.send(['PUT', `/v1/contexts/${id}`, { ...settings, metadata }], 200, 201);
+    return this.#follow(new Conversation(this.tenant, id, { hasSummaries }));
+  }
+
+  /** Sets the policy `summary` on a conversation that exists. */
+  async beginSummaries(chat: Conversation): Promise<void> {
+    await this.settle();
+    chat.propose({ hasSummaries: true });
+    await this.send(['PUT', chat.path, SUMMARISED], 200);
+    chat.acknowledge();
   }
 
   async append(chat: Conversation, files: readonly boolean[], route = 'messages'): Promise<void> {
-    const markers = files.map((hasFile) => this.marker(hasFile));
+    const markers = files.map((hasFile) => this.marker(chat, hasFile));
     const base = { ...chat.state, version: Math.max(chat.state.version, chat.state.skipTo) };
     await this.#keyed(chat, ['POST', `${chat.path}/${route}`], markers, base);
   }
@@ -35,26 +51,28 @@ export class Writer extends Client {
     const messages = chat.state.messages.filter(({ seq }) => seq <= toSeq);
     const base = { ...chat.state, version: chat.state.version + 1, messages, stored };
     const path = `${chat.path}/rewind?erase=${erases}`;
-    await this.#keyed(chat, ['POST', path, { to_seq: toSeq }], [this.marker()], base);
+    await this.#keyed(chat, ['POST', path, { to_seq: toSeq }], [this.marker(chat)], base);
   }
 
   async edit(chat: Conversation, seq: number): Promise<void> {
-    const entry = { seq, marker: this.marker(this.dice.chance(0.2)) };
-    const body = { message: entry.marker.message, if_version: chat.state.version };
+    const entry = { seq, marker: this.marker(chat, this.dice.chance(0.2)) };
+    const { message } = entry.marker;
     const messages = chat.state.messages.map((old) => (old.seq === seq ? entry : old));
     const stored = [...chat.state.stored, entry];
-    await this.#write(chat, ['PUT', `${chat.path}/messages/${seq}`, body], { messages, stored });
+    const path = `${chat.path}/messages/${seq}`;
+    const requestAt = (version: number): Request => ['PUT', path, { message, if_version: version }];
+    await this.#writeIf(chat, requestAt, { messages, stored });
   }
 
   async compact(chat: Conversation): Promise<void> {
-    const marker = this.marker();
+    const marker = this.marker(chat);
     const body = { replacement: [marker.message], if_version: chat.state.version };
     const stored = [...chat.state.stored, { seq: 0, marker }];
     await this.#write(chat, ['POST', `${chat.path}/compact`, body], { stored });
   }
 
   async draft(chat: Conversation): Promise<void> {
-    const [marker, path, doubts] = [this.marker(), `${chat.path}/drafts`, this.doubts];
+    const [marker, path, doubts] = [this.marker(chat), `${chat.path}/drafts`, this.doubts];
     chat.propose({ stored: [...chat.state.stored, { seq: 0, marker }] });
     await this.send(['POST', path, { id: marker.id, ttl_seconds: 3600 }], 201);
     for (const offset of [0, 1, 2]) {
@@ -75,7 +93,8 @@ export class Writer extends Client {
     // The copy may have a summary, which takes a version.
     const stored = [...messages, ...state.stored.filter(({ seq }) => seq === 0)];
     const [version, lastSeq] = [Number(json['version']), messages.length];
-    return this.#follow(new Conversation(this.tenant, id, { version, lastSeq, messages, stored }));
+    const first = { version, lastSeq, messages, stored, hasSummaries: state.hasSummaries };
+    return this.#follow(new Conversation(this.tenant, id, first));
   }
 
   async deleteAndUndelete(chat: Conversation): Promise<void> {
@@ -87,8 +106,8 @@ export class Writer extends Client {
   async eraseMessage(chat: Conversation, seq: number): Promise<void> {
     const stored = await this.#erase(chat, (entry) => entry.seq === seq);
     const messages = chat.state.messages.filter((entry) => entry.seq !== seq);
-    const path = `${chat.path}/messages/${seq}?erase=true&if_version=${chat.state.version}`;
-    await this.#write(chat, ['DELETE', path], { messages, stored });
+    const path = `${chat.path}/messages/${seq}?erase=true&if_version=`;
+    await this.#writeIf(chat, (version) => ['DELETE', path + version], { messages, stored });
   }
 
   async keepId(chat: Conversation): Promise<void> {
@@ -124,7 +143,7 @@ export class Writer extends Client {
 
   /** Sends an edit that must be refused, with a file that the conversation does not have. */
   async refusedEdit(chat: Conversation, erased?: Marker): Promise<void> {
-    const marker = erased ?? this.marker(true);
+    const marker = erased ?? this.marker(chat, true);
     // The Raft log may have the text of a refused write, unless it was erased.
     if (erased === undefined) marker.excused.add(chat);
     chat.markers.add(marker);
@@ -166,10 +185,27 @@ export class Writer extends Client {
     const isRepeated = this.doubts > doubts;
     // Without a key, the repetition of an applied write meets the version that it made.
     const isApplied = status < 300 || (isRepeated && !key && json['error'] === 'conflict');
-    const isRight = isApplied && (json['version'] ?? json['found'] ?? version) === version;
+    const made = Number(json['version'] ?? json['found'] ?? version);
+    const isRight = isApplied && hasVersion(chat.state, made);
     const problem = `${method} ${path} of ${this.tenant} should make v${version}`;
     assert.ok(isRight, `write lost or repeated: ${problem}, and is answered ${status} ${text}`);
-    chat.acknowledge();
+    chat.acknowledge(made);
+  }
+
+  /** For a write with `if_version`. After a late summary, it is sent again with the new version. */
+  async #writeIf(chat: Conversation, at: (version: number) => Request, change: Partial<State>) {
+    let { version } = chat.state;
+    if (!chat.state.hasSummaries) return this.#write(chat, at(version), change);
+    chat.propose({ version: version + 1, ...change });
+    for (;;) {
+      const { status, json } = await this.send(at(version), 200, 202, 409);
+      if (status !== 409) return chat.acknowledge(version + 1);
+      assert.equal(json['error'], 'conflict');
+      // The log tells whether a summary has raised the version, or an earlier attempt.
+      const log = await checkRead(this, chat, 'log');
+      if (showsLog(log, chat.state)) return chat.acknowledge(version + 1);
+      version = Number(log['version']);
+    }
   }
 
   /** For a write that has neither a key nor `if_version`. */
