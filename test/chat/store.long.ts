@@ -130,6 +130,38 @@ describe('a tool loop over its budget', { concurrency: true }, () => {
     await assertStored('loop', 'q1 a1');
   });
 
+  test('keeps what prepareStep has added while the window loses nothing', async () => {
+    const options = { ...loop('loop-own'), settings: { budget: 4000 }, cache: '5m' } as const;
+    const found = { role: 'user', content: 'Found by search' } as const;
+    await answered({
+      ...options,
+      prepareStep: ({ stepNumber, messages }) =>
+        stepNumber === 0 ? { messages: [...messages, found] } : {},
+    });
+    assert.ok((await client.context('loop-own').info()).version > 2, 'there was a checkpoint');
+    const prompt = options.model.doStreamCalls.at(-1)?.prompt;
+    assert.deepEqual(pagesIn(prompt), ALL);
+    assert.match(JSON.stringify(prompt), /Found by search/);
+  });
+
+  test('gets the summaries that compactWith writes between its steps', async () => {
+    const options = loop('loop-summary');
+    const summarise = (piece: object) => `page-${pagesIn(piece).join('. page-')}.`;
+    await answered({
+      ...options,
+      settings: { budget: 1500, policy: { strategy: 'summary' } },
+      prepareStep: () =>
+        client
+          .context(options.id)
+          .compactWith(summarise)
+          .then(() => ({})),
+    });
+    const prompt = options.model.doStreamCalls.at(-1)?.prompt;
+    assert.match(JSON.stringify(prompt), /Summary of the conversation so far: page-1\./);
+    assert.deepEqual(pagesIn(prompt), ALL);
+    await assertStored(options.id, 'q1 a1');
+  });
+
   test('writes the answer once if there is room', async () => {
     await answered({ ...loop('loop-room'), settings: { budget: 32_000 } });
     assert.equal((await client.context('loop-room').info()).version, 2);

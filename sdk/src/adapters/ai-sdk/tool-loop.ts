@@ -2,8 +2,9 @@
  * Keeps the steps of a tool loop within the budget. Before a step that may not fit, the answer so
  * far is saved as a checkpoint, and the step gets the store's window. Other steps cost no request.
  */
-import type { PrepareStepFunction, ToolSet, UIMessageChunk } from 'ai';
+import type { ModelMessage, PrepareStepFunction, ToolSet, UIMessageChunk } from 'ai';
 import type { ProviderWindow } from '../../client/types.ts';
+import { sortedJson } from '../history.ts';
 import type { Prompt } from './cache-marks.ts';
 
 type Prepare = PrepareStepFunction<ToolSet>;
@@ -24,30 +25,49 @@ interface Loop {
 export function watchLoop({ window, chunks, checkpoint, promptOf, prepareStep: own }: Loop) {
   /** Response messages that `window` accounts for. */
   let savedCount = 0;
+  /** The messages of `window`, after a checkpoint. */
+  let saved: readonly ModelMessage[] | undefined;
+  let hasOwnMessages = false;
   let wake = (): void => undefined;
 
   async function refit(step: Step): Promise<Partial<Pick<Step, 'messages' | 'instructions'>>> {
-    if (surelyFits(window, step.responseMessages.slice(savedCount))) return {};
+    const added = step.responseMessages.slice(savedCount);
+    if (surelyFits(window, added)) return {};
     while (!hasAllBefore(step, chunks)) await new Promise<void>((resolve) => (wake = resolve));
     const next = await checkpoint();
     if (next === null) return {};
     const { messages, instructions } = await promptOf(next);
     // Instructions that the application's prepareStep has set stay as long as they can.
     const isSame = JSON.stringify(next.system) === JSON.stringify(window.system);
-    [window, savedCount] = [next, step.responseMessages.length];
+    // So do its messages.
+    const uncut = [...(saved ?? step.initialMessages), ...added];
+    const keepsOwn = hasOwnMessages && contentOf(messages) === contentOf(uncut);
+    [window, saved, savedCount] = [next, messages, step.responseMessages.length];
     // The chunks of these come only after this call.
-    messages.push(...(step.experimental_steeringMessages ?? []));
-    return isSame ? { messages } : { messages, instructions };
+    const steering = step.experimental_steeringMessages ?? [];
+    return {
+      ...(!keepsOwn && { messages: [...messages, ...steering] }),
+      ...(!isSame && { instructions }),
+    };
   }
 
   const prepareStep: Prepare = async (step) => {
     const fitted = await refit(step);
     const given = await own?.({ ...step, ...fitted });
     const instructions = given?.instructions ?? given?.system ?? fitted.instructions;
+    hasOwnMessages ||= given?.messages !== undefined;
     const messages = given?.messages ?? fitted.messages;
     return { ...given, ...(messages && { messages }), ...(instructions && { instructions }) };
   };
   return { prepareStep, onChunk: () => wake() };
+}
+
+/** Without options, which have the cache marks. */
+function contentOf(messages: readonly ModelMessage[]): string {
+  const parts = messages.flatMap<object>(({ content }) =>
+    typeof content === 'string' ? { type: 'text', text: content } : content,
+  );
+  return sortedJson(parts.map((part) => ({ ...part, providerOptions: undefined })));
 }
 
 /** A token has at least one byte. Only the store knows the size of a file in a result. */
