@@ -6,7 +6,7 @@ import type {
 import type { Context } from './client/context.ts';
 import { contextOf, isWhole, usesWindow, type ConversationByContext, type ConversationById } from './adapters/conversation.ts';
 import { hasCode } from './client/errors.ts';
-import { ifExists, LAYOUT, layoutOf, readHistory, sortedJson, textOf, type HistoryMessage, type Item, type ItemPart } from './adapters/history.ts';
+import { ifExists, LAYOUT, layoutOf, readHistory, retryRaces, sortedJson, textOf, type HistoryMessage, type Item, type ItemPart } from './adapters/history.ts';
 import { RunBill, type Names } from './adapters/openai-agents/run-bill.ts';
 import { saveRest } from './adapters/oversize.ts';
 import type { UsageOptions } from './adapters/usage.ts';
@@ -140,8 +140,12 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   }
 
   /** Called by the runner when a guardrail blocks an output. Can be repeated with the same `operationId`, until the session is emptied. */
-  async applyHistoryTransaction({ operationId, transaction }: SessionHistoryTransactionArgs, runContext?: RunContext): Promise<void> {
+  async applyHistoryTransaction(args: SessionHistoryTransactionArgs, runContext?: RunContext): Promise<void> {
     this.#bill?.follow(runContext?.usage);
+    await retryRaces(() => this.#apply(args));
+  }
+
+  async #apply({ operationId, transaction }: SessionHistoryTransactionArgs): Promise<void> {
     const { version, last_seq } = await ifExists<{ version: number; last_seq: number }>(() => this.#context.info(), { version: 0, last_seq: 0 });
     // Keys outlive `clearSession`, so they name the history that they belong to.
     const start = last_seq === 0 ? 1 : ((await historyStart(this.#context)) ?? last_seq + 1);
@@ -159,9 +163,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
       // The store looks for the key before it compares the version.
       await saveRest(added, (rest) => this.#context.rewind(messages[kept - 1]?.seq ?? 0, rest, { ...options, if_version: isExpected ? version : NEVER }));
     } catch (error) {
-      // A summary raises the version, and leaves the items as they were.
-      if (hasCode(error, 'conflict') && isExpected) return this.applyHistoryTransaction({ operationId, transaction });
-      if (hasCode(error, 'conflict')) throw new Error(`The last items of session ${this.#context.id} are no longer those that the run has stored. Start a new run from the session.`, { cause: error });
+      // Other conflicts are races: a summary raises the version, and leaves the items as they were.
+      if (hasCode(error, 'conflict') && !isExpected) throw new Error(`The last items of session ${this.#context.id} are no longer those that the run has stored. Start a new run from the session.`, { cause: error });
       const isRepeated = hasCode(error, 'idempotency_conflict') && sortedJson(await this.getItems(Infinity)).includes(sortedJson(replacement).slice(1, -1));
       if (!isRepeated) throw error;
     }
