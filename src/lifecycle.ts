@@ -8,7 +8,7 @@ import { loadEnvironment, placedMessage, type Environment } from './config/envir
 import type { Settings } from './config/setting-options.ts';
 import { ConfigError, isOpen, loadConfig } from './config/config.ts';
 import type { Config } from './config/config.ts';
-import { PROGRAM_VERSION } from './base/constants.ts';
+import { MODEL_ANSWERS_MS, PROGRAM_VERSION } from './base/constants.ts';
 import { StartError } from './base/errors.ts';
 import { createLogger } from './telemetry/log.ts';
 import type { Logger, NodeLogger } from './telemetry/log.ts';
@@ -110,7 +110,8 @@ class Runner {
     if (this.stopping) return;
     this.stopping = true;
     this.logger.info({ type: 'stopping', signal }, 'stopping');
-    setTimeout(() => this.fail(new Error(`the node did not stop within ${STOP_MS} ms`), 'stop_timeout'), STOP_MS).unref();
+    const ms = STOP_MS + (this.config.upstream === null ? 0 : MODEL_ANSWERS_MS);
+    setTimeout(() => this.fail(new Error(`the node did not stop within ${ms} ms`), 'stop_timeout'), ms).unref();
     if (this.node === null) process.exit(0);
     this.node.close().then(
       () => {

@@ -106,7 +106,7 @@ export class Node {
 
   private async stopAll(): Promise<void> {
     const { app, cluster } = this;
-    const { streams, connections, ingest, longReads, backups, webhook, summaries, erasure, expiry, archive, authenticator, audit } = this.services;
+    const { streams, connections, ingest, longReads, backups, webhook, summaries, gateway, erasure, expiry, archive, authenticator, audit } = this.services;
     const { storage, tls, traces } = this.base;
     // Clients reconnect to other nodes while this node transfers its leaderships.
     const streamsClosed = streams.close();
@@ -122,6 +122,7 @@ export class Node {
       handOver: () => cluster.handOver(),
       // Resolves only once the links of peers are closed, which running requests still need.
       closeListener: () => (serverClosed = app.close()),
+      finishAnswers: async () => gateway?.close(),
       closeIdle: () => connections.closeIdle(),
       isBusy: () => connections.open > 0 || cluster.isBusy,
       answerWaiting: () => {
@@ -237,6 +238,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archive?.reader ?? null, logger });
   const expiry = new Expiry({ host, storage, router, logger, now });
   const summaries = models && config.upstream && models.openSummaries(config.upstream, { store, leads, logger, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) });
+  const gateway = models && config.upstream && models.openGateway(config.upstream, { store, logger, depthMax: config.depthMax });
   const jobs = () => [archive?.flushes.job.report() ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
   machine.subscribe({ draftRenewed: (context, draft) => expiry.renewDraft(context, draft) });
@@ -277,7 +279,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, erasure, expiry };
+  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, erasure, expiry };
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
@@ -306,6 +308,7 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
     authenticator,
     audit,
     ingest: services.ingest,
+    gateway: services.gateway,
   });
   const peers = await buildPeerApp({
     serverFactory: (handler) => cluster.door.createServer(handler),

@@ -36,3 +36,6 @@ export const PEER_PROTOCOL = 'fastpaca-peer';
 
 /** Version of this program. */
 export const PROGRAM_VERSION = manifest.version;
+
+/** Time that a stopping node gives the gateway's answers. */
+export const MODEL_ANSWERS_MS = 45_000;

@@ -29,6 +29,8 @@ export const ERROR_STATUS = {
   archive_unavailable: 503,
   issuer_unavailable: 503,
   read_only: 503,
+  upstream_failed: 502,
+  upstream_timeout: 504,
   internal: 500,
 } as const;
 

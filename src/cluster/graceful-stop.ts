@@ -21,6 +21,8 @@ interface StoppingNode {
   readonly handOver: () => number;
   /** Stops listening. */
   readonly closeListener: () => void;
+  /** Resolves once the answers of models are stored. That time counts towards no limit here. */
+  readonly finishAnswers: () => Promise<void>;
   /** Closes connections that carry no request. */
   readonly closeIdle: () => void;
   /** True while a client waits for an answer of this node, or another node for one that this one leads to. */
@@ -31,7 +33,7 @@ interface StoppingNode {
 
 /** Resolves when all requests are answered, within REQUESTS_MS and LAST_ANSWERS_MS. */
 export async function stopServing(node: StoppingNode): Promise<void> {
-  const started = performance.now();
+  let started = performance.now();
   const past = (ms: number) => performance.now() - started >= ms;
   node.announce();
   // Repeated: a link that breaks meanwhile may make this node a leader again.
@@ -40,6 +42,9 @@ export async function stopServing(node: StoppingNode): Promise<void> {
     return past(HANDOVER_MS) || (led === 0 && (node.isAlone || past(NOTICE_MS)));
   });
   node.closeListener();
+  const spent = performance.now() - started;
+  await node.finishAnswers();
+  started = performance.now() - spent;
   await repeat(() => {
     node.handOver();
     node.closeIdle();

@@ -107,8 +107,10 @@ export const VARIABLES = {
   FASTPACA_TLS_CLIENT_AUTH: { defaultText: 'none', meaning: 'Whether clients need a certificate from FASTPACA_TLS_CA: none or require. /health never needs one.' },
   FASTPACA_COMPACTION_WEBHOOK: { defaultText: '', meaning: 'http or https URL that gets a POST when a window needs compaction. Unset: none.', isSecret: true },
   FASTPACA_COMPACTION_WEBHOOK_SECRET: { defaultText: '', meaning: 'Key that signs webhook calls, 16 characters or more. Required with the webhook.', isSecret: true, refuseEmpty: true },
-  FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1. It writes summaries. Unset: the node calls no model.", isSecret: true },
+  FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1. It writes summaries and answers the gateway. Unset: the node calls no model.", isSecret: true },
   FASTPACA_UPSTREAM_KEY: { defaultText: '', meaning: 'Key of the upstream. A node that has it, and no keys of its own, starts only on loopback.', isSecret: true, refuseEmpty: true },
+  FASTPACA_UPSTREAM_TIMEOUT_MS: { defaultText: '600000', meaning: 'Longest silence of the upstream. A call of the gateway may last six times as long.' },
+  FASTPACA_GATEWAY_CALLS: { defaultText: '2048', meaning: 'Calls of the gateway that this node has under way at once. One client or tenant gets half.' },
   FASTPACA_SUMMARY_MODEL: { defaultText: '', meaning: "Model that writes summaries. Unset: each context's model, or else the upstream's only one." },
   FASTPACA_SUMMARY_CONCURRENCY: { defaultText: '8', meaning: 'Calls for summaries that this node has under way at once.' },
 } as const satisfies Readonly<Record<string, Variable>>;
@@ -270,10 +272,12 @@ function upstreamConfig(from: Reader) {
   const key = from.optional('FASTPACA_UPSTREAM_KEY', /^(?!["'])[!-~]+$/, 'visible ASCII characters without spaces');
   const summaryModel = from.optional('FASTPACA_SUMMARY_MODEL', /^(?!["'])[!-~]{1,256}$/, 'the name of a model, without spaces');
   const summaryConcurrency = from.integer('FASTPACA_SUMMARY_CONCURRENCY', 1, 1024);
+  const timeoutMs = from.integer('FASTPACA_UPSTREAM_TIMEOUT_MS', 100, 86_400_000);
+  const callsMax = from.integer('FASTPACA_GATEWAY_CALLS', 1, 100_000);
   if (url === null && (key ?? summaryModel) !== null) throw missing('FASTPACA_UPSTREAM_URL', key === null ? 'FASTPACA_SUMMARY_MODEL' : 'FASTPACA_UPSTREAM_KEY');
   if (url === null) return null;
   if (!URL.canParse(url) || new URL(url).username !== '' || new URL(url).password !== '') throw from.bad('FASTPACA_UPSTREAM_URL', allowed);
-  return Object.freeze({ url, key, summaryModel, summaryConcurrency });
+  return Object.freeze({ url, key, summaryModel, summaryConcurrency, timeoutMs, callsMax });
 }
 
 function webhookConfig(from: Reader): { readonly url: string; readonly secret: string } | null {

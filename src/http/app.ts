@@ -24,6 +24,7 @@ import { answerClientError, sendError, unknownCall } from './error-answers.ts';
 import { acceptOnlyJson, LargeAnswers, limitBodies } from './hooks/memory-limits.ts';
 import { mountFindRoutes } from './routes/find-routes.ts';
 import { mountForkRoutes } from './routes/fork-routes.ts';
+import { mountGatewayRoutes, withContextInPath } from './routes/gateway-routes.ts';
 import { nameLeaders, type Leaders } from './hooks/leader-headers.ts';
 import { mountMcpRoutes } from './routes/mcp-routes.ts';
 import { mountMessageRoutes } from './routes/message-routes.ts';
@@ -118,11 +119,11 @@ function mountApi(api: FastifyInstance, deps: AppDeps): void {
   if (deps.leaders !== undefined) nameLeaders(api, deps.leaders);
   const limits = { bodyBytesMax: config.bodyBytesMax, waitMs: config.requestTimeoutMs, clientOf };
   limitBodies(api, limits);
-  const routeDeps: ApiRouteDeps = { ...deps, clientOf, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
+  const routeDeps: ApiRouteDeps = { ...deps, clientOf, record, sender: new Sender(deps.metrics), answers: new LargeAnswers(limits) };
   mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
   api.register(async (v1) => {
     const typed = v1.withTypeProvider<SchemaTypes>();
-    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountAccessRoutes, mountClusterRoutes]) mount(typed, routeDeps);
+    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes]) mount(typed, routeDeps);
     streams?.mount(v1, record);
   }, { prefix: '/v1' });
 }
@@ -151,7 +152,7 @@ function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connecti
     forceCloseConnections: 'idle',
     // No id is longer, so one that is too long is refused as an id and not as an unknown path.
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
-    rewriteUrl: encodeConversationId,
+    rewriteUrl: (request) => encodeConversationId({ url: withContextInPath(request) }),
     frameworkErrors: onError,
     clientErrorHandler: answerClientError,
     serverFactory: (handler) => {

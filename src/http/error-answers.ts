@@ -39,9 +39,9 @@ export function sendError(error: unknown, request: FastifyRequest, reply: Fastif
   reply.code(answer.status).header('content-type', JSON_TYPE).send(Buffer.from(textOf(answer, request.url)));
 }
 
-/** Errors of the Conversations API have the form that OpenAI's packages read. */
+/** Errors of the Conversations API and of the gateway have the form that OpenAI's packages read. */
 export function hasOpenAiErrors(url: string): boolean {
-  return /^\/v1\/conversations(?:[/?]|$)/.test(url);
+  return /^\/v1\/(?:conversations|(?:contexts\/[^/?]+\/)?(?:chat\/completions|responses|models|embeddings))(?:[/?]|$)/.test(url);
 }
 
 function textOf(error: ApiError, url = ''): string {

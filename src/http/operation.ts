@@ -10,11 +10,13 @@ import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, shorten, type Schema, type ValueOf } from '../base/validation.ts';
 import { SETTINGS_BODY_BYTES_MAX } from '../ingest/index.ts';
 import type { BillApi, ExportApi, ListingApi, ReadAnswer, RecallApi, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
+import type { Gateway } from '../models/index.ts';
 import type { Config } from '../config/config.ts';
 import type { ErrorCode } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { JSON_TYPE } from './error-answers.ts';
+import type { Recorder } from './hooks/audit-hook.ts';
 import { limitStalls, type LargeAnswers } from './hooks/memory-limits.ts';
 import type { DeclaredCall } from './hooks/rights.ts';
 
@@ -171,12 +173,16 @@ export interface RouteDeps {
   readonly metrics: Metrics;
   readonly config: Config;
   readonly logger: Logger;
+  /** Absent without an upstream. */
+  readonly gateway?: Gateway | null;
 }
 
 /** Dependencies of routes behind the hooks of the API. */
 export interface ApiRouteDeps extends RouteDeps {
   readonly sender: Sender;
   readonly answers: LargeAnswers;
+  /** Audits an answer that passes no hook. */
+  readonly record: Recorder | undefined;
   /** Name of the client that sent a request. */
   readonly clientOf: (request: Pick<FastifyRequest, 'grant' | 'failure' | 'ip'>) => string;
 }

@@ -1,11 +1,11 @@
 /** Has the upstream write one piece of a summary, and learns how much its model takes. */
 import { randomUUID } from 'node:crypto';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { ApiError } from '../base/errors.ts';
 import type { JsonObject } from '../base/json.ts';
 import { LruCache } from '../base/lru-cache.ts';
-import { headOf, partText, readReport, SUMMARY_PREFIX } from '../service/index.ts';
+import { headOf, partText, SUMMARY_PREFIX } from '../service/index.ts';
 import type { ContextService, Piece } from '../service/index.ts';
+import { billCall } from './bill.ts';
+import { persist } from './persist.ts';
 import { UpstreamError, type Upstream } from './upstream.ts';
 
 /** Bounds of a call in counted tokens. Half is for new messages, and a quarter for each summary. */
@@ -20,9 +20,6 @@ const THINKING_TOKENS_MAX = 8192;
 const WORDS_PER_TOKEN = 0.6;
 /** Ollama silently drops the start of a prompt that is too long, and counts only the rest. */
 const READ_TOKENS_MIN = 1024;
-/** A text that was paid for outlasts the election of a leader. */
-const STORE_ATTEMPTS = 5;
-const STORE_PAUSE_MS = 1000;
 /** Values of finish_reason after which the text is a fragment. It would replace the whole summary. */
 const BROKEN_OFF = ['content_filter', 'error', 'abort', 'insufficient_system_resource'];
 /** Some templates open the thoughts in the prompt. A tag within a line may be a quotation. */
@@ -106,7 +103,11 @@ export class Summariser {
       if (!error.isOutage) error.message += ` (model ${model})`;
       throw error;
     }
-    await this.#bill(context, model, answer);
+    await billCall(this.#options, context, answer, {
+      id: `summary-${randomUUID()}`,
+      model,
+      isAside: true,
+    });
     const read = answer.usage?.prompt_tokens ?? 0;
     if (read >= READ_TOKENS_MIN && read < Math.min(piece.tokens / 2, chars / 8)) return shrink();
     const { text, reason, isCutOff, lacksRoom } = textOf(answer);
@@ -131,22 +132,6 @@ export class Summariser {
     const [only, other] = Array.isArray(data) ? data : [];
     if (typeof only?.id === 'string' && other === undefined) return only.id;
     throw new Error('a context has no model: set its model, or FASTPACA_SUMMARY_MODEL');
-  }
-
-  async #bill(context: string, asked: string, answer: JsonObject): Promise<void> {
-    const { upstream, store } = this.#options;
-    const text = (name: string) => (typeof answer[name] === 'string' ? answer[name] : null);
-    const call = {
-      id: `summary-${randomUUID()}`,
-      provider: upstream.url,
-      model: text('model') || asked,
-      service_tier: text('service_tier'),
-    };
-    // A usage that cannot be read leaves the call unmeasured.
-    const report = await readReport({ ...call, usage: Object(answer['usage']) }, true).catch(() =>
-      readReport(call, true),
-    );
-    await persist(() => store.usage(context, report));
   }
 }
 
@@ -193,17 +178,4 @@ function textOf({ choices, usage }: Completion) {
 
 function failure(model: string, fact: string): Error {
   return new Error(`the model ${model} ${fact}: set FASTPACA_SUMMARY_MODEL to another one`);
-}
-
-/** Repeats a write that changes nothing the second time. */
-async function persist(write: () => Promise<unknown>): Promise<unknown> {
-  for (let attempt = 1; ; attempt++) {
-    try {
-      return await write();
-    } catch (error) {
-      const isPassing = error instanceof ApiError && error.status >= 429;
-      if (!isPassing || attempt === STORE_ATTEMPTS) throw error;
-      await sleep(STORE_PAUSE_MS, null, { ref: false });
-    }
-  }
 }

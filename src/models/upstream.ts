@@ -1,10 +1,10 @@
 /** Client of the operator's model server, which has OpenAI's API. */
-import { Agent, request } from 'undici';
-import { isObject, type JsonObject } from '../base/json.ts';
+import { Agent, request, type Dispatcher } from 'undici';
+import { ApiError } from '../base/errors.ts';
+import { isObject, parseOr, type JsonObject } from '../base/json.ts';
 
-/** A model on a CPU may take minutes for one answer. */
-const CALL_MS_MAX = 600_000;
-const ANSWER_BYTES_MAX = 8 * 1024 * 1024;
+/** A stream has about 300 bytes for each token. */
+const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** No two servers word this refusal alike. */
 const CONTEXT_FULL = /context.{0,20}(?:length|size|window)|request too large/i;
@@ -24,6 +24,10 @@ export class UpstreamError extends Error {
     this.#body = body;
   }
 
+  match(pattern: RegExp): RegExpExecArray | null {
+    return pattern.exec(this.#body);
+  }
+
   mentions(pattern: RegExp): boolean {
     return pattern.test(this.#body);
   }
@@ -40,18 +44,47 @@ export class UpstreamError extends Error {
   }
 }
 
+export interface UpstreamAnswer {
+  readonly status: number;
+  readonly headers: Dispatcher.ResponseData['headers'];
+  /** Unread, unless the answer is an error. */
+  readonly body: Dispatcher.ResponseData['body'];
+  /** The body of an error, without the key. */
+  readonly text: string;
+  readonly error: UpstreamError | null;
+}
+
+interface Sending {
+  /** Null: a GET. */
+  readonly body: Buffer | string | null;
+  readonly credentials?: Readonly<Record<string, string>>;
+  readonly signal: AbortSignal;
+}
+
 export class Upstream {
   readonly url: string;
+  /** The longest silence. */
+  readonly timeoutMs: number;
   readonly #key: string | null;
-  readonly #agent = new Agent({
-    headersTimeout: CALL_MS_MAX,
-    bodyTimeout: CALL_MS_MAX,
-    maxResponseSize: ANSWER_BYTES_MAX,
-  });
+  readonly #agent: Agent;
 
-  constructor({ url, key }: { readonly url: string; readonly key: string | null }) {
+  constructor({
+    url,
+    key,
+    timeoutMs,
+  }: {
+    readonly url: string;
+    readonly key: string | null;
+    readonly timeoutMs: number;
+  }) {
     this.url = url;
+    this.timeoutMs = timeoutMs;
     this.#key = key;
+    this.#agent = new Agent({
+      headersTimeout: timeoutMs,
+      bodyTimeout: timeoutMs,
+      maxResponseSize: ANSWER_BYTES_MAX,
+    });
   }
 
   /** Ends the calls that are under way. */
@@ -60,42 +93,77 @@ export class Upstream {
   }
 
   /** A GET without `json`. Throws UpstreamError. */
-  async call(path: string, json?: object): Promise<JsonObject> {
-    const url = new URL(this.url);
-    url.pathname = url.pathname.replace(/\/*$/, path);
-    const { status, retryAfter, body } = await this.#send(url, json).catch((error) => {
-      const cause = typeof error?.code === 'string' ? error.code : error?.name;
-      throw new UpstreamError(
-        `the upstream did not answer (${cause}): check FASTPACA_UPSTREAM_URL`,
+  async call(path: string, json?: object, ms = this.timeoutMs): Promise<JsonObject> {
+    const sending = {
+      body: json === undefined ? null : JSON.stringify(json),
+      signal: AbortSignal.timeout(ms),
+    };
+    const text = await this.open(path, sending)
+      .then(async ({ error, body }) => error ?? body.text())
+      .catch(
+        (error: unknown) =>
+          new UpstreamError(
+            `the upstream did not answer (${causeOf(error)}): check FASTPACA_UPSTREAM_URL`,
+          ),
       );
-    });
-    if (status >= 300) {
-      const message = `the upstream answered ${status}${adviceFor(status)}`;
-      throw new UpstreamError(message, { status, body, retryAfterMs: delayOf(retryAfter) });
-    }
-    try {
-      const answer: unknown = JSON.parse(body);
-      if (isObject(answer)) return answer;
-    } catch {
-      // The error of the parser would quote the body.
-    }
+    if (text instanceof UpstreamError) throw text;
+    const answer = parseOr(text, null);
+    if (isObject(answer)) return answer;
     throw new UpstreamError('the upstream answered without JSON: check FASTPACA_UPSTREAM_URL');
   }
 
-  async #send(url: URL, json: object | undefined) {
-    const answer = await request(url, {
-      method: json === undefined ? 'GET' : 'POST',
+  /** Resolves with the headers of the answer. Throws the errors of undici. */
+  async open(path: string, { body, credentials, signal }: Sending): Promise<UpstreamAnswer> {
+    const url = new URL(this.url);
+    url.pathname = url.pathname.replace(/\/*$/, path);
+    const key = this.#key;
+    const { statusCode: status, ...answer } = await request(url, {
+      method: body === null ? 'GET' : 'POST',
       headers: {
         'content-type': 'application/json',
-        ...(this.#key !== null && { authorization: `Bearer ${this.#key}` }),
+        ...credentials,
+        ...(key !== null && { authorization: `Bearer ${key}` }),
       },
-      body: json === undefined ? null : JSON.stringify(json),
+      body,
       dispatcher: this.#agent,
-      signal: AbortSignal.timeout(CALL_MS_MAX),
+      signal,
     });
-    const retryAfter = String(answer.headers['retry-after']);
-    return { status: answer.statusCode, retryAfter, body: await answer.body.text() };
+    if (status < 300) return { ...answer, status, text: '', error: null };
+    const given = await answer.body.text();
+    const text = key === null ? given : given.replaceAll(key, '***');
+    const retryAfterMs = delayOf(String(answer.headers['retry-after']));
+    const error = new UpstreamError(`the upstream answered ${status}${adviceFor(status)}`, {
+      status,
+      body: text,
+      retryAfterMs,
+    });
+    return { ...answer, status, text, error };
   }
+}
+
+/** The error for a program whose call of the upstream has failed. */
+export function failureOf(error: unknown, signal: AbortSignal): ApiError {
+  if (signal.aborted) return signal.reason;
+  const cause = causeOf(error);
+  if (/^UND_ERR_(?:HEADERS|BODY)_TIMEOUT$/.test(cause)) {
+    return new ApiError(
+      'upstream_timeout',
+      'The upstream was silent for longer than FASTPACA_UPSTREAM_TIMEOUT_MS.',
+    );
+  }
+  const isEndless = cause === 'UND_ERR_RES_EXCEEDED_MAX_SIZE';
+  return new ApiError(
+    'upstream_failed',
+    isEndless
+      ? `The upstream's answer has more than ${ANSWER_BYTES_MAX} bytes.`
+      : `The connection to the upstream failed (${cause}).`,
+  );
+}
+
+/** Not the message, which may have the URL. */
+function causeOf(error: unknown): string {
+  const { code, name } = Object(error);
+  return typeof code === 'string' ? code : String(name);
 }
 
 function adviceFor(status: number): string {

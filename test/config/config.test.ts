@@ -160,10 +160,11 @@ test('TLS needs a certificate and its key; an authority or certificates of clien
 test('the upstream needs a URL, and no error repeats its key or query', () => {
   const url = 'https://models.example/v1?key=hunter2';
   const env = { FASTPACA_UPSTREAM_URL: url, FASTPACA_API_KEY: SECRET };
+  const limits = { timeoutMs: 600_000, callsMax: 2048 };
   assert.equal(loadConfig({ FASTPACA_UPSTREAM_URL: '' }).upstream, null);
-  assert.deepEqual(loadConfig(env).upstream, { url, key: null, summaryModel: null, summaryConcurrency: 8 });
+  assert.deepEqual(loadConfig(env).upstream, { url, key: null, summaryModel: null, summaryConcurrency: 8, ...limits });
   const all = { ...env, FASTPACA_UPSTREAM_KEY: 'hunter2', FASTPACA_SUMMARY_MODEL: 'org/small:8b', FASTPACA_SUMMARY_CONCURRENCY: '1' };
-  assert.deepEqual(loadConfig(all).upstream, { url, key: 'hunter2', summaryModel: 'org/small:8b', summaryConcurrency: 1 });
+  assert.deepEqual(loadConfig(all).upstream, { url, key: 'hunter2', summaryModel: 'org/small:8b', summaryConcurrency: 1, ...limits });
   const bad = {
     FASTPACA_UPSTREAM_URL: ['', 'models.example?key=hunter2', 'https://me:hunter2@models.example', 'http://[?key=hunter2', `"${url}"`],
     FASTPACA_UPSTREAM_KEY: ['', 'Bearer hunter2', '"hunter2"'],

@@ -11,6 +11,8 @@
  */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
+import type { Gateway } from '../../src/models/index.ts';
+import type { ContextService } from '../../src/service/index.ts';
 import { isDeepStrictEqual } from 'node:util';
 import type { FastifyInstance } from 'fastify';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
@@ -94,7 +96,11 @@ export async function play(app: FastifyInstance, id: string, table: string, head
 }
 
 /** One node with all groups, until the tests of the file have ended. */
-export async function startApi({ env = {}, prices = new Map() as OwnPrices } = {}) {
+export async function startApi({
+  env = {},
+  prices = new Map() as OwnPrices,
+  gatewayOver = (_store: ContextService): Gateway | null => null,
+} = {}) {
   const groups = Array.from({ length: 256 }, (_, group) => group);
   const timeoutMs = 60_000;
   const mesh = await Mesh.start(1, { groups, timeoutMs, now: () => clock.now });
@@ -123,6 +129,7 @@ export async function startApi({ env = {}, prices = new Map() as OwnPrices } = {
       store,
       listing: new Listing({ rows, recent, router, network, timeoutMs }),
       bill,
+      gateway: gatewayOver(store),
       tenants: new Tenants({ rows, router, network, timeoutMs, purge: (id) => store.purge(id) }),
       exports: messageExporter((...query) => store.slice(...query), store.attachments),
       leaders: { self: node.name, leaderOf: (group) => (group === 0 ? null : `of-${group}`) },

@@ -251,7 +251,9 @@ table('bounded', 'drafts are accepted up to their limits')(`
   POST ~/drafts/a%20b {offset: 0, chunks: [1]} => 400 path: draft
   POST ~/drafts/a/finish {message: {role: user, content: "${'a '.repeat(33_000)}"}} => 201
   ${'POST ~/drafts => 201\nDELETE ~/drafts/$draft => 204\n'.repeat(255)}
-  POST ~/drafts => 429 error: overloaded
+  POST ~/drafts/a/stop => 409 reason: finished
+  POST ~/drafts => 201
+  POST ~/drafts/a/stop => 404 error: draft_not_found
 `);
 
 test('drafts and contexts expire after their last write, and an ended draft is kept for a minute', async (t) => {

@@ -11,7 +11,7 @@ export interface components {
          */
         Error: {
             /** @enum {string} */
-            error: "invalid_request" | "invalid_context_id" | "invalid_json" | "unauthorized" | "forbidden" | "context_not_found" | "draft_not_found" | "not_found" | "message_not_found" | "conflict" | "message_exists" | "context_exists" | "context_tombstoned" | "context_purged" | "idempotency_conflict" | "claim_held" | "draft_ended" | "archive_off" | "would_lose_quorum" | "payload_too_large" | "unsupported_media_type" | "rate_limited" | "overloaded" | "raft_unavailable" | "timeout" | "archive_unavailable" | "issuer_unavailable" | "read_only" | "internal";
+            error: "invalid_request" | "invalid_context_id" | "invalid_json" | "unauthorized" | "forbidden" | "context_not_found" | "draft_not_found" | "not_found" | "message_not_found" | "conflict" | "message_exists" | "context_exists" | "context_tombstoned" | "context_purged" | "idempotency_conflict" | "claim_held" | "draft_ended" | "archive_off" | "would_lose_quorum" | "payload_too_large" | "unsupported_media_type" | "rate_limited" | "overloaded" | "raft_unavailable" | "timeout" | "archive_unavailable" | "issuer_unavailable" | "read_only" | "upstream_failed" | "upstream_timeout" | "internal";
             /** The problem, and what to do. */
             message: string;
             /** The field, parameter or header at fault. */

@@ -6,6 +6,7 @@
 import { append } from './append.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
+import { LIFE_FORMAT } from '../records/context-record.ts';
 import { draftDueAt, encodeChunks, encodeDraft, encodeDrafts, findDraftRow, isDraftId, listDrafts, readDraft, readDraftChunks } from '../records/draft-rows.ts';
 import type { Draft, Drafts } from '../records/draft-rows.ts';
 import { findAnswer } from '../records/idempotency.ts';
@@ -13,7 +14,7 @@ import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import type { Rows, Write } from '../records/tables.ts';
 
-/** Ended drafts that a context keeps; beyond it no draft can be opened. */
+/** Ended drafts that a context keeps; a new draft takes the place of the oldest. */
 const ENDED_MAX = 256;
 /** Chunk rows that one command deletes. */
 export const DRAFT_STEP_ROWS_MAX = 1000;
@@ -23,7 +24,8 @@ export const DRAFT_METADATA_BYTES_MAX = 1024;
 export const DRAFT_TTL_SECONDS_MAX = 86_400;
 const LF = 0x0a;
 
-export function openDraft({ rows, context, stampMs }: Target, command: CommandOf<'draft_open'>): Outcome {
+export function openDraft(target: Target, command: CommandOf<'draft_open'>): Outcome {
+  const { rows, context, stampMs, format } = target;
   const { draft: id, ttlSeconds, metadataText, bytesMax, openMax } = command;
   if (!isDraftId(id) || metadataText.length > DRAFT_METADATA_BYTES_MAX || ttlSeconds < 1 || ttlSeconds > DRAFT_TTL_SECONDS_MAX) return refuse('invalid_command');
   const drafts = listDrafts(rows, context);
@@ -34,9 +36,12 @@ export function openDraft({ rows, context, stampMs }: Target, command: CommandOf
     return answer(isRepeated ? accepted(existing, existing.offset) : { ok: false, code: 'draft_conflict', offset: existing.offset });
   }
   if (drafts.open.length >= openMax) return answer({ ok: false, code: 'too_many_drafts', open: drafts.open.length });
-  if (drafts.ended.length >= ENDED_MAX) return answer({ ok: false, code: 'too_many_drafts', open: 0 });
+  const [oldestId = '', ...newer] = drafts.ended;
+  const oldest = drafts.ended.length < ENDED_MAX ? null : readDraft(rows, context, oldestId);
+  if (oldest !== null && (format < LIFE_FORMAT || oldest.rowCount > DRAFT_STEP_ROWS_MAX)) return answer({ ok: false, code: 'too_many_drafts', open: 0 });
+  const evicted = oldest === null ? [] : deleteRows(target, oldestId, oldest).writes.slice(0, -1);
   const draft: Draft = { state: 'open', offset: 0, rowCount: 0, bytes: 0, bytesMax, ttlSeconds, metadataText, updatedAt: stampMs, isStopped: false, seq: 0, version: 0 };
-  const writes = [draftWrite(context, id, draft), draftsWrite(context, { ...drafts, open: [...drafts.open, id] })];
+  const writes = [...evicted, draftWrite(context, id, draft), draftsWrite(context, { open: [...drafts.open, id], ended: oldest === null ? drafts.ended : newer })];
   return { ...answer(accepted(draft, 0)), writes };
 }
 

@@ -3,7 +3,7 @@
  * /v1/contexts/:id shows the same, with its window.
  */
 import { hash, randomUUID } from 'node:crypto';
-import type { FastifyReply } from 'fastify';
+import type { FastifyReply, FastifyRequest } from 'fastify';
 import { plainId, quotedId, storedId } from '../../contexts/index.ts';
 import { type JsonObject } from '../../base/json.ts';
 import { ID_BYTES_MAX } from '../../base/message-limits.ts';
@@ -34,10 +34,24 @@ const CREATE_BODY = closed({ items: { ...ITEMS, type: ['array', 'null'] }, metad
 const UPDATE_BODY = closed({ metadata: METADATA }, ['metadata']);
 const ITEMS_BODY = closed({ items: { ...ITEMS, minItems: 1 } }, ['items']);
 const CONVERSATION = closed({ id: text, object: { type: 'string', enum: ['conversation'] }, created_at: count, metadata: anyObject });
-const ITEM_LIST = closed({ object: { type: 'string', enum: ['list'] }, data: listOf(anyObject), first_id: { type: ['string', 'null'] }, last_id: { type: ['string', 'null'] }, has_more: { type: 'boolean' } });
+export const ITEM_PAGE = {
+  limit: { type: 'integer', minimum: 1, maximum: ITEMS_MAX, default: ITEMS_DEFAULT, description: 'Items of a page.' },
+  order: { type: 'string', enum: ['asc', 'desc'], default: 'desc', description: 'Newest first, or oldest first.' },
+  after: { type: 'string', description: 'last_id of the previous page.' },
+  ...INCLUDE,
+} as const;
+export const ITEM_LIST = closed({ object: { type: 'string', enum: ['list'] }, data: listOf(anyObject), first_id: { type: ['string', 'null'] }, last_id: { type: ['string', 'null'] }, has_more: { type: 'boolean' } });
 
 interface StoredMessage extends ItemMessage {
   readonly seq: number;
+}
+
+interface ItemQuery {
+  readonly id: string;
+  readonly limit: number;
+  readonly order: 'asc' | 'desc';
+  readonly after: string | null;
+  readonly toSeq: number | null;
 }
 
 interface MessagePage {
@@ -126,13 +140,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
 }
 
 function mountItems(api: Api, deps: ApiRouteDeps): void {
-  const { store, answers, sender, config, clientOf } = deps;
-  const readMessage = async (id: string, item: string): Promise<StoredMessage> => JSON.parse((await store.message(id, nameOf(item), 'linearizable')).body.toString()) as StoredMessage;
-  /** Sends JSON with files in place. */
-  const send = (reply: FastifyReply, id: string, value: JsonObject): FastifyReply => {
-    const answer = { body: toJson(value), appliedIndex: null, mayHaveAttachments: true };
-    return sender.sendRead(reply, answer, store.attachments.render(id, answer, 'inline'));
-  };
+  const { store, sender, config, clientOf } = deps;
 
   const createItems = operation({
     call: { name: 'createItems', rights: ['append'] },
@@ -158,49 +166,22 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
     call: { name: 'listItems', rights: ['read'] },
     summary: 'List the items of a conversation (OpenAI)',
     params: CONTEXT,
-    query: {
-      limit: { type: 'integer', minimum: 1, maximum: ITEMS_MAX, default: ITEMS_DEFAULT, description: 'Items of a page.' },
-      order: { type: 'string', enum: ['asc', 'desc'], default: 'desc', description: 'Newest first, or oldest first.' },
-      after: { type: 'string', description: 'last_id of the previous page.' },
-      ...INCLUDE,
-    },
+    query: ITEM_PAGE,
     success: { 200: ITEM_LIST },
     errors: [...READ_ERRORS, 'message_not_found', 'payload_too_large'],
   });
   api.get('/conversations/:id/items', { schema: listItems }, async (request, reply) => {
     const { id } = request.params;
-    const { limit, order, after } = request.query;
     await readConversation(deps, id);
-    // The first item may be that of `after`, and the last tells whether there are more.
-    const count = limit + 2;
-    const items: Item[] = [];
-    let start = 0;
-    const cursor = after === null ? null : await readMessage(id, after);
-    const afterId = after === null || cursor === null ? undefined : findItem(cursor, after)?.id;
-    let next = cursor?.seq ?? null;
-    // Few messages have no item.
-    do {
-      const seq = next;
-      const { body } = await answers.hold(request, reply, (client) =>
-        order === 'desc'
-          ? store.tail(id, { offset: 0, limit: count, toSeq: seq }, 'linearizable', client)
-          : store.messages(id, { fromSeq: seq ?? 1, toSeq: null, afterVersion: null, limit: count }, 'linearizable', client),
-      );
-      const { messages, next_seq: following = null } = JSON.parse(body.toString()) as MessagePage;
-      const found = messages.flatMap(itemsOf);
-      for (const item of order === 'desc' ? found.reverse() : found) items.push(item);
-      start = after === null ? 0 : items.findIndex((item) => item.id === afterId) + 1;
-      next = order === 'asc' ? following : messages.length === count ? (messages[0]?.seq ?? 1) - 1 || null : null;
-    } while (next !== null && items.length <= start);
-    return send(reply, id, listOfItems(items.slice(start, start + limit), items.length > start + limit || next !== null));
+    return sendItems(request, reply, deps, { id, ...request.query, toSeq: null });
   });
 
   const getItem = operation({ call: { name: 'getItem', rights: ['read'] }, summary: 'Read an item (OpenAI)', params: { ...CONTEXT, ...ITEM }, query: INCLUDE, success: { 200: anyObject }, errors: [...READ_ERRORS, 'message_not_found'] });
   api.get('/conversations/:id/items/:item', { schema: getItem }, async (request, reply) => {
     const { id, item } = request.params;
-    const found = findItem(await readMessage(id, item), item);
+    const found = findItem(await readMessage(deps, id, item), item);
     if (found === undefined) throw new ApiError('message_not_found', `This conversation has no item ${JSON.stringify(item)}. List its items.`);
-    return send(reply, id, found);
+    return send(deps, reply, id, found);
   });
 
   const deleteItem = operation({
@@ -217,6 +198,43 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
     await store.removeMessage(id, nameOf(item), { ifVersion: -1, erase: false });
     return sender.send(reply, 200, await readConversation(deps, id));
   });
+}
+
+/** Answers with a page of items. `toSeq`: the last message to list. */
+export async function sendItems(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps, { id, limit, order, after, toSeq }: ItemQuery): Promise<FastifyReply> {
+  const { store, answers } = deps;
+  // The first item may be that of `after`, and the last tells whether there are more.
+  const count = limit + 2;
+  const items: Item[] = [];
+  let start = 0;
+  const cursor = after === null ? null : await readMessage(deps, id, after);
+  const afterId = after === null || cursor === null ? undefined : findItem(cursor, after)?.id;
+  let next = cursor?.seq ?? (order === 'desc' ? toSeq : null);
+  // Few messages have no item.
+  do {
+    const seq = next;
+    const { body } = await answers.hold(request, reply, (client) =>
+      order === 'desc'
+        ? store.tail(id, { offset: 0, limit: count, toSeq: seq }, 'linearizable', client)
+        : store.messages(id, { fromSeq: seq ?? 1, toSeq, afterVersion: null, limit: count }, 'linearizable', client),
+    );
+    const { messages, next_seq: following = null } = JSON.parse(body.toString()) as MessagePage;
+    const found = messages.flatMap(itemsOf);
+    for (const item of order === 'desc' ? found.reverse() : found) items.push(item);
+    start = after === null ? 0 : items.findIndex((item) => item.id === afterId) + 1;
+    next = order === 'asc' ? following : messages.length === count ? (messages[0]?.seq ?? 1) - 1 || null : null;
+  } while (next !== null && items.length <= start);
+  return send(deps, reply, id, listOfItems(items.slice(start, start + limit), items.length > start + limit || next !== null));
+}
+
+async function readMessage({ store }: ApiRouteDeps, id: string, item: string): Promise<StoredMessage> {
+  return JSON.parse((await store.message(id, nameOf(item), 'linearizable')).body.toString()) as StoredMessage;
+}
+
+/** Sends JSON with files in place. */
+function send({ store, sender }: ApiRouteDeps, reply: FastifyReply, id: string, value: JsonObject): FastifyReply {
+  const answer = { body: toJson(value), appliedIndex: null, mayHaveAttachments: true };
+  return sender.sendRead(reply, answer, store.attachments.render(id, answer, 'inline'));
 }
 
 /** Repeated calls with a key must have the same ids. Throws ApiError invalid_request. */

@@ -1,4 +1,4 @@
-/** The table of dialects in docs/own-models.md says what the source does. */
+/** The table of dialects in docs/frameworks/own-models.md says what the source does. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
@@ -10,8 +10,8 @@ const WORDS: Readonly<Record<string, string>> = {
   hasOneCall: 'one call',
 };
 
-test('docs/own-models.md lists every dialect with its traits, and a model that selects it', () => {
-  const page = readFileSync(new URL('../../../docs/own-models.md', import.meta.url), 'utf8');
+test('docs/frameworks/own-models.md lists every dialect with its traits, and a model that selects it', () => {
+  const page = readFileSync(new URL('../../../docs/frameworks/own-models.md', import.meta.url), 'utf8');
   const rows = [...page.matchAll(/^\| `([a-z-]+)` \| (?:`(.+)` )?\| ?(.*?) \|$/gm)];
   assert.deepEqual(
     rows.map(([, name]) => name),

@@ -188,8 +188,8 @@ test('a model with a context of 2,048 tokens summarises a conversation of 50,000
   assert.ok(read >= total - budget, `the model has read ${read} of ${total} tokens`);
 });
 
-test('the turn of docs/own-models.md runs as printed', async (t) => {
-  const page = readFileSync(join(ROOT, 'docs/own-models.md'), 'utf8');
+test('the turn of docs/frameworks/own-models.md runs as printed', async (t) => {
+  const page = readFileSync(join(ROOT, 'docs/frameworks/own-models.md'), 'utf8');
   const script = /^```sh\n(CHAT=.*?)^```/ms.exec(page)?.[1] ?? assert.fail('no turn');
   const { url } = cluster.node(0);
   const env = { PATH: process.env['PATH'], OPENAI_BASE_URL: `${await serveModel(t, SMOLLM)}/v1` };

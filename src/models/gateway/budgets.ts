@@ -1,0 +1,79 @@
+/** The budget of a conversation: the size of its model, less the answer and the tools. */
+import { isObject, type JsonObject } from '../../base/json.ts';
+import { loadPricePackage } from '../../service/index.ts';
+import type { Upstream, UpstreamError } from '../upstream.ts';
+
+/** Of a model that nobody lists. The first "context too long" corrects it. */
+const SIZE_DEFAULT = 128_000;
+const ANSWER_TOKENS_MAX = 16_384;
+const CHARS_PER_TOKEN = 4;
+const LIST_MS = 300_000;
+const LIST_WAIT_MS = 3000;
+/** Members of the model lists of vLLM, OpenRouter, Groq, Mistral and llama.cpp. */
+const SIZE_FIELDS = [
+  'max_model_len',
+  'context_length',
+  'context_window',
+  'max_context_length',
+  'n_ctx',
+];
+const LIMIT = /(?:"n_ctx":\s*|maximum context length is |context size \(|limit of |> )(\d+)/i;
+const SENT =
+  /(?:"n_prompt_tokens":\s*|resulted in |request has |you requested (?:about )?|too long: )(\d+)/i;
+
+export class Budgets {
+  readonly #upstream: Upstream;
+  #list: { readonly models: Promise<JsonObject[]>; readonly expiresAt: number } | undefined;
+
+  constructor(upstream: Upstream) {
+    this.#upstream = upstream;
+  }
+
+  async of(request: JsonObject): Promise<number> {
+    const name = String(request['model']);
+    const models = await this.#models();
+    const listed = models.find(({ id }) => id === name) ?? (models.length === 1 ? models[0] : {});
+    const fields = { ...Object(listed?.['meta']), ...listed };
+    const told = SIZE_FIELDS.map((field) => fields[field]).find(
+      (size) => Number.isSafeInteger(size) && size > 0,
+    );
+    if (told !== undefined) return budgetWithin(told, request);
+    const { calcPrice } = await loadPricePackage();
+    const known =
+      calcPrice({}, name, { providerApiUrl: this.#upstream.url }) ?? calcPrice({}, name);
+    return budgetWithin(known?.model.context_window ?? SIZE_DEFAULT, request);
+  }
+
+  #models(): Promise<JsonObject[]> {
+    if (this.#list === undefined || this.#list.expiresAt < Date.now()) {
+      const models = this.#upstream.call('/models', undefined, LIST_WAIT_MS).then(
+        ({ data }) => (Array.isArray(data) ? data.filter(isObject) : []),
+        () => [],
+      );
+      this.#list = { models, expiresAt: Date.now() + LIST_MS };
+    }
+    return this.#list.models;
+  }
+}
+
+/** The budget that a refusal as too long implies, and the tokens that were sent; each if it tells. */
+export function afterRefusal(error: UpstreamError, request: JsonObject) {
+  const [limit, sent] = [LIMIT, SENT].map(
+    (pattern) => Number(error.match(pattern)?.[1]) || undefined,
+  );
+  return { budget: limit && budgetWithin(limit, request), sent };
+}
+
+function budgetWithin(size: number, request: JsonObject): number {
+  const {
+    max_completion_tokens,
+    max_output_tokens,
+    max_tokens,
+    tools = '',
+    instructions = '',
+  } = request;
+  const asked = Number(max_completion_tokens ?? max_output_tokens ?? max_tokens);
+  const answer = asked > 0 ? asked : Math.min(ANSWER_TOKENS_MAX, size / 4);
+  const fixed = JSON.stringify([tools, instructions]).length / CHARS_PER_TOKEN;
+  return Math.ceil(Math.min(100_000_000, Math.max(size / 4, size - answer - fixed)));
+}

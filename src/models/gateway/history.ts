@@ -1,0 +1,136 @@
+/**
+ * Finds what is new in a request, which may have a conversation's whole history, its last turns, or
+ * only the new message. Both sides are compared as OpenAI's plain items, so the log may be in any
+ * layout, and a program may drop reasoning or respell arguments.
+ */
+import type { JsonObject } from '../../base/json.ts';
+import { speakerNamed } from '../../base/roles.ts';
+import { itemsOfMessage, type ItemMessage } from '../../providers/index.ts';
+
+/** Comparisons for each item that a search may take. Repeated texts would make it quadratic. */
+const WORK_FACTOR = 64;
+const FILE = '\ufffc';
+
+/** One text, call or result. */
+export interface Item {
+  readonly key: string;
+  readonly isAnswer: boolean;
+  /** Index of its message. */
+  readonly owner: number;
+}
+
+export function itemsOf(messages: readonly ItemMessage[]): Item[] {
+  return messages.flatMap((message, owner) => {
+    const speaker = speakerNamed(message.role);
+    const keys = itemsOfMessage(message, { isPlain: true }).map(keyOf).filter(Boolean);
+    // Reasoning and hosted tools are messages of their own in the Responses API.
+    const isEmpty = keys.length === 0 && message.parts.every(({ type }) => /text/.test(`${type}`));
+    const isAnswer = speaker === 'assistant';
+    return (isEmpty ? [speaker] : keys).map((key) => ({ key, isAnswer, owner }));
+  });
+}
+
+function keyOf({ role, content, output, call_id: id, name }: JsonObject): string {
+  if (id !== undefined) return output === undefined ? `${id} ${name}` : `${id}: ${textOf(output)}`;
+  const text = textOf(content);
+  return text && `${role}: ${text}`;
+}
+
+/** The log has references in place of large files, so files are not compared. */
+function textOf(content: unknown): string {
+  const parts: JsonObject[] = Array.isArray(content) ? content : [{ text: content }];
+  const text = parts.map((part) => part['text'] ?? part['refusal'] ?? FILE).join('');
+  return text.trim();
+}
+
+/** The first `known` items of the request are stored. The log keeps its first `kept` items. */
+export interface Overlap {
+  readonly kept: number;
+  readonly known: number;
+}
+
+/** For a request that has only new messages. Those that end the log without an answer are a retry. */
+export function overlapOfNew(log: readonly Item[], sent: readonly Item[]): Overlap {
+  const answered = log.findLastIndex(({ isAnswer }) => isAnswer) + 1;
+  for (let from = Math.max(answered, log.length - sent.length); from < log.length; from++) {
+    const overlap = overlapFrom(log, sent, from);
+    if (from + matching(log, sent, from) === log.length) return overlap;
+  }
+  return { kept: log.length, known: 0 };
+}
+
+/** For a request that begins at the item `from` of the log. All after their first difference goes. */
+export function overlapFrom(log: readonly Item[], sent: readonly Item[], from: number): Overlap {
+  return common(log, sent, { kept: from, known: 0 });
+}
+
+/**
+ * For a request with an answer. Null if its history is not in the log as a whole: only a search of
+ * the whole log then tells, by `overlapOfChanged`.
+ */
+export function overlapOfTail(log: readonly Item[], sent: readonly Item[]): Overlap | null {
+  const { end, length, known } = bestMatch(log, sent);
+  return length === known ? common(log, sent, { kept: end, known }) : null;
+}
+
+export function overlapOfChanged(log: readonly Item[], sent: readonly Item[]): Overlap {
+  const { end, length, known } = bestMatch(log, sent);
+  const start = end - known;
+  if (length > 0 && (start <= 0 || log[start]?.key === sent[0]?.key)) {
+    return overlapFrom(log, sent, Math.max(0, start));
+  }
+  // The program has shortened its history in a way of its own, and the log keeps the rest.
+  if (length > 0) return common(log, sent, { kept: end, known });
+  let best = { from: 0, length: 0 };
+  for (let from = 0, work = WORK_FACTOR * log.length; from < log.length && work > 0; from++) {
+    const found = matching(log, sent, from);
+    // A whole history is likelier than a tail that begins with the same words.
+    if (found > best.length || (found === best.length && found > 0 && best.from > 0))
+      best = { from, length: found };
+    work -= found;
+  }
+  return overlapFrom(log, sent, best.from);
+}
+
+/** Whether all of the request up to its newest answer opens the log. */
+export function opensLog(log: readonly Item[], sent: readonly Item[]): boolean {
+  return matching(log, sent, 0) > sent.findLastIndex(({ isAnswer }) => isAnswer);
+}
+
+/** The newest place in the log at which the most items up to the request's newest answer end. */
+function bestMatch(log: readonly Item[], sent: readonly Item[]) {
+  const known = sent.findLastIndex(({ isAnswer }) => isAnswer) + 1;
+  let best = { end: 0, length: 0, known };
+  let work = WORK_FACTOR * log.length;
+  for (let end = log.length; end > 0 && best.length < known && work > 0; end--) {
+    let length = 0;
+    while (
+      length < Math.min(known, end) &&
+      log[end - 1 - length]?.key === sent[known - 1 - length]?.key
+    )
+      length++;
+    if (length > best.length) best = { end, length, known };
+    work -= length;
+  }
+  return best;
+}
+
+function matching(log: readonly Item[], sent: readonly Item[], from: number, known = 0): number {
+  let length = 0;
+  while (known + length < sent.length && log[from + length]?.key === sent[known + length]?.key)
+    length++;
+  return length;
+}
+
+/** Extends an overlap by the whole messages that both sides have next. */
+function common(log: readonly Item[], sent: readonly Item[], { kept, known }: Overlap): Overlap {
+  let more = matching(log, sent, kept, known);
+  // A question with a file is stored again, because the file may be another one.
+  const answered = sent.findLastIndex(({ isAnswer }) => isAnswer) + 1;
+  const withFile = sent.findIndex(({ key }, i) => i >= answered && key.includes(FILE));
+  if (withFile !== -1) more = Math.min(more, withFile - known);
+  const splits = (items: readonly Item[], at: number): boolean =>
+    at > 0 && items[at]?.owner === items[at - 1]?.owner;
+  while (known + more > 0 && (splits(log, kept + more) || splits(sent, known + more))) more--;
+  return { kept: kept + more, known: known + more };
+}

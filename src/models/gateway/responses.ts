@@ -1,0 +1,121 @@
+/** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
+import { isObject, type JsonObject } from '../../base/json.ts';
+import { invalid } from '../../base/validation.ts';
+import { itemsOfMessage, messageOfItem } from '../../providers/index.ts';
+import type { Accumulator, Protocol } from './protocol.ts';
+
+const LAST_EVENT = /^response\.(?:completed|incomplete|failed)$/;
+const REASONING = 'reasoning.encrypted_content';
+/** OpenAI refuses to include reasoning for its other models. */
+const THINKS = /^(?:o\d|gpt-[5-9])(?!.*chat)/;
+
+type TypedEvent = JsonObject & { readonly type: string };
+
+export const responses: Protocol = {
+  path: '/responses',
+  format: 'openai-responses',
+  member: 'input',
+  messagesOf({ input = [] }) {
+    const items = typeof input === 'string' ? [{ role: 'user', content: input }] : input;
+    if (!Array.isArray(items)) throw invalid('input', 'input must be a string or a list of items.');
+    return items.map((item, i) => {
+      const message = messageOfItem(item);
+      if (message !== null) return message;
+      throw invalid(`input[${i}]`, `input[${i}] must have a role and content, or another type.`);
+    });
+  },
+  changesOf({ model, include }) {
+    const given = Array.isArray(include) ? include : [];
+    const needsReasoning = THINKS.test(String(model)) && !given.includes(REASONING);
+    const stateless = { store: false, previous_response_id: undefined, conversation: undefined };
+    return needsReasoning ? { ...stateless, include: [...given, REASONING] } : stateless;
+  },
+  accumulator: (_request, own) => new ResponseAccumulator(own),
+  answerOf({ output, ...head }) {
+    if (!Array.isArray(output)) return null;
+    const items: JsonObject[] = output.filter((item) => messageOfItem(item) !== null);
+    // The outline has the order of each item's members, and the id that a message may have lost.
+    const outline = items.map((item) => ({
+      ...Object.fromEntries(Object.keys(item).map((name) => [name, null])),
+      id: item['id'],
+    }));
+    const messages = items.flatMap((item) => messageOfItem(item) ?? []);
+    return { messages, head: { ...head, output: outline } };
+  },
+  responseOf: ({ messages, head }) => ({
+    ...head,
+    output: messages
+      .flatMap((message) => itemsOfMessage(message))
+      .map((item, i) => ({ ...Object(head['output'])[i], ...item })),
+  }),
+  eventsOf(response) {
+    const started = { ...response, status: 'in_progress', output: [], usage: null };
+    const events = [
+      { type: 'response.created', response: started },
+      ...(response['output'] as JsonObject[]).flatMap(eventsOfItem),
+      { type: `response.${response['status'] ?? 'completed'}`, response },
+    ];
+    return events.map((event, sequence_number) => ({
+      event: event.type,
+      data: JSON.stringify({ ...event, sequence_number }),
+    }));
+  },
+  errorEvent: (error) => ({
+    event: 'error',
+    data: JSON.stringify({ type: 'error', ...error, error: { ...error, type: 'server_error' } }),
+  }),
+};
+
+function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {
+  const parts: JsonObject[] = item['type'] === 'message' ? Object(item['content']) : [];
+  const texts = parts.flatMap((part, content_index): TypedEvent[] => {
+    const at = { item_id: item['id'], output_index, content_index };
+    if (part['type'] !== 'output_text')
+      return [{ type: 'response.content_part.added', ...at, part }];
+    return [
+      { type: 'response.content_part.added', ...at, part: { ...part, text: '' } },
+      { type: 'response.output_text.delta', ...at, delta: part['text'] },
+    ];
+  });
+  const empty = parts.length > 0 ? { ...item, content: [] } : item;
+  const added = { type: 'response.output_item.added', output_index, item: empty };
+  const done = { type: 'response.output_item.done', output_index, item };
+  return [added, ...texts, done];
+}
+
+class ResponseAccumulator implements Accumulator {
+  isComplete = false;
+  readonly #own: JsonObject;
+  readonly #items: unknown[] = [];
+  #response: JsonObject = {};
+  #text = '';
+
+  constructor(own: JsonObject) {
+    this.#own = own;
+  }
+
+  add(chunk: JsonObject): JsonObject {
+    const { type, response, delta, item } = chunk;
+    if (type === 'response.output_text.delta') this.#text += String(delta);
+    if (type === 'response.output_item.done') this.#items.push(item);
+    if (!isObject(response)) return chunk;
+    this.isComplete ||= LAST_EVENT.test(String(type));
+    this.#response = { ...response, ...this.#own };
+    return { ...chunk, response: this.#response };
+  }
+
+  response(isComplete: boolean): JsonObject {
+    const { output, status } = this.#response;
+    if (isComplete) {
+      // Some servers leave the items out of their last event.
+      return {
+        ...this.#response,
+        output: Array.isArray(output) && output.length > 0 ? output : this.#items,
+      };
+    }
+    const content = [{ type: 'output_text', text: this.#text, annotations: [] }];
+    const said = { type: 'message', role: 'assistant', status: 'incomplete', content };
+    const ending = status === 'failed' ? status : 'incomplete';
+    return { ...this.#response, status: ending, output: this.#text === '' ? [] : [said] };
+  }
+}

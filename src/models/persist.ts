@@ -1,0 +1,19 @@
+/** Retries of the writes that store what a model was paid for. They outlast an election. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { ApiError } from '../base/errors.ts';
+
+const ATTEMPTS = 5;
+const PAUSE_MS = 1000;
+
+/** `write` must change nothing the second time. */
+export async function persist(write: () => Promise<unknown>): Promise<unknown> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      return await write();
+    } catch (error) {
+      const isPassing = error instanceof ApiError && error.status >= 429;
+      if (!isPassing || attempt === ATTEMPTS) throw error;
+      await sleep(PAUSE_MS, null, { ref: false });
+    }
+  }
+}

@@ -1,0 +1,94 @@
+/** The Responses API through the gateway, over an upstream without state. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { respond, say, startGateway, textsOf, user, type Seen } from './gateway-setup.ts';
+
+const { model, client, stored } = await startGateway();
+const openai = client(null);
+const sent = () => (model.seen.at(-1) as Seen).body;
+
+function turn(input: string, answer: string, more = {}, by = openai) {
+  model.next.push((seen) => say(seen, answer));
+  return by.responses.create({ model: 'gpt-4o', input, ...more });
+}
+
+test('previous_response_id goes on, and each branch keeps its own history', async () => {
+  const first = await turn('1', 'A', { instructions: 'Only now.' });
+  const left = await turn('2', 'B', { previous_response_id: first.id });
+  assert.deepEqual(sent(), { model: 'gpt-4o', input: sent()['input'], store: false });
+  assert.deepEqual(textsOf(sent()['input']), ['1', 'A', '2']);
+  const right = await turn('3', 'C', { previous_response_id: first.id });
+  await turn('4', 'D', { previous_response_id: left.id });
+  assert.deepEqual(textsOf(sent()['input']), ['1', 'A', '2', 'B', '4']);
+  await turn('5', 'E', { previous_response_id: right.id });
+  assert.deepEqual(textsOf(sent()['input']), ['1', 'A', '3', 'C', '5']);
+});
+
+test('in a named context, a branch takes the place of what followed', async () => {
+  const named = client('named');
+  const first = await turn('1', 'A', {}, named);
+  await turn('2', 'B', { previous_response_id: first.id }, named);
+  await turn('3', 'C', { previous_response_id: first.id }, named);
+  assert.deepEqual(await stored('named'), ['1', 'A', '3', 'C']);
+});
+
+test('a response is read, listed and deleted', async () => {
+  const first = await turn('1', 'A');
+  const second = await turn('2', 'B', { previous_response_id: first.id });
+  assert.deepEqual(await openai.responses.retrieve(second.id), second);
+  const items = await Array.fromAsync(openai.responses.inputItems.list(second.id, { limit: 1 }));
+  assert.deepEqual(textsOf(items), ['2', 'A', '1']);
+  await openai.responses.delete(second.id);
+  await assert.rejects(openai.responses.retrieve(second.id), { status: 404 });
+  await assert.rejects(
+    openai.responses.create({ model: 'm', input: '3', previous_response_id: second.id }),
+    { status: 404 },
+  );
+  assert.deepEqual(await openai.responses.retrieve(first.id), first);
+});
+
+test("a stream has our id, also when it is replayed to the package's accumulator", async () => {
+  model.next.push((seen) => say(seen, 'A'));
+  const stream = () =>
+    openai.responses
+      .stream({ model: 'gpt-4o', input: '1' }, { headers: { 'idempotency-key': 'k' } })
+      .finalResponse();
+  const [first, again] = [await stream(), await stream()];
+  assert.deepEqual(again, first);
+  assert.equal((await openai.responses.retrieve(first.id)).output_text, 'A');
+});
+
+test('a conversation gives its items and takes the new ones', async () => {
+  const { id } = await openai.conversations.create({ items: [user('1')] });
+  const { conversation } = await turn('2', 'A', { conversation: id });
+  assert.deepEqual([conversation, sent()['conversation']], [{ id }, undefined]);
+  assert.deepEqual(textsOf(sent()['input']), ['1', '2']);
+  assert.deepEqual(await stored(id), ['1', '2', 'A']);
+});
+
+test('reasoning and calls return to the model, also by item_reference', async () => {
+  const reasoning = { id: 'rs_1', type: 'reasoning', summary: [], encrypted_content: 'secret' };
+  const called = { id: 'fc_1', type: 'function_call', call_id: 'c1', name: 'f', arguments: '{}' };
+  const output = { type: 'function_call_output', call_id: 'c1', output: 'R' } as const;
+  const { responses } = client('refs');
+  model.next.push((seen) => respond(seen, [reasoning, called]));
+  await responses.create({ model: 'gpt-5', input: '1' });
+  assert.deepEqual(sent()['include'], ['reasoning.encrypted_content']);
+  const references = ['rs_1', 'fc_1'].map((id) => ({ type: 'item_reference' as const, id }));
+  await responses.create({ model: 'gpt-5', input: [user('1'), ...references, output] });
+  assert.partialDeepStrictEqual(sent()['input'], [{ role: 'user' }, reasoning, called, output]);
+  assert.equal((await stored('refs')).length, 5);
+  const unknown = responses.create({
+    model: 'gpt-5',
+    input: [{ type: 'item_reference', id: 'rs_2' }],
+  });
+  await assert.rejects(unknown, { status: 400, param: 'input[0]' });
+});
+
+test('store: false is passed on, and background is refused by name', async () => {
+  assert.equal((await turn('1', 'A', { store: false })).id, 'r');
+  await assert.rejects(openai.responses.create({ model: 'm', input: '1', background: true }), {
+    status: 400,
+    param: 'background',
+  });
+});
