@@ -49,7 +49,7 @@ export interface UpstreamAnswer {
   readonly headers: Dispatcher.ResponseData['headers'];
   /** Unread, unless the answer is an error. */
   readonly body: Dispatcher.ResponseData['body'];
-  /** The body of an error, without the key. */
+  /** The body of an error, without the key and the URL's query. */
   readonly text: string;
   readonly error: UpstreamError | null;
 }
@@ -130,7 +130,8 @@ export class Upstream {
     });
     if (status < 300) return { ...answer, status, text: '', error: null };
     const given = await answer.body.text();
-    const text = key === null ? given : given.replaceAll(key, '***');
+    const secrets = [key ?? '', url.search.slice(1)].filter((secret) => secret !== '');
+    const text = secrets.reduce((rest, secret) => rest.replaceAll(secret, '***'), given);
     const retryAfterMs = delayOf(String(answer.headers['retry-after']));
     const error = new UpstreamError(`the upstream answered ${status}${adviceFor(status)}`, {
       status,

@@ -127,6 +127,11 @@ export class ContextService {
     return { body: await this.readBack(id) };
   }
 
+  /** Throws ApiError raft_unavailable until every node has LIFE_FORMAT. */
+  async assertUpgraded(): Promise<void> {
+    await this.deadlineWith(LIFE_FORMAT);
+  }
+
   /** One step of restoring a context from a backup. */
   async restore(step: CommandOf<'restore'>, client: ClientName = NO_CLIENT): Promise<{ status: 'copying' | 'purging' | 'restored' }> {
     const deadline = await this.deadlineWith(LIFE_FORMAT);

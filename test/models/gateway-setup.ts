@@ -75,7 +75,7 @@ export function say(seen: Seen, content: string): void {
 export async function startModel() {
   const model = { url: '', seen: [] as Seen[], next: [] as Script[] };
   const server = createServer(async (request, out) => {
-    const [text, path = ''] = [await bodyOf(request), request.url];
+    const [text, path = ''] = [await bodyOf(request), request.url?.split('?')[0]];
     const seen = { path, text, headers: request.headers, body: JSON.parse(text || '{}'), out };
     if (path.endsWith('/models'))
       return json(seen, { data: [{ id: 'gpt-4o' }, { id: 'small', max_model_len: 4000 }] });

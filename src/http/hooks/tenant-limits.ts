@@ -11,6 +11,13 @@ import { announcedBytes } from './memory-limits.ts';
 import { MINUTE_MS, type Allowance, type MinuteCounter } from './rate-limit.ts';
 import { bodyOf, type RouteDeps } from '../operation.ts';
 
+declare module 'fastify' {
+  interface FastifyRequest {
+    /** For a handler that learns only later whether it creates a context. */
+    quota: ContextQuota | null;
+  }
+}
+
 /** All users of a tenant together get its `requests` and `bytes` so many times. */
 const USERS_TIMES = 10;
 /** The node turns these away. Other errors come after the work, and would be free without end. */
@@ -41,6 +48,7 @@ export function limitTenants(api: FastifyInstance, deps: LimitDeps): void {
   const admit = (request: FastifyRequest, reply: FastifyReply): void => {
     if (request.grant.tenant !== '') usages.admit(request, reply);
   };
+  api.decorateRequest('quota', null);
   api.addHook('onRequest', checking(admit));
   api.addHook('preHandler', (request, reply, done) => {
     if (request.grant.tenant === '' || isReading(request.method)) return done();
@@ -113,6 +121,7 @@ class TenantUsages {
       });
     }
     const { quota } = usage;
+    request.quota = quota;
     if (quota === null || call.creates === undefined) return;
     const id = call.creates === 'this' ? (params as { id: string }).id : null;
     onceEnded(reply, await quota.admit(id));

@@ -6,6 +6,7 @@ import { ApiError } from '../../base/errors.ts';
 import { isObject } from '../../base/json.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import { invalid, validate } from '../../base/validation.ts';
+import { plainId } from '../../contexts/index.ts';
 import { parseFields, POLICIES, PUT_BODY } from '../../ingest/index.ts';
 import type { Call, Gateway, ModelCall } from '../../models/index.ts';
 import { grantedId } from '../hooks/callers.ts';
@@ -67,7 +68,7 @@ export function mountGatewayRoutes(api: Api, deps: ApiRouteDeps): void {
   const errors = [...WRITE_ERRORS, ...UPSTREAM_ERRORS, 'conflict', 'idempotency_conflict'] as const;
   for (const { api: kind, path, name, summary } of CALLS) {
     const rights = ['generate', 'read', 'append'] as const;
-    const call = { name: `create${name}InContext`, rights, creates: 'this' } as const;
+    const call = { name: `create${name}InContext`, rights } as const;
     const named = operation({
       call,
       summary: `Call the model in a context, by ${summary}`,
@@ -85,7 +86,6 @@ export function mountGatewayRoutes(api: Api, deps: ApiRouteDeps): void {
       name: `create${name}`,
       on: 'prefix',
       rights: ['generate'],
-      ...(kind === 'responses' && { creates: 'another' as const }),
     } as const;
     const alone = operation({
       call: own,
@@ -277,7 +277,15 @@ function modelCall(
     isRetry: key !== null || Number(headers['x-stainless-retry-count']) > 0,
     idempotencyKey: key,
     rights: grant.rights,
-    newContext: () => nameOf(randomUUID()),
+    newContext: () => {
+      const id = nameOf(randomUUID());
+      request.audited = { to: plainId(id) };
+      return id;
+    },
+    creating: async (id, create) => {
+      const ended = await request.quota?.admit(id);
+      return create().finally(ended);
+    },
   };
 }
 

@@ -39,4 +39,6 @@ export interface ModelCall extends Call {
   readonly rights: readonly Right[];
   /** A free stored id that the caller may use. */
   readonly newContext: () => string;
+  /** Runs `create` within the tenant's limit of contexts. Rejects with ApiError rate_limited. */
+  readonly creating: (id: string, create: () => Promise<unknown>) => Promise<unknown>;
 }

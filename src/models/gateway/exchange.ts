@@ -28,6 +28,7 @@ import {
   STREAM_HEADERS,
 } from './relay.ts';
 import {
+  assertMayChange,
   isReference,
   RECEIPT,
   receiptOf,
@@ -145,7 +146,7 @@ export class Exchange {
   /** Takes the turn, and reads the context, which it creates or adjusts. Resolves to its last seq. */
   async #begin(count: number): Promise<number> {
     const { store, budgets } = this.#parts;
-    const { fields, settings, rights, mustExist } = this.#call;
+    const { fields, settings, rights, mustExist, creating } = this.#call;
     const mayChange = rights.includes('write');
     const { context } = this.#stored;
     const model = MODEL_NAME.test(String(fields['model'] ?? '')) ? fields['model'] : undefined;
@@ -156,10 +157,12 @@ export class Exchange {
       const metadata = typeof user === 'string' ? { user_id: user } : {};
       const token_budget = settings.token_budget ?? (await budgets.of(fields));
       // Refused if another call has just created it.
-      await this.#put(
-        { trigger_ratio: 1, model, metadata, ...settings, token_budget },
-        rights.filter((right) => right !== 'write'),
-      ).catch(unless('forbidden'));
+      await creating(context, () =>
+        this.#put(
+          { trigger_ratio: 1, model, metadata, ...settings, token_budget },
+          rights.filter((right) => right !== 'write'),
+        ).catch(unless('forbidden')),
+      );
       await this.#live.open();
     });
     const [{ body }] = await Promise.all([
@@ -209,6 +212,8 @@ export class Exchange {
     if (receipt.request !== this.#digest) return false;
     if (!receipt.isComplete) {
       if (index < log.length - 1) return false;
+      // A receipt proves nothing, because every append can write one.
+      assertMayChange(this.#call.rights.includes('write'));
       for (const { seq } of log.splice(-receipt.count)) {
         await this.#parts.store.removeMessage(
           context,
@@ -267,7 +272,8 @@ export class Exchange {
     const { budget, sent } = afterRefusal(error, this.#call.fields);
     const { used_tokens: used, version } = fields;
     const room = Math.min(this.#budget, budget ?? Math.ceil(used * SHRINK));
-    if (room < this.#budget) await this.#put({ token_budget: room });
+    if (room < this.#budget && this.#call.rights.includes('write'))
+      await this.#put({ token_budget: room });
     // In the tokens that the context assumes, until the report below has corrected them.
     const fitting = Math.ceil(
       sent === undefined

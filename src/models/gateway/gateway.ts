@@ -83,11 +83,13 @@ export class Gateway {
   answer(call: ModelCall): Promise<void> {
     const protocol = call.api === 'chat' ? chatCompletions : responses;
     return this.#run(call, async (abort) => {
-      const { context, client } = call;
+      const [{ context, client }, { store }] = [call, this.#options];
+      // An older format could not store the bill.
+      await store.assertUpgraded();
       const atSeq = await new Exchange(this.#parts, call, { protocol, context, abort }).run();
       if (atSeq === null) return;
       const id = call.newContext();
-      await this.#options.store.fork(context, { id, atSeq, metadata: null }, client);
+      await call.creating(id, () => store.fork(context, { id, atSeq, metadata: null }, client));
       await new Exchange(
         this.#parts,
         { ...call, previous: null },

@@ -1,7 +1,7 @@
 /** Brings a context's log in line with a request of the gateway, and reads what it has stored. */
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, nullOn } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
@@ -60,6 +60,8 @@ export class StoredConversation {
   readonly #client: ClientName;
   #prompt: Stored[] = [];
   #isAllRead = false;
+  /** Seqs of the messages that the request has stored. */
+  readonly #added: number[] = [];
 
   constructor(store: ContextService, context: string, client: ClientName) {
     this.#store = store;
@@ -142,13 +144,6 @@ export class StoredConversation {
       this.#isAllRead && kept === known && (prompt.length > 0 || this.#prompt.length === 0);
     this.keptSeq =
       keptCount > 0 || this.#isAllRead ? (lastKept?.seq ?? 0) : (this.log[0]?.seq ?? 1) - 1;
-    const change = (): void => {
-      if (!mayChange)
-        throw new ApiError(
-          'forbidden',
-          'This request changes stored messages, which needs the right "write".',
-        );
-    };
     if (prompt.length > this.#prompt.length) {
       await this.#readBack(MESSAGES_MAX);
       const older = this.log.filter(({ seq }) => seq <= this.keptSeq).map(copyOf);
@@ -159,7 +154,7 @@ export class StoredConversation {
         );
       }
       const isEmpty = this.log.length + this.#prompt.length === 0;
-      if (!isEmpty) change();
+      if (!isEmpty) assertMayChange(mayChange);
       await this.#write(
         [...prompt, ...(this.isSentWhole ? messages : [...older, ...added])],
         isEmpty ? null : 0,
@@ -171,18 +166,30 @@ export class StoredConversation {
       const [message, name] = [prompt[i], { seq, id: '' }];
       if (JSON.stringify([role, parts]) === JSON.stringify([message?.role, message?.parts]))
         continue;
-      change();
+      assertMayChange(mayChange);
       if (message === undefined)
         await this.#store.removeMessage(this.context, name, { ifVersion: -1, erase: false });
       else await this.#store.replaceMessage(this.context, name, json({ message }), this.#client);
     }
-    if (keptCount < this.log.length) change();
+    if (keptCount < this.log.length) assertMayChange(mayChange);
     await this.#write(added, keptCount < this.log.length ? this.keptSeq : null);
   }
 
   /** Takes back the new messages. Else a message that the upstream refuses would spoil all later turns. */
   async takeBack(): Promise<void> {
-    if (this.version > 0 && this.keptSeq < Infinity) await this.#write([], this.keptSeq);
+    const [store, { context }, [first]] = [this.#store, this, this.#added];
+    if (first === undefined || this.keptSeq === Infinity) return;
+    const body = json({ to_seq: first - 1, if_version: this.version });
+    const rewound = store.rewind(
+      context,
+      body,
+      { idempotencyKey: null, erase: false },
+      this.#client,
+    );
+    if ((await rewound.catch(nullOn('conflict'))) !== null) return;
+    // Others have written meanwhile, and their messages stay.
+    for (const seq of this.#added)
+      await store.removeMessage(context, { seq, id: '' }, { ifVersion: -1, erase: false });
   }
 
   /** The window's members as JSON texts, and its other fields. */
@@ -273,7 +280,9 @@ export class StoredConversation {
             )
           : store.append(context, json({ messages }), null, client),
       );
-      this.version = JSON.parse(body).version;
+      const { version, messages } = JSON.parse(body);
+      this.version = version;
+      for (const { seq } of messages) this.#added.push(seq);
     }
   }
 }
@@ -297,6 +306,14 @@ export async function withFreeIds<T>(
       (error.code === 'message_exists' || String(error.fields['path']).endsWith('.id'));
     return isTaken ? write(unnamed()) : Promise.reject(error);
   });
+}
+
+export function assertMayChange(mayChange: boolean): void {
+  if (mayChange) return;
+  throw new ApiError(
+    'forbidden',
+    'This request changes stored messages, which needs the right "write".',
+  );
 }
 
 function isSystem({ role }: ItemMessage): boolean {
