@@ -12,7 +12,7 @@ import type { Tenants } from './tenants.ts';
 
 export type DraftApi = Pick<DraftService, 'open' | 'add' | 'finish' | 'stop' | 'remove' | 'list'>;
 export type AttachmentApi = Pick<Attachments, 'piece' | 'content' | 'render' | 'renderTail'>;
-export type StoreApi = Omit<ContextService, 'reads' | 'scanner' | 'slice' | 'drafts' | 'attachments' | 'summaries'> & { readonly summaries: Pick<Summaries, 'exchange'>; readonly drafts: DraftApi; readonly attachments: AttachmentApi };
+export type StoreApi = Omit<ContextService, 'reads' | 'scanner' | 'slice' | 'drafts' | 'assertUpgraded' | 'attachments' | 'summaries'> & { readonly summaries: Pick<Summaries, 'exchange'>; readonly drafts: DraftApi; readonly attachments: AttachmentApi };
 export type ListingApi = Pick<Listing, 'page'>;
 export type BillApi = Pick<Bill, 'page'>;
 export type RecallApi = Pick<Recall, 'recall' | 'read'>;
