@@ -4,6 +4,9 @@ import { test, type TestContext } from 'node:test';
 import { setImmediate as settled } from 'node:timers/promises';
 import { Shares, type Lane } from '../../src/access/index.ts';
 import type { ApiError } from '../../src/base/errors.ts';
+import { loadConfig } from '../../src/config/config.ts';
+import { PRICE_MS } from '../../src/http/hooks/tenant-shares.ts';
+import { startApp } from '../support/http-double.ts';
 
 interface Load {
   readonly tenant: string;
@@ -191,4 +194,17 @@ test('a steady load that fell into debt is free again within three minutes', asy
   const { waits } = seen;
   await pass(5000);
   assert.deepEqual([waits > 0, seen.waits], [true, waits]);
+});
+
+test('a large call of the gateway pays for its size, and not for its duration', async (t) => {
+  const shares = new Shares(loadConfig({}).tenantLimits);
+  const pay = t.mock.method(shares, 'pay');
+  const { app } = await startApp({}, { shares });
+  t.after(() => app.close());
+  const payload = JSON.stringify({ input: 'x'.repeat(200_000) });
+  const headers = { 'fastpaca-tenant': 'a', 'content-type': 'application/json' };
+  await app.inject({ method: 'POST', url: '/v1/embeddings', headers, payload });
+  // A negative payment returns the deposit.
+  const paid = pay.mock.calls.map((call) => call.arguments).filter(([, , ms]) => ms >= 0);
+  assert.deepEqual(paid, [['a', 'long', payload.length * PRICE_MS.bodyByte]]);
 });

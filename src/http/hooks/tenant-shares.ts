@@ -49,9 +49,12 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
   api.addHook('preHandler', (request, _reply, done) => {
     const call = hasTenants ? calls.get(request) : undefined;
     if (call === undefined) return done();
-    call.start = performance.now();
+    // A call that waits for a model pays for its size, and never for its duration.
+    const isTimed = !request.call.rights.includes('generate');
+    if (isTimed) call.start = performance.now();
     const costMs = bodyOf(request).length * PRICE_MS.bodyByte;
-    if (call.lane === 'short' && costMs > 0) shares.pay(request.grant.tenant, 'short', costMs);
+    const isSized = call.lane === 'short' || !isTimed;
+    if (isSized && costMs > 0) shares.pay(request.grant.tenant, call.lane, costMs);
     done();
   });
   api.addHook('onSend', (request, reply, payload, done) => {
