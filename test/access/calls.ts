@@ -17,6 +17,7 @@ export interface Example {
     | 'append'
     | 'write'
     | 'admin'
+    | 'generate'
     | 'operator'
     | 'key'
     | 'all contexts'
@@ -50,7 +51,42 @@ const needing = (needs: Example['needs'], rows: readonly Row[]): Example[] =>
     return { name, method, path, body, status, needs };
   });
 
+const chat = { model: 'gpt-4o', messages: [message] };
+const response = { model: 'gpt-4o', input: 'new', store: false };
+
+/** With a context they are side requests, which do not wait for its open draft. */
+export const GATEWAY_CALLS: readonly Example[] = [
+  ...needing(
+    ['generate'],
+    [
+      ['createChatCompletion', 'POST /chat/completions', 200, chat],
+      ['createResponse', 'POST /responses', 200, response],
+      ['listModels', 'GET /models', 200],
+      ['listModelsInContext', 'GET ~/models', 200],
+      ['createEmbeddings', 'POST /embeddings', 200, response],
+      ['createEmbeddingsInContext', 'POST ~/embeddings', 200, response],
+    ],
+  ),
+  ...needing(
+    ['generate', 'read', 'append'],
+    [
+      ['createChatCompletionInContext', 'POST ~/chat/completions', 200, chat],
+      ['createResponseInContext', 'POST ~/responses', 200, response],
+    ],
+  ),
+  // The context has no response.
+  ...needing(
+    ['read'],
+    [
+      ['getResponse', 'GET ~/responses/resp_1', 404],
+      ['listInputItems', 'GET ~/responses/resp_1/input_items', 404],
+    ],
+  ),
+  ...needing(['write'], [['deleteResponse', 'DELETE ~/responses/resp_1', 404]]),
+];
+
 export const CALLS: readonly Example[] = [
+  ...GATEWAY_CALLS,
   ...needing([], [['getAccess', 'GET /access', 200]]),
   ...needing(
     ['read'],
@@ -160,6 +196,10 @@ export function send(ask: Ask, { name, method, path, body }: Example, id: string
     method,
     path.replaceAll('{id}', () => id),
     text,
-    name === 'mcp' ? { ...MCP_HEADERS, ...headers } : headers,
+    {
+      ...(name === 'mcp' && MCP_HEADERS),
+      ...(name.endsWith('InContext') && { 'fastpaca-history': 'whole' }),
+      ...headers,
+    },
   );
 }

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { base64url, exportJWK, exportSPKI, generateKeyPair } from 'jose';
 import { RIGHTS, type CallNeeds } from '../../src/base/rights.ts';
+import { startModel } from '../models/gateway-setup.ts';
 import { call, until } from '../support/processes.ts';
 import { refusal, SseClient, StreamClient, streamUrl } from '../support/stream-client.ts';
 import { CALLS, fill, send, type Example } from './calls.ts';
@@ -18,10 +19,11 @@ const cluster = await GuardedCluster.start(
     write: { tenant, rights: ['write'] },
     append: { tenant, rights: ['append'] },
     admin: { tenant, rights: ['admin'] },
-    any: { tenant: '*', rights: ALL },
+    generate: { tenant, rights: ['generate'] },
+    any: { tenant: '*', rights: RIGHTS },
     owner: { tenant, rights: ALL },
-    scoped: { tenant, rights: ALL, contexts: 'own-*' },
-    other: { tenant: 'other', rights: ALL },
+    scoped: { tenant, rights: RIGHTS, contexts: 'own-*' },
+    other: { tenant: 'other', rights: RIGHTS },
     plain: { rights: ['read', 'write'] },
     spender: { tenant, rights: RIGHTS },
     onCall: { rights: ['admin'] },
@@ -31,6 +33,7 @@ const cluster = await GuardedCluster.start(
   {
     env: {
       FASTPACA_TENANT_LIMITS: 'share=100',
+      FASTPACA_UPSTREAM_URL: (await startModel()).url,
       FASTPACA_JWT_SECRET: SECRET,
       FASTPACA_JWT_JWKS: '{folder}/jwks.json',
     },
@@ -91,14 +94,15 @@ const CALLERS: Readonly<Record<string, Caller>> = {
   read: { credential: keyOf('read'), has: ['key', 'read', 'all contexts'] },
   write: { credential: keyOf('write'), has: ['key', 'write', 'all contexts'] },
   append: { credential: keyOf('append'), has: ['key', 'append', 'all contexts'] },
+  generate: { credential: keyOf('generate'), has: ['key', 'generate', 'all contexts'] },
   'key for any tenant': {
     credential: keyOf('any'),
-    has: ['key', ...WHOLE],
+    has: ['key', 'generate', ...WHOLE],
     headers: { 'fastpaca-tenant': tenant },
   },
   'key for any tenant, in another': {
     credential: keyOf('any'),
-    has: ['key', ...WHOLE],
+    has: ['key', 'generate', ...WHOLE],
     headers: { 'fastpaca-tenant': 'other' },
     foreign: 404,
   },
@@ -106,10 +110,10 @@ const CALLERS: Readonly<Record<string, Caller>> = {
   'all rights in the tenant': { credential: keyOf('owner'), has: ['key', ...WHOLE] },
   'other contexts': {
     credential: keyOf('scoped'),
-    has: ['key', ...WHOLE.slice(0, 3)],
+    has: ['key', 'generate', ...WHOLE.slice(0, 3)],
     foreign: 403,
   },
-  'other tenant': { credential: keyOf('other'), has: ['key', ...WHOLE], foreign: 404 },
+  'other tenant': { credential: keyOf('other'), has: ['key', 'generate', ...WHOLE], foreign: 404 },
   'no tenant': {
     credential: keyOf('plain'),
     has: ['key', 'read', 'write', 'all contexts'],
@@ -119,10 +123,10 @@ const CALLERS: Readonly<Record<string, Caller>> = {
     credential: keyOf('onCall'),
     has: ['key', 'admin', 'all contexts', 'operator'],
   },
-  operator: { credential: OPERATOR, has: ['key', ...WHOLE, 'operator'], foreign: 404 },
+  operator: { credential: OPERATOR, has: ['key', 'generate', ...WHOLE, 'operator'], foreign: 404 },
   'operator in the tenant': {
     credential: OPERATOR,
-    has: ['key', ...WHOLE],
+    has: ['key', 'generate', ...WHOLE],
     headers: { 'fastpaca-tenant': tenant },
   },
   JWT: { credential: await jwt(claims, { alg: 'RS256' }, rsa.privateKey), has: WHOLE },
@@ -148,6 +152,8 @@ function expected({ has, foreign }: Caller, { name, path, status, needs }: Examp
   if (name === 'eraseTenant') return has.includes('operator') ? status : 403;
   // It creates a context of the caller's own tenant.
   if (name === 'putContext' && foreign === 404) return 201;
+  // The gateway creates one too, or needs none.
+  if (needs.includes('generate') && foreign === 404) return status;
   // Its result is empty, as for a context that does not exist yet.
   if (name === 'mcp' && foreign === 404) return 200;
   if (name === 'addToDrafts' && foreign === 403) return 403;

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import OpenAI from 'openai';
+import { startModel } from '../models/gateway-setup.ts';
 import { SseClient } from '../support/stream-client.ts';
 import { startApp } from '../support/http-double.ts';
 import { CALLS, fill, namesContext, send } from './calls.ts';
@@ -10,7 +11,12 @@ import { bearer, GuardedCluster, said } from './setup.ts';
 
 const provider = await startProvider();
 const issuer = { FASTPACA_JWT_JWKS: `${provider.url}/jwks`, FASTPACA_JWT_AUDIENCE: STORE };
-const env = { ...issuer, FASTPACA_JWT_CONTEXTS: '{sub}/*', FASTPACA_JWT_RIGHTS: 'read,write' };
+const env = {
+  ...issuer,
+  FASTPACA_JWT_CONTEXTS: '{sub}/*',
+  FASTPACA_JWT_RIGHTS: 'read,write,generate',
+  FASTPACA_UPSTREAM_URL: (await startModel()).url,
+};
 const cluster = await GuardedCluster.start(1, {}, { env });
 after(() => Promise.all([cluster.stop(), provider.stop()]));
 

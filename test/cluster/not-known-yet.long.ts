@@ -1,13 +1,13 @@
 /** A node that lacks the current table of its cluster gives no final answer that depends on it. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CALLS, send } from '../access/calls.ts';
+import { CALLS, GATEWAY_CALLS, send } from '../access/calls.ts';
 import type { Ask } from '../access/setup.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 
 const SECRET = { FASTPACA_CLUSTER_SECRET: 'a-secret-of-this-small-test-cluster' };
 const IMPATIENT = { FASTPACA_REQUEST_TIMEOUT_MS: '200' };
-/** Calls about the node itself and its settings. */
+/** Calls about the node itself and its settings, which name no upstream. */
 const LOCAL = new Set([
   'getAccess',
   'searchMessages',
@@ -15,6 +15,7 @@ const LOCAL = new Set([
   'getClusterEvents',
   'getClusterHistory',
   'getClusterJobs',
+  ...GATEWAY_CALLS.map(({ name }) => name),
 ]);
 
 async function startAlone(node: NodeProcess, env = {}): Promise<void> {
