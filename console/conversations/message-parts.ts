@@ -193,6 +193,8 @@ export function textOfChunk(chunk: unknown): string | null {
   if (typeof chunk === 'string') return chunk;
   if (!isObject(chunk)) return null;
   const { delta, choices } = chunk;
+  // In the Responses API, these repeat the text or have sound.
+  if (/^response\.(?:.*\.done|audio\.delta)$/.test(String(chunk['type']))) return null;
   if (typeof delta === 'string') return delta;
   if (Array.isArray(choices) && isObject(choices[0]) && isObject(choices[0]['delta'])) return textIn(choices[0]['delta'], 'content');
   if (isObject(delta)) return textIn(delta, 'text', 'thinking', 'partial_json');

@@ -121,6 +121,11 @@ describe('messages', () => {
     const chunks = ['a', { type: 'text-delta', delta: 'b' }, { choices: [{ delta: { content: 'c' } }] }, { type: 'content_block_delta', delta: { type: 'text_delta', text: 'd' } }, { type: 'finish' }];
     assert.deepEqual(chunks.map(textOfChunk), ['a', 'b', 'c', 'd', null]);
   });
+
+  test("a draft of the Responses API shows each text once, though its last events repeat it", () => {
+    const events = [{ type: 'response.output_text.delta', delta: 'Hi' }, { type: 'response.output_text.done', text: 'Hi' }, { type: 'response.audio.delta', delta: 'UklGRg==' }];
+    assert.deepEqual(events.map(textOfChunk), ['Hi', null, null]);
+  });
 });
 
 test('rows are found by their place, whatever their heights', () => {
