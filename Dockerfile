@@ -69,5 +69,5 @@ EXPOSE 4000
 USER 10001:10001
 STOPSIGNAL SIGTERM
 HEALTHCHECK --interval=10s --timeout=3s --start-period=60s --retries=3 CMD ["node", "deploy/healthcheck.ts"]
-# No shell in between: SIGTERM reaches the server, which hands its leaderships over and ends within 10 s.
+# No shell in between: SIGTERM reaches the server, which hands its leaderships over and ends within 55 s.
 ENTRYPOINT ["node", "src/main.ts"]

@@ -15,8 +15,8 @@ x-node: &node
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  # A node stops within 10 s.
-  stop_grace_period: 20s
+  # A node stops within 10 s, and gives the gateway's answers 45 s more.
+  stop_grace_period: 65s
   ulimits:
     nofile: 65536
   depends_on:

@@ -34,8 +34,8 @@ spec:
     spec:
       serviceAccountName: {{ include "fastpaca.name" . }}
       {{- include "fastpaca.pod" . | nindent 6 }}
-      # preStop takes 5 s, the stop of a node at most 10 s.
-      terminationGracePeriodSeconds: 30
+      # preStop takes 5 s, the stop of a node at most 10 s, and the gateway's answers 45 s.
+      terminationGracePeriodSeconds: 75
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}

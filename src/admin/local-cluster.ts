@@ -13,6 +13,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { takeSettings } from '../config/setting-options.ts';
 import { VARIABLES } from '../config/config.ts';
+import { MODEL_ANSWERS_MS } from '../base/constants.ts';
 import { messageOf } from '../base/errors.ts';
 import { shellWord } from '../base/shell-word.ts';
 import { loadSharedSettings, USAGE } from './local-cluster-settings.ts';
@@ -26,7 +27,7 @@ const HOST = '127.0.0.1';
 const NODES_MAX = 16;
 const READY_TIMEOUT_MS = 60_000;
 const READY_POLL_MS = 50;
-const STOP_TIMEOUT_MS = 15_000;
+const STOP_TIMEOUT_MS = 15_000 + MODEL_ANSWERS_MS;
 /** Launchers such as npm pass on a signal that the whole process group got too. */
 const REPEATED_SIGNAL_MS = 500;
 const RESTART_DELAY_MS = 1000;

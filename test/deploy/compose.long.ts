@@ -56,7 +56,7 @@ test('docker-compose.yml matches the Compose schema, and its parts fit each othe
     const config = loadConfig(env);
     assert.deepEqual([config.nodeName, config.advertise, config.clusterSeeds.length, config.clusterSize], [name, `${name}:4000`, 3, 3]);
     assert.deepEqual(node.volumes, [`${name}:${volume}`]);
-    assert.deepEqual([node.read_only, node.cap_drop, node.stop_grace_period, node.build], [true, ['ALL'], '20s', '.']);
+    assert.deepEqual([node.read_only, node.cap_drop, node.stop_grace_period, node.build], [true, ['ALL'], '65s', '.']);
     // On this machine only, one port after the other, to the one that the node listens on.
     assert.deepEqual(node.ports, [`127.0.0.1:${4000 + nodes.findIndex(([other]) => other === name)}:${config.port}`]);
     const { POSTGRES_USER, POSTGRES_PASSWORD, POSTGRES_DB } = services['postgres']?.environment ?? {};

@@ -8,6 +8,7 @@ import { Agent, fetch as fetchWith } from 'undici';
 import { WebSocket } from 'ws';
 import { VARIABLES } from '../../src/config/config.ts';
 import { CLIENT_HEARTBEAT } from '../../src/streams/sinks.ts';
+import { delta, endChat, startModel, user, type Seen } from '../models/gateway-setup.ts';
 import { freePort } from '../support/ports.ts';
 import { ClusterProcesses } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
@@ -16,7 +17,8 @@ import { startNginx } from './nginx.ts';
 const JSON_TYPE = { 'content-type': 'application/json' };
 
 test('appends, events and WebSocket pass through, dead nodes are skipped, and peer and metrics paths are blocked', async (t) => {
-  const cluster = await ClusterProcesses.start(1);
+  const model = await startModel();
+  const cluster = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: model.url });
   t.after(() => cluster.stop());
   // One of the nodes is not there.
   const port = await startNginx(t, { nodes: [await freePort(), cluster.node(0).port, cluster.node(0).port] });
@@ -52,6 +54,11 @@ test('appends, events and WebSocket pass through, dead nodes are skipped, and pe
     assert.match(await readUntil(stream.body, /"six"/), /"six"/, path);
   }
 
+  model.next.push((seen) => delta(seen, { content: 'seven' }));
+  const answer = await call(`${slashed}-2/chat/completions`, 'POST', JSON.stringify({ messages: [user('Q')], stream: true }));
+  assert.match(await readUntil(answer.body, /"seven"/), /"seven"/);
+  endChat(model.seen[0] as Seen);
+
   assert.match(await (await call('/_peer/stream')).text(), /nginx/);
   assert.equal((await call('/metrics')).status, 404);
   assert.equal((await call('/_peer/hello', 'POST', '{}')).status, 404);
@@ -67,7 +74,11 @@ test('timeouts exceed those of the server, POST is not repeated, and exports are
   assert.ok(seconds('proxy_read_timeout', server) * 1000 > Number(VARIABLES.FASTPACA_REQUEST_TIMEOUT_MS.defaultText), 'the node answers 503 with the outcome first');
   const streams = location('~ /stream$');
   for (const name of ['proxy_read_timeout', 'proxy_send_timeout']) assert.ok(seconds(name, streams) * 1000 > 2 * CLIENT_HEARTBEAT.pingMs, name);
-  for (const block of [streams, location('~ /messages$')]) assert.match(block, /proxy_buffering off;/);
+  const paths = '^/v1/(contexts/.+/)?(chat/completions|responses|embeddings)$';
+  const gateway = location(`~ ${paths}`);
+  for (const path of ['/v1/responses', '/v1/contexts/team/a/chat/completions']) assert.match(path, new RegExp(paths));
+  assert.ok(seconds('proxy_read_timeout', gateway) * 1000 > Number(VARIABLES.FASTPACA_UPSTREAM_TIMEOUT_MS.defaultText) + 60_000);
+  for (const block of [streams, gateway, location('~ /messages$')]) assert.match(block, /proxy_buffering off;/);
   assert.doesNotMatch(text, /non_idempotent/, 'nginx would send an append twice');
   assert.match(server, /proxy_http_version 1\.1;/, 'connections to the nodes are kept');
 });

@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { VARIABLES } from '../../src/config/config.ts';
+import { MODEL_ANSWERS_MS } from '../../src/base/constants.ts';
 import { STOP_MS } from '../../src/lifecycle.ts';
 import { freePort } from '../support/ports.ts';
 import { until } from '../support/processes.ts';
@@ -44,7 +45,7 @@ test('redundant and optional settings are explicit', () => {
 });
 
 test('it fits the server: stop timeout, exit codes, variables, files', async () => {
-  assert.ok(Number(said('TimeoutStopSec')[0]) * 1000 >= STOP_MS + 5000);
+  assert.ok(Number(said('TimeoutStopSec')[0]) * 1000 >= STOP_MS + MODEL_ANSWERS_MS + 5000);
   const { code } = await execute('cli/fastpaca.js', ['start'], { cwd: ROOT, env: { PORT: 'not-a-port' } });
   assert.deepEqual(said('RestartPreventExitStatus'), [String(code)], 'systemd must not retry a refused start');
   for (const pair of said('Environment').join(' ').split(' ')) {
