@@ -220,7 +220,7 @@ test('every rendered environment is a valid configuration', async () => {
     for (const name of Object.keys(env)) assert.ok(name in VARIABLES || /^(OTEL_|PGSSLROOTCERT$)/.test(name), `${values}: ${name}`);
     const config = loadConfig(env);
     assert.equal(config.advertise, 'demo-fastpaca-0.demo-fastpaca-peers.chat.svc.cluster.local:4000');
-    if (values.includes('production')) assert.deepEqual(config.upstream, { url: 'https://models.example.com:8443/v1', key: 'the-key-of-the-upstream', summaryModel: 'small', summaryConcurrency: 8 });
+    if (values.includes('production')) assert.deepEqual(config.upstream, { url: 'https://models.example.com:8443/v1', key: 'the-key-of-the-upstream', summaryModel: 'small', summaryConcurrency: 8, timeoutMs: 600_000, callsMax: 2048 });
     if (values.includes('production')) assert.equal(config.traces.variables['OTEL_TRACES_SAMPLER_ARG'], '0.05');
     if (values.includes('production')) assert.deepEqual([config.rateLimit, config.apiKeys, config.archiver !== null], [6_000_000, ['the-new-key-of-clients', 'the-old-key-of-clients'], true]);
   }

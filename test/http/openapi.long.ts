@@ -9,6 +9,7 @@ import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { GATEWAY_CALLS } from '../access/calls.ts';
 import { call, ClusterProcesses } from '../support/processes.ts';
 import { SEED } from '../support/seed.ts';
 import { tool } from '../support/tools.ts';
@@ -26,8 +27,13 @@ const CHECKS = [
   'headers_are_documented',
   'required_is_documented',
 ];
-/** They need further nodes, or an archive. */
-const NEVER_SUCCEED = ['drainNode', 'removeNode', 'searchMessages'];
+/** They need further nodes, an archive, or an upstream. */
+const NEVER_SUCCEED = [
+  'drainNode',
+  'removeNode',
+  'searchMessages',
+  ...GATEWAY_CALLS.map(({ name }) => name),
+].toSorted();
 
 type Paths = Record<string, Record<string, { operationId: string }>>;
 
