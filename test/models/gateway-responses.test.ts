@@ -1,7 +1,7 @@
 /** The Responses API through the gateway, over an upstream without state. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { respond, say, startGateway, textsOf, user, type Seen } from './gateway-setup.ts';
+import { event, respond, say, startGateway, textsOf, user, type Seen } from './gateway-setup.ts';
 
 const { model, client, stored } = await startGateway();
 const openai = client(null);
@@ -56,6 +56,23 @@ test("a stream has our id, also when it is replayed to the package's accumulator
   const [first, again] = [await stream(), await stream()];
   assert.deepEqual(again, first);
   assert.equal((await openai.responses.retrieve(first.id)).output_text, 'A');
+});
+
+test('a stream gets the members that llama.cpp leaves out', async () => {
+  const call = { type: 'function_call', call_id: 'c', name: 'find', arguments: '{}' };
+  const response = { id: 'r', object: 'response' };
+  model.next.push((seen) => {
+    event(seen, { type: 'response.created', response });
+    event(seen, { type: 'response.output_item.added', item: { ...call, arguments: '' } });
+    event(seen, { type: 'response.function_call_arguments.delta', item_id: 'c', delta: '{}' });
+    event(seen, { type: 'response.completed', response: { ...response, output: [call] } });
+    seen.out.end();
+  });
+  const answer = await openai.responses.stream({ model: 'gpt-4o', input: '1' }).finalResponse();
+  assert.deepEqual([answer.model, answer.output[0]?.id], ['gpt-4o', 'c']);
+  model.next.push((seen) => respond(seen, [call]));
+  const whole = await openai.responses.create({ model: 'gpt-4o', input: '1' });
+  assert.deepEqual(whole.output, [{ ...call, id: 'c' }]);
 });
 
 test('a conversation gives its items and takes the new ones', async () => {

@@ -363,7 +363,7 @@ export class Exchange {
         'upstream_failed',
         'The upstream answered without JSON. An operator must check FASTPACA_UPSTREAM_URL.',
       );
-    const response = { ...given, ...this.#own };
+    const response = protocol.withOwn?.(given, this.#own) ?? given;
     await keep(response, !given['error']).catch((error: unknown) =>
       Promise.reject(error instanceof ApiError ? notStored(error) : error),
     );

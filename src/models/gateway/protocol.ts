@@ -34,6 +34,8 @@ export interface Protocol {
   changesOf(request: JsonObject): JsonObject;
   /** `own`: members of the response that are the gateway's. */
   accumulator(request: JsonObject, own: JsonObject): Accumulator;
+  /** The response as the program gets it, if that differs from the upstream's. */
+  withOwn?(response: JsonObject, own: JsonObject): JsonObject;
   /** Null if it is no response of this API. */
   answerOf(response: JsonObject): Answer | null;
   responseOf(answer: Answer): JsonObject;

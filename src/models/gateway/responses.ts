@@ -30,7 +30,8 @@ export const responses: Protocol = {
     const stateless = { store: false, previous_response_id: undefined, conversation: undefined };
     return needsReasoning ? { ...stateless, include: [...given, REASONING] } : stateless;
   },
-  accumulator: (_request, own) => new ResponseAccumulator(own),
+  accumulator: ({ model }, own) => new ResponseAccumulator(model, own),
+  withOwn,
   answerOf({ output, ...head }) {
     if (!Array.isArray(output)) return null;
     const items: JsonObject[] = output.filter((item) => messageOfItem(item) !== null);
@@ -83,25 +84,49 @@ function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {
   return [added, ...texts, done];
 }
 
+function withOwn(response: JsonObject, own: JsonObject): JsonObject {
+  const { output } = response;
+  return { ...response, ...(Array.isArray(output) && { output: output.map(withId) }), ...own };
+}
+
+/** llama.cpp's calls have no id, which the AI SDK requires. */
+function withId(item: JsonObject): JsonObject {
+  return item?.['call_id'] && !item['id'] ? { ...item, id: item['call_id'] } : item;
+}
+
+/** Adds the members that llama.cpp leaves out of its events, and that clients require. */
 class ResponseAccumulator implements Accumulator {
   isComplete = false;
   readonly #own: JsonObject;
   readonly #items: unknown[] = [];
+  readonly #indexes = new Map<unknown, number>();
+  readonly #defaults: JsonObject;
   #response: JsonObject = {};
   #text = '';
 
-  constructor(own: JsonObject) {
+  constructor(model: unknown, own: JsonObject) {
+    this.#defaults = { created_at: Math.floor(Date.now() / 1000), model, output: [] };
     this.#own = own;
   }
 
-  add(chunk: JsonObject): JsonObject {
+  add(given: JsonObject): JsonObject {
+    const chunk = 'output_index' in given ? given : this.#placed(given);
     const { type, response, delta, item } = chunk;
     if (type === 'response.output_text.delta') this.#text += String(delta);
     if (type === 'response.output_item.done') this.#items.push(item);
     if (!isObject(response)) return chunk;
     this.isComplete ||= LAST_EVENT.test(String(type));
-    this.#response = { ...response, ...this.#own };
+    this.#response = { ...this.#defaults, ...withOwn(response, this.#own) };
     return { ...chunk, response: this.#response };
+  }
+
+  #placed(chunk: JsonObject): JsonObject {
+    const item = isObject(chunk['item']) ? withId(chunk['item']) : undefined;
+    const id = item?.['id'] ?? chunk['item_id'];
+    if (id === undefined) return chunk;
+    if (!this.#indexes.has(id)) this.#indexes.set(id, this.#indexes.size);
+    const inner = item ? { item } : { content_index: chunk['content_index'] ?? 0 };
+    return { ...chunk, output_index: this.#indexes.get(id), ...inner };
   }
 
   response(isComplete: boolean): JsonObject {
