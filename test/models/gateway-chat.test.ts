@@ -236,6 +236,14 @@ test('with Fastpaca-History, a request for a title is billed and not stored', as
   await until('the bill', async () => (await callsOf('title')).length === 2);
 });
 
+test('Fastpaca-Task tells a title that comes first from an edit of the first question', async () => {
+  says('Title', 'A', 'B');
+  for (const [text, task] of Object.entries({ 'Write a title': 'title', Q: '', Edited: '' }))
+    await post('task', ask(text), { 'fastpaca-history': 'whole', 'fastpaca-task': task });
+  assert.deepEqual(await stored('task'), ['Edited', 'B']);
+  await until('the bill', async () => (await callsOf('task')).length === 3);
+});
+
 test('a large image is stored once and sent again', async () => {
   const image_url = {
     url: `data:image/png;base64,${Buffer.alloc(90_000, 'png\0').toString('base64')}`,

@@ -43,6 +43,7 @@ const HEADERS = {
     enum: ['whole'],
     description: 'Every request has the whole history.',
   },
+  'Fastpaca-Task': { type: 'string', description: 'Names a side request. Empty: a turn.' },
 } as const;
 const CALLS = [
   { api: 'chat', path: '/chat/completions', name: 'ChatCompletion', summary: 'Chat Completions' },
@@ -253,7 +254,7 @@ function modelCall(
     for (const right of ['read', 'append'] as const) assertRight(grant, right);
     request.auditedContext = context;
   }
-  const [budget, strategy, history] = Object.entries(HEADERS).map(([name, schema]) => {
+  const [budget, strategy, history, task] = Object.entries(HEADERS).map(([name, schema]) => {
     const given = headers[name.toLowerCase()];
     const value = given === undefined ? undefined : parseText(schema, String(given));
     if (value !== undefined) validate(schema, value, name);
@@ -269,6 +270,7 @@ function modelCall(
     isNamed: named !== null,
     mustExist: named === null && asked !== undefined,
     hasOnlyNew: asked !== undefined,
+    isAside: task === undefined ? null : task !== '',
     isWhole: history !== undefined && asked === undefined,
     settings: {
       ...(budget !== undefined && { token_budget: Number(budget) }),

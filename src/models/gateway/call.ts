@@ -30,6 +30,8 @@ export interface ModelCall extends Call {
   readonly hasOnlyNew: boolean;
   /** `Fastpaca-History: whole`. */
   readonly isWhole: boolean;
+  /** By `Fastpaca-Task`; null without that header. */
+  readonly isAside: boolean | null;
   readonly settings: {
     readonly token_budget?: number;
     readonly policy?: { readonly strategy: string };

@@ -96,7 +96,13 @@ export class Exchange {
   async run(): Promise<number | null> {
     const [call, stored] = [this.#call, this.#stored];
     const given = this.#protocol.messagesOf(call.fields);
-    if (call.isWhole && call.previous === null && (await this.#isAside(given))) {
+    if (call.isAside ?? (call.isWhole && call.previous === null && (await this.#isAside(given)))) {
+      // A title may be asked for before the first question, and its bill needs the context.
+      await this.#parts.store.get(stored.context, 'linearizable').catch(async (error: unknown) => {
+        if (call.mustExist) throw error;
+        unless('context_not_found')(error);
+        await this.#create();
+      });
       await this.#relay(await this.#send(null), null);
       return null;
     }
@@ -145,24 +151,15 @@ export class Exchange {
 
   /** Takes the turn, and reads the context, which it creates or adjusts. Resolves to its last seq. */
   async #begin(count: number): Promise<number> {
-    const { store, budgets } = this.#parts;
-    const { fields, settings, rights, mustExist, creating } = this.#call;
+    const { store } = this.#parts;
+    const { settings, rights, mustExist } = this.#call;
     const mayChange = rights.includes('write');
     const { context } = this.#stored;
-    const model = MODEL_NAME.test(String(fields['model'] ?? '')) ? fields['model'] : undefined;
+    const model = this.#model;
     await this.#live.open().catch(async (error: unknown) => {
       if (mustExist || !(error instanceof ApiError) || error.code !== 'context_not_found')
         throw error;
-      const user = fields['user'] ?? fields['safety_identifier'];
-      const metadata = typeof user === 'string' ? { user_id: user } : {};
-      const token_budget = settings.token_budget ?? (await budgets.of(fields));
-      // Refused if another call has just created it.
-      await creating(context, () =>
-        this.#put(
-          { trigger_ratio: 1, model, metadata, ...settings, token_budget },
-          rights.filter((right) => right !== 'write'),
-        ).catch(unless('forbidden')),
-      );
+      await this.#create();
       await this.#live.open();
     });
     const [{ body }] = await Promise.all([
@@ -182,6 +179,25 @@ export class Exchange {
     const { strategy, config } = (mayChange && changes.policy) || info.policy;
     this.#isTransparent = strategy !== 'skip_parts' && !config?.mask && !config?.max_result_tokens;
     return info.last_seq;
+  }
+
+  get #model(): unknown {
+    const { model } = this.#call.fields;
+    return MODEL_NAME.test(String(model ?? '')) ? model : undefined;
+  }
+
+  async #create(): Promise<void> {
+    const { fields, settings, rights, creating } = this.#call;
+    const user = fields['user'] ?? fields['safety_identifier'];
+    const metadata = typeof user === 'string' ? { user_id: user } : {};
+    const token_budget = settings.token_budget ?? (await this.#parts.budgets.of(fields));
+    // Refused if another call has just created it.
+    await creating(this.#stored.context, () =>
+      this.#put(
+        { trigger_ratio: 1, model: this.#model, metadata, ...settings, token_budget },
+        rights.filter((right) => right !== 'write'),
+      ).catch(unless('forbidden')),
+    );
   }
 
   #put(settings: object, rights?: readonly Right[]): Promise<unknown> {
