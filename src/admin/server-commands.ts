@@ -39,7 +39,7 @@ Run a store with its console in this folder, until Ctrl-C.
   --cluster       run three nodes; 'fastpaca cluster start --help' has more
   --check         only report what would prevent the start
   --restore FROM  only make a new cluster from a backup or a data directory
-  --upstream URL  the model server that writes summaries; short for --upstream-url
+  --upstream URL  the model server of gateway and summaries; short for --upstream-url
   --json          log JSON lines; the default without a terminal
   --pretty        print addresses and problems as text; the default on a terminal
 `;

@@ -60,16 +60,19 @@ test("a stream has our id, also when it is replayed to the package's accumulator
 
 test('a stream gets the members that llama.cpp leaves out', async () => {
   const call = { type: 'function_call', call_id: 'c', name: 'find', arguments: '{}' };
+  const thought = { id: 't', type: 'reasoning', summary: [] };
   const response = { id: 'r', object: 'response' };
   model.next.push((seen) => {
     event(seen, { type: 'response.created', response });
+    event(seen, { type: 'response.output_item.added', item: thought });
+    event(seen, { type: 'response.reasoning_text.delta', item_id: 't', delta: 'Hm.' });
     event(seen, { type: 'response.output_item.added', item: { ...call, arguments: '' } });
     event(seen, { type: 'response.function_call_arguments.delta', item_id: 'c', delta: '{}' });
-    event(seen, { type: 'response.completed', response: { ...response, output: [call] } });
+    event(seen, { type: 'response.completed', response: { ...response, output: [thought, call] } });
     seen.out.end();
   });
   const answer = await openai.responses.stream({ model: 'gpt-4o', input: '1' }).finalResponse();
-  assert.deepEqual([answer.model, answer.output[0]?.id], ['gpt-4o', 'c']);
+  assert.deepEqual([answer.model, answer.output[1]?.id], ['gpt-4o', 'c']);
   model.next.push((seen) => respond(seen, [call]));
   const whole = await openai.responses.create({ model: 'gpt-4o', input: '1' });
   assert.deepEqual(whole.output, [{ ...call, id: 'c' }]);

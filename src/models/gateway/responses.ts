@@ -125,7 +125,10 @@ class ResponseAccumulator implements Accumulator {
     const id = item?.['id'] ?? chunk['item_id'];
     if (id === undefined) return chunk;
     if (!this.#indexes.has(id)) this.#indexes.set(id, this.#indexes.size);
-    const inner = item ? { item } : { content_index: chunk['content_index'] ?? 0 };
+    // No event announces the part that takes the deltas of reasoning.
+    const isBare = item?.['type'] === 'reasoning' && chunk['type'] === 'response.output_item.added';
+    const shown = isBare ? { ...item, content: [{ type: 'reasoning_text', text: '' }] } : item;
+    const inner = item ? { item: shown } : { content_index: chunk['content_index'] ?? 0 };
     return { ...chunk, output_index: this.#indexes.get(id), ...inner };
   }
 

@@ -1,0 +1,105 @@
+/** Real programs talk to a real llama-server through the gateway, for ten times its context. */
+import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { createServer, request } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { text as bodyOf } from 'node:stream/consumers';
+import { test, type TestContext } from 'node:test';
+import { promisify } from 'node:util';
+import { ClusterProcesses, until } from '../../support/processes.ts';
+import { ROOT } from '../../support/programs.ts';
+import { tool } from '../../support/tools.ts';
+import { PROGRAMS } from './gateway-programs.ts';
+import { MODELS, serveModel, TEXT } from './llama-server.ts';
+import { post, type Json } from './server-formats.ts';
+
+const CONTEXT_TOKENS = 1024;
+const MODEL = MODELS.find(({ name }) => name.startsWith('Qwen')) ?? assert.fail();
+const COMPLAINT = 'I ordered a chain, a lamp and two tyres, and nothing has arrived yet. ';
+const questions = Array.from(
+  { length: 26 },
+  (_, i) => `Question ${i}. ${COMPLAINT.repeat(14)}Why?`,
+);
+const result = 'The parcel left our store on Monday, and will arrive on Friday.';
+
+/**
+ * The model calls its tool in every answer. This proxy stops it before the call if it has no tool
+ * or a result has come, and records the status of each answer.
+ */
+async function steer(t: TestContext, server: string) {
+  const statuses: number[] = [];
+  const proxy = createServer(async (given, out) => {
+    const { url, method } = given;
+    const body = JSON.parse((await bodyOf(given)) || '{}');
+    if (!body.tools || (body.messages ?? body.input).at(-1).role !== 'user')
+      body.stop = ['\n<tool_call>'];
+    request(server + url, { method }, (answer) => {
+      if (method === 'POST') statuses.push(answer.statusCode ?? 0);
+      answer.pipe(out.writeHead(answer.statusCode ?? 0, answer.headers));
+    }).end(method === 'POST' ? JSON.stringify(body) : undefined);
+  }).listen(0, '127.0.0.1');
+  await once(proxy, 'listening');
+  t.after(() => proxy.close().closeAllConnections());
+  return { url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/v1`, statuses };
+}
+
+/** The texts, calls and results of a conversation in any layout, without prompt and reasoning. */
+function linesOf(value: Json, role = ''): string[] {
+  if (Array.isArray(value)) return value.flatMap((each) => linesOf(each, role));
+  if (typeof value === 'string') return [`${role}: ${value.trim()}`];
+  if (!value || value.role === 'system' || value.type === 'reasoning') return [];
+  const id = value.call_id ?? value.callId ?? value.toolCallId ?? value.tool_call_id;
+  const output = value.output ?? value.content ?? value.text;
+  if (id && output) return linesOf(output, id);
+  if (id || value.function) return [`call ${id ?? value.id}`];
+  const inner = [value.text ?? value.value ?? value.content ?? value.parts, value.tool_calls];
+  return linesOf(inner, value.role ?? role);
+}
+
+test('programs that change only their URL', async (t) => {
+  const server = await serveModel(t, MODEL, CONTEXT_TOKENS);
+  const upstream = await steer(t, server);
+  const cluster = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: upstream.url });
+  t.after(() => cluster.stop());
+
+  for (const [i, [name, program]] of Object.entries(PROGRAMS).entries()) {
+    await t.test(name, async () => {
+      const baseURL = `${cluster.node(0).url}/v1/contexts/chat-${i}`;
+      upstream.statuses.length = 0;
+      const lines = linesOf(await program({ baseURL, model: MODEL.name, questions, result }));
+      // A question, a text with two calls, their results, and a text.
+      assert.equal(lines.length, 7 * questions.length);
+      assert.deepEqual(linesOf((await post(`${baseURL}/messages?limit=1000`)).messages), lines);
+      const { tokens } = await post(`${server}/tokenize`, { content: lines.join('\n') });
+      assert.ok(tokens.length >= 10 * CONTEXT_TOKENS, `${tokens.length} tokens`);
+
+      const refusals = upstream.statuses.filter((status) => status !== 200).length;
+      assert.equal(upstream.statuses.length - refusals, 2 * questions.length);
+      assert.ok(refusals <= 2, `${refusals} refusals`);
+      await until('the bill has each call', async () => {
+        const { calls } = await post(`${baseURL}/costs?limit=1000`);
+        const measured = calls.filter((one: Json) => one.input_tokens > 0 && one.output_tokens > 0);
+        return measured.length === 2 * questions.length;
+      });
+    });
+  }
+
+  await t.test('the samples of docs/gateway.md run as printed, in one conversation', async () => {
+    const { url } = cluster.node(0);
+    const page = readFileSync(join(ROOT, 'docs/gateway.md'), 'utf8');
+    for (const [sample, program, ...options] of [
+      [/^```python\n(.*?)^```/ms, tool('python', 'python'), '-c'],
+      [/^```js\n(.*?)^```/ms, process.execPath, '--input-type=module', '-e'],
+      [/^```sh\n(curl .*?)^```/ms, 'bash', '-c'],
+    ] as const) {
+      const code = sample.exec(page)?.[1]?.replace('localhost:4000', new URL(url).host) ?? '';
+      const { stdout } = await promisify(execFile)(program, [...options, code], { cwd: ROOT });
+      assert.ok(stdout.includes(TEXT), stdout);
+    }
+    const lines = linesOf((await post(`${url}/v1/contexts/chat-17/messages`)).messages);
+    assert.deepEqual([lines.length, lines[0]], [8, 'user: My name is Ada.']);
+  });
+});
