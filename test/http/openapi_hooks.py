@@ -56,6 +56,7 @@ BODIES = {
     "recordBackup": {"state": "finished"},
     "reportUsage": {"version": 2, "input_tokens": 100},
     "restoreContext": {"id": "saved", "source": "a", "run": 1, "first": True, "rows": []},
+    "summarise": {},
     "transferGroup": {"to": "node-1"},
     "updateConversation": {"metadata": {}},
 }
@@ -102,6 +103,7 @@ def real_parameters(case):
         "message": "m1" if "by-id" in case.path else "2",
         "item": "msg_seq2",
         "draft": "d1",
+        "response": "resp_1",
         "sha256": hashlib.sha256(PNG).hexdigest(),
         "tenant": "acme",
         "node": "node-1",
@@ -149,6 +151,9 @@ def before_call(_context, case, **_options):
         case.body = BODIES.get(name, case.body)
         if name == "readRecalled":
             case.query = {**case.query, "id": context}
+        if name == "summarise":
+            url = f"{case.operation.schema.get_base_url().rstrip('/')}/v1/contexts/{context}"
+            session.put(url, json={"policy": {"strategy": "summary"}}).raise_for_status()
     elif is_valid and number % 2 == 1:
         case.query = {key: value for key, value in case.query.items() if key not in STATEFUL}
     if name == "getMessages" and not case.query:
@@ -191,7 +196,10 @@ def required_is_documented(_context, response, case):
     """A request that the document allows lacks nothing."""
     if response.status_code != 400 or case.meta.generation.mode.is_negative:
         return
-    # The one parameter whose need depends on another.
+    # Two fields whose need depends on the value of another.
     if name_of(case) == "searchRecent" and case.query.get("q") == "":
         return
-    assert not re.search("is missing|[Ss]end either|parts must be", response.text), response.text
+    if name_of(case) == "reportUsage" and "the other counts need it" in response.text:
+        return
+    lacking = "is missing|[Ss]end either(?! usage)|parts must be"
+    assert not re.search(lacking, response.text), response.text
