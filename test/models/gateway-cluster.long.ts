@@ -7,6 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text as bodyOf } from 'node:stream/consumers';
 import { after, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import OpenAI from 'openai';
 import { bearer, keyOf, keysJson, OPERATOR, type Ask } from '../access/setup.ts';
 import { newDirectory } from '../storage/stores.ts';
@@ -25,6 +26,8 @@ import {
 } from './gateway-setup.ts';
 
 const URL_KEY = 'the-key-in-the-url';
+/** Beyond the time that a stopping node gives other requests. */
+const SLOW_ANSWER_MS = 7000;
 const model = await startModel();
 let traces = '';
 const collector = createServer(async (request, out) => {
@@ -293,6 +296,7 @@ test('a stopping node lets its answer finish, and stores and bills it', async ()
   const seen = await held;
   delta(seen, { role: 'assistant', content: 'Before' });
   const exit = first.kill('SIGTERM');
+  await sleep(SLOW_ANSWER_MS);
   await until('the closed port', async () => (await first.readiness()).status === 0);
   delta(seen, { content: ' and after' });
   endChat(seen);
