@@ -121,6 +121,8 @@ export class Upstream {
       method: body === null ? 'GET' : 'POST',
       headers: {
         'content-type': 'application/json',
+        // Without this header a server may choose any encoding, and undici decodes none.
+        'accept-encoding': 'identity',
         ...credentials,
         ...(key !== null && { authorization: `Bearer ${key}` }),
       },

@@ -111,6 +111,35 @@ test('streamed tool calls and reasoning are stored, so that their result alone g
   assert.match(JSON.stringify(await get('tools/messages')), /Let me look\./);
 });
 
+test('pieces of tool calls without an index belong to the call before them', async () => {
+  const extra_content = { google: { thought_signature: 'S' } };
+  const called = (id: string, text: string) => ({
+    id,
+    type: 'function',
+    function: { name: 'f', arguments: text },
+  });
+  const rest = { id: '', type: '', function: { arguments: ':1}' } };
+  model.next.push((seen) => {
+    for (const piece of [called('c1', '{"a"'), rest, { extra_content }, called('c2', '{}')])
+      delta(seen, { tool_calls: [piece] });
+    endChat(seen);
+  });
+  const { text } = await post('no-index', ask('Q', { stream: true }));
+  assert.match(text, /\[DONE\]/);
+  const messages = ['c1', 'c2'].map((id) => ({ role: 'tool', tool_call_id: id, content: 'R' }));
+  await post('no-index', { model: 'gpt-4o', messages });
+  const [, asked] = last().body['messages'] as Record<string, unknown>[];
+  assert.deepEqual(asked?.['tool_calls'], [
+    { ...called('c1', '{"a":1}'), extra_content },
+    called('c2', '{}'),
+  ]);
+});
+
+test('the upstream is told not to compress its answer', async () => {
+  await post('plain', ask('Q'), { 'accept-encoding': 'gzip' });
+  assert.equal(last().headers['accept-encoding'], 'identity');
+});
+
 test("retries of OpenAI's package store the question once", async () => {
   model.next.push(
     (seen) => json(seen, { error: {} }, 500, { 'retry-after-ms': '1' }),

@@ -124,11 +124,22 @@ function merge(whole: Fields, delta: JsonObject): void {
   for (const [name, value] of Object.entries(delta)) {
     const before = Object.hasOwn(whole, name) ? whole[name] : undefined;
     if (value == null || name === '__proto__' || (value === '' && before !== undefined)) continue;
-    if (Array.isArray(value))
-      whole[name] = value.reduce(mergeElement, Array.isArray(before) ? before : []);
+    const add = name === 'tool_calls' ? mergeCall : mergeElement;
+    if (Array.isArray(value)) whole[name] = value.reduce(add, Array.isArray(before) ? before : []);
     else if (isObject(value)) merge((whole[name] = isObject(before) ? before : {}), value);
     else whole[name] = typeof before === 'string' && GROWING.test(name) ? before + value : value;
   }
+}
+
+/** Gemini sends no `index`. A piece that begins no call then continues the last one. */
+function mergeCall(calls: Fields[], piece: JsonObject): Fields[] {
+  const last = calls.at(-1);
+  if (last === undefined || !isObject(piece) || piece['index'] != null)
+    return mergeElement(calls, piece);
+  const begins = piece['id'] ? piece['id'] !== last['id'] : Object(piece['function']).name;
+  if (begins) calls.push(structuredClone(piece));
+  else merge(last, piece);
+  return calls;
 }
 
 function mergeElement(list: Fields[], element: Fields): Fields[] {
