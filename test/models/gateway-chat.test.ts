@@ -245,6 +245,35 @@ test('after "context too long" the gateway cuts, tries once more, and keeps the 
   assert.equal((await stored('cut')).length, 42);
 });
 
+test('a refusal that no cut mends leaves the budget as it is', async () => {
+  await post('kept', ask('Q'));
+  const { token_budget } = await get('kept');
+  const refuse = (seen: Seen) => json(seen, { error: { message: 'max_tokens is too large' } }, 400);
+  model.next.push(refuse, refuse);
+  assert.equal((await post('kept', ask('Next', { max_tokens: 1e6 }))).status, 400);
+  model.next.length = 0;
+  assert.equal((await get('kept'))['token_budget'], token_budget);
+});
+
+test('a system prompt that is added to a long conversation loses none of it', async () => {
+  const messages = Array.from({ length: 1010 }, (_, i) => ({
+    role: i % 2 ? 'assistant' : 'user',
+    content: `${i}`,
+  }));
+  await post('added', { model: 'gpt-4o', messages });
+  await post('added', ask('More'));
+  const edited = [{ role: 'system', content: 'S' }, ...messages.slice(1004, 1006), user('Edited')];
+  const { status } = await post('added', { model: 'gpt-4o', messages: edited });
+  assert.deepEqual([status, (await stored('added'))[0]], [400, '0']);
+});
+
+test('a stream of a form that cannot be stored ends with an error', async () => {
+  const { seen, rest } = await begin('odd');
+  delta(seen, { tool_calls: [null] });
+  endChat(seen);
+  await assert.rejects(rest());
+});
+
 test('a system prompt replaces the stored one, is added in front, or holds', async () => {
   says('A', 'B', 'C', 'D');
   const system = (content: string) => ({ role: 'system', content });

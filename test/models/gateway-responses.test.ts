@@ -24,6 +24,43 @@ test('previous_response_id goes on, and each branch keeps its own history', asyn
   assert.deepEqual(textsOf(sent()['input']), ['1', 'A', '3', 'C', '5']);
 });
 
+test('the retry of a branch finds its fork', async () => {
+  const first = await turn('1', 'A');
+  await turn('2', 'B', { previous_response_id: first.id });
+  const branch = () =>
+    openai.responses.create(
+      { model: 'gpt-4o', input: '3', previous_response_id: first.id },
+      { headers: { 'idempotency-key': 'branch' } },
+    );
+  assert.equal((await branch()).id, (await branch()).id);
+});
+
+test('responses are found after a system prompt was put before them', async () => {
+  const named = client('prompted');
+  const first = await turn('1', 'A', {}, named);
+  const input = [{ role: 'system', content: 'S' }, user('2')];
+  const second = await turn('', 'B', { input }, named);
+  for (const { id } of [first, second]) assert.equal((await openai.responses.retrieve(id)).id, id);
+  await openai.responses.delete(second.id);
+  assert.deepEqual(await stored('prompted'), ['S', '1', 'A']);
+});
+
+test('a history without its reasoning is cut as the window is', async () => {
+  const { responses } = client('thinks', { defaultHeaders: { 'fastpaca-budget': '1000' } });
+  const input: { role: 'user' | 'assistant'; content: string }[] = [];
+  for (let i = 0; i < 8; i++) {
+    input.push(user(`${i} ${'word '.repeat(150)}`));
+    const thoughts = [1, 2, 3].map((n) => ({ id: `rs_${i}${n}`, type: 'reasoning', summary: [] }));
+    const content = [{ type: 'output_text', text: `A${i}` }];
+    model.next.push((seen) =>
+      respond(seen, [...thoughts, { type: 'message', role: 'assistant', content }]),
+    );
+    await responses.create({ model: 'gpt-4o', input });
+    input.push({ role: 'assistant', content: `A${i}` });
+  }
+  assert.doesNotMatch(JSON.stringify(sent()['input']), /"0 word/);
+});
+
 test('in a named context, a branch takes the place of what followed', async () => {
   const named = client('named');
   const first = await turn('1', 'A', {}, named);

@@ -235,16 +235,16 @@ function modelCall(
   const { fields, texts } = parseFields(bodyOf(request), { type: 'object' }, deps.config.depthMax);
   const { previous, conversation, store } = stateOf(api === 'responses' ? fields : {});
   const key = idempotencyKey(headers['idempotency-key']);
-  const nameOf = (seed: string) =>
-    grantedId(grant, `${prefixToCreate(grant, 'resp_')}${hash('sha256', seed).slice(0, 32)}`);
+  // A retry with a key finds the context of its first attempt.
+  const seed = key === null ? randomUUID() : `${grant.client} ${key}`;
+  const nameOf = (more: string) =>
+    grantedId(
+      grant,
+      `${prefixToCreate(grant, 'resp_')}${hash('sha256', seed + more).slice(0, 32)}`,
+    );
   const asked = conversation ?? placeOfResponse(previous)?.context;
   if (named === null && asked === undefined && store === false) return null;
-  // A retry with a key finds the context of its first attempt.
-  const context =
-    named ??
-    (asked === undefined
-      ? nameOf(key === null ? randomUUID() : `${grant.client} ${key}`)
-      : grantedId(grant, asked));
+  const context = named ?? (asked === undefined ? nameOf('') : grantedId(grant, asked));
   if (conversation !== undefined && grantedId(grant, conversation) !== context)
     throw invalid(
       'conversation',
@@ -280,7 +280,7 @@ function modelCall(
     idempotencyKey: key,
     rights: grant.rights,
     newContext: () => {
-      const id = nameOf(randomUUID());
+      const id = nameOf(` ${previous}`);
       request.audited = { to: plainId(id) };
       return id;
     },

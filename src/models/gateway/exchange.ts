@@ -130,7 +130,7 @@ export class Exchange {
         };
       }
       const mayPass = stored.isSentWhole && this.#isTransparent && !given.some(isReference);
-      await this.#answer(mayPass ? given.length : Infinity);
+      await this.#answer(mayPass ? stored.count : Infinity);
       return null;
     } finally {
       await this.#live.close();
@@ -261,7 +261,7 @@ export class Exchange {
     return later.some(receiptOf) || overlapFrom(log, itemsOf(sent), 0).kept < log.length;
   }
 
-  /** The request goes on as it came if the window has `count` messages, all of the request. */
+  /** The request goes on as it came if the window has `count` messages, all of the log. */
   async #answer(count: number): Promise<void> {
     const stored = this.#stored;
     let window = await stored.window(this.#protocol);
@@ -275,28 +275,31 @@ export class Exchange {
     let answer = await this.#send(fits ? null : window);
     let version: number | undefined = window.fields.version;
     if (answer.error?.isTooLong === true) {
-      const shorter = await this.#shorten(answer.error, window);
+      const { error } = answer;
+      const { shorter, room } = await this.#shorten(error, window);
       if (shorter.messages.length < window.messages.length)
         [window, answer, version] = [shorter, await this.#send(shorter), undefined];
+      // Other things can be too long too, such as max_tokens, and the budget outlasts this call.
+      const isCause = answer.error === null || error.mentions(/context|prompt is too long/i);
+      if (isCause && room < this.#budget && this.#call.rights.includes('write'))
+        await this.#put({ token_budget: room }).catch(() => undefined);
     }
     if (REFUSALS.includes(answer.status)) await stored.takeBack();
     if (answer.error !== null) await this.#live.close();
     await this.#relay(answer, { version, shown: window.fields.version });
   }
 
-  async #shorten(error: UpstreamError, { fields }: Window): Promise<Window> {
+  async #shorten(error: UpstreamError, { fields }: Window) {
     const { budget, sent } = afterRefusal(error, this.#call.fields);
     const { used_tokens: used, version } = fields;
     const room = Math.min(this.#budget, budget ?? Math.ceil(used * SHRINK));
-    if (room < this.#budget && this.#call.rights.includes('write'))
-      await this.#put({ token_budget: room });
     // In the tokens that the context assumes, until the report below has corrected them.
     const fitting = Math.ceil(
       sent === undefined
         ? Math.min(room, used * SHRINK)
         : (used * room) / Math.max(sent, room / SHRINK),
     );
-    const window = await this.#stored.window(this.#protocol, Math.max(1, fitting));
+    const shorter = await this.#stored.window(this.#protocol, Math.max(1, fitting));
     if (sent !== undefined) {
       const report = await readReport({
         version,
@@ -305,7 +308,7 @@ export class Exchange {
       });
       await this.#parts.store.usage(this.#stored.context, report);
     }
-    return window;
+    return { shorter, room };
   }
 
   /** `window` null: the request's own messages. */

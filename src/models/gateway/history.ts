@@ -52,9 +52,11 @@ export interface Overlap {
 /** For a request that has only new messages. Those that end the log without an answer are a retry. */
 export function overlapOfNew(log: readonly Item[], sent: readonly Item[]): Overlap {
   const answered = log.findLastIndex(({ isAnswer }) => isAnswer) + 1;
-  for (let from = Math.max(answered, log.length - sent.length); from < log.length; from++) {
-    const overlap = overlapFrom(log, sent, from);
-    if (from + matching(log, sent, from) === log.length) return overlap;
+  let from = Math.max(answered, log.length - sent.length);
+  for (let work = WORK_FACTOR * log.length; from < log.length && work > 0; from++) {
+    const found = matching(log, sent, from);
+    if (from + found === log.length) return overlapFrom(log, sent, from);
+    work -= found;
   }
   return { kept: log.length, known: 0 };
 }

@@ -91,8 +91,12 @@ export async function relayStream(
   try {
     await relay.keep(accumulator.response(isComplete), isComplete);
   } catch (error) {
-    if (!(error instanceof ApiError)) throw error;
-    failure = notStored(error);
+    // An error that is thrown now could not end the program's answer.
+    failure = notStored(
+      error instanceof ApiError
+        ? error
+        : new ApiError('upstream_failed', 'It has an unknown form.'),
+    );
   }
   out.end(
     failure === null

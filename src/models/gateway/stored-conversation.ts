@@ -56,6 +56,8 @@ export class StoredConversation {
   version = 0;
   /** The request has all that the log has. */
   isSentWhole = false;
+  /** Messages of the log then. They may be more than the request's, which may lack reasoning. */
+  count = 0;
   readonly #store: ContextService;
   readonly #client: ClientName;
   #prompt: Stored[] = [];
@@ -98,9 +100,11 @@ export class StoredConversation {
         if (error instanceof ApiError && error.code === 'context_not_found') return [];
         throw error;
       });
-      const last = page.findIndex((message) => receiptOf(message) !== undefined);
-      if (receiptOf(page[last])?.head['id'] === id) return page.slice(0, last + 1);
-      if (last !== -1 || page.length < limit) break;
+      // Copies of older answers may come first: a new system prompt moves them.
+      const last = page.findIndex((message) => receiptOf(message)?.head['id'] === id);
+      if (last !== -1)
+        return page.slice(page.slice(0, last).findLastIndex(receiptOf) + 1, last + 1);
+      if (page.length < limit) break;
     }
     throw new ApiError(
       'not_found',
@@ -142,12 +146,13 @@ export class StoredConversation {
     const lastKept = this.log[keptCount - 1] ?? this.#prompt.at(-1);
     this.isSentWhole =
       this.#isAllRead && kept === known && (prompt.length > 0 || this.#prompt.length === 0);
+    this.count = prompt.length + keptCount + added.length;
     this.keptSeq =
       keptCount > 0 || this.#isAllRead ? (lastKept?.seq ?? 0) : (this.log[0]?.seq ?? 1) - 1;
     if (prompt.length > this.#prompt.length) {
-      await this.#readBack(MESSAGES_MAX);
+      await this.#readBack(MESSAGES_MAX + 1);
       const older = this.log.filter(({ seq }) => seq <= this.keptSeq).map(copyOf);
-      if (older.length + prompt.length > MESSAGES_MAX && !this.isSentWhole) {
+      if (!this.isSentWhole && (!this.#isAllRead || older.length + prompt.length > MESSAGES_MAX)) {
         throw invalid(
           'messages',
           `A system prompt cannot be added to a conversation of more than ${MESSAGES_MAX} messages.`,
@@ -159,6 +164,7 @@ export class StoredConversation {
         [...prompt, ...(this.isSentWhole ? messages : [...older, ...added])],
         isEmpty ? null : 0,
       );
+      if (this.isSentWhole) this.count = sent.length;
       this.keptSeq = older.length === 0 ? 0 : Infinity;
       return;
     }
