@@ -3,7 +3,7 @@
  * upstream with what fits, and stores and bills its answer.
  */
 import { hash, randomUUID } from 'node:crypto';
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, nullOn } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { newResponseId } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
@@ -30,6 +30,7 @@ import {
 import {
   assertMayChange,
   isReference,
+  isSystem,
   RECEIPT,
   receiptOf,
   StoredConversation,
@@ -98,11 +99,9 @@ export class Exchange {
     const given = this.#protocol.messagesOf(call.fields);
     if (call.isAside ?? (call.isWhole && call.previous === null && (await this.#isAside(given)))) {
       // A title may be asked for before the first question, and its bill needs the context.
-      await this.#parts.store.get(stored.context, 'linearizable').catch(async (error: unknown) => {
-        if (call.mustExist) throw error;
-        unless('context_not_found')(error);
-        await this.#create();
-      });
+      await this.#parts.store
+        .get(stored.context, 'linearizable')
+        .catch((error: unknown) => this.#createAfter(error));
       await this.#relay(await this.#send(null), null);
       return null;
     }
@@ -117,8 +116,7 @@ export class Exchange {
       const mode = call.hasOnlyNew ? 'new' : call.isWhole ? 'whole' : 'any';
       await stored.store(sent, { mode, afterSeq, mayChange: call.rights.includes('write') });
       if (stored.isSentWhole)
-        this.#history =
-          sent.length - sent.findIndex(({ role }) => !/^(?:system|developer)$/.test(role));
+        this.#history = sent.length - sent.findIndex((message) => !isSystem(message));
       if (this.#protocol.member === 'input') {
         const { previous_response_id = null, conversation, store = true } = call.fields;
         const named = conversation == null ? {} : { conversation: { id: plainId(stored.context) } };
@@ -139,9 +137,9 @@ export class Exchange {
 
   /** A program that always sends its history, and now sends none, asks for something else, such as a title. */
   async #isAside(sent: readonly ItemMessage[]): Promise<boolean> {
-    const items = itemsOf(sent.filter(({ role }) => !/^(?:system|developer)$/.test(role)));
+    const items = itemsOf(sent.filter((message) => !isSystem(message)));
     if (items.some(({ isAnswer }) => isAnswer)) return false;
-    await this.#stored.read(sent.length).catch(unless('context_not_found'));
+    await this.#stored.read(sent.length).catch(nullOn('context_not_found'));
     const log = itemsOf(this.#stored.log);
     const isRepeated =
       log.every((item, i) => item.key === items[i]?.key) ||
@@ -152,14 +150,12 @@ export class Exchange {
   /** Takes the turn, and reads the context, which it creates or adjusts. Resolves to its last seq. */
   async #begin(count: number): Promise<number> {
     const { store } = this.#parts;
-    const { settings, rights, mustExist } = this.#call;
+    const { settings, rights } = this.#call;
     const mayChange = rights.includes('write');
     const { context } = this.#stored;
     const model = this.#model;
     await this.#live.open().catch(async (error: unknown) => {
-      if (mustExist || !(error instanceof ApiError) || error.code !== 'context_not_found')
-        throw error;
-      await this.#create();
+      await this.#createAfter(error);
       await this.#live.open();
     });
     const [{ body }] = await Promise.all([
@@ -186,8 +182,11 @@ export class Exchange {
     return MODEL_NAME.test(String(model ?? '')) ? model : undefined;
   }
 
-  async #create(): Promise<void> {
-    const { fields, settings, rights, creating } = this.#call;
+  /** Throws the error, unless it says that a context is missing which this call may create. */
+  async #createAfter(error: unknown): Promise<void> {
+    const { fields, settings, rights, creating, mustExist } = this.#call;
+    if (mustExist) throw error;
+    nullOn('context_not_found')(error);
     const user = fields['user'] ?? fields['safety_identifier'];
     const metadata = typeof user === 'string' ? { user_id: user } : {};
     const token_budget = settings.token_budget ?? (await this.#parts.budgets.of(fields));
@@ -196,7 +195,7 @@ export class Exchange {
       this.#put(
         { trigger_ratio: 1, model: this.#model, metadata, ...settings, token_budget },
         rights.filter((right) => right !== 'write'),
-      ).catch(unless('forbidden')),
+      ).catch(nullOn('forbidden')),
     );
   }
 
@@ -433,10 +432,4 @@ export class Exchange {
     };
     return this.#call.respond(status, { ...headers, ...own });
   }
-}
-
-function unless(code: string): (error: unknown) => void {
-  return (error) => {
-    if (!(error instanceof ApiError) || error.code !== code) throw error;
-  };
 }

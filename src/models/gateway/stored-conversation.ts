@@ -96,10 +96,7 @@ export class StoredConversation {
   async response(id: string): Promise<Stored[]> {
     const place = placeOfResponse(id);
     for (let limit = SLACK; place?.context === plainId(this.context) && limit <= 4096; limit *= 4) {
-      const page = await this.#page(place.seq, limit).catch((error: unknown) => {
-        if (error instanceof ApiError && error.code === 'context_not_found') return [];
-        throw error;
-      });
+      const page = (await this.#page(place.seq, limit).catch(nullOn('context_not_found'))) ?? [];
       // Copies of older answers may come first: a new system prompt moves them.
       const last = page.findIndex((message) => receiptOf(message)?.head['id'] === id);
       if (last !== -1)
@@ -322,7 +319,7 @@ export function assertMayChange(mayChange: boolean): void {
   );
 }
 
-function isSystem({ role }: ItemMessage): boolean {
+export function isSystem({ role }: ItemMessage): boolean {
   return speakerNamed(role) === 'system';
 }
 
