@@ -19,6 +19,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'cost',
       'erasure',
       'footprint',
+      'gateway',
       'live',
       'memory',
       'recall',

@@ -94,3 +94,10 @@ test('appends are timed without and beside summaries, until each context has one
   const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'summaries', ...args]).catch((error: { stdout: string; stderr: string }) => error);
   assert.match(stdout, /^\| 1( \| [\d.]+ \/ [\d.]+){2} \| [\d.]+ \| 3 in \d+ s \|\n\| All .*\n\nGoal: /m, stderr);
 });
+
+test('the gateway is measured, and stores each call once', async () => {
+  const args = ['--nodes', '1', '--calls', '2', '--clients', '2', '--run-ms', '100', '--warmup-ms', '1', '--runs', '1'];
+  // The exit code tells of the goals, which a busy machine decides.
+  const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'gateway', ...args]).catch((error: { stdout: string; stderr: string }) => error);
+  assert.match(stdout, /^\| Streamed \| [\d.]+ \| – [^]*^\| 2000 \| [\d.]+ \| – [^]*^\| Times \| [\d.]+ [^]*^Goals: /m, stderr);
+});

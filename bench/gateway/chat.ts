@@ -1,0 +1,53 @@
+/** A program's conversation by Chat Completions. It checks the text of each answer. */
+import { request } from 'undici';
+import { textOf } from '../load/text.ts';
+import { MESSAGE_BYTES, messageAt, MODEL } from './model.ts';
+
+export const KEY = 'sk-only-for-this-benchmark-0123456789';
+
+export interface Asking {
+  /** The whole history, else only the new message. */
+  readonly isWhole: boolean;
+  readonly stream: boolean;
+  readonly onFirstToken?: () => void;
+}
+
+/** All conversations have the same messages. */
+const texts: string[] = [];
+
+export class Chat {
+  /** Messages so far. */
+  length: number;
+  readonly #baseUrls: readonly string[];
+  #calls = 0;
+
+  /** The calls go to each URL in turn, as behind a load balancer. */
+  constructor(baseUrls: readonly string[], length = 0) {
+    this.#baseUrls = baseUrls;
+    this.length = length;
+  }
+
+  /** Resolves to the milliseconds until the first token and until the end. */
+  async ask({ isWhole, stream, onFirstToken }: Asking): Promise<{ first: number; end: number }> {
+    while (texts.length <= this.length) texts.push(messageAt(texts.length));
+    const messages = texts.slice(isWhole ? 0 : this.length, this.length + 1).join();
+    const body = Buffer.from(`{"model":"${MODEL}","messages":[${messages}],"stream":${stream}}`);
+    const url = `${this.#baseUrls[this.#calls++ % this.#baseUrls.length]}/chat/completions`;
+    const headers = { 'content-type': 'application/json', authorization: `Bearer ${KEY}` };
+    const start = performance.now();
+    const answer = await request(url, { method: 'POST', headers, body });
+    let [text, first] = ['', NaN];
+    for await (const bytes of answer.body) {
+      text += bytes;
+      if (!Number.isNaN(first) || !text.includes('"content"')) continue;
+      first = performance.now() - start;
+      onFirstToken?.();
+    }
+    const end = performance.now() - start;
+    const said = [...text.matchAll(/"content":"([^"]*)"/g)].map(([, piece]) => piece).join('');
+    if (said !== textOf(this.length + 1, MESSAGE_BYTES) || (stream && !text.includes('[DONE]')))
+      throw new Error(`${url} answered ${answer.statusCode}: ${text.slice(-300)}`);
+    this.length += 2;
+    return { first, end };
+  }
+}

@@ -1,0 +1,70 @@
+/** A stand-in for a model server. It answers at once, and does not parse its requests. */
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { textOf } from '../load/text.ts';
+
+export const MODEL = 'gpt-4o';
+export const MESSAGE_BYTES = 440;
+/** Of a streamed answer, each a twentieth of its text. */
+const CHUNKS = 20;
+/** As the model's tokenizer counts these requests. */
+const BYTES_PER_TOKEN = 5.5;
+/** A request ends with its question, whose number decides the answer, and with these members. */
+const END_BYTES = 2 * MESSAGE_BYTES;
+
+/** Messages with even numbers are questions. */
+export function messageAt(number: number): string {
+  const role = number % 2 === 0 ? 'user' : 'assistant';
+  return JSON.stringify({ role, content: textOf(number, MESSAGE_BYTES) });
+}
+
+function eventsOf(head: object, content: string, usage: object): string[] {
+  const size = MESSAGE_BYTES / CHUNKS;
+  const deltas = Array.from({ length: CHUNKS }, (_, i) => ({
+    ...(i === 0 && { role: 'assistant' }),
+    content: content.slice(i * size, (i + 1) * size),
+  }));
+  const chunks = [
+    ...deltas.map((delta) => ({ choices: [{ index: 0, delta, finish_reason: null }] })),
+    { choices: [{ index: 0, delta: {}, finish_reason: 'stop' }] },
+    { choices: [], usage },
+  ].map((chunk) => JSON.stringify({ ...head, object: 'chat.completion.chunk', ...chunk }));
+  return [...chunks, '[DONE]'].map((data) => `data: ${data}\n\n`);
+}
+
+export async function startModel() {
+  const server = createServer(async (request, response) => {
+    const pieces: Buffer[] = await request.toArray();
+    if (request.method === 'GET') return void response.end('{"data":[]}');
+    model.requestBytes = pieces.reduce((sum, { length }) => sum + length, 0);
+    const end = Buffer.concat(pieces.slice(-2)).subarray(-END_BYTES).toString();
+    const number = Number([...end.matchAll(/Message (\d+):/g)].at(-1)?.[1]);
+    const content = textOf(number + 1, MESSAGE_BYTES);
+    const prompt_tokens = Math.ceil(model.requestBytes / BYTES_PER_TOKEN);
+    const usage = { prompt_tokens, completion_tokens: 80, total_tokens: prompt_tokens + 80 };
+    const head = { id: `chatcmpl-${++model.calls}`, created: 1, model: MODEL };
+    if (/"stream": ?true/.test(end)) {
+      const [first, ...others] = eventsOf(head, content, usage);
+      response.writeHead(200, { 'content-type': 'text/event-stream' }).write(first);
+      // The rest would delay the first token, because its reader shares this thread.
+      await model.afterFirstToken;
+      return void response.end(others.join(''));
+    }
+    const choices = [{ index: 0, message: { role: 'assistant', content }, finish_reason: 'stop' }];
+    response.writeHead(200, { 'content-type': 'application/json' });
+    response.end(JSON.stringify({ ...head, object: 'chat.completion', choices, usage }));
+  });
+  server.keepAliveTimeout = 0;
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const model = {
+    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1`,
+    calls: 0,
+    /** Of the latest request. */
+    requestBytes: 0,
+    /** A stream goes on when this has resolved. */
+    afterFirstToken: Promise.resolve(),
+    close: () => server.close().closeAllConnections(),
+  };
+  return model;
+}
