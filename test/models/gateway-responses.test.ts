@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { event, respond, say, startGateway, textsOf, user, type Seen } from './gateway-setup.ts';
 
-const { model, client, stored } = await startGateway();
+const { model, client, stored, get } = await startGateway();
 const openai = client(null);
 const sent = () => (model.seen.at(-1) as Seen).body;
 
@@ -121,6 +121,7 @@ test('a conversation gives its items and takes the new ones', async () => {
   assert.deepEqual([conversation, sent()['conversation']], [{ id }, undefined]);
   assert.deepEqual(textsOf(sent()['input']), ['1', '2']);
   assert.deepEqual(await stored(id), ['1', '2', 'A']);
+  assert.ok(Number((await get(id))['token_budget']) > 100_000);
 });
 
 test('reasoning and calls return to the model, also by item_reference', async () => {

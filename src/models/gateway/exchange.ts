@@ -7,7 +7,7 @@ import { ApiError, nullOn } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { newResponseId } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
-import { plainId } from '../../contexts/index.ts';
+import { DEFAULT_CONFIG, plainId } from '../../contexts/index.ts';
 import { parsePut } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { readReport, type ContextService } from '../../service/index.ts';
@@ -149,8 +149,8 @@ export class Exchange {
 
   /** Takes the turn, and reads the context, which it creates or adjusts. Resolves to its last seq. */
   async #begin(count: number): Promise<number> {
-    const { store } = this.#parts;
-    const { settings, rights } = this.#call;
+    const { store, budgets } = this.#parts;
+    const { fields, settings, rights } = this.#call;
     const mayChange = rights.includes('write');
     const { context } = this.#stored;
     const model = this.#model;
@@ -163,7 +163,11 @@ export class Exchange {
       this.#stored.read(count),
     ]);
     const info = JSON.parse(String(body));
+    // The Conversations API creates a context before its model is known.
+    const isUnsized = !info.model && info.token_budget === DEFAULT_CONFIG.tokenBudget;
+    const takesSize = mayChange && isUnsized && fields['conversation'] != null;
     const changes = {
+      ...(takesSize && { token_budget: await budgets.of(fields), trigger_ratio: 1 }),
       ...(model !== undefined && model !== info.model && { model }),
       ...(settings.token_budget !== undefined &&
         settings.token_budget !== info.token_budget && { token_budget: settings.token_budget }),
