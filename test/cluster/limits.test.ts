@@ -32,7 +32,8 @@ test('a stop hands over, then finishes requests, and waits for neither beyond it
       announce: note,
       handOver: () => Number((now += 1000) < ledUntil),
       closeListener: note,
-      finishAnswers: async () => undefined, closeIdle: () => (now += steps.length === 3 ? 1000 : 0),
+      finishAnswers: async () => undefined,
+      closeIdle: () => (now += steps.length === 3 ? 1000 : 0),
       isBusy: () => now < busyUntil,
       answerWaiting: note,
     });

@@ -11,7 +11,10 @@ const WORDS: Readonly<Record<string, string>> = {
 };
 
 test('docs/frameworks/own-models.md lists every dialect with its traits, and a model that selects it', () => {
-  const page = readFileSync(new URL('../../../docs/frameworks/own-models.md', import.meta.url), 'utf8');
+  const page = readFileSync(
+    new URL('../../../docs/frameworks/own-models.md', import.meta.url),
+    'utf8',
+  );
   const rows = [...page.matchAll(/^\| `([a-z-]+)` \| (?:`(.+)` )?\| ?(.*?) \|$/gm)];
   assert.deepEqual(
     rows.map(([, name]) => name),
