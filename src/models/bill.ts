@@ -1,12 +1,16 @@
 /** Adds a call of the upstream to the bill of a context. */
+import { randomUUID } from 'node:crypto';
 import type { JsonObject } from '../base/json.ts';
 import { readReport, type ContextService } from '../service/index.ts';
 import { persist } from './persist.ts';
 import type { Upstream } from './upstream.ts';
 
+type Parts = { readonly store: Pick<ContextService, 'usage'>; readonly upstream: Upstream };
+
 interface BilledCall {
-  /** Ours, because some servers repeat theirs. */
-  readonly id: string;
+  /** Begins the call's id. That is ours, because some servers repeat theirs. */
+  readonly by: string;
+  readonly context: string;
   /** As requested. */
   readonly model: string;
   /** Of the window that was sent. */
@@ -14,26 +18,18 @@ interface BilledCall {
   readonly isAside: boolean;
 }
 
-export async function billCall(
-  {
-    store,
-    upstream,
-  }: { readonly store: Pick<ContextService, 'usage'>; readonly upstream: Upstream },
-  context: string,
-  response: JsonObject,
-  { id, model, version, isAside }: BilledCall,
-): Promise<void> {
+export async function billCall(parts: Parts, call: BilledCall, response: JsonObject) {
+  const { by, context, model, version, isAside } = call;
   const text = (name: string) => (typeof response[name] === 'string' ? response[name] : null);
-  const names = {
-    provider: upstream.url,
+  const fields = {
+    id: `${by}-${randomUUID()}`,
+    provider: parts.upstream.url,
     model: text('model') || model,
     service_tier: text('service_tier'),
+    ...(version !== undefined && { version }),
   };
-  const call = { id, ...names, ...(version !== undefined && { version }) };
-  const usage = Object(response['usage']);
   // A usage that cannot be read leaves the call unmeasured.
-  const report = await readReport({ ...call, usage }, isAside).catch(() =>
-    readReport(call, isAside),
-  );
-  await persist(() => store.usage(context, report));
+  const measured = readReport({ ...fields, usage: Object(response['usage']) }, isAside);
+  const report = await measured.catch(() => readReport(fields, isAside));
+  await persist(() => parts.store.usage(context, report));
 }

@@ -8,7 +8,7 @@ import { Summariser, type SummariserOptions } from './summariser.ts';
 import { SummaryJob, type SummaryJobOptions } from './summary-job.ts';
 import { Upstream } from './upstream.ts';
 
-export type { Call, ModelCall } from './gateway/call.ts';
+export type { Call, Turn } from './gateway/call.ts';
 export type { Gateway };
 
 type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> & Pick<SummariserOptions, 'store'>;

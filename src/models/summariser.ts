@@ -1,5 +1,4 @@
 /** Has the upstream write one piece of a summary, and learns how much its model takes. */
-import { randomUUID } from 'node:crypto';
 import type { JsonObject } from '../base/json.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { headOf, partText, SUMMARY_PREFIX } from '../service/index.ts';
@@ -103,11 +102,7 @@ export class Summariser {
       if (!error.isOutage) error.message += ` (model ${model})`;
       throw error;
     }
-    await billCall(this.#options, context, answer, {
-      id: `summary-${randomUUID()}`,
-      model,
-      isAside: true,
-    });
+    await billCall(this.#options, { by: 'summary', context, model, isAside: true }, answer);
     const read = answer.usage?.prompt_tokens ?? 0;
     if (read >= READ_TOKENS_MIN && read < Math.min(piece.tokens / 2, chars / 8)) return shrink();
     const { text, reason, isCutOff, lacksRoom } = textOf(answer);

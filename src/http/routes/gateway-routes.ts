@@ -5,10 +5,11 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { ApiError } from '../../base/errors.ts';
 import { isObject } from '../../base/json.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
+import type { Right } from '../../base/rights.ts';
 import { invalid, validate } from '../../base/validation.ts';
 import { plainId } from '../../contexts/index.ts';
 import { parseFields, POLICIES, PUT_BODY } from '../../ingest/index.ts';
-import type { Call, Gateway, ModelCall } from '../../models/index.ts';
+import type { Call, Gateway, Turn } from '../../models/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { assertRight, prefixToCreate } from '../hooks/rights.ts';
 import {
@@ -45,10 +46,19 @@ const HEADERS = {
   },
   'Fastpaca-Task': { type: 'string', description: 'Names a side request. Empty: a turn.' },
 } as const;
+/** Calls with an `api` have a conversation. The others are passed on. */
 const CALLS = [
-  { api: 'chat', path: '/chat/completions', name: 'ChatCompletion', summary: 'Chat Completions' },
-  { api: 'responses', path: '/responses', name: 'Response', summary: 'the Responses API' },
+  { method: 'POST', path: '/chat/completions', name: 'createChatCompletion', api: 'chat' },
+  { method: 'POST', path: '/responses', name: 'createResponse', api: 'responses' },
+  { method: 'GET', path: '/models', name: 'listModels', api: null },
+  { method: 'POST', path: '/embeddings', name: 'createEmbeddings', api: null },
 ] as const;
+const CONVERSING = {
+  description: 'Without a context in the path, the header Fastpaca-Context may name one.',
+  headers: { ...HEADERS, ...IDEMPOTENCY_KEY },
+  mediaTypes: ['application/json', 'text/event-stream'],
+  errors: [...WRITE_ERRORS, ...UPSTREAM_ERRORS, 'conflict', 'idempotency_conflict'],
+} as const;
 
 /** A header or a response's id names the context as a path does, so that all hooks see it. */
 export function withContextInPath({ url = '', headers }: IncomingMessage): string {
@@ -60,81 +70,31 @@ export function withContextInPath({ url = '', headers }: IncomingMessage): strin
 }
 
 export function mountGatewayRoutes(api: Api, deps: ApiRouteDeps): void {
-  const described = {
-    body: anyObject,
-    success: { 200: anyObject },
-    mediaTypes: ['application/json', 'text/event-stream'],
-  };
-  const headers = { ...HEADERS, ...IDEMPOTENCY_KEY };
-  const errors = [...WRITE_ERRORS, ...UPSTREAM_ERRORS, 'conflict', 'idempotency_conflict'] as const;
-  for (const { api: kind, path, name, summary } of CALLS) {
-    const rights = ['generate', 'read', 'append'] as const;
-    const call = { name: `create${name}InContext`, rights } as const;
-    const named = operation({
-      call,
-      summary: `Call the model in a context, by ${summary}`,
-      params: CONTEXT,
-      headers,
-      errors,
-      ...described,
-    });
-    api.post(`/contexts/:id${path}`, { schema: named }, (request, reply) =>
-      gatewayOf(deps).answer(
-        modelCall(request, reply, deps, { api: kind, named: request.params.id }) as ModelCall,
-      ),
-    );
-    const own = {
-      name: `create${name}`,
-      on: 'prefix',
-      rights: ['generate'],
-    } as const;
-    const alone = operation({
-      call: own,
-      summary: `Call the model by ${summary}`,
-      description: 'The header Fastpaca-Context may name a context.',
-      headers,
-      errors,
-      ...described,
-    });
-    api.post(path, { schema: alone }, (request, reply) => {
-      const stored =
-        kind === 'responses' ? modelCall(request, reply, deps, { api: kind, named: null }) : null;
-      return stored === null
-        ? gatewayOf(deps).passOn(path, callOf(request, reply, deps))
-        : gatewayOf(deps).answer(stored);
-    });
-  }
-  for (const [method, path, name] of [
-    ['GET', '/models', 'listModels'],
-    ['POST', '/embeddings', 'createEmbeddings'],
-  ] as const) {
-    const passed = {
-      summary: `Pass ${method} ${path} on to the upstream`,
+  for (const { method, path, name, api: kind } of CALLS) {
+    const described = {
+      summary: `Call ${method} ${path} of the upstream (OpenAI)`,
       success: { 200: anyObject },
-      errors: UPSTREAM_ERRORS,
       ...(method === 'POST' && { body: anyObject }),
+      ...(kind === null ? { errors: UPSTREAM_ERRORS } : CONVERSING),
     };
-    const handler = (request: FastifyRequest, reply: FastifyReply) =>
-      gatewayOf(deps).passOn(path, callOf(request, reply, deps));
-    const rights = ['generate'] as const;
-    api.route({
-      method,
-      url: path,
-      handler,
-      schema: operation({ call: { name, on: 'prefix', rights }, ...passed }),
-    });
-    api.route({
-      method,
-      url: `/contexts/:id${path}`,
-      handler,
-      schema: operation({ call: { name: `${name}InContext`, rights }, params: CONTEXT, ...passed }),
-    });
+    const handler = (request: FastifyRequest, reply: FastifyReply) => {
+      const gateway = gatewayOf(deps);
+      const call = callOf(request, reply, deps);
+      const turn = kind && turnOf(request, kind, deps);
+      return turn === null ? gateway.passOn(path, call) : gateway.answer({ ...call, ...turn });
+    };
+    const alone = operation({ call: { name, on: 'prefix', rights: ['generate'] }, ...described });
+    api.route({ method, url: path, handler, schema: alone });
+    const rights: Right[] = kind === null ? ['generate'] : ['generate', 'read', 'append'];
+    const call = { name: `${name}InContext`, rights };
+    const named = operation({ call, params: CONTEXT, ...described });
+    api.route({ method, url: `/contexts/:id${path}`, handler, schema: named });
   }
   mountResponses(api, deps);
 }
 
 function mountResponses(api: Api, deps: ApiRouteDeps): void {
-  const { store, sender, clientOf } = deps;
+  const { sender, clientOf } = deps;
   const path = '/contexts/:id/responses/:response';
   const described = {
     params: { ...CONTEXT, ...RESPONSE },
@@ -182,11 +142,9 @@ function mountResponses(api: Api, deps: ApiRouteDeps): void {
     ...described,
   });
   api.delete(path, { schema: deleteResponse }, async (request, reply) => {
-    const { id, response } = request.params;
+    const { response } = request.params;
     refuseBody(request);
-    // The message that names the response goes last, so that a repeated call finds the rest.
-    for (const seq of (await find(request)).seqs)
-      await store.removeMessage(id, { seq, id: '' }, { ifVersion: -1, erase: false });
+    await (await find(request)).remove();
     return sender.sendValue(reply, 200, { id: response, object: 'response', deleted: true });
   });
 }
@@ -224,13 +182,10 @@ function callOf(
   };
 }
 
-/** Null for a response that has no conversation and is not to be stored. Throws ApiError. */
-function modelCall(
-  request: FastifyRequest,
-  reply: FastifyReply,
-  deps: ApiRouteDeps,
-  { api, named }: { api: ModelCall['api']; named: string | null },
-): ModelCall | null {
+/** Null for a call that has no conversation, and is not to begin one. Throws ApiError. */
+function turnOf(request: FastifyRequest, api: Turn['api'], deps: ApiRouteDeps): Turn | null {
+  const { id: named = null } = request.params as { readonly id?: string };
+  if (named === null && api === 'chat') return null;
   const { grant, headers } = request;
   const { fields, texts } = parseFields(bodyOf(request), { type: 'object' }, deps.config.depthMax);
   const { previous, conversation, store } = stateOf(api === 'responses' ? fields : {});
@@ -261,7 +216,6 @@ function modelCall(
     return value;
   });
   return {
-    ...callOf(request, reply, deps),
     api,
     fields,
     texts,
@@ -269,9 +223,8 @@ function modelCall(
     previous,
     isNamed: named !== null,
     mustExist: named === null && asked !== undefined,
-    hasOnlyNew: asked !== undefined,
+    mode: asked !== undefined ? 'new' : history !== undefined ? 'whole' : 'any',
     isAside: task === undefined ? null : task !== '',
-    isWhole: history !== undefined && asked === undefined,
     settings: {
       ...(budget !== undefined && { token_budget: Number(budget) }),
       ...(strategy !== undefined && { policy: { strategy: String(strategy) } }),

@@ -15,7 +15,10 @@ export interface Call {
   readonly respond: Respond;
 }
 
-export interface ModelCall extends Call {
+export type ModelCall = Call & Turn;
+
+/** The part of a call that concerns its conversation. */
+export interface Turn {
   readonly api: 'chat' | 'responses';
   /** The members of the body, as values and as they were sent. */
   readonly fields: JsonObject;
@@ -27,9 +30,8 @@ export interface ModelCall extends Call {
   readonly mustExist: boolean;
   /** `previous_response_id`. */
   readonly previous: string | null;
-  readonly hasOnlyNew: boolean;
-  /** `Fastpaca-History: whole`. */
-  readonly isWhole: boolean;
+  /** `new`: all its messages are. `whole`: it has the whole history. `any`: the log must tell. */
+  readonly mode: 'new' | 'whole' | 'any';
   /** By `Fastpaca-Task`; null without that header. */
   readonly isAside: boolean | null;
   readonly settings: {

@@ -2,7 +2,7 @@
  * One call of the gateway in a conversation: takes the context's turn, stores what is new, calls the
  * upstream with what fits, and stores and bills its answer.
  */
-import { hash, randomUUID } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { ApiError, nullOn } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { newResponseId } from '../../base/response-ids.ts';
@@ -15,6 +15,7 @@ import { billCall } from '../bill.ts';
 import { failureOf, UpstreamError, type Upstream, type UpstreamAnswer } from '../upstream.ts';
 import { afterRefusal, type Budgets } from './budgets.ts';
 import type { ModelCall } from './call.ts';
+import { chatCompletions } from './chat-completions.ts';
 import { itemsOf, overlapFrom } from './history.ts';
 import { LiveAnswer } from './live-answer.ts';
 import type { Protocol } from './protocol.ts';
@@ -27,6 +28,7 @@ import {
   relayStream,
   STREAM_HEADERS,
 } from './relay.ts';
+import { responses } from './responses.ts';
 import {
   assertMayChange,
   isReference,
@@ -70,34 +72,23 @@ export class Exchange {
   /** The policy shows messages as they are. */
   #isTransparent = true;
 
-  constructor(
-    parts: ExchangeParts,
-    call: ModelCall,
-    { protocol, context, abort }: { protocol: Protocol; context: string; abort: AbortController },
-  ) {
-    const { client, isRetry, idempotencyKey } = call;
+  constructor(parts: ExchangeParts, call: ModelCall, abort: AbortController) {
+    const { context, client, idempotencyKey } = call;
     this.#parts = parts;
     this.#call = call;
-    this.#protocol = protocol;
+    this.#protocol = call.api === 'chat' ? chatCompletions : responses;
     this.#abort = abort;
     this.#digest = hash('sha256', call.body).slice(0, 32);
     this.#key = idempotencyKey === null ? undefined : hash('sha256', idempotencyKey).slice(0, 32);
     this.#stored = new StoredConversation(parts.store, context, client);
-    this.#live = new LiveAnswer({
-      store: parts.store,
-      context,
-      client,
-      digest: this.#digest,
-      isRetry,
-      abort,
-    });
+    this.#live = new LiveAnswer({ ...call, store: parts.store, digest: this.#digest, abort });
   }
 
   /** Resolves to the seq at which a fork must take the call, if it branches off; else to null. */
   async run(): Promise<number | null> {
     const [call, stored] = [this.#call, this.#stored];
     const given = this.#protocol.messagesOf(call.fields);
-    if (call.isAside ?? (call.isWhole && call.previous === null && (await this.#isAside(given)))) {
+    if (call.isAside ?? (call.mode === 'whole' && (await this.#isAside(given)))) {
       // A title may be asked for before the first question, and its bill needs the context.
       await this.#parts.store
         .get(stored.context, 'linearizable')
@@ -113,8 +104,7 @@ export class Exchange {
         call.previous === null ? undefined : (await stored.response(call.previous)).at(-1)?.seq;
       if (afterSeq !== undefined && !call.isNamed && this.#branches(sent, afterSeq))
         return afterSeq;
-      const mode = call.hasOnlyNew ? 'new' : call.isWhole ? 'whole' : 'any';
-      await stored.store(sent, { mode, afterSeq, mayChange: call.rights.includes('write') });
+      await stored.store(sent, call, afterSeq);
       if (stored.isSentWhole)
         this.#history = sent.length - sent.findIndex((message) => !isSystem(message));
       if (this.#protocol.member === 'input') {
@@ -215,7 +205,7 @@ export class Exchange {
   /** Answers a retry of a call that has finished. One that broke off loses what it has stored. */
   async #replays(): Promise<boolean> {
     const [{ fields, isRetry }, stored] = [this.#call, this.#stored];
-    const { log, context } = stored;
+    const { log } = stored;
     const index =
       this.#key === undefined
         ? log.length - 1
@@ -232,14 +222,8 @@ export class Exchange {
     if (!receipt.isComplete) {
       if (index < log.length - 1) return false;
       // A receipt proves nothing, because every append can write one.
-      assertMayChange(this.#call.rights.includes('write'));
-      for (const { seq } of log.splice(-receipt.count)) {
-        await this.#parts.store.removeMessage(
-          context,
-          { seq, id: '' },
-          { ifVersion: -1, erase: false },
-        );
-      }
+      assertMayChange(this.#call);
+      await stored.remove(log.splice(-receipt.count));
       return false;
     }
     const response = this.#protocol.responseOf(await stored.answerAt(log, index));
@@ -341,14 +325,10 @@ export class Exchange {
     );
     const { signal } = this.#abort;
     signal.throwIfAborted();
-    const answer = await this.#parts.upstream
-      .open(path, { body, credentials, signal })
-      .catch((error: unknown) => {
-        // The model may have worked until the program left.
-        if (signal.aborted) this.#bill({});
-        throw failureOf(error, signal);
-      });
-    const refusesOptions = 'stream_options' in changes && answer.error?.match(/stream_options/);
+    const opening = this.#parts.upstream.open(path, { body, credentials, signal });
+    // The model may have worked until the program left.
+    const answer = await opening.catch((error: unknown) => this.#fail(error, signal.aborted));
+    const refusesOptions = 'stream_options' in changes && answer.error?.mentions(/stream_options/);
     return refusesOptions ? this.#send(window, {}) : answer;
   }
 
@@ -375,10 +355,7 @@ export class Exchange {
       const onChunk = (json: string) => window && this.#live.add(json);
       return relayStream(answer, out, { protocol, accumulator, signal, onChunk, keep });
     }
-    const text = await answer.body.text().catch((error: unknown) => {
-      this.#bill({});
-      throw failureOf(error, signal);
-    });
+    const text = await answer.body.text().catch((error: unknown) => this.#fail(error, true));
     const given = objectIn(text);
     if (given === null)
       throw new ApiError(
@@ -418,22 +395,20 @@ export class Exchange {
     await withFreeIds(marked, (list) => this.#live.finish(list));
   }
 
+  #fail(error: unknown, isBilled: boolean): never {
+    if (isBilled) this.#bill({});
+    throw failureOf(error, this.#abort.signal);
+  }
+
   #bill(response: JsonObject, version?: number, isAside = false): void {
-    const { later, ...parts } = this.#parts;
-    const call = {
-      id: `gateway-${randomUUID()}`,
-      model: String(this.#call.fields['model'] ?? ''),
-      version,
-      isAside,
-    };
-    later(billCall(parts, this.#stored.context, response, call));
+    const { context, fields } = this.#call;
+    const call = { by: 'gateway', context, model: String(fields['model'] ?? ''), version, isAside };
+    this.#parts.later(billCall(this.#parts, call, response));
   }
 
   #respond(status: number, headers: object, version: number | null) {
-    const own = {
-      'fastpaca-context': encodeURI(plainId(this.#stored.context)),
-      ...(version !== null && { 'fastpaca-version': version }),
-    };
-    return this.#call.respond(status, { ...headers, ...own });
+    const named = { ...headers, 'fastpaca-context': encodeURI(plainId(this.#call.context)) };
+    const shown = version === null ? {} : { 'fastpaca-version': version };
+    return this.#call.respond(status, { ...named, ...shown });
   }
 }

@@ -2,14 +2,13 @@
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { MODEL_ANSWERS_MS } from '../../base/constants.ts';
-import { ApiError, stopping } from '../../base/errors.ts';
+import { ApiError, stopping, type ErrorCode } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { reasonOf, type JobLog } from '../../base/job.ts';
 import type { ContextService } from '../../service/index.ts';
 import { failureOf, type Upstream } from '../upstream.ts';
 import { Budgets } from './budgets.ts';
 import type { Call, ModelCall } from './call.ts';
-import { chatCompletions } from './chat-completions.ts';
 import { Exchange, type ExchangeParts } from './exchange.ts';
 import { headersOf } from './relay.ts';
 import { responses } from './responses.ts';
@@ -29,7 +28,6 @@ export interface GatewayOptions {
 }
 
 export class Gateway {
-  readonly #options: GatewayOptions;
   readonly #parts: ExchangeParts;
   readonly #queue: FairQueue;
   readonly #calls = new Set<AbortController>();
@@ -38,14 +36,9 @@ export class Gateway {
 
   constructor(options: GatewayOptions) {
     const { callsMax: running, upstream, logger } = options;
-    this.#options = options;
-    const bounds = {
-      running,
-      runningPerClient: Math.ceil(running / 2),
-      waiting: 0,
-      waitingPerClient: 0,
-    };
-    this.#queue = new FairQueue({ what: 'calls of the model', ...bounds });
+    const bounds = { running, runningPerClient: Math.ceil(running / 2) };
+    const noWaiting = { waiting: 0, waitingPerClient: 0 };
+    this.#queue = new FairQueue({ what: 'calls of the model', ...bounds, ...noWaiting });
     const lost = (error: unknown) =>
       logger.warn(
         { type: 'call_not_billed', reason: reasonOf(error) },
@@ -63,14 +56,14 @@ export class Gateway {
     await Promise.race([settled(), sleep(MODEL_ANSWERS_MS - LAST_WRITES_MS, null, { ref: false })]);
     for (const abort of this.#calls) abort.abort(stopping());
     await Promise.race([settled(), sleep(LAST_WRITES_MS, null, { ref: false })]);
-    await this.#options.upstream.close();
+    await this.#parts.upstream.close();
   }
 
   /** A call without a conversation. Nothing is stored. */
   passOn(path: string, call: Call): Promise<void> {
     return this.#run(call, async ({ signal }) => {
       const { body, credentials } = call;
-      const answer = await this.#options.upstream
+      const answer = await this.#parts.upstream
         .open(path, { body: body.length === 0 ? null : body, credentials, signal })
         .catch((error: unknown) => Promise.reject(failureOf(error, signal)));
       const out = call.respond(answer.status, headersOf(answer));
@@ -81,49 +74,35 @@ export class Gateway {
   }
 
   answer(call: ModelCall): Promise<void> {
-    const protocol = call.api === 'chat' ? chatCompletions : responses;
     return this.#run(call, async (abort) => {
-      const [{ context, client }, { store }] = [call, this.#options];
+      const [{ context, client }, { store }] = [call, this.#parts];
       // An older format could not store the bill.
       await store.assertUpgraded();
-      const atSeq = await new Exchange(this.#parts, call, { protocol, context, abort }).run();
+      const atSeq = await new Exchange(this.#parts, call, abort).run();
       if (atSeq === null) return;
       const id = call.newContext();
       await call.creating(id, () => store.fork(context, { id, atSeq, metadata: null }, client));
-      await new Exchange(
-        this.#parts,
-        { ...call, previous: null },
-        { protocol, context: id, abort },
-      ).run();
+      await new Exchange(this.#parts, { ...call, context: id, previous: null }, abort).run();
     });
   }
 
-  /** A stored response, and the seqs of its input and output. Throws ApiError not_found. */
+  /** A stored response. `remove` takes its input too. Throws ApiError not_found. */
   async response(context: string, id: string, client: ClientName) {
-    const stored = new StoredConversation(this.#options.store, context, client);
+    const stored = new StoredConversation(this.#parts.store, context, client);
     const messages = await stored.response(id);
-    const seqs = messages.map(({ seq }) => seq);
     const response = responses.responseOf(await stored.answerAt(messages, messages.length - 1));
-    return { response, seqs, outputSeq: seqs.at(-(receiptOf(messages.at(-1))?.count ?? 1)) ?? 0 };
+    const outputSeq = messages.at(-(receiptOf(messages.at(-1))?.count ?? 1))?.seq ?? 0;
+    return { response, outputSeq, remove: () => stored.remove(messages) };
   }
 
   async #run(call: Call, work: (abort: AbortController) => Promise<void>): Promise<void> {
     const leave = await this.#queue.enter(call.client);
     const abort = new AbortController();
-    const ms = TOTAL_FACTOR * this.#options.upstream.timeoutMs;
-    const timeout = () =>
-      abort.abort(
-        new ApiError(
-          'upstream_timeout',
-          `The upstream did not end its answer within ${ms / 1000} s.`,
-        ),
-      );
-    const timer = setTimeout(timeout, ms);
-    call.onLeave(() =>
-      abort.abort(
-        new ApiError('invalid_request', 'The client disconnected before the end of its answer.'),
-      ),
-    );
+    const ms = TOTAL_FACTOR * this.#parts.upstream.timeoutMs;
+    const end = (code: ErrorCode, message: string) => abort.abort(new ApiError(code, message));
+    const late = `The upstream did not end its answer within ${ms / 1000} s.`;
+    const timer = setTimeout(() => end('upstream_timeout', late), ms);
+    call.onLeave(() => end('invalid_request', 'The client left before the end of its answer.'));
     this.#calls.add(abort);
     try {
       await this.#track(work(abort));

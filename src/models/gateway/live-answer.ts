@@ -4,11 +4,11 @@
  */
 import { randomUUID } from 'node:crypto';
 import { ApiError } from '../../base/errors.ts';
-import type { ClientName } from '../../base/fair-queue.ts';
 import { pause } from '../../base/pause.ts';
 import type { DraftRequest } from '../../ingest/index.ts';
 import type { ContextService } from '../../service/index.ts';
 import { persist } from '../persist.ts';
+import type { ModelCall } from './call.ts';
 
 /** The draft of a node that has died expires after this time. A live one is renewed before. */
 const TTL_SECONDS = 10;
@@ -18,19 +18,15 @@ const FLUSH_MS = 100;
 const WAIT_MS_MAX = 60_000;
 const POLL_MS = 100;
 
-export interface Turn {
+interface Answering extends ModelCall {
   readonly store: ContextService;
-  readonly context: string;
-  readonly client: ClientName;
   /** Of the request, to recognise its retries. */
   readonly digest: string;
-  /** The program says that an earlier attempt has failed. */
-  readonly isRetry: boolean;
   readonly abort: AbortController;
 }
 
 export class LiveAnswer {
-  readonly #turn: Turn;
+  readonly #turn: Answering;
   readonly #draft: DraftRequest;
   readonly #timers: NodeJS.Timeout[] = [];
   readonly #chunks: string[] = [];
@@ -41,7 +37,7 @@ export class LiveAnswer {
   #isFull = false;
   #isOpen = false;
 
-  constructor(turn: Turn) {
+  constructor(turn: Answering) {
     this.#turn = turn;
     const metadataText = Buffer.from(JSON.stringify({ request: turn.digest }));
     this.#draft = { draft: randomUUID(), metadataText, ttlSeconds: TTL_SECONDS };

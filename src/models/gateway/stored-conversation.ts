@@ -11,6 +11,7 @@ import { invalid } from '../../base/validation.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { splitWindow, type ContextService } from '../../service/index.ts';
+import type { Turn } from './call.ts';
 import * as history from './history.ts';
 import type { Answer, Protocol } from './protocol.ts';
 
@@ -44,9 +45,6 @@ export function receiptOf(message: Stored | undefined): Receipt | undefined {
   return message?.metadata?.[RECEIPT] as Receipt | undefined;
 }
 
-/** `new`: all messages of the request are. `whole`: it has the whole history. `any`: find that out. */
-export type Mode = 'new' | 'whole' | 'any';
-
 export class StoredConversation {
   readonly context: string;
   /** The newest messages that were read, without the system prompt. */
@@ -62,8 +60,8 @@ export class StoredConversation {
   readonly #client: ClientName;
   #prompt: Stored[] = [];
   #isAllRead = false;
-  /** Seqs of the messages that the request has stored. */
-  readonly #added: number[] = [];
+  /** Messages that the request has stored. */
+  readonly #added: { readonly seq: number }[] = [];
 
   constructor(store: ContextService, context: string, client: ClientName) {
     this.#store = store;
@@ -130,10 +128,8 @@ export class StoredConversation {
   }
 
   /** Stores what is new in a request. `afterSeq`: the request goes on from this message. */
-  async store(
-    sent: readonly ItemMessage[],
-    { mode, afterSeq, mayChange }: StoreOptions,
-  ): Promise<void> {
+  async store(sent: readonly ItemMessage[], turn: Turn, afterSeq?: number): Promise<void> {
+    const { mode } = turn;
     const prompt = mode === 'new' && this.log.length > 0 ? [] : promptOf(sent);
     const messages = sent.slice(prompt.length);
     const items = history.itemsOf(messages);
@@ -156,7 +152,7 @@ export class StoredConversation {
         );
       }
       const isEmpty = this.log.length + this.#prompt.length === 0;
-      if (!isEmpty) assertMayChange(mayChange);
+      if (!isEmpty) assertMayChange(turn);
       await this.#write(
         [...prompt, ...(this.isSentWhole ? messages : [...older, ...added])],
         isEmpty ? null : 0,
@@ -169,30 +165,29 @@ export class StoredConversation {
       const [message, name] = [prompt[i], { seq, id: '' }];
       if (JSON.stringify([role, parts]) === JSON.stringify([message?.role, message?.parts]))
         continue;
-      assertMayChange(mayChange);
-      if (message === undefined)
-        await this.#store.removeMessage(this.context, name, { ifVersion: -1, erase: false });
+      assertMayChange(turn);
+      if (message === undefined) await this.remove([name]);
       else await this.#store.replaceMessage(this.context, name, json({ message }), this.#client);
     }
-    if (keptCount < this.log.length) assertMayChange(mayChange);
+    if (keptCount < this.log.length) assertMayChange(turn);
     await this.#write(added, keptCount < this.log.length ? this.keptSeq : null);
   }
 
   /** Takes back the new messages. Else a message that the upstream refuses would spoil all later turns. */
   async takeBack(): Promise<void> {
-    const [store, { context }, [first]] = [this.#store, this, this.#added];
+    const [first] = this.#added;
     if (first === undefined || this.keptSeq === Infinity) return;
-    const body = json({ to_seq: first - 1, if_version: this.version });
-    const rewound = store.rewind(
-      context,
-      body,
-      { idempotencyKey: null, erase: false },
-      this.#client,
-    );
+    const rewound = this.#rewind({ to_seq: first.seq - 1, if_version: this.version });
     if ((await rewound.catch(nullOn('conflict'))) !== null) return;
     // Others have written meanwhile, and their messages stay.
-    for (const seq of this.#added)
-      await store.removeMessage(context, { seq, id: '' }, { ifVersion: -1, erase: false });
+    await this.remove(this.#added);
+  }
+
+  /** Oldest first, so that a repeated call still finds an answer's receipt. */
+  async remove(messages: readonly { readonly seq: number }[]): Promise<void> {
+    const options = { ifVersion: -1, erase: false };
+    for (const { seq } of messages)
+      await this.#store.removeMessage(this.context, { seq, id: '' }, options);
   }
 
   /** The window's members as JSON texts, and its other fields. */
@@ -214,7 +209,7 @@ export class StoredConversation {
     );
   }
 
-  async #overlap(sent: readonly history.Item[], mode: Mode, afterSeq: number | undefined) {
+  async #overlap(sent: readonly history.Item[], mode: Turn['mode'], afterSeq: number | undefined) {
     let log = history.itemsOf(this.log);
     if (afterSeq !== undefined) {
       while (!this.#isAllRead && (this.log[0]?.seq ?? 0) > afterSeq)
@@ -269,32 +264,24 @@ export class StoredConversation {
     return messagesIn(this.#store.attachments.render(this.context, answer, 'inline'));
   }
 
+  #rewind(request: object) {
+    const options = { idempotencyKey: null, erase: false };
+    return this.#store.rewind(this.context, json(request), options, this.#client);
+  }
+
   /** `toSeq`: first takes back all after it. */
   async #write(all: readonly ItemMessage[], toSeq: number | null): Promise<void> {
-    const [store, { context }, client] = [this.#store, this, this.#client];
     for (let at = 0; at < all.length || (at === 0 && toSeq !== null); at += MESSAGES_MAX) {
       const { body } = await withFreeIds(all.slice(at, at + MESSAGES_MAX), (messages) =>
         at === 0 && toSeq !== null
-          ? store.rewind(
-              context,
-              json({ to_seq: toSeq, messages }),
-              { idempotencyKey: null, erase: false },
-              client,
-            )
-          : store.append(context, json({ messages }), null, client),
+          ? this.#rewind({ to_seq: toSeq, messages })
+          : this.#store.append(this.context, json({ messages }), null, this.#client),
       );
       const { version, messages } = JSON.parse(body);
       this.version = version;
-      for (const { seq } of messages) this.#added.push(seq);
+      this.#added.push(...messages);
     }
   }
-}
-
-interface StoreOptions {
-  readonly mode: Mode;
-  readonly afterSeq?: number | undefined;
-  /** The caller may edit and rewind. */
-  readonly mayChange: boolean;
 }
 
 /** Some servers repeat the ids of their items. Such messages are stored without theirs. */
@@ -311,12 +298,9 @@ export async function withFreeIds<T>(
   });
 }
 
-export function assertMayChange(mayChange: boolean): void {
-  if (mayChange) return;
-  throw new ApiError(
-    'forbidden',
-    'This request changes stored messages, which needs the right "write".',
-  );
+export function assertMayChange({ rights }: Turn): void {
+  if (rights.includes('write')) return;
+  throw new ApiError('forbidden', 'Changing stored messages needs the right "write".');
 }
 
 export function isSystem({ role }: ItemMessage): boolean {
@@ -334,8 +318,7 @@ export function isReference({ parts }: ItemMessage): boolean {
 
 /** A stored message as an append takes it. Its files are links, which appends resolve. */
 function copyOf({ id, role, parts, metadata, inserted_at }: Stored): ItemMessage {
-  const copy = { id, role, parts, metadata, inserted_at };
-  return copy as ItemMessage;
+  return { id, role, parts, metadata, inserted_at } as ItemMessage;
 }
 
 async function bytesOf(body: Buffer | Readable): Promise<Buffer> {
