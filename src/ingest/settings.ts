@@ -1,6 +1,6 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
 import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
-import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, defaultConfig, FLOOR_FORMAT, LIFE_FORMAT, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
+import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, FLOOR_FORMAT, LIFE_FORMAT, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { DIALECTS } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Right } from '../base/rights.ts';
@@ -108,11 +108,13 @@ export function parseMetadataPatch(body: Buffer, limits: { readonly depthMax: nu
  * follows trigger_ratio down. Throws ApiError invalid_request if one that it sets is above trigger_ratio.
  */
 export function mergeSettings(current: ContextConfig | null, settings: PutSettings): ContextConfig {
-  const before = current ?? defaultConfig(LIFE_FORMAT);
-  // Clients send their settings again and again. That must not take the former default from a stored context.
+  const tokenBudget = settings.tokenBudget ?? (current ?? DEFAULT_CONFIG).tokenBudget;
+  // Released clients tell by the limit of 400 that nobody has chosen settings, and would else cut their histories.
+  const isPlain = tokenBudget === DEFAULT_CONFIG.tokenBudget && (settings.policy ?? DEFAULT_POLICY).strategy === DEFAULT_POLICY.strategy;
+  const before = current ?? (isPlain ? DEFAULT_CONFIG : { ...DEFAULT_CONFIG, policy: { ...DEFAULT_POLICY, limit: POLICY_LIMIT_MAX } });
+  // Clients send their settings again and again. That must not change a stored limit of 400.
   const keepsLimit = settings.hasDefaultLimit === true && before.policy.limit === DEFAULT_POLICY.limit;
   const policy = settings.policy === undefined ? before.policy : { ...settings.policy, ...(keepsLimit && { limit: before.policy.limit }) };
-  const tokenBudget = settings.tokenBudget ?? before.tokenBudget;
   if ((settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
   // With `cache` the server chooses when to cut, anywhere within the budget.
   const isFree = current === null && settings.policy?.savings?.cache != null;

@@ -96,6 +96,7 @@ export class ContextService {
   async put(id: string, settings: PutSettings, rights: readonly Right[] = RIGHTS): Promise<{ created: boolean; body: Buffer }> {
     assertStorable(settings, await this.options.commandFormat(this.newDeadline()), rights);
     const isAppendOnly = !rights.includes('write');
+    const hasBudget = settings.tokenBudget !== undefined;
     return this.changeSettings(id, (current) => {
       const merged = mergeSettings(current, settings);
       if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(merged)) !== 0) {
@@ -103,8 +104,10 @@ export class ContextService {
       }
       // The default of a new context's trigger depends on its policy.
       const hasOwnDefault = current === null && merged.policy.savings !== undefined;
-      return changedSettings(hasOwnDefault ? { ...settings, triggerRatio: merged.triggerRatio } : settings, merged);
-    }, isAppendOnly);
+      // That of its limit depends on its budget. If another call creates the context first, this one is repeated.
+      const own = current === null && hasBudget ? { ...settings, policy: merged.policy } : settings;
+      return changedSettings(hasOwnDefault ? { ...own, triggerRatio: merged.triggerRatio } : own, merged);
+    }, isAppendOnly || hasBudget);
   }
 
   /** Applies a JSON merge patch (RFC 7396) to the metadata. `body`: the context. */
@@ -301,11 +304,11 @@ export class ContextService {
   }
 
   /** Reads the settings, computes the change and applies it if nobody changed them in between. */
-  private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>, isAppendOnly = false): Promise<{ created: boolean; body: Buffer }> {
+  private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>, createsAlone = false): Promise<{ created: boolean; body: Buffer }> {
     for (let attempt = 0; attempt < SETTINGS_ATTEMPTS; attempt++) {
       const current = await this.settings(id);
       const settings = await change(current?.config ?? null);
-      const reply = await this.propose({ type: 'put', context: id, settings, ifConfigRevision: current?.revision ?? (isAppendOnly ? 0 : -1), mustExist: current !== null });
+      const reply = await this.propose({ type: 'put', context: id, settings, ifConfigRevision: current?.revision ?? (createsAlone ? 0 : -1), mustExist: current !== null });
       if (!reply.ok && reply.code === 'revision_conflict') continue;
       const { created } = accepted(id, 'put', reply);
       return { created, body: await this.readBack(id) };

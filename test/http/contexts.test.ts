@@ -23,7 +23,7 @@ table(
   'changes of settings are shown, and counted apart from versions',
 )(`
   PUT ~ => 201 id: settings, status: active, version: 0, config_revision: 0, model: null, ttl_seconds: null
-  GET ~ => 200 policy: {strategy: last_n, config: {limit: 10000, target_ratio: 0.5, pin: true}}, last_usage: null
+  GET ~ => 200 policy: {strategy: last_n, config: {limit: 400, target_ratio: 0.5, pin: true}}, last_usage: null
   GET ~ => 200 token_budget: 8000, trigger_ratio: 0.7, metadata: {}, calibration: 1, fixed_tokens: 0
   GET ~ => 200 tokenizer: absent, forked_from: absent, erasing: absent, archived_seq: 0, trimmed_seq: 0
   wait 1000
@@ -50,6 +50,8 @@ table(
   ${policy('skip_parts', 'skip_kinds: [a], target_ratio: 1, pin: false')} => 200 policy.config: {limit: 10000, skip_kinds: [a], target_ratio: 1, pin: false}
   PUT ~-cache {policy: {strategy: last_n, config: {cache: openai}}} => 201 trigger_ratio: 1
   PUT ~-given {trigger_ratio: 0.8, policy: {strategy: last_n, config: {cache: openai}}} => 201 trigger_ratio: 0.8
+  PUT ~-large {token_budget: 128000} => 201 policy.config.limit: 10000
+  PUT ~-plain {policy: {strategy: last_n}} => 201 policy.config.limit: 400
   PUT ~-mask {policy: {strategy: skip_parts, config: {mask: true}}} => 201 trigger_ratio: 0.7
 `);
 

@@ -122,6 +122,7 @@ test('a conversation gives its items and takes the new ones', async () => {
   assert.deepEqual(textsOf(sent()['input']), ['1', '2']);
   assert.deepEqual(await stored(id), ['1', '2', 'A']);
   assert.ok(Number((await get(id))['token_budget']) > 100_000);
+  assert.partialDeepStrictEqual(await get(id), { policy: { config: { limit: 10_000 } } });
 });
 
 test('reasoning and calls return to the model, also by item_reference', async () => {

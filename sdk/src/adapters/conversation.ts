@@ -73,8 +73,6 @@ function hasDefaults({ token_budget, trigger_ratio, policy }: ContextInfo): bool
     ...policy.config,
   };
   if ('max_result_tokens' in others || 'cache' in others) return false;
-  // Contexts of earlier releases have the default limit 400.
-  const isDefaultLimit = limit === 400 || limit === 10_000;
-  const isDefaultPolicy = policy.strategy === 'last_n' && isDefaultLimit && target_ratio === 0.5;
+  const isDefaultPolicy = policy.strategy === 'last_n' && limit === 400 && target_ratio === 0.5;
   return token_budget === 8000 && trigger_ratio === 0.7 && isDefaultPolicy && pin === true;
 }

@@ -2,7 +2,7 @@
 import { needsCompaction } from '../records/budget.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { defaultConfig, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules } from '../records/context-record.ts';
+import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { indexWrites } from '../records/metadata-index.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
@@ -15,7 +15,7 @@ import { revisionWrite } from '../records/window-history.ts';
 export function create(rows: Rows, stampMs: number, { context, settings, ifConfigRevision, mustExist }: CommandOf<'put'>, format: number): Outcome {
   if (mustExist) return refuse('context_not_found');
   if (ifConfigRevision > 0) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 });
-  const config = { ...defaultConfig(format), ...settings };
+  const config = { ...DEFAULT_CONFIG, ...settings };
   if (!validConfig(config)) return refuse('invalid_command');
   const header = { ...newHeader(stampMs), ...(format < FLOOR_FORMAT ? {} : { rules: NEW_RULES }) };
   const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config.metadataText)];

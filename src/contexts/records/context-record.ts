@@ -2,7 +2,7 @@
  * Stored records of a context: its settings, and its header with the counters and the window, which every change rewrites. A
  * new setting or header field is a field here, with its default and its bounds.
  */
-import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, POLICY_LIMIT_MAX, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
+import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import type { Pace } from './budget.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from '../../base/codec.ts';
@@ -37,11 +37,6 @@ export const DEFAULT_CONFIG: ContextConfig = {
   model: '',
   ttlSeconds: 0,
 };
-
-/** The settings of a context that a command of this format creates. */
-export function defaultConfig(format: number): ContextConfig {
-  return format < LIFE_FORMAT ? DEFAULT_CONFIG : { ...DEFAULT_CONFIG, policy: { ...DEFAULT_POLICY, limit: POLICY_LIMIT_MAX } };
-}
 
 /** The last millisecond that can be written as a date. */
 export const STAMP_MAX = 8_640_000_000_000_000;

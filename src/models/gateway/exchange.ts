@@ -155,9 +155,10 @@ export class Exchange {
     const info = JSON.parse(String(body));
     // The Conversations API creates a context before its model is known.
     const isUnsized = !info.model && info.token_budget === DEFAULT_CONFIG.tokenBudget;
-    const takesSize = mayChange && isUnsized && fields['conversation'] != null;
+    const takesSize = isUnsized && info.policy.strategy === 'last_n' && !!fields['conversation'];
+    const policy = { strategy: 'last_n', config: { ...info.policy.config, limit: 10_000 } };
     const changes = {
-      ...(takesSize && { token_budget: await budgets.of(fields), trigger_ratio: 1 }),
+      ...(takesSize && { token_budget: await budgets.of(fields), trigger_ratio: 1, policy }),
       ...(model !== undefined && model !== info.model && { model }),
       ...(settings.token_budget !== undefined &&
         settings.token_budget !== info.token_budget && { token_budget: settings.token_budget }),

@@ -29,11 +29,11 @@ _Metered = TypeVar("_Metered")
 TAIL_MAX = 1000
 LOOK_BACK = 200
 """Items before the window among which calls without a result stay."""
-DEFAULTS: dict[str, list[Any]] = {
-    "token_budget": [8000],
-    "policy": [{"strategy": "last_n", "config": {"limit": n, "target_ratio": 0.5, "pin": True}} for n in (400, 10_000)],
+DEFAULTS = {
+    "token_budget": 8000,
+    "policy": {"strategy": "last_n", "config": {"limit": 400, "target_ratio": 0.5, "pin": True}},
 }
-"""Settings of a context for which nobody chose any. Contexts of earlier releases have the limit 400."""
+"""Settings of a context for which nobody chose any."""
 ATTEMPTS = 20
 _compaction_input: ContextVar[tuple[str, list[Message]]] = ContextVar("compaction_input")
 """Session id and messages that the compaction of the current task has read."""
@@ -171,7 +171,7 @@ class FastpacaSession:
         if DEFAULTS.keys() & self._context._settings.keys():
             return True
         info = await self._context.info()
-        if any(info.get(name) not in values for name, values in DEFAULTS.items()):
+        if any(info.get(name) != value for name, value in DEFAULTS.items()):
             return True
         # Only appends so far, so no compaction.
         if info["version"] == info["last_seq"] and "forked_from" not in info:
