@@ -33,6 +33,15 @@ test('the tools have the words and schemas of the JavaScript client', async (t) 
   );
 });
 
+test('a client that does not name event streams gets JSON', async (t) => {
+  const { post } = await open(t);
+  for (const accept of ['*/*', '', 'application/json']) {
+    const answer = await post({ accept });
+    assert.match(String(answer.headers['content-type']), /^application\/json/);
+    assert.equal(answer.json().result.tools.length, 2);
+  }
+});
+
 test('a failure of the store keeps its status, and a bug reaches only the log', async (t) => {
   const failures = [new ApiError('overloaded', 'Busy.'), new Error('a secret')];
   const recall = { recall: () => Promise.reject(failures.shift()) };

@@ -25,7 +25,14 @@ export function mountMcpRoutes(api: Api, deps: ApiRouteDeps): void {
         runTool({ request, reply, query: request.query }, name, input),
       );
       deps.metrics.requestAnswered(answer.status);
-      return reply.code(answer.status).headers(answer.headers).send(answer.body);
+      reply.code(answer.status).headers(answer.headers);
+      // A stream has one event, because the tools send no notifications.
+      const takesEvents = /text\/event-stream/i.test(request.headers.accept ?? '');
+      const event = takesEvents ? null : /^data: ([^\n]+)/m.exec(answer.body.toString());
+      if (event === null || !answer.headers['content-type']?.startsWith('text/')) {
+        return reply.send(answer.body);
+      }
+      return reply.type('application/json').send(event[1]);
     },
   });
 }
@@ -39,7 +46,9 @@ function webRequestOf(request: FastifyRequest): Request {
     throw invalid('body', 'Batches are not supported. Send one message in a request.');
   }
   const headers = Object.entries(request.headers)
-    .filter(([name]) => /^(accept|content-type|mcp-.*)$/.test(name))
+    .filter(([name]) => /^(content-type|mcp-.*)$/.test(name))
     .map(([name, value]): [string, string] => [name, String(value)]);
+  // The SDK refuses clients that do not name both types, and curl names none.
+  headers.push(['accept', 'application/json, text/event-stream']);
   return new Request('http://localhost/mcp', { method, headers, body });
 }
