@@ -43,6 +43,10 @@ describe('words', () => {
     ['¿Qué dijo de su trabajo?', 'Tengo dos trabajos en Madrid.', 'trabajos'],
     ['volo', 'Ho prenotato i voli per Roma.', 'voli'],
     ['istanbul bilet', 'İstanbul için biletleri aldım.', 'İstanbul biletleri'],
+    ['kitap dolap kızlar', 'Kitabını dolabında unuttu, kızı buldu.', 'Kitabını dolabında kızı'],
+    ['beli membayar', 'Saya membeli sepeda, sudah dibayar.', 'membeli dibayar'],
+    ['2500 1,250,000', 'It was $2,500, not 1250000.', '1250000 2,500'],
+    ['りんご メガネ', 'リンゴとめがねを買った。', 'リンゴ めがね'],
     ['Где мой билет?', 'Я купила два билета, вот где.', 'билета'],
     ['πτήση', 'Έκλεισα δύο πτήσεις.', 'πτήσεις'],
     ['رحلة', 'حجزت الرحلة أمس', 'الرحلة'],
@@ -183,6 +187,16 @@ describe('ranking', () => {
     const second = (await user.recall('2')).json.match(/"seq":2,[^}]*_at":"(.+?)"/)?.[1] ?? '';
     const range = { since: Date.parse(second), until: Date.parse(second) + 1 };
     assert.deepEqual(textsOf(await user.recall('seat', { range })), ['Seat 2.']);
+  });
+
+  test('a time range without a match shows how each of its conversations began', async () => {
+    const prompt: [string, Part] = ['system', text('Be brief.')];
+    const user = userWith([prompt, 'Brakes?', ...filler(200)], [prompt, 'Soup?', ...filler(200)]);
+    const range = { since: 0, until: null };
+    const texts = textsOf(await user.recall('What did we discuss?', { range, budgetTokens: 500 }));
+    assert.deepEqual(texts.slice(0, 4), ['Soup?', 'Note 0.', 'Brakes?', 'Note 0.']);
+    assert.deepEqual(textsOf(await user.recall('What did we discuss?')), []);
+    assert.deepEqual(textsOf(await user.recall('discuss', { range }, true)), []);
   });
 });
 

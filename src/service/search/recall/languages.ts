@@ -60,6 +60,9 @@ export const ENGLISH: Language = {
   stops: new Set(['a', ...englishStops]),
 };
 
+/** Its words take prefixes too. */
+export const INDONESIAN = language(indonesian, indonesianStops);
+
 /** Further languages in Latin letters. A text that is not English may be in any of them. */
 export const LATIN: readonly Language[] = [
   language(danish, danishStops),
@@ -68,7 +71,7 @@ export const LATIN: readonly Language[] = [
   language(french, frenchStops),
   language(german, germanStops),
   language(hungarian, hungarianStops),
-  language(indonesian, indonesianStops),
+  INDONESIAN,
   language(italian, italianStops),
   language(norwegian, norwegianStops),
   language(portuguese, portugueseStops),
@@ -76,6 +79,8 @@ export const LATIN: readonly Language[] = [
   language(spanish, spanishStops),
   language(swedish, swedishStops),
   language(turkish, turkishStops),
+  // Texts have lost the letter ı, which the stemmer needs beside the vowels a, o and u.
+  language((word) => turkish(word.replaceAll('i', 'ı')).replaceAll('ı', 'i'), []),
 ];
 
 /** Languages that their script tells from English. */

@@ -22,6 +22,7 @@ export interface Searched {
   readonly searched: { readonly contexts: number; readonly complete: boolean };
   /** Adds the matching words to each message. */
   readonly withMatches: boolean;
+  readonly hasRange: boolean;
 }
 
 export interface ReadOn extends Slice {
@@ -41,9 +42,9 @@ interface Passage {
 
 /** Throws ApiError invalid_request if the budget has no room for a passage. */
 export function recallAnswer(corpus: Corpus, scan: Searched, budget: Budget): string {
-  const { searched, withMatches } = scan;
+  const { searched, withMatches, hasRange } = scan;
   const terms = withMatches ? corpus.terms : undefined;
-  const { hits, weigh } = rank(corpus);
+  const { hits, weigh } = rank(corpus, hasRange && !withMatches);
   const counted = (spans: readonly Span[], score: number): Passage => {
     return {
       spans,

@@ -31,7 +31,8 @@ export interface Ranking {
   readonly weigh: (text: string) => number;
 }
 
-export function rank(corpus: Corpus): Ranking {
+/** `mayOutline`: without a match, the hits are the beginnings of the conversations. */
+export function rank(corpus: Corpus, mayOutline: boolean): Ranking {
   const pieces = corpus.pieces();
   const { weights, textCounts } = weightsOf(pieces, corpus.terms.count);
   const { count } = pieces;
@@ -45,7 +46,21 @@ export function rank(corpus: Corpus): Ranking {
   }
   const weigh = (text: string): number =>
     [...new Set(corpus.terms.in(text))].reduce((sum, term) => sum + (rarities[term] ?? 0), 0);
-  return { hits: hitsOf(pieces, { scores, weights }), weigh };
+  const isOutline = mayOutline && weights.size === 0;
+  return { hits: isOutline ? outlineOf(pieces) : hitsOf(pieces, { scores, weights }), weigh };
+}
+
+/** The first message of each conversation, the newest first; then the second of each, and so on. */
+function* outlineOf(pieces: Pieces): Generator<Hit> {
+  const all = Array.from({ length: pieces.end }, (_, at) => at);
+  const starts = all.filter((at) => pieces.has(at) && !pieces.has(at - 1));
+  for (let row = newestFirst(pieces, starts); row.length > 0;) {
+    for (const at of row) {
+      const span = pieces.lineOf(at).isSystem ? undefined : pieces.spanOf(at, 'first');
+      if (span !== undefined) yield { at, span, score: 0 };
+    }
+    row = row.map((at) => at + 1).filter((at) => pieces.has(at));
+  }
 }
 
 /** The weight of each position whose matches count, and for each term the texts that have it. */

@@ -104,6 +104,7 @@ export class Recall {
         recall,
         searched: { contexts, complete: complete && isAll },
         withMatches,
+        hasRange: (query.range.since ?? query.range.until) !== null,
         table: ingest.defaultTable,
         budgetTokens: query.budgetTokens,
       });

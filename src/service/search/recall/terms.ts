@@ -7,6 +7,7 @@ import {
   BY_SCRIPT,
   isEnglish,
   ENGLISH,
+  INDONESIAN,
   LATIN,
   UNSPACED_STOPS,
   type Language,
@@ -37,6 +38,10 @@ const CONTRACTION = /\b[a-z]+n['’]t\b|(?<=\p{L})['’](?:[dms]|ll|[rv]e)\b/gu;
 const NAME = /(?<=[\p{Ll}\d],? )\p{Lu}\p{L}+/gu;
 /** Letters that Unicode does not decompose. */
 const LETTERS: Readonly<Record<string, string>> = { ß: 'ss', ł: 'l', ø: 'o', đ: 'd', ı: 'i' };
+/** A number with separators of thousands. */
+const GROUPED = /(?<![\d.,])\d{1,3}([,.'’])\d{3}(?:\1\d{3})*(?!\d)/g;
+/** From a hiragana to its katakana. */
+const KANA_STEP = 0x60;
 const ENDING = /^\p{sc=Hiragana}{1,2}$/u;
 const HAN = /^\p{sc=Han}$/u;
 const KOREAN = /\p{sc=Hangul}/u;
@@ -47,6 +52,8 @@ interface WordTerm {
   readonly word: string;
   /** Without accents. */
   readonly plain: string;
+  /** Without the prefixes and suffixes of Indonesian. */
+  readonly core: string;
   /** In English, and in the languages of its script. `root`: letters that all its forms have. */
   readonly stems: readonly { language: Language; stem: string; root: string }[];
 }
@@ -62,7 +69,8 @@ export class Terms {
   readonly count: number;
   readonly #words: readonly WordTerm[];
   /** Terms of scripts without spaces. They match anywhere, so the text need not be split. */
-  readonly #runs: readonly string[];
+  readonly #runs: readonly (readonly string[])[];
+  readonly #hasNumber: boolean;
   /** The starts of the words' stems. */
   readonly #starts: RegExp;
   readonly #matches = new Map<string, readonly WordMatch[]>();
@@ -72,7 +80,8 @@ export class Terms {
     const { words, runs } = split(question);
     const terms = new Map(words.map((word) => [stemOf(word, ENGLISH), wordTerm(word)]));
     this.#words = [...terms.values()].slice(0, TERMS_MAX);
-    this.#runs = [...new Set(runs)].slice(0, TERMS_MAX);
+    this.#runs = [...new Set(runs)].slice(0, TERMS_MAX).map(spellingsOf);
+    this.#hasNumber = words.some((word) => /^\d{4,}$/.test(word));
     this.count = this.#words.length + this.#runs.length;
     if (this.count === 0) throw withoutWords();
     const starts = new Set(this.#words.flatMap(startsOf));
@@ -91,11 +100,15 @@ export class Terms {
   /** The term of each occurrence in a short text. */
   in(text: string, isAnyLanguage = false): number[] {
     const hasWords = this.#words.length > 0;
-    const found = hasWords ? this.#wordsIn(folded(text, 'NFKD'), isAnyLanguage) : [];
+    const numbers = this.#hasNumber ? (text.match(GROUPED) ?? []).map(digitsOf) : [];
+    const whole = numbers.length === 0 ? text : `${text} ${numbers.join(' ')}`;
+    const found = hasWords ? this.#wordsIn(folded(whole, 'NFKD'), isAnyLanguage) : [];
     const composed = this.#runs.length === 0 ? '' : folded(text, 'NFKC');
-    for (const [i, run] of this.#runs.entries()) {
-      for (let at = composed.indexOf(run); at !== -1; at = composed.indexOf(run, at + 1)) {
-        found.push(this.#words.length + i);
+    for (const [i, spellings] of this.#runs.entries()) {
+      for (const run of spellings) {
+        for (let at = composed.indexOf(run); at !== -1; at = composed.indexOf(run, at + 1)) {
+          found.push(this.#words.length + i);
+        }
       }
     }
     return found;
@@ -105,8 +118,10 @@ export class Terms {
   spelledIn(text: string): string[] {
     const found = new Set(this.in(text));
     const matches = (word: string): boolean => this.in(word, true).some((term) => found.has(term));
-    const words = [...new Set(text.match(WORDS))].filter(matches);
-    return [...words, ...this.#runs.filter((_, i) => found.has(this.#words.length + i))];
+    const words = new Set([...(text.match(WORDS) ?? []), ...(text.match(GROUPED) ?? [])]);
+    const composed = folded(text, 'NFKC');
+    const runs = this.#runs.flat().filter((run) => composed.includes(run));
+    return [...[...words].filter(matches), ...runs];
   }
 
   #wordsIn(text: string, isAnyLanguage: boolean): number[] {
@@ -145,7 +160,7 @@ export class Terms {
       if (plain === asked.plain) return [{ term, isForeignForm: null }];
       if (ENGLISH.stops.has(word)) return [];
       if (asked.stems.some(hasStem)) return [{ term, isForeignForm: null }];
-      return beginAlike(plain, asked.plain)
+      return beginAlike(plain, asked.plain) || hasCore(plain, asked.core)
         ? [{ term, isForeignForm: formTest(word, asked.word) }]
         : [];
     });
@@ -155,6 +170,22 @@ export class Terms {
 function beginAlike(a: string, b: string): boolean {
   const letters = Math.max(SHARED_LETTERS_MIN, Math.min(a.length, b.length) / 2);
   return a.length >= letters && b.startsWith(a.slice(0, letters)) && isLatinWord(b);
+}
+
+function hasCore(word: string, core: string): boolean {
+  return core.length > SHARED_LETTERS_MIN && word.includes(core) && INDONESIAN.stem(word) === core;
+}
+
+function digitsOf(number: string): string {
+  return number.replace(/\D/g, '');
+}
+
+/** Japanese has words in either kana. Two hiragana would be found in most endings. */
+function spellingsOf(run: string): string[] {
+  const shifted = (letters: RegExp, step: number): string =>
+    run.replace(letters, (letter) => String.fromCharCode(letter.charCodeAt(0) + step));
+  const hiragana = run.length > 2 ? shifted(/[ァ-ヶ]/g, -KANA_STEP) : run;
+  return [...new Set([run, hiragana, shifted(/[ぁ-ゖ]/g, KANA_STEP)])];
 }
 
 function isLatinWord(word: string): boolean {
@@ -169,7 +200,7 @@ function formTest(word: string, other: string): () => boolean {
 
 /** The words of a question without its stop words, or all if it has no others. */
 function split(question: string): Record<'words' | 'runs', string[]> {
-  const text = folded(question, 'NFKC');
+  const text = folded(question, 'NFKC').replace(GROUPED, digitsOf);
   const words = text.replace(CONTRACTION, ' ').match(WORDS) ?? text.match(WORDS) ?? [];
   const runs = (text.match(UNSPACED_RUNS) ?? []).flatMap(wordsOfRun);
   const names = new Set(question.match(NAME)?.map((name) => folded(name, 'NFKC')));
@@ -207,11 +238,15 @@ function wordTerm(word: string): WordTerm {
     const stem = stemOf(word, language);
     return { language, stem, root: rootOf(stem) };
   });
-  return { word, plain: plainOf(word), stems };
+  return { word, plain: plainOf(word), core: stemOf(word, INDONESIAN), stems };
 }
 
-function startsOf({ plain, stems }: WordTerm): string[] {
-  const roots = [plain, ...stems.map(({ root }) => root)];
+function startsOf({ plain, core, stems }: WordTerm): string[] {
+  const roots = [
+    plain,
+    ...(core.length > SHARED_LETTERS_MIN ? [core] : []),
+    ...stems.map(({ root }) => root),
+  ];
   return roots.map((root) => [...root].slice(0, SHARED_LETTERS_MIN).join(''));
 }
 
