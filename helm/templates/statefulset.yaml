@@ -35,7 +35,7 @@ spec:
       serviceAccountName: {{ include "fastpaca.name" . }}
       {{- include "fastpaca.pod" . | nindent 6 }}
       # preStop takes 5 s, the stop of a node at most 10 s, and the gateway's answers 45 s.
-      terminationGracePeriodSeconds: 75
+      terminationGracePeriodSeconds: {{ if $upstream.url }}75{{ else }}30{{ end }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
