@@ -209,7 +209,7 @@ test('a pod has no privileges, fits the image, and has time to hand over', async
   assert.deepEqual([spec.enableServiceLinks, spec.automountServiceAccountToken], [false, false]);
   const [, seconds = ''] = container.lifecycle.preStop.exec.command;
   assert.ok(spec.terminationGracePeriodSeconds >= Number(seconds) + STOP_MS / 1000 + 5, 'Kubernetes would kill a member that still hands over');
-  const answering = podSpec(await render('--set', 'upstream.url=http://models'));
+  const answering = podSpec(await render({ set: ['upstream.url=http://models'] }));
   assert.ok(answering.terminationGracePeriodSeconds >= spec.terminationGracePeriodSeconds + MODEL_ANSWERS_MS / 1000);
   assert.deepEqual([container.startupProbe, container.livenessProbe, container.readinessProbe].map((probe) => probe.httpGet.path), ['/health/live', '/health/live', '/health/ready']);
   assert.ok(container.startupProbe.periodSeconds * container.startupProbe.failureThreshold >= 300, 'a member that verifies its data needs longer to listen');
