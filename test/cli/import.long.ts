@@ -369,7 +369,7 @@ test('a bad setting is refused once, and nothing is stored', async () => {
     ['--budget', '100000001', /token_budget/],
     ['--model', 'gpt 5', /not a model name/],
     ['--model', '', /model/],
-    ['--policy', 'newest', /last_n, skip_parts, manual/],
+    ['--policy', 'newest', /last_n, skip_parts, summary, manual/],
     ['--policy', '{"strategy":', /JSON/],
     ['--policy', '{"strategy":"last_n","config":{"limt":3}}', /limt/],
   ] as const) {
