@@ -114,8 +114,7 @@ test('a policy with cache follows marks for one hour', async () => {
   const rulesAfter = async (marks: string): Promise<string[]> => {
     const { send, append } = await context(`marks-${marks}`, { token_budget: 32_000, policy });
     await append(...Array.from({ length: 18 }, (_, i) => say(i % 2 ? 'assistant' : 'user', 500)));
-    await append(say('user'));
-    await send(`/context?for=anthropic&cache=${marks}`);
+    await send('/messages', { message: say('user'), window: { for: 'anthropic', cache: marks } });
     await append(say('assistant'));
     // The lifetime of the policy's cache.
     await sleep(1100);
