@@ -6,6 +6,7 @@
  */
 import { createHmac } from 'node:crypto';
 import { Agent, request } from 'undici';
+import { GroupScan, type HeaderReader } from '../base/group-scan.ts';
 import { Job, reasonOf } from '../base/job.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { decodeConfig, decodeHeader, needsCompaction, usedTokens, plainId, tenantOf } from '../contexts/index.ts';
@@ -23,9 +24,6 @@ const BOUNDS = {
 const AGE_MS_MAX = 3_600_000;
 const AT_ONCE = 4;
 const BACKOFF_MS_MAX = 60_000;
-/** Contexts read at once by a scan, and the pause after them: some 10,000 a second. */
-const SCAN_ROWS = 100;
-const SCAN_PAUSE_MS = 10;
 /** A short answer is read to its end, so that the connection can be reused. */
 const ANSWER_BYTES_MAX = 64 * 1024;
 
@@ -42,7 +40,7 @@ export interface WebhookOptions {
   readonly secret: string;
   /** Rows of the groups hosted here (src/storage). */
   readonly rows: {
-    contexts(group: GroupId, range: { after?: string; limit: number }): Promise<readonly { readonly context: string; readonly header: Uint8Array }[]>;
+    contexts: HeaderReader;
     get(group: GroupId, table: 'config', context: string, key: ''): Uint8Array | undefined;
   };
   readonly leads: (group: GroupId) => boolean;
@@ -83,7 +81,7 @@ export class CompactionWebhook {
   private readonly pending = new Map<string, Notice>();
   /** Pending notices due for an attempt. */
   private readonly ready = new Set<Notice>();
-  private readonly unscanned = new Set<GroupId>();
+  private readonly scans: GroupScan;
   private inFlight = 0;
 
   constructor(options: WebhookOptions) {
@@ -91,6 +89,17 @@ export class CompactionWebhook {
     this.job = new Job('webhook', options.logger);
     this.bounds = { ...BOUNDS, ...options.bounds };
     this.agent = new Agent({ connections: AT_ONCE, pipelining: 1 });
+    this.scans = new GroupScan({
+      job: this.job,
+      headers: (group, range) => options.rows.contexts(group, range),
+      leads: options.leads,
+      // A half-empty queue never drops notices of this scan.
+      isFull: () => this.pending.size >= this.bounds.notices / 2,
+      visit: (group, context, header) => {
+        const due = this.dueOf(group, context, header);
+        if (due !== null) this.notify(group, due);
+      },
+    });
   }
 
   /** Stops at once; the next leader sends the remaining notices after its scan. */
@@ -130,44 +139,7 @@ export class CompactionWebhook {
 
   /** This node became leader of `group`: queues notices for all of its contexts that need compaction. */
   takeOver(group: GroupId): void {
-    this.unscanned.add(group);
-    this.job.start(() => this.scanAll());
-  }
-
-  private async scanAll(): Promise<void> {
-    // `takeOver` is called while Raft changes the leader, which must end first.
-    await Promise.resolve();
-    for (const group of this.unscanned) {
-      this.unscanned.delete(group);
-      await this.scan(group).catch((error: unknown) => {
-        // The replica is damaged or gone, so another node becomes leader and scans the group.
-        if (!this.options.leads(group)) return;
-        this.unscanned.add(group);
-        throw error;
-      });
-    }
-  }
-
-  private async scan(group: GroupId): Promise<void> {
-    const { rows, leads } = this.options;
-    let after: string | null = null;
-    while (!this.job.isClosed && leads(group)) {
-      // A half-empty queue never drops notices of this scan.
-      if (this.pending.size >= this.bounds.notices / 2) {
-        await this.job.pause(SCAN_PAUSE_MS);
-        continue;
-      }
-      const page = await rows.contexts(group, { ...(after === null ? {} : { after }), limit: SCAN_ROWS });
-      if (this.job.isClosed) return;
-      for (const { context, header } of page) {
-        const due = this.dueOf(group, context, header);
-        if (due !== null) this.notify(group, due);
-      }
-      const last = page.at(-1);
-      if (last === undefined || page.length < SCAN_ROWS) return;
-      after = last.context;
-      await this.job.pause(SCAN_PAUSE_MS);
-    }
+    this.scans.add(group);
   }
 
   private dueOf(group: GroupId, context: string, headerRow: Uint8Array): DueContext | null {

@@ -5,6 +5,7 @@
  */
 import type { GroupId } from '../../raft/types.ts';
 import { ApiError } from '../base/errors.ts';
+import { GroupScan, type HeaderReader } from '../base/group-scan.ts';
 import { Job, reasonOf, type JobLog } from '../base/job.ts';
 import {
   aheadTokens,
@@ -26,19 +27,13 @@ const BOUNDS = {
 };
 const OUTAGE_MS_MAX = 30_000;
 const REFUSAL_MS_MAX = 300_000;
-/** Headers that a scan reads at once, and its pause after them: some 10,000 a second. */
-const SCAN_ROWS = 100;
-const SCAN_PAUSE_MS = 10;
 
 export interface SummaryJobOptions {
   readonly writer: Pick<Summariser, 'step' | 'close'>;
   readonly concurrency: number;
   readonly leads: (group: GroupId) => boolean;
   readonly configOf: (context: string) => ContextConfig | undefined;
-  readonly headers: (
-    group: GroupId,
-    range: { after?: string; limit: number },
-  ) => Promise<readonly { readonly context: string; readonly header: Uint8Array }[]>;
+  readonly headers: HeaderReader;
   readonly logger: JobLog;
   /** For tests. */
   readonly bounds?: Partial<typeof BOUNDS>;
@@ -63,7 +58,7 @@ export class SummaryJob {
   readonly #entries = new Map<string, Entry>();
   /** By tenant, the next one first. No queue is empty. */
   readonly #queues = new Map<string, Set<Entry>>();
-  readonly #unscanned = new Set<GroupId>();
+  readonly #scans: GroupScan;
   #running = 0;
   /** Contexts whose last piece has failed. */
   #failing = 0;
@@ -75,6 +70,16 @@ export class SummaryJob {
     this.#options = options;
     this.#bounds = { ...BOUNDS, ...options.bounds };
     this.job = new Job('summaries', options.logger);
+    this.#scans = new GroupScan({
+      job: this.job,
+      headers: options.headers,
+      leads: options.leads,
+      isFull: () => this.#entries.size > this.#bounds.contexts / 2,
+      visit: (group, context, row) => {
+        const header = decodeHeader(row);
+        if (header !== null) this.notice(group, context, header);
+      },
+    });
   }
 
   /** Ends the calls that are under way: the next leader repeats them. */
@@ -108,32 +113,7 @@ export class SummaryJob {
 
   /** This node became the leader of `group`. */
   takeOver(group: GroupId): void {
-    this.#unscanned.add(group);
-    this.job.start(async () => {
-      for (const next of this.#unscanned) {
-        this.#unscanned.delete(next);
-        await this.#scan(next).catch((error: unknown) => {
-          if (!this.#options.leads(next)) return;
-          this.#unscanned.add(next);
-          throw error;
-        });
-      }
-    });
-  }
-
-  async #scan(group: GroupId): Promise<void> {
-    const { headers, leads } = this.#options;
-    // The first pause also lets Raft end its change of the leader.
-    for (let from = {}; (await this.job.pause(SCAN_PAUSE_MS)) && leads(group);) {
-      if (this.#entries.size > this.#bounds.contexts / 2) continue;
-      const page = await headers(group, { ...from, limit: SCAN_ROWS });
-      for (const { context, header: row } of page) {
-        const header = decodeHeader(row);
-        if (header !== null) this.notice(group, context, header);
-      }
-      if (page.length < SCAN_ROWS) return;
-      from = { after: page.at(-1)?.context };
-    }
+    this.#scans.add(group);
   }
 
   #schedule(entry: Entry, ms: number): void {
