@@ -109,7 +109,7 @@ export function parseMetadataPatch(body: Buffer, limits: { readonly depthMax: nu
  */
 export function mergeSettings(current: ContextConfig | null, settings: PutSettings): ContextConfig {
   const tokenBudget = settings.tokenBudget ?? (current ?? DEFAULT_CONFIG).tokenBudget;
-  // Released clients tell by the limit of 400 that nobody has chosen settings, and would else cut their histories.
+  // Released clients return the whole history only if a context has the default budget and a limit of 400.
   const isPlain = tokenBudget === DEFAULT_CONFIG.tokenBudget && (settings.policy ?? DEFAULT_POLICY).strategy === DEFAULT_POLICY.strategy;
   const before = current ?? (isPlain ? DEFAULT_CONFIG : { ...DEFAULT_CONFIG, policy: { ...DEFAULT_POLICY, limit: POLICY_LIMIT_MAX } });
   // Clients send their settings again and again. That must not change a stored limit of 400.

@@ -104,7 +104,7 @@ export class ContextService {
       }
       // The default of a new context's trigger depends on its policy.
       const hasOwnDefault = current === null && merged.policy.savings !== undefined;
-      // That of its limit depends on its budget. If another call creates the context first, this one is repeated.
+      // The default limit depends on the budget. If another call creates the context first, this call is repeated.
       const own = current === null && hasBudget ? { ...settings, policy: merged.policy } : settings;
       return changedSettings(hasOwnDefault ? { ...own, triggerRatio: merged.triggerRatio } : own, merged);
     }, isAppendOnly || hasBudget);

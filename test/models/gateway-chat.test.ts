@@ -135,7 +135,7 @@ test('pieces of tool calls without an index belong to the call before them', asy
   ]);
 });
 
-test('the upstream is told not to compress its answer', async () => {
+test('the gateway sends Accept-Encoding: identity, even if the program accepts gzip', async () => {
   await post('plain', ask('Q'), { 'accept-encoding': 'gzip' });
   assert.equal(last().headers['accept-encoding'], 'identity');
 });

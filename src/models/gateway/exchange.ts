@@ -7,7 +7,7 @@ import { ApiError, nullOn } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { newResponseId } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
-import { DEFAULT_CONFIG, plainId } from '../../contexts/index.ts';
+import { DEFAULT_CONFIG, plainId, POLICY_LIMIT_MAX } from '../../contexts/index.ts';
 import { parsePut } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { readReport, type ContextService } from '../../service/index.ts';
@@ -156,7 +156,10 @@ export class Exchange {
     // The Conversations API creates a context before its model is known.
     const isUnsized = !info.model && info.token_budget === DEFAULT_CONFIG.tokenBudget;
     const takesSize = isUnsized && info.policy.strategy === 'last_n' && !!fields['conversation'];
-    const policy = { strategy: 'last_n', config: { ...info.policy.config, limit: 10_000 } };
+    const policy = {
+      strategy: 'last_n',
+      config: { ...info.policy.config, limit: POLICY_LIMIT_MAX },
+    };
     const changes = {
       ...(takesSize && { token_budget: await budgets.of(fields), trigger_ratio: 1, policy }),
       ...(model !== undefined && model !== info.model && { model }),

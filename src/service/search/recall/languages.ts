@@ -60,7 +60,7 @@ export const ENGLISH: Language = {
   stops: new Set(['a', ...englishStops]),
 };
 
-/** Its words take prefixes too. */
+/** Indonesian inflects words with prefixes as well as suffixes. */
 export const INDONESIAN = language(indonesian, indonesianStops);
 
 /** Further languages in Latin letters. A text that is not English may be in any of them. */
@@ -79,7 +79,7 @@ export const LATIN: readonly Language[] = [
   language(spanish, spanishStops),
   language(swedish, swedishStops),
   language(turkish, turkishStops),
-  // Texts have lost the letter ı, which the stemmer needs beside the vowels a, o and u.
+  // Texts are searched with i in place of ı, but the Turkish stemmer needs ı for many suffixes.
   language((word) => turkish(word.replaceAll('i', 'ı')).replaceAll('ı', 'i'), []),
 ];
 
