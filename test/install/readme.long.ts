@@ -1,22 +1,20 @@
-/** The first screen of the README, run as printed: a real node, and a stand-in for the model. */
+/** The code of the README, run as printed against a real node and a real llama-server. */
 import assert from 'node:assert/strict';
-import { execFile, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
-import { createServer } from 'node:http';
+import { execFile, spawn } from 'node:child_process';
+import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
+import { serveModel, SMOLLM, TEXT } from '../providers/own-models/llama-server.ts';
+import { post, type Json } from '../providers/own-models/server-formats.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 
-const ANSWER = '{"choices":[{"message":{"role":"assistant","content":"Hello Ada!"}}]}';
 const PATH = process.env['PATH'];
-const missing = ['curl', 'jq'].filter((tool) => spawnSync(tool, ['--version']).status !== 0);
-const skip = missing.length > 0 && `not on PATH: ${missing.join(', ')}`;
 
 /** Runs the command in the checkout, with a port and data of its own. */
 async function startNode(t: TestContext, command: string) {
@@ -54,39 +52,50 @@ async function startNode(t: TestContext, command: string) {
   return { url, stop };
 }
 
-/** A model that records its requests. */
-async function startModel(t: TestContext): Promise<{ url: string; requests: string[][] }> {
-  const requests: string[][] = [];
-  const server = createServer(async (request, response) => {
-    const { authorization = '', 'content-type': type = '' } = request.headers;
-    requests.push([await text(request), `${request.method} ${request.url}`, authorization, type]);
-    response.end(ANSWER);
-  });
-  const port = await freePort();
-  await once(server.listen(port, '127.0.0.1'), 'listening');
-  t.after(() => void server.close());
-  return { url: `http://127.0.0.1:${port}/v1`, requests };
+const README = readFileSync(join(ROOT, 'README.md'), 'utf8');
+
+/** The code block that starts with these words. */
+function block(start: string): string {
+  const blocks = [...README.matchAll(/^```\w+\n(.*?)^```/gms)].map(([, code = '']) => code);
+  return blocks.find((code) => code.startsWith(start)) ?? assert.fail(`no block "${start}"`);
 }
 
-test('the README starts a node, writes, and sends the window to a model', { skip }, async (t) => {
-  const [screen = ''] = readFileSync(join(ROOT, 'README.md'), 'utf8').split('\n## ');
-  const [first = '', ...rest] = [...screen.matchAll(/^```sh\n(.*?)^```/gms)].map(([, sh]) => sh);
-  const start = /^npm ci && (.*)\nnpm test\b/.exec(first)?.[1] ?? assert.fail(first);
-  const [node, model] = await Promise.all([startNode(t, start), startModel(t)]);
+test('the code of the README', async (t) => {
+  const model = await serveModel(t, SMOLLM);
+  const start = block('npm ci && ').replace('npm ci && ', '').trim();
+  const node = await startNode(t, start.replace('http://localhost:8080', model));
 
-  const script = rest.join('').replaceAll('http://localhost:4000', node.url);
-  assert.doesNotMatch(script, /localhost|(?<!OPENAI_BASE_URL:-)https:/, 'calls another server');
-  const env = { PATH, OPENAI_BASE_URL: model.url, OPENAI_API_KEY: 'key' };
-  const { stdout } = await promisify(execFile)('bash', ['-euo', 'pipefail', '-c', script], { env });
+  // Stands in for the clone, in which the reader saves the programs.
+  const cwd = mkdtempSync(join(tmpdir(), 'fastpaca-readme-'));
+  t.after(() => rmSync(cwd, { recursive: true }));
+  symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
+  const local = (first: string) =>
+    block(first).replaceAll('localhost:4000', new URL(node.url).host);
+  const env = { PATH: `${dirname(tool('python3', 'python'))}:${PATH}` };
+  const run = async (script: string) =>
+    (await promisify(execFile)('bash', ['-ec', script], { cwd, env })).stdout;
 
-  const [written = '', window = '', answer] = stdout.split(/(?<=\})\s*(?=\{)/);
-  const messages = [{ role: 'user', content: 'My name is Ada.' }];
-  assert.partialDeepStrictEqual(JSON.parse(written), { seq: 1 });
-  assert.partialDeepStrictEqual(JSON.parse(window), { messages, token_budget: 8000 });
-  assert.equal(answer, ANSWER);
-  const [body = '', ...head] = model.requests.flat();
-  assert.deepEqual(head, ['POST /v1/chat/completions', 'Bearer key', 'application/json']);
-  assert.deepEqual(JSON.parse(body), { model: 'gpt-5-mini', messages });
+  await t.test('each program remembers what the other one said', async () => {
+    writeFileSync(join(cwd, 'chat.mjs'), local('import OpenAI'));
+    writeFileSync(join(cwd, 'chat.py'), local('import os'));
+    assert.equal(await run(block('node chat.mjs').repeat(2)), `${TEXT}\n`.repeat(4));
+
+    let counts: number[] = [];
+    await until('the bill has each call', async () => {
+      const { calls } = await post(`${node.url}/v1/contexts/ada/costs`);
+      counts = calls.map((one: Json) => one.input_tokens);
+      return counts.length === 4;
+    });
+    // The counts are the model server's. Equal questions differ only by the history before them.
+    assert.equal(new Set(counts).size, 4, String(counts));
+  });
+
+  await t.test('REST appends a message, and reads the window', async () => {
+    const [written = '', window = ''] = (await run(local('curl '))).split(/(?<=\})\s*(?=\{)/);
+    const messages = [{ role: 'user', content: [{ type: 'text', text: 'My name is Ada.' }] }];
+    assert.partialDeepStrictEqual(JSON.parse(written), { seq: 1 });
+    assert.partialDeepStrictEqual(JSON.parse(window), { messages, token_budget: 8000 });
+  });
 
   await t.test('a SIGTERM to npx alone stops the node in order', async () => {
     assert.match(await node.stop(), /"type":"stopped"/);
