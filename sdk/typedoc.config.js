@@ -74,7 +74,8 @@ export default {
   logLevel: 'Warn',
   readme: 'none',
   excludeExternals: true,
-  excludeTags: ['@enum', '@example'],
+  // The default drops `@inline`, which `load` looks for.
+  excludeTags: [],
   sort: ['source-order'],
   groupOrder: ['Functions', 'Interfaces', 'Classes', 'Type Aliases', 'Properties', 'Accessors', 'Methods'],
   disableSources: true,

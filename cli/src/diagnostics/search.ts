@@ -2,15 +2,14 @@
  * Search for the command line and the console. It chooses among recall, the archive and the scan of
  * recent conversations, and gives their answers one shape. search-text.ts has the words.
  */
-import type { operations } from '../../../sdk/src/client/api.ts';
+import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { FastpacaError, hasCode } from '../../../sdk/src/client/errors.ts';
 import { metadataFilters } from '../../../sdk/src/client/pages.ts';
 import type { Access } from '../../../sdk/src/client/types.ts';
 import { coversPattern, scopeWithin } from '../../../src/base/rights.ts';
 
-type Answer<Name extends 'searchMessages' | 'searchRecent'> =
-  operations[Name]['responses'][200]['content']['application/json'];
+type Answers = components['schemas']['Answers'];
 
 /** The bounds of the API, and the budget that is first asked for one message. */
 const PAGE_MAX = 1000;
@@ -58,7 +57,7 @@ export interface Result {
 export interface Found {
   readonly source: 'recall' | 'archive' | 'recent';
   readonly results: readonly Result[];
-  readonly searched: Answer<'searchRecent'>['searched'];
+  readonly searched: Answers['searchRecent']['searched'];
   /** Single ids of the key, which only recall reaches. */
   readonly skipped: number;
   readonly isArchiveDown?: boolean;
@@ -176,7 +175,7 @@ async function findLiterally(search: Search): Promise<Found> {
  * Reads the next pages of each prefix, from the archive or, with `target`, from the recent
  * conversations. Returns their results, and the new cursors.
  */
-async function step<Page extends Answer<'searchMessages' | 'searchRecent'>>(
+async function step<Page extends Answers['searchMessages' | 'searchRecent']>(
   search: Search,
   cursors: Cursors,
   target?: 'messages' | 'metadata',
@@ -208,7 +207,7 @@ async function step<Page extends Answer<'searchMessages' | 'searchRecent'>>(
 }
 
 async function fromArchive(search: Search, before: Found, cursors: Cursors): Promise<Found> {
-  const { pages, next } = await step<Answer<'searchMessages'>>(search, cursors);
+  const { pages, next } = await step<Answers['searchMessages']>(search, cursors);
   const hits = pages.flatMap((page) => page.results).toSorted((a, b) => b.score - a.score);
   const results = new Map(before.results.map((result) => [result.context, result]));
   for (const { context, ...hit } of hits) {
@@ -226,7 +225,7 @@ async function fromRecent(
   before: Found,
   cursors: Cursors,
 ): Promise<Found> {
-  const { pages, next } = await step<Answer<'searchRecent'>>(search, cursors, target);
+  const { pages, next } = await step<Answers['searchRecent']>(search, cursors, target);
   const searched = { ...before.searched };
   for (const { searched: page, next_cursor: cursor } of pages) {
     searched.contexts += page.contexts;

@@ -1,10 +1,10 @@
 /** The loop of `compactWith`: the server chooses each piece, and the application summarises it. */
-import type { operations } from './api.ts';
+import type { components } from './api.ts';
 import { hasCode, type FastpacaError } from './errors.ts';
 import type { Call, Transport } from './transport.ts';
 import type { CompactWithOptions, SummarisePiece, SummaryPiece } from './types.ts';
 
-type Answer = operations['summarise']['responses'][200]['content']['application/json'];
+type Answer = components['schemas']['Answers']['summarise'];
 type Target = { readonly transport: Transport; readonly path: string; readonly claim: string };
 
 /** Share of the claim's time that one piece may take. */

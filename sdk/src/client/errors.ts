@@ -5,7 +5,7 @@ import type { components } from './api.ts';
  * Codes of the API, and `unreachable`: no node gave a complete answer.
  * @inline
  */
-export type ErrorCode = components['schemas']['Error']['error'] | 'unreachable';
+export type ErrorCode = components['schemas']['ErrorCode'] | 'unreachable';
 
 interface ErrorFacts {
   readonly code: ErrorCode;

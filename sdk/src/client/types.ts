@@ -1,11 +1,11 @@
 /** Types of the API, by the names that this package uses. api.ts is generated from the server's OpenAPI document. */
-import type { components, operations } from './api.ts';
+import type { components } from './api.ts';
 
 type Schemas = components['schemas'];
 type Schema<N extends keyof Schemas> = Schemas[N];
-type QueryOf<O extends keyof operations> = Optional<NonNullable<operations[O]['parameters']['query']>>;
-type BodyOf<O extends keyof operations> = operations[O] extends { readonly requestBody?: { readonly content: { readonly 'application/json': infer B } } } ? B : never;
-type AnswerOf<O extends keyof operations, S extends number> = operations[O] extends { readonly responses: { readonly [K in S]: { readonly content: { readonly 'application/json': infer A } } } } ? A : never;
+type QueryOf<O extends keyof Schemas['Queries']> = Optional<Schemas['Queries'][O]>;
+type BodyOf<O extends keyof Schemas['Bodies']> = Schemas['Bodies'][O];
+type AnswerOf<O extends keyof Schemas['Answers']> = Schemas['Answers'][O];
 /** Fields may also be undefined, as optional values often are. */
 type Optional<T> = { readonly [K in keyof T]?: T[K] | undefined };
 
@@ -45,7 +45,7 @@ export interface Message extends Schema<'Message'> {
   readonly seq: number;
   readonly version: number;
 }
-export interface FindOptions extends CallOptions, Omit<QueryOf<'findMessages'>, 'q'> {}
+export interface FindOptions extends CallOptions, QueryOf<'findMessages'> {}
 export interface FoundMessage extends Pick<Message, 'seq' | 'role'> {
   /** The text around the first match. */
   readonly snippet: string;
@@ -89,15 +89,15 @@ export interface GeminiWindow extends WindowFacts {
   readonly systemInstruction?: any;
   readonly overhead_tokens: number;
 }
-type Found = AnswerOf<'searchMessages', 200>['results'][number];
+type Found = AnswerOf<'searchMessages'>['results'][number];
 export interface SearchResult extends Found {}
 export interface Usage extends Omit<BodyOf<'reportUsage'>, 'create'> {
   /** Creates the context if there is none, with the settings of this object. */
   create?: boolean;
 }
-export interface Calibration extends AnswerOf<'reportUsage', 200> {}
+export interface Calibration extends AnswerOf<'reportUsage'> {}
 export interface CostsOptions extends QueryOf<'listCosts'>, CallOptions {}
-export interface Costs extends AnswerOf<'listCosts', 200> {}
+export interface Costs extends AnswerOf<'listCosts'> {}
 
 export interface Settings extends Optional<Schemas['Settings']> {
   /** Short for `token_budget`. */
@@ -159,16 +159,16 @@ export interface DraftOptions extends CallOptions, Optional<Omit<BodyOf<'openDra
 
 /** Values of metadata fields that must all match. */
 type Filter = { readonly metadata?: Readonly<Record<string, string | number | boolean>> | undefined };
-type ListQuery<O extends keyof operations> = CallOptions & Filter & Omit<QueryOf<O>, 'metadata.KEY' | 'cursor' | 'q'>;
+type ListQuery<O extends keyof Schemas['Queries']> = CallOptions & Filter & Omit<QueryOf<O>, 'cursor'>;
 export interface ContextsQuery extends ListQuery<'listContexts'> {}
 export interface SearchQuery extends ListQuery<'searchMessages'> {}
 export interface RecallQuery extends ListQuery<'recall'> {}
-export interface Recalled extends AnswerOf<'recall', 200> {}
-export interface BillQuery extends CallOptions, Filter, Omit<QueryOf<'sumCosts'>, 'metadata.KEY' | 'by'> {
+export interface Recalled extends AnswerOf<'recall'> {}
+export interface BillQuery extends CallOptions, Filter, Omit<QueryOf<'sumCosts'>, 'by'> {
   /** Default: `day`. */
   readonly by?: 'day' | 'model' | 'context' | `metadata.${string}` | undefined;
 }
-export interface Bill extends AnswerOf<'sumCosts', 200> {}
+export interface Bill extends AnswerOf<'sumCosts'> {}
 /** At least one filter; all must hold. One that is `undefined` or empty is refused. */
 export interface EraseQuery extends CallOptions {
   /** Top-level fields, as in a listing. */
@@ -177,8 +177,8 @@ export interface EraseQuery extends CallOptions {
   readonly prefix?: string;
 }
 
-export interface Access extends AnswerOf<'getAccess', 200> {}
-export interface Token extends AnswerOf<'createToken', 201> {}
+export interface Access extends AnswerOf<'getAccess'> {}
+export interface Token extends AnswerOf<'createToken'> {}
 export interface TokenOptions extends CallOptions, Optional<Pick<BodyOf<'createToken'>, 'ttl_seconds' | 'subject'>> {
   /** Default: `['read']`. */
   readonly rights?: readonly ('read' | 'append' | 'write' | 'generate')[] | undefined;
