@@ -39,9 +39,10 @@ export async function firstContexts(
   const found = await collect(eachContext(session, query));
   const { order = 'id', direction, limit } = query;
   const sign = direction === 'desc' ? -1 : 1;
-  return found
-    .toSorted((a, b) => sign * Buffer.compare(Buffer.from(a[order]), Buffer.from(b[order])))
-    .slice(0, limit);
+  // A context that was read by its id has no last_message_at.
+  const keyOf = (entry: ContextEntry): Buffer =>
+    Buffer.from(entry[order] ?? entry.last_message?.inserted_at ?? entry.created_at);
+  return found.toSorted((a, b) => sign * Buffer.compare(keyOf(a), keyOf(b))).slice(0, limit);
 }
 
 /** null if a listing with this query would not have it. */

@@ -28,7 +28,7 @@ export class LiveView {
         // The message that the draft became.
         if (this.#draft !== null && turn.text.trim() === this.#written.trim() && turn.calls.length === 0) return this.#endDraft(`#${frame.seq}`);
         this.#endDraft('');
-        if (frame.type === 'message_replaced') this.#note(`#${frame.seq} was edited:`);
+        if (frame.type === 'message_replaced') this.#note(`#${frame.seq} ${frame.message.edited_at === undefined ? 'has new metadata' : 'was edited'}:`);
         return print(`\n${renderTurns([turn], { isPartial: true, isLive: true })}`);
       }
       case 'message_removed':

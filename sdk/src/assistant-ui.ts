@@ -15,8 +15,8 @@ import {
 } from './adapters/assistant-ui/thread-log.ts';
 import { createBrowserClient, type BrowserClientOptions } from './adapters/browser/token-client.ts';
 import type { Client } from './client/client.ts';
-import { contextPath, randomId } from './client/context.ts';
-import type { ContextInfo, Part, Settings } from './client/types.ts';
+import { randomId } from './client/context.ts';
+import type { ContextEntry, Part, Settings } from './client/types.ts';
 
 export interface ThreadListOptions extends BrowserClientOptions {
   /** Beginning of the ids of the user's threads, such as `user-17/`. The token needs `read` and `write` for it. */
@@ -45,8 +45,7 @@ export function createThreadListAdapter(options: ThreadListOptions): RemoteThrea
   checkPrefix(prefix);
   const client = createBrowserClient(options);
   const patch = async (id: string, metadata: object): Promise<void> => {
-    const path = `${contextPath(id)}/metadata`;
-    await client.request({ method: 'PATCH', path, body: { metadata } });
+    await client.context(id).patchMetadata(metadata);
   };
   return {
     list: ({ after } = {}) => listThreads(client, prefix, after),
@@ -86,13 +85,9 @@ function checkPrefix(prefix: unknown): void {
 
 async function listThreads(client: Client, prefix: string, after: string | undefined) {
   // Without a metadata filter, an order by time reaches only the store's most recent contexts.
-  const filter = { prefix, [`metadata.${FIELD}`]: prefix, status: 'active' };
+  const query = { prefix, metadata: { [FIELD]: prefix }, limit: PAGE_SIZE };
   for (let cursor = after; ;) {
-    const query = { ...filter, order: 'updated_at', limit: PAGE_SIZE, cursor };
-    const page = await client.request<{ contexts: ContextInfo[]; next_cursor: string | null }>({
-      path: '/contexts',
-      query,
-    });
+    const page = await client.contextsPage({ ...query, order: 'last_message_at', cursor });
     cursor = page.next_cursor ?? undefined;
     if (page.contexts.length > 0 || cursor === undefined) {
       return { threads: page.contexts.map(toThread), nextCursor: cursor };
@@ -100,13 +95,13 @@ async function listThreads(client: Client, prefix: string, after: string | undef
   }
 }
 
-function toThread({ id, metadata, updated_at }: ContextInfo): Thread {
+function toThread({ id, metadata, updated_at, last_message_at }: ContextEntry): Thread {
   const { title, archived, custom } = metadata;
   return {
     remoteId: id,
     status: archived === true ? 'archived' : 'regular',
     title: typeof title === 'string' ? title : undefined,
-    lastMessageAt: new Date(updated_at),
+    lastMessageAt: new Date(last_message_at ?? updated_at),
     custom: parseCustom(custom),
   };
 }

@@ -187,3 +187,15 @@ export function parseOr(text: string, fallback: unknown): unknown {
     return fallback;
   }
 }
+
+/** Applies a JSON merge patch (RFC 7396). All keys and values keep their spelling. */
+export function mergePatch(target: string, patch: string): string {
+  if (!patch.startsWith('{')) return patch;
+  const merged = new Map(memberTexts(target).map((member) => [parseOr(member[0], ''), member]));
+  for (const [key, value] of memberTexts(patch)) {
+    const name = parseOr(key, '');
+    if (value === 'null') merged.delete(name);
+    else merged.set(name, [key, mergePatch(merged.get(name)?.[1] ?? '', value)]);
+  }
+  return `{${[...merged.values()].map((member) => member.join(':')).join()}}`;
+}

@@ -21,5 +21,5 @@ export { createSettings } from './messages.ts';
 export { parseRestoreStep, RESTORE_BODY } from './restore-step.ts';
 export { savingsJson } from './savings.ts';
 export { parseFields } from './scanner.ts';
-export { assertStorable, mergeSettings, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SETTINGS_BODY_BYTES_MAX } from './settings.ts';
+export { assertStorable, mergeSettings, parseMessagePatch, parseMetadataPatch, parsePut, PATCH_BODY, patchMetadataText, POLICIES, PUT_BODY, SETTINGS_BODY_BYTES_MAX } from './settings.ts';
 export type { PutSettings } from './settings.ts';

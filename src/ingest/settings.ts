@@ -4,8 +4,9 @@ import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, FLOOR_FORMAT, LIFE_
 import { DIALECTS } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Right } from '../base/rights.ts';
+import { escapeReferences } from './attachments.ts';
 import { MASK_FIELDS, parseSavings, SAVINGS_FIELDS } from './savings.ts';
-import { isObject, type JsonObject } from '../base/json.ts';
+import { mergePatch, type JsonObject } from '../base/json.ts';
 import { closed, invalid, shorten, validate, type Schema, type ValueOf } from '../base/validation.ts';
 import { parseFields } from './scanner.ts';
 
@@ -103,6 +104,12 @@ export function parseMetadataPatch(body: Buffer, limits: { readonly depthMax: nu
   return { ...fields.metadata };
 }
 
+/** The same for a message. Its patch stays text, so numbers keep all digits. */
+export function parseMessagePatch(body: Buffer, limits: { readonly depthMax: number }): Buffer {
+  const { texts } = parseFields(body, PATCH_BODY, limits.depthMax);
+  return escapeReferences(Buffer.from(String(texts.get('metadata')).trim()));
+}
+
 /**
  * Merges a change with the settings in force (null: the context is new). A target_ratio that the change does not set
  * follows trigger_ratio down. Throws ApiError invalid_request if one that it sets is above trigger_ratio.
@@ -147,7 +154,7 @@ export function assertStorable({ policy, dialect }: Pick<PutSettings, 'policy' |
 
 /** Applies a JSON merge patch (RFC 7396) to metadata text. Throws ApiError payload_too_large if the result is too large. */
 export function patchMetadataText(current: Uint8Array, patch: JsonObject): Buffer {
-  const text = Buffer.from(JSON.stringify(mergePatch(JSON.parse(Buffer.from(current).toString()), patch)));
+  const text = Buffer.from(mergePatch(Buffer.from(current).toString(), JSON.stringify(patch)));
   assertMetadataFits(text.length);
   return text;
 }
@@ -213,14 +220,4 @@ export function assertNumbersSurvive(json: string, rootPath: string): void {
 function survives(value: number, literal: string): boolean {
   if (!/^-?\d+$/.test(literal)) return Number.isFinite(value);
   return literal.length <= DIGITS_ALWAYS_EXACT || String(value) === literal;
-}
-
-function mergePatch(target: unknown, patch: JsonObject): JsonObject {
-  const merged = new Map<string, unknown>(isObject(target) ? Object.entries(target) : []);
-  for (const [key, value] of Object.entries(patch)) {
-    if (value === null) merged.delete(key);
-    else merged.set(key, isObject(value) ? mergePatch(merged.get(key), value) : value);
-  }
-  // Unlike assignment, fromEntries does not run the __proto__ setter.
-  return Object.fromEntries(merged);
 }

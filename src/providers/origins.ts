@@ -3,7 +3,13 @@
  * to, and that item's id without the reasoning. A cut, a removal or skip_parts can separate the two.
  */
 import type { Speaker } from '../base/roles.ts';
-import { isReasoning, marksOf, type MessageRow, type PartInfo } from '../contexts/index.ts';
+import {
+  isReasoning,
+  marksOf,
+  wasEdited,
+  type MessageRow,
+  type PartInfo,
+} from '../contexts/index.ts';
 import { encryptedOf } from './content.ts';
 import type { Origin } from './conversation.ts';
 import type { MessagePart } from './stored-parts.ts';
@@ -34,8 +40,7 @@ export class Origins {
   next(part: MessagePart, speaker: Speaker, row: MessageRow): Origin {
     // An edit or a replacement may have dropped reasoning, except between a reasoning item and the next part.
     const isRewritten =
-      (row.edit !== undefined || this.#seq === 0) &&
-      !(this.#followsReasoning && speaker === 'assistant');
+      (wasEdited(row) || this.#seq === 0) && !(this.#followsReasoning && speaker === 'assistant');
     this.#followsReasoning = isReasoning(part.kind);
     if (this.#followsReasoning) this.#isDetached = encryptedOf(part) === '';
     else if (isRewritten) this.#isDetached = true;

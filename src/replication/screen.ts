@@ -22,6 +22,7 @@ const WITH_CONTENT = new Set<string | undefined>([
   'put',
   'append',
   'edit',
+  'patch_message',
   'compact',
   'summarise',
   'attach',

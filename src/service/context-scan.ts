@@ -3,7 +3,7 @@
  * run out. By time it reads the headers of all contexts that the metadata index names, so their number is bounded. Without a filter, see
  * recent-contexts.ts. Contexts outside the prefix may be another user's: they are neither read nor counted.
  */
-import { decodeListedHeader, decodeTerm, plainId, type ListedHeader, type RowKey, type Table, type TermRow } from '../contexts/index.ts';
+import { decodeListedHeader, decodeTerm, lastMessageAt, plainId, type ListedHeader, type RowKey, type Table, type TermRow } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { compareIds, comparePositions, type Position } from './cursor.ts';
 import type { ListSelection } from './queries.ts';
@@ -143,7 +143,7 @@ async function findByTime(rows: ListedRows, groups: readonly number[], query: Sc
       if (++read % HEADERS_AT_ONCE === 0) await new Promise<void>((resolve) => setImmediate(resolve));
       const header = match.hasOthers(id) ? headerOf(rows, match.group, id) : null;
       if (!hasStatus(header, status)) continue;
-      const position = { time: order === 'created_at' ? header.createdAt : header.updatedAt, id };
+      const position = { time: timeOf(header, order), id };
       if (after === null || comparePositions(position, after, query) > 0) positions.push(position);
     }
   }
@@ -223,6 +223,12 @@ export class GroupTerms {
 export function headerOf(rows: ListedRows, group: number, id: string): ListedHeader | null {
   const row = rows.get(group, 'header', id, '');
   return row === undefined ? null : decoded(decodeListedHeader(row));
+}
+
+/** The time by which `order` sorts. None is after `updatedAt`. */
+export function timeOf(header: ListedHeader, order: ListSelection['order']): number {
+  if (order === 'last_message_at') return lastMessageAt(header);
+  return order === 'created_at' ? header.createdAt : header.updatedAt;
 }
 
 /** `status` null: any that readers see. */

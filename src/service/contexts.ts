@@ -177,8 +177,14 @@ export class ContextService {
   /** Replaces a current message. `body`: {"message":…}. */
   async replaceMessage(id: string, message: MessageName, body: Buffer, client: ClientName = NO_CLIENT): Promise<{ body: string }> {
     const { reply } = await this.proposeCounted(id, body, { kind: 'edit', idempotencyKey: null, message }, client);
-    const { seq, version, tokens } = accepted(id, 'edit', reply);
-    return { body: `{"seq":${seq},"version":${version},"token_estimate":${tokens}}\n` };
+    return editAnswer(id, reply);
+  }
+
+  /** Applies a JSON merge patch to the metadata of a current message. */
+  async patchMessage(id: string, message: MessageName, patch: { readonly patchText: Buffer; readonly bytesMax: number }, client: ClientName = NO_CLIENT): Promise<{ body: string }> {
+    const deadline = await this.deadlineWith(LIFE_FORMAT);
+    const command = await this.encode({ type: 'patch_message', context: id, seq: message.seq, idText: idTextOf(message), ...patch }, deadline);
+    return editAnswer(id, await this.proposeInTurn(id, command, client, deadline));
   }
 
   /** `erase`: also erases its content, and that of a message that was removed before. */
@@ -458,6 +464,11 @@ export class ContextService {
       propose(await this.encode({ type: 'restore_messages', context: id, ...messages }, deadline));
     return proposeRestoring(id, () => propose(command), { cold, deadline, restore });
   }
+}
+
+function editAnswer(id: string, reply: Reply): { body: string } {
+  const { seq, version, tokens } = accepted(id, 'edit', reply);
+  return { body: `{"seq":${seq},"version":${version},"token_estimate":${tokens}}\n` };
 }
 
 function runningMax(values: readonly number[]): number[] {

@@ -11,7 +11,7 @@ import { decoded, findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';
 import { withTextsAndLinks } from './attachments.ts';
 import type { RecentContexts } from './recent-contexts.ts';
-import { messageRow, renderContext, renderMessage } from './render.ts';
+import { messageRow, renderContext, renderMessage, timestamp } from './render.ts';
 import { joined } from './replica-reads.ts';
 import type { Consistency, ListQuery, ListSelection } from './queries.ts';
 
@@ -86,7 +86,11 @@ export class Listing {
     });
     const { contexts, through } = merged(pages, query);
     const next = through === null ? 'null' : JSON.stringify(cursorAfter(through, selection));
-    return Buffer.concat([Buffer.from('{"contexts":['), ...joined(contexts.map(({ json }) => json)), Buffer.from(`],"next_cursor":${next}}\n`)]);
+    // Added here, because nodes of earlier releases sort by the same time but do not show it.
+    const entries = contexts.map(({ json, position }) =>
+      query.order === 'last_message_at' ? Buffer.concat([json.subarray(0, -1), Buffer.from(`,"last_message_at":"${timestamp(position.time)}"}`)]) : json,
+    );
+    return Buffer.concat([Buffer.from('{"contexts":['), ...joined(entries), Buffer.from(`],"next_cursor":${next}}\n`)]);
   }
 
   /** A page of groups on this node. Throws ApiError overloaded, and raft_unavailable if one of them cannot be read. */

@@ -89,7 +89,7 @@ export interface TimeRange {
   readonly until: number | null;
 }
 
-export const LIST_ORDERS = ['id', 'created_at', 'updated_at'] as const;
+export const LIST_ORDERS = ['id', 'created_at', 'updated_at', 'last_message_at'] as const;
 
 /** Which contexts a listing has, and in which order. */
 export interface ListSelection {

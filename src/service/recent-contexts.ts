@@ -6,7 +6,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { decodeListedHeader, isVisible, plainId, tenantOf, type ContextHeader, type ListedHeader } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { decoded, hasStatus, type Found, type ListedRows, type ScanQuery } from './context-scan.ts';
+import { decoded, hasStatus, timeOf, type Found, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, type Position } from './cursor.ts';
 import { inTurns } from '../base/in-turns.ts';
 
@@ -36,10 +36,10 @@ class NewestContexts {
     else this.headers.delete(context);
   }
 
-  set(context: string, { status, createdAt, updatedAt }: ListedHeader): void {
+  set(context: string, { status, createdAt, updatedAt, lastMessageAt = updatedAt }: ListedHeader): void {
     // An import moves an empty context back in time.
     if (updatedAt <= this.floor) return void this.headers.delete(context);
-    this.headers.set(context, { status, createdAt, updatedAt });
+    this.headers.set(context, { status, createdAt, updatedAt, lastMessageAt });
     if (this.headers.size < 2 * KEPT) return;
     const dropped = [...this.headers].sort(([, a], [, b]) => b.updatedAt - a.updatedAt).slice(KEPT);
     for (const [old] of dropped) this.headers.delete(old);
@@ -73,8 +73,8 @@ export class RecentContexts {
   }
 
   /**
-   * The first contexts of the query after `query.after`. Throws ApiError invalid_request where the lists end. A context changes no
-   * earlier than it is created, so the lists also have those that were created last.
+   * The first contexts of the query after `query.after`. Throws ApiError invalid_request where the lists end. No time of a
+   * context is after its last change, so above their floor the lists are complete for every order.
    */
   async find(groups: readonly number[], query: ScanQuery): Promise<Found> {
     const { after, limit, status, prefix, order, descending } = query;
@@ -88,7 +88,7 @@ export class RecentContexts {
     for (const { headers } of lists) {
       const last = first[limit];
       for (const [id, header] of headers) {
-        const time = order === 'created_at' ? header.createdAt : header.updatedAt;
+        const time = timeOf(header, order);
         if (time <= floor || !hasStatus(header, status) || !id.startsWith(prefix)) continue;
         const position = { time, id };
         if ((after === null || comparePositions(position, after, query) > 0) && (last === undefined || comparePositions(position, last, query) < 0)) first.push(position);

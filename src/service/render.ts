@@ -1,5 +1,5 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
-import { CALIBRATION_ONE, decodeMessageRow, rowParts, usedTokens, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
+import { CALIBRATION_ONE, decodeMessageRow, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
 import { savingsJson, tokenizerOf } from '../ingest/index.ts';
 import { itemsOfMessage, type ItemMessage } from '../providers/index.ts';
 
@@ -39,7 +39,7 @@ export function renderMessage(seq: number | null, row: MessageRow, kept: readonl
     ...(kept === null ? [bytes.subarray(partsStart, row.partsEnd)] : ['[', ...parts.flatMap(({ start, end }, i) => [i === 0 ? '' : ',', bytes.subarray(partsStart + start, partsStart + end)]), ']']),
     `,"token_count":${tokens},"metadata":`,
     bytes.subarray(row.metadataStart, row.metadataEnd),
-    `,"inserted_at":"${timestamp(row.stampMs)}"${row.edit === undefined ? '' : `,"edited_at":"${timestamp(row.edit.stampMs)}"`}${row.isErased === true ? ',"erased":true' : ''}}`,
+    `,"inserted_at":"${timestamp(row.stampMs)}"${wasEdited(row) ? `,"edited_at":"${timestamp(row.edit.stampMs)}"` : ''}${row.isErased === true ? ',"erased":true' : ''}}`,
   ]);
 }
 

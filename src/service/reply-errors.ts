@@ -62,6 +62,8 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
       return new ApiError('message_exists', reply.seq === 0 ? `Two messages of this request have the id ${reply.id}.` : `Message ${reply.seq} has the id ${reply.id} already. Use another id. An append with "upsert": true replaces the message.`, { seq: reply.seq });
     case 'message_not_found':
       return messageNotFound(reply.lastSeq);
+    case 'message_full':
+      return new ApiError('payload_too_large', `With this metadata the message would exceed ${reply.bytesMax} bytes, the limit of FASTPACA_MAX_MESSAGE_BYTES. Nothing was applied.`, { path: 'metadata' });
     case 'rows_needed':
       return new ApiError('archive_unavailable', 'This change needs messages that only the archive has, and they could not be restored in time. Nothing was applied. Retry.', { outcome: 'not_applied' });
     case 'claim_held': {

@@ -144,6 +144,8 @@ export const CALLS: readonly Example[] = [
       ['rewindMessages', 'POST ~/rewind', 200, { to_seq: 1 }],
       ['replaceMessage', 'PUT ~/messages/1', 200, { message }],
       ['replaceMessageById', 'PUT ~/messages/by-id/msg_1', 200, { message }],
+      ['patchMessage', 'PATCH ~/messages/1/metadata', 200, { metadata: { a: 1 } }],
+      ['patchMessageById', 'PATCH ~/messages/by-id/msg_1/metadata', 200, { metadata: { a: 1 } }],
       ['removeMessage', 'DELETE ~/messages/1?erase=true', 200],
       ['removeMessageById', 'DELETE ~/messages/by-id/msg_1', 200],
       ['compact', 'POST ~/compact', 200, { replacement: [] }],

@@ -93,6 +93,7 @@ const command: fc.Arbitrary<Command> = fc.oneof(
   fc.record({ type: fc.constant('edit'), context: words, seq: count, idText: bytes, message: fc.option(newMessage), ifVersion: guard, model: words, erase: fc.boolean() }),
   fc.record({ type: fc.constant('draft_open'), context: words, draft: words, ttlSeconds: count, metadataText: bytes, bytesMax: count, openMax: count }),
   fc.record({ type: fc.constant('draft_add'), context: words, draft: words, offset: count, lines: bytes }),
+  fc.record({ type: fc.constant('patch_message'), context: words, seq: fc.nat(), idText: fc.uint8Array(), patchText: fc.uint8Array(), bytesMax: fc.nat() }),
   fc.record({ type: fc.constant('draft_stop'), context: words, draft: words }),
   fc.record({ type: fc.constant('draft_end'), context: words, draft: words, reason: fc.constantFrom('deleted', 'expired') }),
   fc.record({ type: fc.constant('draft_finish'), context: words, draft: words, append: fc.record(appendFields) }),

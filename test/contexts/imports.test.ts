@@ -1,8 +1,9 @@
 /** Appends with `imported`: the context has the times of the original, and expires by the write. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { COMMAND_FORMAT, FLOOR_FORMAT, lastMessageAt } from '../../src/contexts/index.ts';
 import { RecentContexts } from '../../src/service/index.ts';
-import { append, created, user, type MemoryRows } from '../support/contexts-fixture.ts';
+import { append, created, MemoryRows, put, TOMBSTONE, user } from '../support/contexts-fixture.ts';
 
 const NOW = 1_700_000_000_000;
 
@@ -47,4 +48,18 @@ test('a context that goes back in time leaves the list of the newest ones', asyn
   importInto(rows, 100, 200);
   recent.applied(0, 'c200', rows.head);
   assert.deepEqual(await newest(), [{ time: NOW + 199, id: 'c199' }]);
+});
+
+test('a context of an earlier format keeps the place of its last change until its next message', () => {
+  const rows = Object.assign(new MemoryRows(), { format: FLOOR_FORMAT });
+  rows.run(put(), NOW);
+  rows.run(append([user()]), NOW + 1);
+  rows.run(put({ tokenBudget: 900 }), NOW + 2);
+  assert.deepEqual([rows.head.lastMessageAt, lastMessageAt(rows.head)], [undefined, NOW + 2]);
+  rows.format = COMMAND_FORMAT;
+  rows.run(TOMBSTONE, NOW + 3);
+  rows.run({ type: 'undelete', context: 'c' }, NOW + 4);
+  assert.equal(lastMessageAt(rows.head), NOW + 2);
+  rows.run(append([user()]), NOW + 5);
+  assert.equal(lastMessageAt(rows.head), NOW + 5);
 });

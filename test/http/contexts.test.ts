@@ -216,6 +216,111 @@ for (const name of ['', 'by-id/m']) {
   `);
 }
 
+for (const name of ['', 'by-id/m']) {
+  const [message, id] = [`~/messages/${name}2`, `voted-${name.length}`];
+  table(
+    id,
+    `a patch of the metadata of ${message} is no edit`,
+  )(`
+    POST ~/messages {create: true, ${talk(4)}} => 201
+    PUT ~ {token_budget: 500} => 200
+    wait 1000
+    PATCH ${message}/metadata {metadata: {vote: up, by: {a: 1}}} => 200 seq: 2, version: 5, token_estimate: 100
+    PATCH ${message}/metadata {metadata: {vote: up}} => 200 version: 5
+    PATCH ${message}/metadata {metadata: {vote: null, by: {b: 2}}} => 200 version: 6
+    GET ${message} => 200 metadata: {by: {a: 1, b: 2}}, edited_at: absent, token_count: 100
+    PUT ${message} {message: {role: assistant, content: "text 2", metadata: {vote: down}}} => 200 version: 7
+    GET ~/context => 200 messages.seq: [1, 2, 3, 4], messages.1.metadata: {vote: down}, messages.1.edited_at: absent, stable_since_version: 0
+    GET ~/context?at_version=5 => 200 messages.1.metadata.vote: up
+    GET ~/compactions => 200 compactions: []
+    POST ~/fork {id: ${id}-copy} => 201
+    GET ~-copy/messages/2 => 200 metadata: {vote: down}, edited_at: absent
+    PUT ${message} {message: {role: assistant, content: other}} => 200
+    wait 1000
+    PATCH ${message}/metadata {metadata: {vote: up}} => 200
+    GET ${message} => 200 metadata: {vote: up}, edited_at: ${at(1)}
+    PATCH ${message}/metadata {vote: up} => 400
+    PATCH ${message}/metadata {metadata: []} => 400 path: metadata
+    ${list(4, (n) => `\nPATCH ${message}/metadata {metadata: {k${n}: ${x(250_000)}}} => 200`).replaceAll(',\n', '\n')}
+    PATCH ${message}/metadata {metadata: {more: ${x(250_000)}}} => 413 path: metadata
+    DELETE ${message} => 200
+    PATCH ${message}/metadata {metadata: {}} => 404 error: message_not_found
+    DELETE ~ => 204
+    PATCH ${message}/metadata {metadata: {}} => 409 error: context_tombstoned
+  `);
+}
+
+test('concurrent patches of a message all survive, and its other metadata keeps its spelling', async () => {
+  const url = '/v1/contexts/patched/messages';
+  const send = (method: 'POST' | 'PATCH', path: string, payload: string) =>
+    app.inject({
+      method,
+      url: url + path,
+      payload,
+      headers: { 'content-type': 'application/json' },
+    });
+  const stored = '"id":9007199254740993,"é":1.50';
+  await send(
+    'POST',
+    '',
+    `{"create":true,"message":{"role":"user","content":"a","metadata":{${stored}}}}`,
+  );
+  // It looks like the store's own reference to a file.
+  const text = `\u0001${'a'.repeat(64)}`;
+  const patches = Array.from({ length: 30 }, (_, i) => ({ [`k${i}`]: text }));
+  await Promise.all(
+    patches.map((metadata) => send('PATCH', '/1/metadata', JSON.stringify({ metadata }))),
+  );
+  const answer = await app.inject(`${url}/1`);
+  assert.ok(answer.body.includes(stored), answer.body);
+  assert.deepEqual(answer.json().metadata, Object.assign(JSON.parse(`{${stored}}`), ...patches));
+});
+
+for (const filter of ['prefix=side-0', 'metadata.user=side-1']) {
+  const id = filter.split('=')[1];
+  const create = `create: {metadata: {user: ${id}}}`;
+  const sidebar = `GET /contexts?${filter}&order=last_message_at`;
+  const ids = (names: string): string =>
+    `contexts.id: [${[...names].map((name) => `${id}-${name}`)}]`;
+  table(
+    `${id}`,
+    `only a new message moves a chat in the sidebar of ${filter}`,
+  )(`
+    POST ~-a/messages {${create}, ${talk(4)}} => 201
+    POST ~-b/messages {${create}, ${talk(4)}} => 201
+    wait 1000
+    PUT ~-c {metadata: {user: ${id}}} => 201
+    wait 1000
+    POST ~-d/messages {${create}, ${talk(4)}} => 201
+    POST ~-e/messages {${create}, message: ${dated(OLD)}} => 201
+    POST ~-f/messages {${create}, message: ${HI}, imported: {updated_at: ${at(-5)}}} => 201
+    wait 1000
+    PATCH ~-a/messages/2/metadata {metadata: {vote: up}} => 200
+    PUT ~-a/messages/1 {message: ${HI}} => 200
+    POST ~-a/usage {version: 4, input_tokens: 900} => 200
+    DELETE ~-a/messages/4 => 200
+    POST ~-a/rewind {to_seq: 2} => 200
+    POST ~-a/compact {replacement: []} => 200
+    DELETE ~-a => 204
+    POST ~-a/undelete => 200
+    PATCH ~-c/metadata {metadata: {title: new}} => 200
+    PUT ~-f {token_budget: 900} => 200
+    ${sidebar} => 200 ${ids('dcbafe')}, contexts.last_message_at: [${[2, 1, 0, 0, -5].map(at)}, "1970-01-01T00:00:00.001Z"]
+    DELETE ~-c => 204
+    ${sidebar}&status=tombstoned => 200 ${ids('c')}
+    ${sidebar}&limit=2&include=last_message => 200 ${ids('db')}, contexts.last_message.seq: [4, 4]
+    ${sidebar}&limit=2&cursor=$next_cursor => 200 ${ids('af')}
+    POST ~-a/fork {id: ${id}-g} => 201
+    wait 1000
+    POST ~-e/messages {message: ${dated(FUTURE)}} => 201
+    wait 1000
+    PATCH ~-e/metadata {metadata: {title: new}} => 200
+    PATCH ~-g/metadata {metadata: {title: new}} => 200
+    ${sidebar}&limit=3 => 200 ${ids('egd')}, contexts.last_message_at: [${[4, 3, 2].map(at)}]
+    GET /contexts?${filter}&order=updated_at&limit=1 => 200 contexts.last_message_at: [absent]
+  `);
+}
+
 table(
   'rewound',
   'a rewind takes messages back and appends in one step',

@@ -8,7 +8,7 @@ import type { Command, NewMessage, Policy, Projection } from '../../src/contexts
 import { screen } from '../../src/replication/screen.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
 import { pieceAnswer, type Piece } from '../../src/service/summary-piece.ts';
-import { checkSums, edit, erase, fork, rewind } from '../contexts/models/edits.ts';
+import { checkSums, edit, erase, patch, fork, rewind } from '../contexts/models/edits.ts';
 import { rowsOf, stepOf } from '../contexts/models/restores.ts';
 import { seededRandom } from '../raft/sim/clock.ts';
 import * as fixture from '../support/contexts-fixture.ts';
@@ -211,6 +211,17 @@ test('a text that comes after the erasure of its message stays out of the log', 
   const late = { type: 'summarise', context: 'c', ...range, message: chat.say('user') } as const;
   const reply = screen(chat, encodeCommand(late, LIFE_FORMAT));
   assert.deepEqual(reply, { ok: true, type: 'summarise', isStored: false });
+});
+
+test('a vote keeps the summary, and a piece that is being written', () => {
+  const chat = new Chat().turns(20);
+  const piece = chat.piece() ?? assert.fail();
+  chat.must(patch(2, '{"vote":"up"}'));
+  assert.ok(chat.store(piece));
+  const { window } = chat.summarise().head;
+  for (const seq of [2, 40]) chat.must(patch(seq, '{"vote":"down"}'));
+  assert.ok(window.summary);
+  assert.deepEqual(chat.head.window, window);
 });
 
 test('under last_n, a summary stays until a smaller budget has no room for it', () => {

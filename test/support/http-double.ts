@@ -110,6 +110,10 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     return this.#parsed({ verb: 'replaceMessage', id, body }, parseEdit);
   }
 
+  async patchMessage(id: string, _message: MessageName, { patchText }: { readonly patchText: Buffer }): Promise<Written> {
+    return this.#parsed({ verb: 'replaceMessage', id, body: patchText }, () => undefined);
+  }
+
   async window(id: string, query: WindowQuery, consistency: 'linearizable' | 'stale'): Promise<WindowAnswer> {
     this.#called({ verb: 'window', id, query, consistency });
     return { ...read(consistency), etag: ETAG, notModified: query.ifNoneMatch === ETAG };

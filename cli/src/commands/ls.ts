@@ -29,7 +29,7 @@ export function wholeNumber(text: string): number {
 interface Options {
   readonly metadata?: Metadata;
   readonly prefix?: string;
-  readonly order: 'id' | 'created_at' | 'updated_at';
+  readonly order: 'id' | 'created_at' | 'updated_at' | 'last_message_at';
   readonly reverse?: boolean;
   readonly deleted?: true;
   readonly limit: number;
@@ -41,7 +41,7 @@ export function ls(program: Command): void {
     .summary('list conversations')
     .description('List conversations. Those that changed last come first.')
     .option('--prefix <text>', 'only ids that begin with it')
-    .addOption(new Option('--order <field>', 'what to sort by').choices(['updated_at', 'created_at', 'id']).default('updated_at'))
+    .addOption(new Option('--order <field>', 'what to sort by').choices(['updated_at', 'last_message_at', 'created_at', 'id']).default('updated_at'))
     .option('--deleted', 'deleted ones instead')
     .option('-r, --reverse', 'the other direction')
     .option('-n, --limit <count>', 'how many', wholeNumber, 30);
@@ -60,7 +60,7 @@ export function ls(program: Command): void {
           { title: 'ID', cell: ({ id }) => id, style: () => 'bold' },
           { title: 'MESSAGES', cell: ({ message_count: count }) => count.toLocaleString('en'), align: 'right' },
           { title: 'TOKENS', cell: ({ used_tokens: tokens }) => tokens.toLocaleString('en'), align: 'right' },
-          { title: 'CHANGED', cell: ({ updated_at: time }) => ago(time) },
+          { title: order === 'last_message_at' ? 'WRITTEN' : 'CHANGED', cell: (entry) => ago(entry.last_message_at ?? entry.updated_at) },
           { title: 'LAST MESSAGE', cell: ({ last_message: last }) => (last == null ? '' : lineOf(new Transcript().add(last))), isText: true },
         ],
         shown,

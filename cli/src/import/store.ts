@@ -128,10 +128,7 @@ export class Store {
       await context.update(this.#changes(this.#settings, conversation, info.policy as Policy));
     // Earlier versions left the owner of rows on their messages.
     const metadata = filtered(owner, (_, key) => info !== null && !isFilled(info.metadata[key]));
-    if (Object.keys(metadata).length > 0) {
-      const path = `/contexts/${encodeURIComponent(context.id)}/metadata`;
-      await this.#client.request({ method: 'PATCH', path, body: { metadata } });
-    }
+    if (Object.keys(metadata).length > 0) await context.patchMetadata(metadata);
     // Answers that were written here keep their windows.
     const isImport = (info?.message_count ?? 0) === 0 || info?.imported_seq !== undefined;
     const imported = isImport ? { imported: conversation.times } : {};

@@ -410,10 +410,10 @@ export interface components {
             listContexts: {
                 /** Only contexts whose id starts with it. */
                 prefix?: string;
-                /** Only contexts of this status; absent: all. */
+                /** Only contexts of this status; absent: all, but only active ones by last_message_at. */
                 status?: "active" | "tombstoned";
                 /** Without a metadata filter, an order by time shows the contexts that changed last, at least 10,000. */
-                order?: "id" | "created_at" | "updated_at";
+                order?: "id" | "created_at" | "updated_at" | "last_message_at";
                 /** Absent: asc by id, desc by time. */
                 direction?: "asc" | "desc";
                 /** Adds the newest message of each context, or null. */

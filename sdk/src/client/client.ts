@@ -2,7 +2,7 @@
 import { Context, contextPath } from './context.ts';
 import { metadataFilters, pages } from './pages.ts';
 import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
-import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsQuery, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
+import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsPage, ContextsPageQuery, ContextsQuery, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
 export function createClient(options: ClientOptions = {}): Client {
@@ -27,9 +27,14 @@ export class Client {
     return new Context(this.#transport, id, settings);
   }
 
-  /** Finds contexts, for example the newest of a user: `{ metadata: { user_id }, order: 'updated_at', limit: 20 }`. */
+  /** Finds contexts, for example the newest of a user: `{ metadata: { user_id }, order: 'last_message_at', limit: 20 }`. */
   contexts(query: ContextsQuery = {}): AsyncGenerator<ContextEntry, void> {
     return pages(this.#transport, '/contexts', 'contexts', query);
+  }
+
+  /** One page of `contexts`, of up to `limit` entries. Pass its `next_cursor` as `cursor` for the next one, also in a later request. */
+  async contextsPage({ signal, metadata, ...query }: ContextsPageQuery = {}): Promise<ContextsPage> {
+    return this.#transport.send({ path: '/contexts', query: { ...query, ...metadataFilters(metadata) }, signal });
   }
 
   /** Searches the text of archived messages, best matches first. */

@@ -123,6 +123,11 @@ export class Context {
     return this.#send({ method: 'PUT', path: messagePath(message), body: { message: by, if_version }, signal, repeat });
   }
 
+  /** Merges fields into the metadata of one message, such as a vote; `null` removes a field. It is no edit, and moves no chat. */
+  patchMessageMetadata(message: number | string, metadata: object, { signal }: CallOptions = {}): Promise<Appended> {
+    return this.#send({ method: 'PATCH', path: `${messagePath(message)}/metadata`, body: { metadata }, signal });
+  }
+
   /** Removes one message. `erase`: from all disks and the archive too. */
   async remove(message: number | string, { signal, ...query }: CallOptions & { readonly if_version?: number | undefined; readonly erase?: boolean | undefined } = {}): Promise<{ readonly version: number }> {
     try {
@@ -202,6 +207,11 @@ export class Context {
   /** Creates the context, or changes the settings that are given. `metadata` replaces all metadata. */
   update(settings: Settings, { signal }: CallOptions = {}): Promise<ContextInfo> {
     return this.#send({ method: 'PUT', path: '', body: settingsBody(settings), signal });
+  }
+
+  /** Merges fields into the metadata of the context, such as a title; `null` removes a field. */
+  patchMetadata(metadata: object, { signal }: CallOptions = {}): Promise<ContextInfo> {
+    return this.#send({ method: 'PATCH', path: '/metadata', body: { metadata }, signal });
   }
 
   #send<T>(call: Call): Promise<T> {

@@ -57,7 +57,12 @@ export interface AppendedList {
   readonly version: number;
 }
 export interface ContextInfo extends Schema<'Context'> {}
-export type ContextEntry = ContextInfo & { /** With `include: 'last_message'`. */ readonly last_message?: Message | null };
+export type ContextEntry = ContextInfo & { /** With `include: 'last_message'`. */ readonly last_message?: Message | null; /** With `order: 'last_message_at'`. */ readonly last_message_at?: string };
+export interface ContextsPage {
+  readonly contexts: readonly ContextEntry[];
+  /** `null` on the last page. */
+  readonly next_cursor: string | null;
+}
 /** Messages of a compaction's replacement have no `seq`. */
 export interface WindowMessage extends Schema<'Message'> {
   parts: Part[];
@@ -161,6 +166,10 @@ export interface DraftOptions extends CallOptions, Optional<Omit<BodyOf<'openDra
 type Filter = { readonly metadata?: Readonly<Record<string, string | number | boolean>> | undefined };
 type ListQuery<O extends keyof Schemas['Queries']> = CallOptions & Filter & Omit<QueryOf<O>, 'cursor'>;
 export interface ContextsQuery extends ListQuery<'listContexts'> {}
+export interface ContextsPageQuery extends ContextsQuery {
+  /** The `next_cursor` of the page before, with the same filters and order. */
+  readonly cursor?: string | null | undefined;
+}
 export interface SearchQuery extends ListQuery<'searchMessages'> {}
 export interface RecallQuery extends ListQuery<'recall'> {}
 export interface Recalled extends AnswerOf<'recall'> {}

@@ -8,7 +8,7 @@ import { equalBytes, textOf } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { cutWindow, isFull, needsTexts, removeLateResults, SHRUNK_BYTES_STEP } from '../window/cut-window.ts';
 import type { CutInput, CutWindow } from '../window/cut-window.ts';
-import { incarnationOf, type ContextHeader } from '../records/context-record.ts';
+import { incarnationOf, LIFE_FORMAT, type ContextHeader } from '../records/context-record.ts';
 import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
 import type { Step } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
@@ -101,7 +101,8 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
   const refusal = hot.refusal(now.header.window);
   if (refusal !== null) return refusal;
   if (refused[0] !== undefined) return answer({ ok: false, code: 'message_exists', ...refused[0] });
-  const outcome = addMessages(steps.length === 0 ? target : now, { ...command, messages: added }, { before: header, answered: { messages: command.messages, firstVersion, placed: placed.every((place) => place === null) ? [] : numbered(placed, now.header) } });
+  const before = steps.every(({ isMetadata }) => isMetadata) ? now.header : header;
+  const outcome = addMessages(steps.length === 0 ? target : now, { ...command, messages: added }, { before, answered: { messages: command.messages, firstVersion, placed: placed.every((place) => place === null) ? [] : numbered(placed, now.header) } });
   if (!outcome.reply.ok) return outcome;
   return { ...outcome, writes: [...steps.flatMap(({ writes }) => writes), ...outcome.writes], events: [...steps.flatMap(({ events }) => events), ...outcome.events] };
 }
@@ -139,10 +140,12 @@ export function edit(target: Target, command: CommandOf<'edit'>): Outcome {
   if (refusal !== null) return refusal;
   if (changed === null) return erases && new Removals(rows, context).versionOf(seq) > 0 ? eraseRemoved(target, seq) : answer({ ok: false, code: 'message_not_found', lastSeq: header.lastSeq });
   const step = erases ? joined(changed, eraseRange(afterStep(target, changed), { fromSeq: seq, endSeq: seq + 1 })) : changed;
+  const reply = { ok: true, type: 'edit', seq, version: step.header.version, tokens: message?.tokens ?? 0 } as const;
+  // A cut may be due, for example after new settings. It waits for the next message.
+  if (step.isMetadata) return { reply, header: step.header, config: null, writes: step.writes, events: [...step.events, windowEvent(context, step.header, config, true)] };
   const outcome = addMessages(afterStep(target, step), { messages: [], idempotency: null }, { before: header });
   if (!outcome.reply.ok) return outcome;
-  const { version } = step.header;
-  return { ...outcome, reply: { ok: true, type: 'edit', seq, version, tokens: message?.tokens ?? 0 }, writes: [...step.writes, ...outcome.writes], events: [...step.events, ...outcome.events] };
+  return { ...outcome, reply, writes: [...step.writes, ...outcome.writes], events: [...step.events, ...outcome.events] };
 }
 
 function joined(first: Step, second: Step): Step {
@@ -156,7 +159,7 @@ function eraseRemoved(target: Target, seq: number): Outcome {
 }
 
 interface Added {
-  /** The header before the command. */
+  /** The header before the command, or after it has changed only metadata. */
   readonly before: ContextHeader;
   /** All messages of the answer; `placed` is empty unless some were there before. */
   readonly answered?: { readonly messages: readonly NewMessage[]; readonly firstVersion: number; readonly placed: readonly Placed[] };
@@ -220,6 +223,8 @@ function addMessages(target: Target, { messages, idempotency }: Pick<CommandOf<'
   const result = { firstSeq: header.lastSeq + 1, firstVersion: answered?.firstVersion ?? header.version + 1, tokens: (answered?.messages ?? messages).map(({ tokens }) => tokens) };
   const ring = idempotency === null ? {} : rememberAnswer(target, idempotency.key, { digest: idempotency.digest, ...result, seqs, versions }, writes);
   const next = { ...(followsSummary ? withoutNext(header) : header), version, lastSeq, hasIds, leadingSeq: growth.leadingSeq, updatedAt: stampMs, window, cutCount, ...ring };
+  // Listings take 0 for no time.
+  if (messages.length > 0 && target.format >= LIFE_FORMAT) next.lastMessageAt = Math.max(1, Math.min(messages.at(-1)?.givenMs ?? stampMs, stampMs));
   if (header.rules !== undefined && (refilled !== null || (cut !== null && isByPolicy(cut.kind)))) {
     const done = refilled !== null ? { isRefillDue: refilled.isPending, isWaiting: refilled.isPending, refilledVersion: version } : { isRefillDue: isDue || header.rules.isRefillDue };
     next.rules = { ...header.rules, ...done, cutTokens: Math.ceil(triggerTokens(config, header)) };

@@ -16,6 +16,7 @@ import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
+import { patchMessage } from './patch-message.ts';
 import { expire, purge, purgeDone, purgeStep } from './purge.ts';
 import { changeSettings, create } from './put.ts';
 import { firstRules } from '../window/refill.ts';
@@ -47,7 +48,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   const rows = isUpgrade ? withHeader(stored, context, header) : stored;
   const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
   const decided = decideInLife(rows, Math.max(stamp, header === undefined ? 0 : writtenAt(header)), command, { header, format });
-  const outcome = withSummaryState({ rows, context }, decided);
+  const outcome = withSummaryState({ rows, context }, format >= LIFE_FORMAT ? keepingPlace(decided, before) : decided);
   const writes = [...outcome.writes];
   if (outcome.header !== null && (outcome.header.mayHaveAttachments || format >= LIFE_FORMAT)) {
     const references = referenceWrites(rows, command, writes);
@@ -59,6 +60,13 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   const changed = outcome.headers ?? (outcome.header === null ? [] : [[context, outcome.header] as const]);
   for (const [id, next] of changed) writes.push({ table: 'header', context: id, key: '', value: encodeHeader(next) });
   return { ...outcome, writes };
+}
+
+/** Stores the time that `lastMessageAt` took from `updatedAt`, before a write without a message changes it. */
+function keepingPlace(outcome: Outcome, before: ContextHeader | undefined): Outcome {
+  const { header } = outcome;
+  if (header === null || header.lastMessageAt !== undefined || !isVisible(header) || !isVisible(before)) return outcome;
+  return header.updatedAt === before.updatedAt ? outcome : { ...outcome, header: { ...header, lastMessageAt: before.updatedAt } };
 }
 
 /** The rows with another header, and without the cache of message heads. The command's own change of the header stores it. */
@@ -143,6 +151,8 @@ function decide(rows: Rows, stampMs: number, command: Command, { header, format 
       return { ...answer({ ok: true, type: 'cache_marks' }), header: withRules(header, { hasHourMarks: command.isHour }) };
     case 'edit':
       return edit(target, command);
+    case 'patch_message':
+      return patchMessage(target, command);
     case 'restore_messages':
       return restoreMessages(target, command);
     case 'clear':

@@ -6,7 +6,7 @@ import { equalBytes } from '../../base/codec.ts';
 import { LIFE_FORMAT, REFILL_DUE, withRules } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { isOfModel, isQuestion, stepStarts } from '../window/floor.ts';
-import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind } from '../records/message.ts';
+import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind, rowLinks } from '../records/message.ts';
 import type { MessageRow, NewMessage, Place } from '../records/message.ts';
 import { idsOf } from '../records/message-ids.ts';
 import type { ContextEvent, Target } from '../records/outcome.ts';
@@ -25,6 +25,7 @@ import { readWindow, RowSource, withWrites } from '../window/window-items.ts';
 import type { WindowItem } from '../window/window-items.ts';
 import { EMPTY_WINDOW, inWindow, liveRanges, SPAN_MAX, withoutReduced, withReduced, withSummary } from '../records/window-state.ts';
 import type { WindowState } from '../records/window-state.ts';
+import { statusCut } from './tombstone.ts';
 
 /** Messages after the last one that a rewind keeps: calls that these answered become unanswered again. */
 const REOPENED_MAX = 256;
@@ -35,6 +36,8 @@ export interface Step {
   readonly header: ContextHeader;
   readonly writes: readonly Write[];
   readonly events: readonly ContextEvent[];
+  /** It changed nothing that a model reads. */
+  readonly isMetadata?: true;
 }
 
 /** The context as the next step of the same command finds it. */
@@ -50,12 +53,14 @@ export function versionWith({ rows, context }: Target, seq: number, message: New
   if (row === undefined) return 0;
   const before = messageOf(row);
   const isSame =
-    (before.tokens === message.tokens || !message.tokensGiven) &&
-    equalBytes(before.partsText, message.partsText) &&
+    hasSameContent(before, message) &&
     equalBytes(before.metadataText, message.metadataText) &&
-    equalBytes(before.roleText, message.roleText) &&
     (message.idText.length === 0 || equalBytes(before.idText, message.idText));
   return isSame ? (row.edit?.version ?? row.version) : 0;
+}
+
+function hasSameContent(before: NewMessage, message: NewMessage): boolean {
+  return (before.tokens === message.tokens || !message.tokensGiven) && equalBytes(before.partsText, message.partsText) && equalBytes(before.roleText, message.roleText);
 }
 
 /** Replaces the content of a current message at its place. Without a new id it keeps its own. */
@@ -65,31 +70,43 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const count = (found?.row.edit?.count ?? 0) + 1;
   if (found === null || count > EDITS_MAX) return null;
   const { row, value } = found;
-  const idBefore = value.subarray(row.idStart, row.idEnd);
-  const message = given.idText.length === 0 ? { ...given, idText: idBefore } : given;
+  const before = messageOf(row);
+  const isMetadata = target.format >= LIFE_FORMAT && hasSameContent(before, given);
+  const idText = given.idText.length === 0 ? before.idText : given.idText;
+  const message = { ...(isMetadata ? before : given), idText, metadataText: given.metadataText };
   const version = header.version + 1;
   const calls = new CallTracker(rows, target, new Removals(rows, context));
   // A result must not be in the window without its call.
   const isIn = inWindow(header.window, seq);
-  const links = calls.replace(row, message.parts, seq, (call) => inWindow(header.window, call) === isIn);
-  const stored = { version: row.version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: row.windowTokens, windowCount: row.windowCount, edit: { version, stampMs, count } };
+  const links = isMetadata ? rowLinks(row) : calls.replace(row, message.parts, seq, (call) => inWindow(header.window, call) === isIn);
+  const edit = { version, stampMs: isMetadata ? (row.edit?.stampMs ?? 0) : stampMs, count };
+  const stored = { version: row.version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: row.windowTokens, windowCount: row.windowCount, edit };
   const writes: Write[] = [
     { table: 'former', context, key: formerKey(seq, count - 1), value },
     { table: 'message', context, key: seq, value: encodeMessageRow(message, stored) },
   ];
   calls.flush(writes);
-  const hasNewId = !equalBytes(idBefore, message.idText);
+  const hasNewId = !equalBytes(before.idText, idText);
   if (hasNewId) writes.push(...idsOf(rows, context).changed(rows, context, seq, message.idText));
+  const event = { type: 'message_replaced', context, seq, version, tokens: message.tokens } as const;
+  if (isMetadata) {
+    // Streams and the archive find the change by its cut. Window, summary and claim stay.
+    const cutCount = header.cutCount + 1;
+    const cut = { ...statusCut(header, version, stampMs), kind: 'replaced', fromSeq: seq, toSeq: seq, sameParts: -1, isMetadata } as const;
+    writes.push({ table: 'cut', context, key: cutCount, value: encodeCut(cut) });
+    const hasIds = header.hasIds || hasNewId;
+    return { header: { ...header, version, editedVersion: version, updatedAt: stampMs, cutCount, hasIds }, writes, events: [event], isMetadata };
+  }
   const endsOpening = seq <= header.leadingSeq && message.roleKind !== RoleKind.system;
   return changed(target, {
     kind: 'replaced',
     was: row,
-    sameParts: endsOpening ? 0 : sameParts(messageOf(row), message),
+    sameParts: endsOpening ? 0 : sameParts(before, message),
     hasIds: message.idText.length > 0,
     range: [seq, seq],
     writes,
     leadingSeq: endsOpening ? seq - 1 : header.leadingSeq,
-    event: { type: 'message_replaced', context, seq, version, tokens: message.tokens },
+    event,
   });
 }
 
@@ -280,7 +297,7 @@ function rewoundWindow({ rows, context, header, format }: Target, after: Pick<Ro
   for (const seq of cuts.at(firstCut)?.late ?? []) edited.add(seq);
   for (let number = firstCut; number <= cuts.count; number++) {
     const cut = cuts.at(number);
-    if (cut?.kind !== 'replaced' && cut?.kind !== 'removed') continue;
+    if ((cut?.kind !== 'replaced' && cut?.kind !== 'removed') || cut.isMetadata) continue;
     for (const seq of [cut.fromSeq, ...cut.late]) edited.add(seq);
     next = without(next, cut.kind === 'removed' ? [cut.fromSeq, ...cut.late] : cut.late);
   }

@@ -1,5 +1,6 @@
 /** An append with `imported`: marks its messages, and gives the context the times of the original. */
 import type { OriginalTimes } from '../records/commands.ts';
+import { lastMessageAt } from '../records/context-record.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 
 /** Only a context without messages goes back in time, and none goes beyond the stamp. */
@@ -12,6 +13,7 @@ export function asImported(outcome: Outcome, target: Target, times: OriginalTime
     before.lastSeq === 0
       ? { createdAt: Math.min(times.createdAt || given, given, before.createdAt), updatedAt: given }
       : { updatedAt: Math.max(given, before.updatedAt) };
-  const imported = { seq: header.lastSeq, stampMs };
-  return { ...outcome, header: { ...header, ...dates, imported } };
+  const next = { ...header, ...dates, imported: { seq: header.lastSeq, stampMs } };
+  if (next.lastMessageAt !== undefined) next.lastMessageAt = lastMessageAt(next);
+  return { ...outcome, header: next };
 }

@@ -13,6 +13,7 @@ import {
   DEFAULT_CONFIG,
   encodeConfig,
   isVisible,
+  lastMessageAt,
   LIFE_FORMAT,
   newHeader,
   STAMP_MAX,
@@ -90,7 +91,7 @@ export function restore(
   if (restoring === null) return refuse('invalid_command');
   const writes = step.rows.map((row): Write => ({ ...row, context }));
   const version = format >= LIFE_FORMAT ? (before?.version ?? 0) : 0;
-  if (step.last !== null) return finish(rows, stampMs, step, { restoring, writes, version });
+  if (step.last !== null) return finish(rows, proposal, step, { restoring, writes, version });
   if (format >= LIFE_FORMAT && !isContinued) {
     // Indexed from the first row on, so that the erasure of its user or tenant finds it.
     const config = step.config === undefined ? DEFAULT_CONFIG : decodeConfig(step.config);
@@ -156,7 +157,8 @@ interface Received {
   readonly version: number;
 }
 
-function finish(rows: Rows, stampMs: number, step: Step, received: Received): Outcome {
+function finish(rows: Rows, proposal: Proposal, step: Step, received: Received): Outcome {
+  const { stampMs, format } = proposal;
   const { context, run, last } = step;
   const saved = last && decodeHeader(last.header);
   const config = last && decodeConfig(last.config);
@@ -172,6 +174,7 @@ function finish(rows: Rows, stampMs: number, step: Step, received: Received): Ou
   const header: ContextHeader = {
     ...unarchivedHeader(withUsedVersions(marked, received.version)),
     updatedAt: isDueSoon ? Math.max(stampMs, saved.updatedAt) : saved.updatedAt,
+    ...(isDueSoon && format >= LIFE_FORMAT && { lastMessageAt: lastMessageAt(saved) }),
     claim: null,
     restored: { incarnation: stampMs + 1, run },
   };

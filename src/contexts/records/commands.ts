@@ -185,6 +185,8 @@ const COMMANDS = {
   }), 'config', BYTES),
   /** Stores the text of a piece of a summary. Needs LIFE_FORMAT. */
   summarise: SUMMARISE_COMMAND,
+  /** Merges `patchText` into the metadata of a message, named as in `edit`, which may grow to `bytesMax`. Needs LIFE_FORMAT. */
+  patch_message: record({ seq: UINT, idText: BYTES, patchText: BYTES, bytesMax: UINT }),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

@@ -164,10 +164,10 @@ const RESTORED = record({
 /** The latest append of an import: its last message, and its stamp. From FLOOR_FORMAT on. */
 const IMPORTED = record({ seq: UINT, stampMs: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE> }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
-  return withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6);
+  return withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
 }
 
 const BASE_CALL_MARKS = record({
@@ -183,8 +183,16 @@ const CALL_MARKS = withOptional(BASE_CALL_MARKS, 'corrected', UINT);
 const HEADER = withTrailing(withTrailing(withOptionals(BASE_HEADER), 'costKeys', record({ from: UINT, end: UINT })), 'callMarks', CALL_MARKS);
 export interface ContextHeader extends ValueOf<typeof HEADER> {}
 export const { encode: encodeHeader, decode: decodeHeader } = row(HEADER);
-export type ListedHeader = Pick<ContextHeader, keyof typeof LISTED>;
+export type ListedHeader = Pick<ContextHeader, keyof typeof LISTED | 'lastMessageAt'>;
 export const decodeListedHeader = rowStart<ListedHeader>(withOptionals(record(LISTED)));
+
+/**
+ * `inserted_at` of the message that was appended last, never after `updatedAt`. A header stores it from LIFE_FORMAT on. Until
+ * then, and in a new context or fork, `updatedAt` stands for it.
+ */
+export function lastMessageAt(header: ListedHeader): number {
+  return Math.min(header.lastMessageAt ?? header.updatedAt, header.updatedAt);
+}
 
 /** Stamp of the last write. Expiry and later stamps follow it, since an import gives `updatedAt` an earlier time. */
 export function writtenAt({ updatedAt, imported }: ContextHeader): number {

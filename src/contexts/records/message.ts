@@ -226,13 +226,18 @@ export interface StoredWith {
   readonly isErased?: boolean;
 }
 
-/** The latest edit of a message. */
+/** The latest change of a message. One that keeps role, parts and tokens is stored like an edit, but is none for readers. */
 export interface Edit {
   readonly version: number;
-  /** Milliseconds since the epoch: `edited_at`. */
+  /** Milliseconds since the epoch: `edited_at`. 0 if only metadata has ever changed. */
   readonly stampMs: number;
   /** Edits so far. */
   readonly count: number;
+}
+
+/** Whether more than the metadata of a message has ever changed. */
+export function wasEdited(row: MessageRow): row is MessageRow & { readonly edit: Edit } {
+  return (row.edit?.stampMs ?? 0) > 0;
 }
 
 /** A stored message. Offsets are into `bytes`; the four texts follow each other, each [start, end). */

@@ -103,9 +103,9 @@ const BASE_CUT = record({
 /**
  * `firstSkipped`: the versions from this one to that of the cut changed nothing (skip-versions.ts).
  * `bySummary`: a `compact` that summarise.ts made. `sameParts`: first parts that an edit left as they were, or -1 if it
- * changed nothing that a summary reads; only in contexts with summaries.
+ * changed nothing that a summary reads; only in contexts with summaries. `isMetadata`: a `replaced` that changed only metadata.
  */
-const CUT = withOptional(withOptional(withOptional(BASE_CUT, 'firstSkipped', UINT), 'bySummary', BOOL, 1), 'sameParts', UINT_OR_NONE, 2);
+const CUT = withOptional(withOptional(withOptional(withOptional(BASE_CUT, 'firstSkipped', UINT), 'bySummary', BOOL, 1), 'sameParts', UINT_OR_NONE, 2), 'isMetadata', BOOL, 3);
 export interface CutRecord extends ValueOf<typeof CUT> {}
 export const { encode: encodeCut, decode: decodeCut } = row(CUT);
 

@@ -6,7 +6,7 @@
 import { cutTarget, triggerTokens, usedTokens } from '../records/budget.ts';
 import { fitUnits } from './fit-window.ts';
 import type { FittingUnits, ProjectionQuery } from './fit-window.ts';
-import { rowLinks, rowParts } from '../records/message.ts';
+import { rowLinks, rowParts, wasEdited } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import { unmarked } from '../records/part-marks.ts';
 import { messageAt, Removals } from '../records/past-messages.ts';
@@ -287,7 +287,7 @@ class PastCuts {
 
   /** The version since which the rule has reached the message. Walks back over the cuts that the message has stayed through. */
   shrunkAt(seq: number, row: MessageRow, { rule, tokens }: ShrunkResult): number {
-    const since = row.edit?.version ?? row.version;
+    const since = wasEdited(row) ? row.edit.version : row.version;
     for (let number = this.#last; ; number--) {
       const cut = this.#cuts.at(number);
       if (cut === null || cut.version <= since) return since;

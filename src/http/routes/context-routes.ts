@@ -28,7 +28,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       ...LIMIT,
       ...CURSOR,
       ...PREFIX,
-      status: { type: 'string', enum: ['active', 'tombstoned'], description: 'Only contexts of this status; absent: all.' },
+      status: { type: 'string', enum: ['active', 'tombstoned'], description: 'Only contexts of this status; absent: all, but only active ones by last_message_at.' },
       'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
       order: { type: 'string', enum: LIST_ORDERS, default: 'id', description: 'Without a metadata filter, an order by time shows the contexts that changed last, at least 10,000.' },
       direction: { type: 'string', enum: ['asc', 'desc'], description: 'Absent: asc by id, desc by time.' },
@@ -38,8 +38,9 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     success: { 200: pageOf('contexts', LISTED_CONTEXT) },
   });
   api.get('/contexts', { schema: listContexts }, async (request, reply) => {
-    const { limit, cursor, prefix, status, order, direction, include, consistency } = request.query;
+    const { limit, cursor, prefix, order, direction, include, consistency } = request.query;
     const { grant } = request;
+    const status = request.query.status ?? (order === 'last_message_at' ? 'active' : null);
     const terms = storedTerms(grant, request.query['metadata.KEY']);
     const descending = direction === null ? order !== 'id' : direction === 'desc';
     const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include !== null };

@@ -1,10 +1,10 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
 import { ID_BYTES_MAX, MESSAGES_MAX } from '../../base/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import type { MessageName } from '../../ingest/index.ts';
+import { parseMessagePatch, PATCH_BODY, type MessageName } from '../../ingest/index.ts';
 import { acceptsLines } from '../hooks/rights.ts';
 import { LineExports } from './line-exports.ts';
-import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
+import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CREATE, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';
 
@@ -181,6 +181,21 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
   });
   api.put(path, { schema: replaceMessage }, async (request, reply) => {
     const { body } = await store.replaceMessage(request.params.id, nameOf(request.params), bodyOf(request), () => clientOf(request));
+    return sender.send(reply, 200, body);
+  });
+
+  const patchMessage = operation({
+    call: { name: `patchMessage${suffix}`, rights: ['write'] },
+    summary: `Change the metadata of a message by its ${by}`,
+    description: 'A JSON merge patch (RFC 7396). It takes a version, but is no edit: edited_at, window and summary stay.',
+    params,
+    body: PATCH_BODY,
+    success: { 200: ref('Appended') },
+    errors: [...WRITE_ERRORS, 'message_not_found', 'archive_unavailable'],
+  });
+  api.patch(`${path}/metadata`, { schema: patchMessage, ...smallBody(deps) }, async (request, reply) => {
+    const patch = { patchText: parseMessagePatch(bodyOf(request), deps.config), bytesMax: deps.config.messageBytesMax };
+    const { body } = await store.patchMessage(request.params.id, nameOf(request.params), patch, () => clientOf(request));
     return sender.send(reply, 200, body);
   });
 

@@ -69,7 +69,7 @@ export function pageOf(name: string, items: object): object {
   return { type: 'object', additionalProperties: false, properties: { [name]: listOf(items), next_cursor: { type: ['string', 'null'] } }, required: [name, 'next_cursor'] };
 }
 
-export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' } } }] };
+export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' }, last_message_at: { ...instant, description: 'With order=last_message_at.' } } }] };
 
 export const RECENT_PAGE = closed({
   results: listOf(closed({

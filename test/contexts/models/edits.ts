@@ -19,6 +19,10 @@ export function edit(seq: number, message: NewMessage | null, rest: { id?: strin
   return { type: 'edit', context: 'c', seq, idText: rest.id === undefined ? new Uint8Array() : encoder.encode(JSON.stringify(rest.id)), message, ifVersion: rest.ifVersion ?? -1, model: '', erase: rest.erase ?? false };
 }
 
+export function patch(seq: number, json: string): Command {
+  return { type: 'patch_message', context: 'c', seq, idText: new Uint8Array(), patchText: encoder.encode(json), bytesMax: 100_000 };
+}
+
 export function rewind(rewindTo: number, messages: readonly NewMessage[] = []): Command {
   return append(messages, { rewindTo });
 }

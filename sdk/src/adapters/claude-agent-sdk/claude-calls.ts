@@ -1,6 +1,6 @@
 /** Finds the model calls in entries of a transcript. The Python client has the same rules. */
 import type { Client } from '../../client/client.ts';
-import { contextPath, type Context } from '../../client/context.ts';
+import type { Context } from '../../client/context.ts';
 import type { ContextInfo } from '../../client/types.ts';
 import { messageIdOf } from '../contexts.ts';
 import { ifExists } from '../history.ts';
@@ -54,8 +54,8 @@ export async function withoutCopies(
     }
   }
   if (roots.length > 0) {
-    const body = { metadata: { claude_root: roots.at(-1), claude_fork: isFork || null } };
-    await client.request({ method: 'PATCH', path: `${contextPath(info.id)}/metadata`, body });
+    const metadata = { claude_root: roots.at(-1), claude_fork: isFork || null };
+    await client.context(info.id).patchMetadata(metadata);
   }
   return calls.slice(copies);
 }
