@@ -12,7 +12,7 @@ import type { Context } from '../../client/context.ts';
 import type { ContextEntry, ContextInfo, Settings } from '../../client/types.ts';
 import { erase, gather, nameOf, prepare } from '../contexts.ts';
 import { collect, ifExists } from '../history.ts';
-import { readRecord } from './mastra-records.ts';
+import { readRecord, type Dated } from './mastra-records.ts';
 
 export interface Owner {
   threadId?: string;
@@ -52,7 +52,18 @@ export class MastraContexts {
   }
 
   /** Contexts that have messages. With `resourceId`, only those of that resource. */
-  async list(prefix: string, resourceId?: string, fields: object = {}): Promise<ContextEntry[]> {
+  async list(prefix: string, resourceId?: string, fields?: object): Promise<Context[]> {
+    const entries = await this.#entries(prefix, resourceId, fields);
+    return entries.map(({ id }) => this.client.context(id));
+  }
+
+  /** The records of the contexts that `list` finds. */
+  async records<T extends Dated>(prefix: string, resourceId?: string, fields?: object) {
+    const entries = await this.#entries(prefix, resourceId, fields);
+    return gather(entries, (entry) => readRecord<T>(this.client.context(entry.id), entry));
+  }
+
+  async #entries(prefix: string, resourceId?: string, fields?: object): Promise<ContextEntry[]> {
     const owned = resourceId === undefined ? {} : { mastra_resource: await nameOf(resourceId) };
     const metadata = { ...owned, ...fields };
     const all = await collect(
@@ -62,13 +73,13 @@ export class MastraContexts {
   }
 
   async clear(kind: Kind): Promise<void> {
-    await gather(await this.list(this.prefixOf(kind)), ({ id }) => erase(this.client.context(id)));
+    await gather(await this.list(this.prefixOf(kind)), (context) => erase(context));
   }
 
   /** Erases a thread with its runs and the threads of its sub-agents. It goes last, for a retry. */
   async eraseTree(context: Context): Promise<void> {
     const children = await this.list(this.#prefix, undefined, { mastra_parent: context.id });
-    await gather(children, ({ id }) => this.eraseTree(this.client.context(id)));
+    await gather(children, (child) => this.eraseTree(child));
     await erase(context);
   }
 
@@ -95,7 +106,7 @@ export class MastraContexts {
     if (thread === null) return;
     const link = { mastra_parent: context.id };
     const children = await this.list(this.prefixOf('thread'), undefined, link);
-    await gather(children, ({ id }) => this.#handOver(this.client.context(id), thread.id, user));
+    await gather(children, (child) => this.#handOver(child, thread.id, user));
     const resource = await this.of('resource', thread.resourceId);
     if ((await readRecord(resource)) !== null) {
       await resource.update({ metadata: this.#settings({ resourceId: user.resourceId }).metadata });

@@ -23,9 +23,9 @@ export class MessageIndex {
     return entry && this.#client.context(String(entry.metadata['context']));
   }
 
-  async set(messageIds: readonly string[], { id: context }: Context): Promise<void> {
+  async set(messages: readonly { id: string }[], { id: context }: Context): Promise<void> {
     const shards = new Map<string, NewMessage[]>();
-    for (const hash of await gather(messageIds, hashOf)) {
+    for (const hash of await gather(messages, ({ id }) => hashOf(id))) {
       const entries = shards.get(this.#shard(hash)) ?? [];
       entries.push({ id: hash, role: 'index', parts: [], metadata: { context } });
       shards.set(this.#shard(hash), entries);

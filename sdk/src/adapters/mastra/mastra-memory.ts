@@ -10,7 +10,7 @@ import {
 } from '@mastra/core/storage';
 import type { Context } from '../../client/context.ts';
 import { ifExists, retryRaces } from '../history.ts';
-import type { ContextEntry, NewMessage } from '../../client/types.ts';
+import type { NewMessage } from '../../client/types.ts';
 import { gather, messageIdOf, upsert } from '../contexts.ts';
 import { KeyedQueue } from '../keyed-queue.ts';
 import type { MastraContexts } from './mastra-contexts.ts';
@@ -90,10 +90,8 @@ export class FastpacaMemory extends MemoryStorage {
     this.validatePaginationInput(page, perPage);
     this.validateMetadataKeys(filter?.metadata);
     const { field, direction } = this.parseOrderBy(input.orderBy);
-    const contexts = await this.#threadsOf(filter?.resourceId);
-    const all = await gather(contexts, (info) =>
-      readRecord<Thread>(this.#contexts.client.context(info.id), info),
-    );
+    const prefix = this.#contexts.prefixOf('thread');
+    const all = await this.#contexts.records<Thread>(prefix, filter?.resourceId);
     const wanted = Object.entries(filter?.metadata ?? {});
     const matches = all
       .filter((thread) => belongsTo(filter?.resourceId, thread))
@@ -198,11 +196,8 @@ export class FastpacaMemory extends MemoryStorage {
     query: Input<'listMessagesByResourceId'>,
   ): Promise<Output<'listMessages'>> {
     if (!query.resourceId) throw new TypeError('resourceId must be a non-empty string');
-    const threads = await this.#threadsOf(query.resourceId);
-    return this.#query(
-      threads.map(({ id }) => this.#contexts.client.context(id)),
-      query,
-    );
+    const threads = await this.#contexts.list(this.#contexts.prefixOf('thread'), query.resourceId);
+    return this.#query(threads, query);
   }
 
   override async getResourceById({
@@ -248,18 +243,12 @@ export class FastpacaMemory extends MemoryStorage {
     const added = places.filter(({ old }) => old === null);
     const moved = places.filter(({ old }) => old !== null && old.id !== context.id);
     await this.#contexts.prepareThread(threadId, messages[0]?.resourceId ?? '');
-    await this.#index.set(
-      added.map(({ id }) => id),
-      context,
-    );
+    await this.#index.set(added, context);
     await upsert(
       context,
       messages.map(({ stored }) => stored),
     );
-    await this.#index.set(
-      moved.map(({ id }) => id),
-      context,
-    );
+    await this.#index.set(moved, context);
     await gather(moved, ({ id, old }) => eraseMessage(old, id));
     for (const id of messages.flatMap(delegatedThreads)) await this.#contexts.adopt(id, threadId);
   }
@@ -341,10 +330,6 @@ export class FastpacaMemory extends MemoryStorage {
         return change({ id, createdAt: new Date(), updatedAt: new Date() });
       });
     });
-  }
-
-  #threadsOf(resourceId: string | undefined): Promise<ContextEntry[]> {
-    return this.#contexts.list(this.#contexts.prefixOf('thread'), resourceId);
   }
 
   #thread(id: string): Promise<Context> {

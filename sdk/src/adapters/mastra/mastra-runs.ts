@@ -9,8 +9,8 @@ import { InMemoryDB, WorkflowsInMemory, type WorkflowRun } from '@mastra/core/st
 import { safeStringify } from '@mastra/core/utils';
 import type { WorkflowRunState } from '@mastra/core/workflows';
 import type { Context } from '../../client/context.ts';
-import type { ContextEntry, ContextInfo } from '../../client/types.ts';
-import { erase, gather, nameOf } from '../contexts.ts';
+import type { ContextInfo } from '../../client/types.ts';
+import { erase, nameOf } from '../contexts.ts';
 import { KeyedQueue } from '../keyed-queue.ts';
 import { ifExists } from '../history.ts';
 import type { MastraContexts, Owner } from './mastra-contexts.ts';
@@ -94,11 +94,9 @@ export class FastpacaRuns extends WorkflowsInMemory {
     const { runId, workflowName } = input;
     const call = (runs: Runs) => runs.getWorkflowRunById(input);
     if (workflowName) return this.#read({ workflowName, runId }, call);
-    const found = await this.#contexts.list(`${(await this.#contexts.of('run', runId)).id}:`);
-    const [local, stored] = [
-      await call(this.#local),
-      await call(await inMemory(await this.#load(found))),
-    ];
+    const prefix = `${(await this.#contexts.of('run', runId)).id}:`;
+    const local = await call(this.#local);
+    const stored = await call(await inMemory(await this.#contexts.records<Run>(prefix)));
     if (local === null || stored === null) return stored ?? local;
     const isNewer =
       local.workflowName !== stored.workflowName && local.createdAt > stored.createdAt;
@@ -113,9 +111,7 @@ export class FastpacaRuns extends WorkflowsInMemory {
     const local = await this.#local.listWorkflowRuns(filter);
     const fields = workflowName ? { mastra_workflow: await nameOf(workflowName) } : {};
     const prefix = this.#contexts.prefixOf('run');
-    const stored = await this.#load(
-      await this.#contexts.list(prefix, resourceId || undefined, fields),
-    );
+    const stored = await this.#contexts.records<Run>(prefix, resourceId || undefined, fields);
     const names = new Set(stored.map(nameOfRun));
     const all = [
       ...(await (await inMemory(stored)).listWorkflowRuns(filter)).runs,
@@ -171,10 +167,6 @@ export class FastpacaRuns extends WorkflowsInMemory {
     await changeRecord(context, () => run);
     this.#unstored.delete(nameOfRun(run));
     await this.#local.deleteWorkflowRunById({ workflowName, runId });
-  }
-
-  #load(found: ContextEntry[]): Promise<Run[]> {
-    return gather(found, (info) => readRecord<Run>(this.#contexts.client.context(info.id), info));
   }
 
   #inTurn<T>(key: RunKey, task: (context: Context) => Promise<T>): Promise<T> {

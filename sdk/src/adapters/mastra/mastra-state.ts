@@ -40,8 +40,7 @@ export class FastpacaThreadState extends ThreadStateStorage {
   }
 
   async dangerouslyClearAll(): Promise<void> {
-    for (const thread of await this.#contexts.list(this.#contexts.prefixOf('thread'))) {
-      const context = this.#contexts.client.context(thread.id);
+    for (const context of await this.#contexts.list(this.#contexts.prefixOf('thread'))) {
       const messages = await collect(context.messages({ attachments: 'links' }));
       const states = messages.filter(({ id }) => id?.startsWith(ID_PREFIX));
       await gather(states, ({ seq }) => context.remove(seq, { erase: true }));
