@@ -738,6 +738,22 @@ describe('saveChat', () => {
     assert.equal(await texts('loaded'), 'q1 a1 q3 q4');
   });
 
+  test('keeps votes that the list lacks, and takes the fields that it has', async () => {
+    const [chatId, messages] = ['voted', list('q1 a1')];
+    const chat = client.context(chatId);
+    await store.saveChat({ chatId, messages });
+    for (const id of ['q1', 'a1']) await chat.patchMessageMetadata(id, { vote: 'up', draft: true });
+    const marked = { ...messages[1]!, metadata: { pinned: true, draft: undefined } };
+    await store.saveChat({ chatId, messages: [messages[0]!, marked, ui('q2')] });
+    assert.deepEqual(
+      (await chat.getTail()).map(({ metadata, edited_at }) => [metadata, edited_at]),
+      [{ vote: 'up', draft: true }, { vote: 'up', pinned: true }, {}].map((each) => [
+        each,
+        undefined,
+      ]),
+    );
+  });
+
   test('keeps all of eight saves at once', async () => {
     await Promise.all(
       [...'12345678'].map((n) =>

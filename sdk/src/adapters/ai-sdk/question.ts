@@ -14,6 +14,7 @@ import {
 } from './log.ts';
 import { retryRaces } from '../history.ts';
 import { callsOf, fromUi, jsonOf, type ChatEntry } from './messages.ts';
+import { withStoredFields } from './save-list.ts';
 import { formatOf } from './window.ts';
 
 /** Messages before the last one that a request can add. Older ones are ignored. */
@@ -131,7 +132,8 @@ async function saveQuestion(chat: Context, log: ChatLog, request: Request): Prom
     if (edited === undefined) return append(chat, log, request);
     return rewind(chat, log, { ...request, entry: edited, isEdit: true });
   }
-  const isEdit = !isRegenerated && jsonOf(entry.message) !== jsonOf(message);
+  const isEdit =
+    !isRegenerated && jsonOf(entry.message) !== jsonOf(withStoredFields(message, entry.message));
   const isRepeated = !isEdit && trigger === 'submit-message' && messageId !== message.id;
   if (!isRepeated) return rewind(chat, log, { ...request, entry, isEdit });
   const next = log.entries[at + 1]?.message;

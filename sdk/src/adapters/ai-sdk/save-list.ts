@@ -30,10 +30,12 @@ export async function saveList(
   let [removable, guessed]: [typeof seen, List] = [seen, []];
   await retryRaces(async () => {
     const log = await readLog(chat);
-    const { list, stored } = identify(
+    const { list: named, stored } = identify(
       given,
       log.entries.map(({ message }) => message),
     );
+    const known = byId(stored);
+    const list = named.map((each) => withStoredFields(each, known.get(each.id)));
     // Decided once: messages that arrive during the save are never removed.
     removable ??= idsOf((guessed = leftOutBy(list, stored, log) ?? removedBy(list, stored)));
     await write(chat, log, { list, merged: merge(list, stored, new Set(removable)), tools });
@@ -183,6 +185,12 @@ async function write(
       ? chat.append(messages, { if_version })
       : chat.rewind(kept === 0 ? 0 : first.seq - 1, messages, { if_version }),
   );
+}
+
+/** A page's copy lacks the metadata that was patched since it loaded the message, such as a vote. */
+export function withStoredFields(given: UIMessage, stored: UIMessage | undefined): UIMessage {
+  if (!stored?.metadata || !isSame(stored, { ...given, metadata: stored.metadata })) return given;
+  return { ...stored, metadata: { ...stored.metadata, ...(given.metadata as object) } };
 }
 
 /** Whether `given` is the stored message, as it is or as `loadChat` shows it. */
