@@ -5,6 +5,7 @@ import fc from 'fast-check';
 import '../support/seed.ts';
 import { Backlog, ColdReads, openArchive, type Archive } from '../../archiver/index.ts';
 import { groupOf } from '../../src/base/constants.ts';
+import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { policyText } from '../../src/service/render.ts';
@@ -182,5 +183,22 @@ describe('edits of archived conversations', () => {
     );
     assert.ok(restored > 10, `only ${restored} changes needed the archive`);
     assert.deepEqual(log.lines.filter(({ type }) => type !== 'archive_not_durable'), []);
+  });
+
+  test('votes on a trimmed message reach Postgres, and are no edits', async () => {
+    mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
+    const id = await create();
+    await append(id, Array.from({ length: 30 }, (_, n) => `${n}`));
+    const name = { seq: 2, id: '' };
+    for (const vote of ['up', 'down']) {
+      await settled(id);
+      assert.equal(node.storage.get(groupOf(id), 'message', id, 2), undefined);
+      await node.store.patchMessage(id, name, { patchText: bodyOf({ vote }), bytesMax: 1000 });
+      await until('the vote is archived', () => headerOf(id).archivedVersion === headerOf(id).version);
+      assert.deepEqual(await database.query('SELECT metadata, edited_at FROM messages WHERE context_id = $1 AND seq = 2', [id]), [{ metadata: { vote }, edited_at: null }]);
+    }
+    await settled(id);
+    const { metadata, edited_at: editedAt } = JSON.parse((await node.store.message(id, name, 'linearizable')).body.toString());
+    assert.deepEqual([metadata, editedAt], [{ vote: 'down' }, undefined]);
   });
 });

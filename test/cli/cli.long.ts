@@ -35,6 +35,7 @@ test('a conversation is begun, listed, read, compacted and deleted', async () =>
   assert.match((await cli('append', 'chat', 'Hello')).err, /^fastpaca: context_not_found: .*'fastpaca ls'/, 'a mistyped id begins no conversation');
   assert.equal(await output('append', 'chat', 'Where is my \u001b[31morder?', '--create'), 'Added #1 to chat (10 tokens).\n');
   assert.equal(await output('append', 'chat', 'On its way.', '--role', 'assistant'), 'Added #2 to chat (4 tokens).\n');
+  assert.match(await output('ls', '--prefix', 'chat', '--order', 'last_message_at'), /WRITTEN.*\nchat +2 +14 +\d+s ago/);
   assert.match(await output('ls', '--prefix', 'chat'), /^ID +MESSAGES +TOKENS +CHANGED +LAST MESSAGE\nchat +2 +14 +\d+s ago +assistant: On its way\.\n$/);
   // Stored text cannot change the colours of the terminal.
   assert.match(await output('show', 'chat'), /^chat {2}2 messages, window 14 of 8,000 tokens, version 2\n\nuser {2}#1 {2}\d+s ago {2}version 1\n {2}Where is my order\?\n\nassistant {2}#2 {2}\d+s ago {2}version 2\n {2}On its way\.\n$/);

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, put, reasoning, result, system, text, textOf, tool, user } from '../support/contexts-fixture.ts';
-import { Log, checkWindow, current, edit, edits, rewind, runRestoring, withId } from './models/edits.ts';
+import { Log, checkWindow, current, edit, edits, patch, rewind, runRestoring, withId } from './models/edits.ts';
 import { conversations, converse } from './models/conversation.ts';
 import { CachingRows, answered, explainedBothWays } from './models/windows.ts';
 import { decodeMessageRow, projectView, rowLinks, windowAt, windowNow, type NewMessage } from '../../src/contexts/index.ts';
@@ -46,6 +46,31 @@ describe('generated edits', () => {
       }),
       { numRuns: 30 },
     );
+  });
+});
+
+describe('generated votes', () => {
+  it('change no window, neither at once nor after later commands', () => {
+    fc.assert(
+      fc.property(edits, fc.infiniteStream(fc.nat(20)), (given, seqs) => {
+        const [plain, voted] = [created({ tokenBudget: 300, policy: policy({ limit: 12 }) }), created({ tokenBudget: 300, policy: policy({ limit: 12 }) })];
+        const seen = (rows: MemoryRows): unknown => [rows.shown(), rows.head.window.tokens];
+        for (const [i, command] of given.entries()) {
+          for (const rows of [plain, voted]) rows.run(command);
+          const { window } = voted.head;
+          voted.run(patch(seqs.next().value, `{"vote":${i}}`));
+          assert.deepEqual(voted.head.window, window);
+          assert.deepEqual(seen(voted), seen(plain), `after command ${i}`);
+          checkWindow(voted, `after command ${i}`);
+        }
+      }),
+      { numRuns: 30 },
+    );
+  });
+
+  it('are refused unless the patch is one JSON object of bounded depth', () => {
+    const rows = created({}, [user()]);
+    for (const json of ['', '[]', '{"a":', '{"a":x}', `${'{"a":'.repeat(9000)}1${'}'.repeat(9000)}`]) assert.equal(codeOf(rows.run(patch(1, json)).reply), 'invalid_command');
   });
 });
 

@@ -65,6 +65,19 @@ export const calls: Cases = {
     await rejects(all(client.search('brakes')), { code: 'archive_off' });
   },
 
+  'pages through a sidebar, which votes and titles do not change': async ({ client, context }) => {
+    const owner = context('sidebar').id;
+    for (const id of ['side1', 'side2']) await context(id, { metadata: { owner } }).append({ ...user(id), id: 'a/b' });
+    matches(await context('side1').patchMessageMetadata('a/b', { vote: 'up' }), { seq: 1, version: 2 });
+    matches((await context('side1').get(1)).metadata, { vote: 'up' });
+    matches((await context('side1').patchMetadata({ title: 'Hi' })).metadata, { owner, title: 'Hi' });
+    const query = { metadata: { owner }, order: 'last_message_at', limit: 1 } as const;
+    const first = await client.contextsPage({ ...query, cursor: null });
+    const second = await client.contextsPage({ ...query, cursor: first.next_cursor });
+    matches([...first.contexts, ...second.contexts].map(({ id }) => id), [context('side2').id, context('side1').id]);
+    matches(second.next_cursor, null);
+  },
+
   'errors say what is wrong, where, and what to do': async ({ sdk, context, url, closed }) => {
     const chat = context('errors');
     await chat.append(user('one'));

@@ -98,6 +98,23 @@ class CallsTest(unittest.TestCase):
             list(self.client.search("hi"))
         self.assertEqual(raised.exception.code, "archive_off")
 
+    def test_a_sidebar_has_pages_and_stays_after_votes_and_titles(self) -> None:
+        user = new_id()
+        old, new = (self.client.context(f"{user}/{n}", metadata={"user": user}) for n in (1, 2))
+        for chat in (old, new):
+            chat.append({"id": "a/b", "role": "user", "content": "é", "metadata": {"draft": True}})
+        old.patch_message_metadata("a/b", {"vote": "up", "draft": None})
+        self.assertEqual(old.get(1)["metadata"], {"vote": "up"})
+        old.replace(1, {"role": "user", "parts": old.get(1)["parts"], "metadata": {"vote": "down"}})
+        self.assertNotIn("edited_at", old.get(1))
+        self.assertEqual(old.patch_metadata({"title": "Hi"})["metadata"], {"user": user, "title": "Hi"})
+        cursor = None
+        for chat in (new, old):
+            page = self.client.contexts_page(metadata={"user": user}, order="last_message_at", limit=1, cursor=cursor)
+            self.assertEqual([context["id"] for context in page["contexts"]], [chat.id])
+            cursor = page["next_cursor"]
+        self.assertIsNone(cursor)
+
     def test_errors_say_what_is_wrong(self) -> None:
         with self.assertRaises(FastpacaError) as raised:
             self.chat.append({"role": "user", "content": 5})

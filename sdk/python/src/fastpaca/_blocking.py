@@ -115,6 +115,7 @@ class Context:
     find = blocking(AsyncContext.find)
     get = blocking(AsyncContext.get)
     replace = blocking(AsyncContext.replace)
+    patch_message_metadata = blocking(AsyncContext.patch_message_metadata)
     remove = blocking(AsyncContext.remove)
     rewind = blocking(AsyncContext.rewind)
     compact = blocking(AsyncContext.compact)
@@ -124,6 +125,7 @@ class Context:
     costs = blocking(AsyncContext.costs)
     info = blocking(AsyncContext.info)
     update = blocking(AsyncContext.update)
+    patch_metadata = blocking(AsyncContext.patch_metadata)
 
     def fork(self, new_id: str, *, at_seq: int | None = None, metadata: dict[str, Any] | None = None) -> Context:
         """Copies the conversation, up to ``at_seq`` if given, into a new context."""
@@ -185,6 +187,7 @@ class Client:
         return Context(self._inner.context(context_id, **settings))
 
     contexts = iterating(AsyncClient.contexts)
+    contexts_page = blocking(AsyncClient.contexts_page)
     search = iterating(AsyncClient.search)
     recall = blocking(AsyncClient.recall)
     costs = blocking(AsyncClient.costs)

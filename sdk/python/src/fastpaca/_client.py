@@ -15,7 +15,7 @@ from ._context import AsyncContext, context_path
 from ._net import AsyncioNet, Net
 from ._pools import Pools
 from ._transport import Key, Transport, segment
-from ._types import Access, Bill, ContextInfo, Recalled, SearchResult, Token
+from ._types import Access, Bill, ContextInfo, ContextsPage, Recalled, SearchResult, Token
 
 PAGE_MAX = 1000
 """Entries of one page; more count as so many."""
@@ -118,9 +118,18 @@ class AsyncClient:
         limit: int | None = None,
         consistency: str | None = None,
     ) -> AsyncIterator[ContextInfo]:
-        """Finds contexts, for example the newest of a user: ``metadata={"user_id": …}, order="updated_at",
+        """Finds contexts, for example the newest of a user: ``metadata={"user_id": …}, order="last_message_at",
         limit=20``."""
         return self._pages("/contexts", "contexts", **arguments(locals()))
+
+    async def contexts_page(
+        self, *, cursor: str | None = None, metadata: Mapping[str, str | int | float | bool] | None = None, **query: Any
+    ) -> ContextsPage:
+        """One page of ``contexts``, with its arguments. Pass its ``next_cursor`` as ``cursor`` for the next one, also
+        in a later request."""
+        query |= {**_metadata_filters(metadata or {}), "cursor": cursor}
+        page: ContextsPage = await self._transport.send("GET", "/contexts", query=query)
+        return page
 
     def search(
         self,

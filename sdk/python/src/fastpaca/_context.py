@@ -182,6 +182,12 @@ class AsyncContext:
             "PUT", self._path + _message_path(message), body=body, repeat="always" if if_version is None else "guarded"
         )
 
+    async def patch_message_metadata(self, message: int | str, metadata: Mapping[str, Any]) -> Appended:
+        """Merges fields into the metadata of one message, such as a vote; None removes a field. It is no edit, and
+        moves no chat."""
+        path = f"{self._path}{_message_path(message)}/metadata"
+        return await self._transport.send("PATCH", path, body={"metadata": metadata})
+
     async def remove(self, message: int | str, *, if_version: int | None = None, erase: bool | None = None) -> Version:
         """Removes one message. ``erase``: from all disks and the archive too."""
         try:
@@ -337,6 +343,10 @@ class AsyncContext:
     async def update(self, /, **settings: Any) -> ContextInfo:
         """Creates the context, or changes the settings that are given. ``metadata`` replaces all metadata."""
         return await self._transport.send("PUT", self._path, body=api_settings(settings))
+
+    async def patch_metadata(self, metadata: Mapping[str, Any]) -> ContextInfo:
+        """Merges fields into the metadata of the context, such as a title; None removes a field."""
+        return await self._transport.send("PATCH", f"{self._path}/metadata", body={"metadata": metadata})
 
     async def _get(self, path: str, query: Mapping[str, Any]) -> Any:
         return await self._transport.send("GET", self._path + path, query=query)

@@ -128,6 +128,13 @@ class ContextInfo(_Context, total=False):
     erasing: bool
     last_message: Message | None
     """With ``include="last_message"``."""
+    last_message_at: str
+    """With ``order="last_message_at"``."""
+
+
+class ContextsPage(TypedDict):
+    contexts: list[ContextInfo]
+    next_cursor: str | None
 
 
 class SearchResult(TypedDict):

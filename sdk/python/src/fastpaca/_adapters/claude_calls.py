@@ -52,7 +52,5 @@ async def without_copies(
                     break
                 calls = calls[1:]
     if roots:
-        body = {"metadata": {"claude_root": roots[-1], "claude_fork": is_fork}}
-        context = client.context(info["id"])
-        await context._transport.send("PATCH", f"{context._path}/metadata", body=body)
+        await client.context(info["id"]).patch_metadata({"claude_root": roots[-1], "claude_fork": is_fork})
     return calls
