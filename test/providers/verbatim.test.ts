@@ -316,6 +316,8 @@ describe('OpenAI Responses', () => {
     const store = session([reasoning(1), search, reasoning(2), said]);
     store.edit(2, assistant(reasoning(1), text(' ')));
     store.edit(3, { ...assistant(search), metadata: { liked: true } });
+    assert.deepEqual(input(store), [reasoning(1), search, reasoning(2), said], 'it is no edit');
+    store.edit(3, assistant(search, { type: 'data-note' }));
     assert.deepEqual(input(store), [reasoning(2), said]);
     store.edit(2, assistant(reasoning(1), { type: 'data-note' }));
     assert.deepEqual(input(store), [reasoning(1), search, reasoning(2), said]);
