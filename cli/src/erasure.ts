@@ -9,6 +9,8 @@ const POLL_MS = 500;
 const QUIET_POLLS = 20;
 /** Answers after which it says so again. */
 const REPEAT_POLLS = 120;
+const WAITING =
+  "nothing can be read any more; waiting for all replicas and the archive to erase it. 'fastpaca cluster status' shows what holds it up";
 
 interface Purging {
   readonly contexts: number;
@@ -31,12 +33,7 @@ export async function eraseAll(client: Client, call: Call, count: number | null)
       total += purged;
       left = Math.min(left ?? Infinity, contexts);
       if (contexts > 0) continue;
-      if (++polls % REPEAT_POLLS === QUIET_POLLS) {
-        progress.clear();
-        note(
-          "nothing can be read any more; waiting for all replicas and the archive to erase it. 'fastpaca cluster status' shows what holds it up",
-        );
-      }
+      if (++polls % REPEAT_POLLS === QUIET_POLLS) note(WAITING);
       await sleep(POLL_MS);
     }
   } finally {

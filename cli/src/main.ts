@@ -4,6 +4,7 @@ import { addCompletion } from './completion.ts';
 import { addConnectionOptions, tenantOf } from './connection.ts';
 import { CliError, ExitCode, failureOf } from './errors.ts';
 import { VERSION } from './installation.ts';
+import { warn } from './terminal.ts';
 import { append } from './commands/append.ts';
 import { audit } from './commands/audit.ts';
 import { backupCommand } from './commands/backup.ts';
@@ -82,8 +83,7 @@ try {
   } else {
     const failure = failureOf(error);
     if (failure === null) throw error;
-    // In place of a progress line.
-    process.stderr.write(`${process.stderr.isTTY ? '\r\x1b[K' : ''}fastpaca: ${failure.message}\n`);
+    warn(failure.message);
     process.exitCode = failure.exitCode;
   }
 }

@@ -7,6 +7,7 @@
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { CliError, ExitCode } from './errors.ts';
+import { warn } from './terminal.ts';
 
 export function canServe(versions: NodeJS.ProcessVersions): boolean {
   const [major = 0, minor = 0] = versions.node.split('.').map(Number);
@@ -45,9 +46,7 @@ function fetchNode(version: string): string {
   };
   const cached = find('--offline');
   if (cached.path !== null) return cached.path;
-  process.stderr.write(
-    `fastpaca: the server needs a newer Node; fetching ${name} with npm, once\n`,
-  );
+  warn(`the server needs a newer Node; fetching ${name} with npm, once`);
   const { path, failure } = find('--prefer-offline');
   if (path !== null) return path;
   throw new CliError(

@@ -101,9 +101,14 @@ export function print(text: string): void {
   process.stdout.write(`${text}\n`);
 }
 
+/** Writes to standard error, in place of a progress line. */
+export function warn(text: string): void {
+  process.stderr.write(`${process.stderr.isTTY ? '\r\x1b[K' : ''}fastpaca: ${text}\n`);
+}
+
 /** A remark beside the output. */
 export function note(text: string): void {
-  process.stderr.write(`fastpaca: note: ${oneLine(text)}\n`);
+  warn(`note: ${oneLine(text)}`);
 }
 
 export function printJson(value: unknown): void {

@@ -46,8 +46,6 @@ export class Waiting {
     const now = performance.now();
     if (now - (this.#notedAt.get(cause) ?? -Infinity) < REPEAT_MS) return;
     this.#notedAt.set(cause, now);
-    // In place of a progress line.
-    if (process.stderr.isTTY) process.stderr.write('\r\u001B[K');
     note(text);
   }
 }

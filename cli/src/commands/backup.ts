@@ -27,11 +27,7 @@ export function backupCommand(program: Command): void {
       const connection = await connectionOf(command);
       const progress = new Progress('Copying', GROUP_COUNT, () => recordInterruption(command));
       const { withoutArchive = false } = command.opts<{ readonly withoutArchive?: boolean }>();
-      const onNote = (reason: string): void => {
-        progress.clear();
-        note(reason);
-      };
-      const { started_at, files, archived } = await backup({ ...connection, folder, withoutArchive, onNote, onCopied: () => progress.add(1) }).finally(() => progress.clear());
+      const { started_at, files, archived } = await backup({ ...connection, folder, withoutArchive, onNote: note, onCopied: () => progress.add(1) }).finally(() => progress.clear());
       const bytes = [...files, ...(archived ?? [])].reduce((sum, file) => sum + file.bytes, 0);
       printResult(command, { folder, started_at, bytes, has_archived_messages: archived !== undefined }, `Saved the cluster to ${folder} (${(bytes / MB).toFixed(1)} MB), with every message acknowledged before ${started_at}${archived === undefined ? ', except those that only an archive has' : ''}.`);
       if (archived === undefined && !withoutArchive) note(`${OLD_NODES}. If the cluster has an archive, dump Postgres now: docs/backup.md#backups-without-the-archive`);

@@ -5,7 +5,7 @@ import type { Session } from '../connection.ts';
 import { CliError, ExitCode, failureOf } from '../errors.ts';
 import { Refusal } from '../formats/index.ts';
 import { Progress } from '../progress.ts';
-import { counted, oneLine, print, printJson } from '../terminal.ts';
+import { counted, oneLine, print, printJson, warn } from '../terminal.ts';
 import { Plan, type Conversation, type PlanOptions } from './plan.ts';
 import { printPreview } from './preview.ts';
 import { readFile, type FileOptions } from './read-files.ts';
@@ -77,8 +77,7 @@ async function storeAll(plan: Plan, store: Store, progress: Progress): Promise<T
       if (failure === null || failure.exitCode === ExitCode.unreachable) throw error;
       if (error instanceof FastpacaError && [401, 403].includes(error.status)) throw error;
       total.failed += 1;
-      progress.clear();
-      warn(conversation.place, failure.message);
+      warn(oneLine(`${conversation.place}: ${failure.message}`));
     }
   };
   // The lanes share one generator, so a lane that throws ends it for all.
@@ -110,9 +109,5 @@ function printTotal(total: Total, { isJson }: Job): void {
 }
 
 function printNotes({ notes }: Plan): void {
-  for (const [text, place] of notes) warn(place, `note: ${text}`);
-}
-
-function warn(place: string, text: string): void {
-  process.stderr.write(`fastpaca: ${oneLine(`${place}: ${text}`)}\n`);
+  for (const [text, place] of notes) warn(oneLine(`${place}: note: ${text}`));
 }

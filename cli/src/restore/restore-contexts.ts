@@ -146,7 +146,6 @@ export class ContextsRestore {
   #noteWaiting(id: string): void {
     if (performance.now() < this.#notedAt + NOTE_MS) return;
     this.#notedAt = performance.now();
-    this.#progress.clear();
     note(
       `waiting until the purge of ${quotedId(id)} is complete on all replicas and in the archive; 'fastpaca cluster status' shows what is down, and --as needs no wait`,
     );
