@@ -5,9 +5,5 @@ import { CliError, ExitCode } from './errors.ts';
 export async function textOrInput(text: string | undefined, name: string): Promise<string> {
   if (text !== undefined && text !== '-') return text;
   if (process.stdin.isTTY) throw new CliError(ExitCode.usage, `${name} is missing: pass it as an argument or on standard input`);
-  const decoded = await (await import('./files/index.ts')).readInput(name);
-  if (decoded.encoding === 'Windows-1252') {
-    process.stderr.write('fastpaca: standard input: read as Windows-1252\n');
-  }
-  return decoded.text;
+  return (await import('./files/index.ts')).readInput(name);
 }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32, deflateRawSync } from 'node:zlib';
-import { openSources, type FileRecord } from '../../cli/src/files/index.ts';
+import { openBytes, sourcesIn, type FileRecord } from '../../cli/src/files/index.ts';
 import { newDirectory } from '../storage/stores.ts';
 
 export type Content = string | Buffer;
@@ -23,17 +23,14 @@ export async function read(
   content: Content,
   name?: string,
 ): Promise<{ records: FileRecord[]; places: string[]; notes: string[]; names: string[] }> {
-  const sources = await openSources(save(content, name));
+  using bytes = await openBytes(save(content, name));
+  const sources = await sourcesIn(bytes);
   const records: FileRecord[] = [];
-  try {
-    for (const source of sources) for await (const each of source.records()) records.push(each);
-  } finally {
-    await Promise.all(sources.map((source) => source.close()));
-  }
+  for (const source of sources) for await (const each of source.records()) records.push(each);
   return {
     records,
     places: records.map(({ kind, place }) => `${kind} ${place.slice(directory.length + 1)}`),
-    notes: sources.flatMap((source) => source.notes),
+    notes: sources.flatMap((source) => [...source.notes]),
     names: sources.map((source) => source.name),
   };
 }

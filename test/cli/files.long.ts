@@ -5,7 +5,7 @@ import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
 import { gzipSync, zstdCompressSync } from 'node:zlib';
 import fc from 'fast-check';
-import { ExactNumber, openSources } from '../../cli/src/files/index.ts';
+import { ExactNumber, openBytes } from '../../cli/src/files/index.ts';
 import { ROOT } from '../support/programs.ts';
 import { SEED } from '../support/seed.ts';
 import { directory, latin1, read, refused, utf16, values, zip } from './files-fixtures.ts';
@@ -222,26 +222,28 @@ test('other kinds of files are refused by name', async () => {
   await refused(latin1('\xff\xfe\0\0{\0\0\0'), /UTF-32/);
   await refused(utf16('\ufeff<!DOCTYPE html>'), /HTML/);
   await refused('User: Hi\nAssistant: Hello', /not JSON, and not CSV/);
-  await assert.rejects(openSources(directory), { exitCode: 2, message: /is a folder/ });
-  await assert.rejects(openSources(`${directory}/none`), { exitCode: 2, message: /cannot read/ });
+  await assert.rejects(openBytes(directory), { exitCode: 2, message: /is a folder/ });
+  await assert.rejects(openBytes(`${directory}/none`), { exitCode: 2, message: /cannot read/ });
 });
 
-function pipeInto(script: string, input: string | Buffer): string {
-  const env = { ...process.env, TMPDIR: directory };
+function pipeInto(script: string, input: string | Buffer, TMPDIR = directory): string {
+  const env = { ...process.env, TMPDIR };
   const options = { cwd: ROOT, env, input, encoding: 'utf8' } as const;
   const { stdout, stderr } = spawnSync(process.execPath, ['-e', script], options);
   return stderr + stdout;
 }
 
 test('standard input can be read twice, and leaves no file behind', () => {
-  const script = `import { openSources } from './cli/src/files/index.ts';
-    const [source] = await openSources('-');
-    for (const pass of [1, 2]) for await (const { value } of source.records()) console.log(value);
-    await source.close();`;
+  const script = `import { openBytes, sourcesIn } from './cli/src/files/index.ts';
+    using bytes = await openBytes('-');
+    const [source] = await sourcesIn(bytes);
+    for (const pass of [1, 2]) for await (const { value } of source.records()) console.log(value);`;
   const before = readdirSync(directory);
   assert.equal(pipeInto(script, zip({ 'a.json': '["a"]' })), 'a\na\n');
   assert.equal(pipeInto(script, `["a",${' '.repeat(33 * MIB)}"b"]`), 'a\nb\na\nb\n');
   assert.deepEqual(readdirSync(directory), before);
+  const failure = pipeInto(script, ' '.repeat(33 * MIB), `${directory}/none`);
+  assert.match(failure, /cannot write a temporary file in .*none: ENOENT.*Name a file instead/);
 });
 
 test('the text of append and compact is decoded like a file', () => {

@@ -12,7 +12,7 @@ import { checkMap, parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
-import { Spool } from '../../cli/src/import/spool.ts';
+import { Spool } from '../../cli/src/files/spool.ts';
 import { readReport } from '../../src/service/index.ts';
 import { classifyPart } from '../../src/base/parts/tool-parts.ts';
 import { PartRole } from '../../src/contexts/index.ts';

@@ -7,7 +7,7 @@ import { readTime } from '../../cli/src/formats/times.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan, type PlannedMessage } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
-import { Spool } from '../../cli/src/import/spool.ts';
+import { Spool } from '../../cli/src/files/spool.ts';
 import '../support/seed.ts';
 import { fileText, SAMPLES, TIME, type Sample } from './import-samples.ts';
 import { save } from './files-fixtures.ts';

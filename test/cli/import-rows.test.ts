@@ -5,7 +5,7 @@ import { parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan, type Conversation } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
-import { Spool } from '../../cli/src/import/spool.ts';
+import { Spool } from '../../cli/src/files/spool.ts';
 import { Store } from '../../cli/src/import/store.ts';
 import type { Access } from '../../sdk/src/index.ts';
 import { createClient } from '../../sdk/src/index.ts';

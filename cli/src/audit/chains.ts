@@ -2,6 +2,7 @@
  * Verifies the hash chains of audit trails. It keeps the first and last line of each node in each
  * file, so its memory does not grow with the number of lines.
  */
+import { openBytes } from '../files/bytes.ts';
 import { placeOf, refusal } from '../files/records.ts';
 import { counted } from '../terminal.ts';
 import { eachLine, type ChainedLine, type Line } from './lines.ts';
@@ -66,14 +67,15 @@ export class Verifier {
     this.#expected = new Set(expected);
   }
 
-  /** Throws CliError. */
+  /** Reads a file, or standard input for `-`. Throws CliError. */
   async read(path: string): Promise<void> {
-    const file = path === '-' ? 'standard input' : path;
+    using bytes = await openBytes(path);
+    const file = bytes.label;
     const runs = new Map<string, Run>();
     /** The last line without a chain of each node. */
     const unchained = new Map<string, Place>();
     const before = this.counts.unchained;
-    await eachLine(path, file, (line, number) => {
+    await eachLine(bytes, (line, number) => {
       this.#take(line, { file, line: number }, { runs, unchained });
       if (runs.size + unchained.size > NODES_MAX) {
         throw refusal(`${file} names more than ${NODES_MAX} nodes, so it is no audit trail.`);
@@ -124,7 +126,8 @@ export class Verifier {
         const old = unchained.get(line.node);
         this.#inspect(link);
         if (run !== undefined) {
-          this.#report(breakBetween(run.last, link));
+          const found = breakBetween(run.last, link);
+          if (found !== null) this.problems.add(...found);
           run.last = link;
           run.lines++;
           return;
@@ -156,7 +159,7 @@ export class Verifier {
     const byNumber = runs.toSorted((a, b) => a.first.n - b.first.n);
     const byTime = byNumber.toSorted((a, b) => Date.parse(a.first.time) - Date.parse(b.first.time));
     const ordered = breaksOf(byNumber).length < breaksOf(byTime).length ? byNumber : byTime;
-    for (const found of breaksOf(ordered)) this.#report(found);
+    for (const found of breaksOf(ordered)) this.problems.add(...found);
     const { first } = ordered[0] as Run;
     const { n, sha256, time } = (ordered.at(-1) as Run).last;
     if (first.n > 1) {
@@ -164,10 +167,6 @@ export class Verifier {
     }
     const lines = runs.reduce((sum, run) => sum + run.lines, 0);
     return { node, lines, first_n: first.n, n, sha256, time };
-  }
-
-  #report(found: Break | null): void {
-    if (found !== null) this.problems.add(...found);
   }
 }
 

@@ -1,13 +1,12 @@
 /** Reads the lines of a file with an audit trail, and tells audit lines from others. */
 import { createHash } from 'node:crypto';
-import { decompress, headOf, openBytes } from '../files/bytes.ts';
+import { decompressed, headOf, type Bytes } from '../files/bytes.ts';
+import { CR, LF } from '../files/cursor.ts';
 import { toUtf8 } from '../files/encoding.ts';
 import { MIB, refusal, type Chunks } from '../files/records.ts';
 import { packingOf, refuseKnownBinary } from '../files/signatures.ts';
 import { isObject, parseOr, type JsonObject } from '../../../src/base/json.ts';
 
-const LF = 0x0a;
-const CR = 0x0d;
 const BOM = Buffer.from('\ufeff');
 /** Far above the longest audit line. Of a longer line only the end is kept. */
 const LINE_BYTES_MAX = MIB;
@@ -30,38 +29,28 @@ export type Line =
   | { readonly kind: 'unchained'; readonly node: string }
   | { readonly kind: 'empty' | 'other' | 'torn' | 'invalid' };
 
-/** Calls `take` with each line of a file, or of standard input for `-`. Throws CliError. */
-export async function eachLine(
-  file: string,
-  label: string,
-  take: (line: Line, number: number) => void,
-): Promise<void> {
-  const bytes = await openBytes(file, label);
-  try {
-    const chunks = await textOf(() => bytes.read(0, bytes.size), label);
-    const head = await headOf(chunks);
-    const lineBreak = head.includes(CR) && !head.includes(LF) ? CR : LF;
-    let rest: Buffer = Buffer.alloc(0);
-    let number = 0;
-    for await (const chunk of chunks()) {
-      rest = Buffer.concat([rest.subarray(-LINE_BYTES_MAX), chunk]);
-      for (let end = rest.indexOf(lineBreak); end >= 0; end = rest.indexOf(lineBreak)) {
-        take(lineOf(rest.subarray(0, end)), ++number);
-        rest = rest.subarray(end + 1);
-      }
+/** Throws CliError. */
+export async function eachLine(bytes: Bytes, take: (line: Line, number: number) => void) {
+  const chunks = await textOf(bytes);
+  const head = await headOf(chunks);
+  const lineBreak = head.includes(CR) && !head.includes(LF) ? CR : LF;
+  let rest: Buffer = Buffer.alloc(0);
+  let number = 0;
+  for await (const chunk of chunks()) {
+    rest = Buffer.concat([rest.subarray(-LINE_BYTES_MAX), chunk]);
+    for (let end = rest.indexOf(lineBreak); end >= 0; end = rest.indexOf(lineBreak)) {
+      take(lineOf(rest.subarray(0, end)), ++number);
+      rest = rest.subarray(end + 1);
     }
-    if (rest.length > 0) take(lineOf(rest), ++number);
-  } finally {
-    await bytes.close();
   }
+  if (rest.length > 0) take(lineOf(rest), ++number);
 }
 
 /** UTF-8 is not validated: a line may be torn within a character, and the hash is of its bytes. */
-async function textOf(stored: Chunks, label: string): Promise<Chunks> {
-  const packing = packingOf(await headOf(stored));
-  if (packing === 'zip') throw refusal(`${label} is a zip archive. Unpack it first.`);
-  const isCompressed = packing === 'gzip' || packing === 'zstd';
-  const raw = isCompressed ? decompress(stored, packing, label) : stored;
+async function textOf({ chunks, label }: Bytes): Promise<Chunks> {
+  const isZip = packingOf(await headOf(chunks)) === 'zip';
+  if (isZip) throw refusal(`${label} is a zip archive. Unpack it first.`);
+  const raw = await decompressed(chunks, label);
   const head = await headOf(raw);
   const isUtf16 = /^(fffe|feff|7b00|007b)/.test(head.toString('hex', 0, 2));
   if (isUtf16) return (await toUtf8(raw, label)).chunks;

@@ -1,34 +1,45 @@
 /** Repeatable reads of a file, a pipe or standard input, and decompression. */
-import { randomUUID } from 'node:crypto';
 import { createReadStream } from 'node:fs';
-import { open, stat, unlink, type FileHandle } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { open, stat, type FileHandle } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline, Readable } from 'node:stream';
 import zlib from 'node:zlib';
 import { CliError, ExitCode } from '../errors.ts';
 import { MIB, reasonOf, refusal, type Chunks } from './records.ts';
+import { packingOf } from './signatures.ts';
+import { Spool } from './spool.ts';
 
 const CHUNK_BYTES = 256 * 1024;
 /** A longer pipe goes to a temporary file. */
 const PIPE_MEMORY_BYTES = 32 * MIB;
+const PIPE_REMEDY = 'Name a file instead of a pipe, or set TMPDIR to a folder with free space.';
+const STDIN = { path: 'stdin', label: 'standard input' };
 
-export interface Bytes {
+/** A file on disk or in an archive. */
+export interface StoredFile {
+  readonly path: string;
+  /** Names the file in errors. */
+  readonly label: string;
   /** Fixed at opening, so that all passes over a growing log read the same. */
   readonly size: number;
-  read(start: number, end: number): AsyncIterable<Buffer>;
-  close(): Promise<void>;
+  readonly chunks: Chunks;
+  readonly notes?: readonly string[];
 }
 
-/** Of standard input, it reads little more than `bytesMax`. */
-export async function openBytes(file: string, label: string, bytesMax = Infinity): Promise<Bytes> {
+export interface Bytes extends StoredFile, Disposable {
+  readonly chunks: (start?: number, end?: number) => AsyncIterable<Buffer>;
+}
+
+/** Opens a file, or standard input for `-`. Of a pipe, it reads little more than `bytesMax`. */
+export async function openBytes(file: string, bytesMax = Infinity): Promise<Bytes> {
+  const names = file === '-' ? STDIN : { path: file, label: file };
   try {
-    if (file === '-') return await spool(process.stdin, label, bytesMax);
+    if (file === '-') return await spooled(process.stdin, names, bytesMax);
     const found = await stat(file);
     if (found.isFile()) return regularFile(file, found.size);
-    if (!found.isDirectory()) return await spool(createReadStream(file), label);
+    if (!found.isDirectory()) return await spooled(createReadStream(file), names, bytesMax);
   } catch (error) {
-    throw unreadable(label, error);
+    throw unreadable(names.label, error);
   }
   const example = join(file, '*.json');
   throw new CliError(ExitCode.usage, `${file} is a folder: name its files, such as ${example}`);
@@ -41,75 +52,39 @@ function unreadable(label: string, error: unknown): CliError {
 
 /** Holds no descriptor between reads: an import may name thousands of files. */
 function regularFile(file: string, size: number): Bytes {
-  async function* read(start: number, end: number): AsyncGenerator<Buffer, void> {
+  async function* chunks(start = 0, end = size): AsyncGenerator<Buffer, void> {
     let handle: FileHandle | undefined;
     try {
       handle = await open(file);
-      yield* readRange(handle, start, Math.min(end, size));
+      for (let at = start; at < Math.min(end, size);) {
+        const buffer = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, end - at, size - at));
+        const { bytesRead } = await handle.read(buffer, 0, buffer.length, at);
+        if (bytesRead === 0) throw new Error('it became shorter while it was read');
+        at += bytesRead;
+        yield buffer.subarray(0, bytesRead);
+      }
     } catch (error) {
       throw unreadable(file, error);
     } finally {
       await handle?.close();
     }
   }
-  return { size, read, close: () => Promise.resolve() };
+  return { path: file, label: file, size, chunks, [Symbol.dispose]: () => {} };
 }
 
-async function* readRange(handle: FileHandle, start: number, end: number): AsyncGenerator<Buffer> {
-  for (let at = start; at < end;) {
-    const buffer = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, end - at));
-    const { bytesRead } = await handle.read(buffer, 0, buffer.length, at);
-    if (bytesRead === 0) throw new Error('it became shorter while it was read');
-    at += bytesRead;
-    yield buffer.subarray(0, bytesRead);
+async function spooled(pipe: Readable, names: typeof STDIN, bytesMax: number): Promise<Bytes> {
+  const spool = new Spool(PIPE_MEMORY_BYTES, PIPE_REMEDY);
+  for await (const chunk of pipe as AsyncIterable<Buffer>) {
+    chunk.copy(spool.extend(chunk.length));
+    if (spool.size > bytesMax) break;
   }
-}
-
-export function chunksOf(buffer: Buffer): AsyncIterable<Buffer> {
-  const length = Math.ceil(buffer.length / CHUNK_BYTES);
-  const starts = Array.from({ length }, (_, index) => index * CHUNK_BYTES);
-  return Readable.from(starts.map((start) => buffer.subarray(start, start + CHUNK_BYTES)));
-}
-
-async function spool(
-  pipe: AsyncIterable<Buffer>,
-  label: string,
-  bytesMax = Infinity,
-): Promise<Bytes> {
-  const pending: Buffer[] = [];
-  let handle: FileHandle | undefined;
-  let size = 0;
-  for await (const chunk of pipe) {
-    pending.push(chunk);
-    size += chunk.length;
-    if (size <= PIPE_MEMORY_BYTES) continue;
-    try {
-      handle ??= await temporaryFile();
-      await handle.appendFile(Buffer.concat(pending.splice(0)));
-    } catch (error) {
-      await handle?.close();
-      throw refusal(
-        `cannot copy ${label} to a temporary file: ${reasonOf(error)}. ` +
-          'Name a file instead, or set TMPDIR to a folder with free space.',
-      );
+  const { size } = spool;
+  async function* chunks(start = 0, end = size): AsyncGenerator<Buffer, void> {
+    for (let at = start; at < Math.min(end, size); at += CHUNK_BYTES) {
+      yield spool.slice(at, Math.min(at + CHUNK_BYTES, end, size));
     }
-    if (size > bytesMax) break;
   }
-  const buffer = Buffer.concat(pending.splice(0));
-  return {
-    size,
-    read: (start, end) =>
-      handle ? readRange(handle, start, end) : chunksOf(buffer.subarray(start, end)),
-    close: async () => await handle?.close(),
-  };
-}
-
-/** Unlinked at once, so that a killed import leaves no conversations behind. */
-async function temporaryFile(): Promise<FileHandle> {
-  const path = join(tmpdir(), `fastpaca-${randomUUID()}`);
-  const handle = await open(path, 'wx+', 0o600);
-  await unlink(path);
-  return handle;
+  return { ...names, size, chunks, [Symbol.dispose]: () => spool.close() };
 }
 
 export async function headOf(chunks: Chunks, length = 4096): Promise<Buffer> {
@@ -123,7 +98,10 @@ export async function headOf(chunks: Chunks, length = 4096): Promise<Buffer> {
   return Buffer.concat(head, Math.min(size, length));
 }
 
-export function decompress(chunks: Chunks, method: 'gzip' | 'zstd', label: string): Chunks {
+/** Other content than gzip and zstd stays as it is. */
+export async function decompressed(chunks: Chunks, label: string): Promise<Chunks> {
+  const method = packingOf(await headOf(chunks));
+  if (method !== 'gzip' && method !== 'zstd') return chunks;
   if (method === 'zstd' && !hasReliableZstd()) {
     throw refusal(
       `${label} is compressed with zstd, which Node.js ${process.versions.node} cannot read. ` +

@@ -3,7 +3,7 @@
  * quoted cell must end properly: a lenient parser would merge the rows after a stray quote.
  */
 import { CR, Cursor, LF, startsWithByteOrderMark } from './cursor.ts';
-import { MAX_RECORD_BYTES, quoted, refusal, tooLarge } from './records.ts';
+import { MAX_RECORD_BYTES, printable, refusal, tooLarge } from './records.ts';
 import type { FileRecord, TextFile } from './records.ts';
 
 const QUOTE = 0x22;
@@ -98,7 +98,7 @@ function columnNames({ header }: Table, label: string): readonly string[] {
   const names = header.slice(0, header.findLastIndex(isFilled) + 1).map((name) => name.trim());
   const seen = new Set<string>();
   for (const name of names.filter(isFilled)) {
-    if (seen.has(name)) throw refusal(`${label} has two columns ${quoted(name)}. Rename one.`);
+    if (seen.has(name)) throw refusal(`${label} has two columns "${printable(name)}". Rename one.`);
     seen.add(name);
   }
   return names;

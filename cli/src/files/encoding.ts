@@ -3,13 +3,13 @@
  * any, and refuses those that it cannot decode instead of writing U+FFFD.
  */
 import { isUtf8 } from 'node:buffer';
-import { chunksOf, headOf } from './bytes.ts';
+import { headOf } from './bytes.ts';
 import { countLines } from './cursor.ts';
 import { placeOf, refusal, type Chunks } from './records.ts';
 
-export type Encoding = 'UTF-8' | 'UTF-16LE' | 'UTF-16BE' | 'Windows-1252';
+type Encoding = 'UTF-8' | 'UTF-16LE' | 'UTF-16BE' | 'Windows-1252';
 
-export interface Utf8Text {
+interface Utf8Text {
   readonly encoding: Encoding;
   readonly chunks: Chunks;
   readonly size: number;
@@ -55,7 +55,7 @@ export async function toUtf8(raw: Chunks, label: string): Promise<Utf8Text> {
   let faultLine: number | undefined;
   for (const encoding of candidates) {
     const { size, line, valid } = await survey(raw, CODECS[encoding]);
-    if (valid) return { encoding, size, chunks: () => convert(raw, CODECS[encoding], label) };
+    if (valid) return { encoding, size, chunks: () => reread(raw, CODECS[encoding], label) };
     faultLine ??= line;
   }
   if (head.includes('\0\0\0')) throw refusal(`${label} is binary data. Convert it to text first.`);
@@ -64,16 +64,6 @@ export async function toUtf8(raw: Chunks, label: string): Promise<Utf8Text> {
       'truncated, or in another or a mixed encoding. Save it as UTF-8, or convert it: ' +
       "'iconv -f ENCODING -t UTF-8 FILE'.",
   );
-}
-
-/** The whole text, without the byte order marks of the files that it was concatenated from. */
-export async function decodeText(
-  bytes: Buffer,
-  label: string,
-): Promise<{ text: string; encoding: Encoding }> {
-  const { chunks, size, encoding } = await toUtf8(() => chunksOf(bytes), label);
-  const text = (await headOf(chunks, size)).toString();
-  return { text: text.replace(/(?<=^|[\r\n])\ufeff/g, ''), encoding };
 }
 
 function candidatesFor(head: Buffer, label: string): readonly [Encoding, ...Encoding[]] {
@@ -102,8 +92,7 @@ async function survey(
   let size = 0;
   let line = 1;
   let previous: number | undefined;
-  for await (const chunk of align(raw, codec)) {
-    const { utf8, valid } = codec.convert(chunk);
+  for await (const { utf8, valid } of convert(raw, codec)) {
     size += utf8.length;
     line += countLines(utf8, previous);
     previous = utf8.at(-1);
@@ -112,23 +101,22 @@ async function survey(
   return { size, line, valid: true };
 }
 
-async function* convert(raw: Chunks, codec: Codec, label: string): AsyncGenerator<Buffer> {
-  for await (const chunk of align(raw, codec)) {
-    const { utf8, valid } = codec.convert(chunk);
+async function* reread(raw: Chunks, codec: Codec, label: string): AsyncGenerator<Buffer> {
+  for await (const { utf8, valid } of convert(raw, codec)) {
     if (!valid) throw refusal(`${label} changed while it was read. Run the command again.`);
     yield utf8;
   }
 }
 
-async function* align(raw: Chunks, codec: Codec): AsyncGenerator<Buffer> {
+async function* convert(raw: Chunks, codec: Codec): AsyncGenerator<ReturnType<Codec['convert']>> {
   let rest: Buffer = Buffer.alloc(0);
   for await (const chunk of raw()) {
     const bytes = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
     const end = codec.boundary(bytes);
     rest = bytes.subarray(end);
-    if (end > 0) yield bytes.subarray(0, end);
+    if (end > 0) yield codec.convert(bytes.subarray(0, end));
   }
-  if (rest.length > 0) yield rest;
+  if (rest.length > 0) yield codec.convert(rest);
 }
 
 /** Keeps a word together where it can, because NOT_WINDOWS_1252 looks at neighbours. */

@@ -3,16 +3,17 @@
  * file is read. This folder must not import the readers of messages.
  */
 import { basename } from 'node:path';
-import { decompress, headOf, openBytes } from './bytes.ts';
+import { warn } from '../terminal.ts';
+import { decompressed, headOf, openBytes, type Bytes, type StoredFile } from './bytes.ts';
 import { csvRecords, findTable } from './csv.ts';
-import { decodeText, toUtf8, type Encoding } from './encoding.ts';
+import { toUtf8 } from './encoding.ts';
 import { jsonRecords } from './json.ts';
 import { MAX_RECORD_BYTES, MIB, refusal, type FileRecord, type TextFile } from './records.ts';
 import { EXPORT_AGAIN, packingOf, refuseKnownBinary, refuseKnownText } from './signatures.ts';
-import type { StoredFile } from './zip.ts';
 
+export { openBytes };
 export { ExactNumber } from './exact-number.ts';
-export { MAX_RECORD_BYTES, type FileRecord } from './records.ts';
+export type { FileRecord };
 
 /** The start of a file that decides between JSON and CSV. */
 const SAMPLE_BYTES = 64 * 1024;
@@ -23,65 +24,40 @@ export interface Source {
   /** The file name without endings. */
   readonly name: string;
   /** Such as "read as Windows-1252". Complete after one pass over the records. */
-  readonly notes: string[];
+  readonly notes: ReadonlySet<string>;
   /** Starts again at every call, also for standard input. */
   records(): AsyncGenerator<FileRecord, void>;
-  close(): Promise<void>;
 }
 
-/** Opens a file, or standard input for `-`. Only a zip archive has several sources. */
-export async function openSources(file: string): Promise<Source[]> {
-  const label = file === '-' ? 'standard input' : file;
-  const path = file === '-' ? 'stdin' : file;
-  const bytes = await openBytes(file, label);
-  try {
-    const chunks = (): AsyncIterable<Buffer> => bytes.read(0, bytes.size);
-    const files: StoredFile[] =
-      packingOf(await headOf(chunks)) === 'zip'
-        ? await (await import('./zip.ts')).membersOf(bytes, label)
-        : [{ path, label, size: bytes.size, chunks, notes: [] }];
-    const open = new Set(files);
-    const sources: Source[] = [];
-    for (const stored of files) {
-      const close = async (): Promise<void> => {
-        if (open.delete(stored) && open.size === 0) await bytes.close();
-      };
-      sources.push({ ...(await sourceOf(stored)), close });
-    }
-    return sources;
-  } catch (error) {
-    await bytes.close();
-    throw error;
-  }
+/** Only a zip archive has several sources. They can be read while `bytes` is open. */
+export async function sourcesIn(bytes: Bytes): Promise<Source[]> {
+  if (packingOf(await headOf(bytes.chunks)) !== 'zip') return [await sourceOf(bytes)];
+  const { membersOf } = await import('./zip.ts');
+  const sources: Source[] = [];
+  for (const member of await membersOf(bytes)) sources.push(await sourceOf(member));
+  return sources;
 }
 
 /** All of standard input as one text, which errors call `name`. */
-export async function readInput(name: string): Promise<{ text: string; encoding: Encoding }> {
-  const label = 'standard input';
-  const bytes = await openBytes('-', label, MAX_RECORD_BYTES);
-  try {
-    const { size } = bytes;
-    if (size > MAX_RECORD_BYTES) {
-      const limit = `${MAX_RECORD_BYTES / MIB} MiB`;
-      throw refusal(`${name} is larger than ${limit}. Shorten it, or use 'fastpaca import'.`);
-    }
-    return await decodeText(await headOf(() => bytes.read(0, size), size), label);
-  } finally {
-    await bytes.close();
+export async function readInput(name: string): Promise<string> {
+  using bytes = await openBytes('-', MAX_RECORD_BYTES);
+  if (bytes.size > MAX_RECORD_BYTES) {
+    const limit = `${MAX_RECORD_BYTES / MIB} MiB`;
+    throw refusal(`${name} is larger than ${limit}. Shorten it, or use 'fastpaca import'.`);
   }
+  const { chunks, size, encoding } = await toUtf8(bytes.chunks, bytes.label);
+  if (encoding === 'Windows-1252') warn(`${bytes.label}: read as Windows-1252`);
+  // Each of several concatenated files may have a byte order mark.
+  return (await headOf(chunks, size)).toString().replace(/(?<=^|[\r\n])\ufeff/g, '');
 }
 
-async function sourceOf(stored: StoredFile): Promise<Omit<Source, 'close'>> {
+async function sourceOf(stored: StoredFile): Promise<Source> {
   const { label } = stored;
-  const packing = packingOf(await headOf(stored.chunks));
-  const isCompressed = packing === 'gzip' || packing === 'zstd';
-  const raw = isCompressed ? decompress(stored.chunks, packing, label) : stored.chunks;
+  const raw = await decompressed(stored.chunks, label);
   refuseKnownBinary(await headOf(raw), label);
   const { chunks, size, encoding } = await toUtf8(raw, label);
-  const notes = [...stored.notes];
-  const note = (text: string): void => {
-    if (!notes.includes(text)) notes.push(text);
-  };
+  const notes = new Set(stored.notes);
+  const note = (text: string): void => void notes.add(text);
   if (encoding === 'Windows-1252') note('read as Windows-1252');
   const fileName = basename(stored.path).replace(/\.(gz|gzip|zst|zstd)$/i, '');
   const records = await readerOf({ label, chunks, note, scale: stored.size / size }, fileName);

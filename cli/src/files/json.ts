@@ -8,7 +8,7 @@ import { Cursor, startsWithByteOrderMark } from './cursor.ts';
 import { JsonFault, parseValue, scanValue, trailingComma, unexpected } from './json-syntax.ts';
 import type { Scan } from './json-syntax.ts';
 import { checkValues, MAX_RECORD_BYTES, MIB, refusal, tooLarge } from './records.ts';
-import type { FileRecord, TextFile } from './records.ts';
+import type { FileRecord, List, TextFile } from './records.ts';
 
 /** A larger top-level object has its main list streamed. A smaller one has few enough values. */
 const WHOLE_OBJECT_BYTES = 16 * MIB;
@@ -18,12 +18,7 @@ const SEPARATORS: readonly string[] = [',', '\x1e', '\x1a'];
 /** Each moves forward only, so a file with many large objects still takes linear time. */
 type Cursors = Readonly<Record<'scout' | 'fields' | 'records', Cursor>>;
 
-interface ListSpan {
-  readonly key: string;
-  readonly start: number;
-  readonly bytes: number;
-  readonly values: number;
-}
+type ListSpan = List & { readonly start: number };
 
 export async function* jsonRecords(file: TextFile): AsyncGenerator<FileRecord, void> {
   const scout = new Cursor(file);

@@ -21,13 +21,14 @@ export interface FileRecord {
    */
   readonly kind: 'value' | 'element' | 'row';
   /** A large top-level object, whose list `key` is streamed. Its elements share this object. */
-  readonly within?: {
-    readonly key: string;
-    readonly fields: Record<string, unknown>;
-    /** Of the list. */
-    readonly bytes: number;
-    readonly values: number;
-  };
+  readonly within?: List & { readonly fields: Record<string, unknown> };
+}
+
+/** A list in an object, with its size in bytes and in JSON values. */
+export interface List {
+  readonly key: string;
+  readonly bytes: number;
+  readonly values: number;
 }
 
 /** Reads from the start at every call. */
@@ -62,11 +63,7 @@ export function checkValues({ values }: { readonly values: number }, place: stri
   throw refusal(`${place}: a record has more than ${limit}. Write one message a line.`);
 }
 
-/** Quotes text of a file for an error, without characters that a terminal would act on. */
-export function quoted(text: string): string {
-  return `"${printable(text.length > 40 ? `${text.slice(0, 40)}…` : text)}"`;
-}
-
+/** Text of a file for an error, without characters that a terminal would act on. */
 export function printable(text: string): string {
   return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, '?');
 }

@@ -1,10 +1,10 @@
 /** Selects and reads the members of a zip archive that hold conversations. Unpacks none to disk. */
 import { Readable } from 'node:stream';
-import { promisify } from 'node:util';
 import zlib from 'node:zlib';
 import yauzl, { type Entry, type ZipFile } from 'yauzl';
-import { damaged, type Bytes } from './bytes.ts';
-import { printable, refusal, type Chunks } from './records.ts';
+import { collect } from '../../../sdk/src/adapters/history.ts';
+import { damaged, type Bytes, type StoredFile } from './bytes.ts';
+import { printable, refusal } from './records.ts';
 import { EXPORT_AGAIN, SAVE_AS_CSV } from './signatures.ts';
 
 /** All entries are kept in memory. */
@@ -22,17 +22,9 @@ const DOCUMENTS: ReadonlyMap<string, string> = new Map([
   ['word/document.xml', `a Word document (docx). ${EXPORT_AGAIN}`],
 ]);
 
-/** A file on disk or in an archive. */
-export interface StoredFile {
-  readonly path: string;
-  readonly label: string;
-  readonly size: number;
-  readonly chunks: Chunks;
-  readonly notes: readonly string[];
-}
-
-export async function membersOf(bytes: Bytes, archive: string): Promise<StoredFile[]> {
-  const { zip, entries } = await readDirectory(bytes, archive).catch((error: unknown) => {
+export async function membersOf(bytes: Bytes): Promise<StoredFile[]> {
+  const archive = bytes.label;
+  const { zip, entries } = await readDirectory(bytes).catch((error: unknown) => {
     throw damaged(archive, 'zip', error);
   });
   const files = entries.filter(
@@ -71,30 +63,19 @@ function select(files: readonly Entry[], archive: string): Entry[] {
   throw refusal(`${archive} is a zip archive without JSON or CSV files. Unpack it first.`);
 }
 
-function readDirectory(bytes: Bytes, archive: string): Promise<{ zip: ZipFile; entries: Entry[] }> {
+async function readDirectory({ label, size, chunks }: Bytes) {
   class RangeReader extends yauzl.RandomAccessReader {
     override _readStreamForRange(start: number, end: number): Readable {
-      return Readable.from(bytes.read(start, end), { objectMode: false });
+      return Readable.from(chunks(start, end), { objectMode: false });
     }
   }
-  const options = { autoClose: false, lazyEntries: true };
-  return new Promise((resolve, reject) => {
-    yauzl.fromRandomAccessReader(new RangeReader(), bytes.size, options, (error, zip) => {
-      if (error) return reject(error);
-      if (zip.entryCount > ENTRIES_MAX) {
-        const count = `${zip.entryCount} files; the limit is ${ENTRIES_MAX}`;
-        return reject(refusal(`${archive} has ${count}. Unpack it first.`));
-      }
-      const entries: Entry[] = [];
-      zip.on('entry', (entry: Entry) => {
-        entries.push(entry);
-        zip.readEntry();
-      });
-      zip.on('end', () => resolve({ zip, entries }));
-      zip.on('error', reject);
-      zip.readEntry();
-    });
-  });
+  const options = { autoClose: false };
+  const zip = await yauzl.fromRandomAccessReaderPromise(new RangeReader(), size, options);
+  if (zip.entryCount > ENTRIES_MAX) {
+    const count = `${zip.entryCount} files; the limit is ${ENTRIES_MAX}`;
+    throw refusal(`${label} has ${count}. Unpack it first.`);
+  }
+  return { zip, entries: await collect(zip.eachEntry()) };
 }
 
 async function* readMember(zip: ZipFile, entry: Entry, label: string): AsyncGenerator<Buffer> {
@@ -102,8 +83,7 @@ async function* readMember(zip: ZipFile, entry: Entry, label: string): AsyncGene
   const verifies = typeof zlib.crc32 === 'function';
   let checksum = 0;
   try {
-    const stream = await promisify<Entry, Readable>(zip.openReadStream.bind(zip))(entry);
-    for await (const chunk of stream as AsyncIterable<Buffer>) {
+    for await (const chunk of (await zip.openReadStreamPromise(entry)) as AsyncIterable<Buffer>) {
       if (verifies) checksum = zlib.crc32(chunk, checksum);
       yield chunk;
     }

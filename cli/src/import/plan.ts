@@ -7,6 +7,7 @@ import { CallPairs } from '../../../src/base/parts/call-pairs.ts';
 import { isMessageId } from '../../../src/base/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
+import { Spool } from '../files/spool.ts';
 import {
   at,
   pairable,
@@ -25,7 +26,6 @@ import { NamedResults } from './named-results.ts';
 import { branchesOf, hasMessage, isRows } from './order.ts';
 import type { Branch, OrderOptions, Slot } from './order.ts';
 import { merged, ownerFields, type Owners } from './owners.ts';
-import { Spool } from './spool.ts';
 import { callsOf, type Call } from './usage.ts';
 import { withoutJson } from './unknown-parts.ts';
 
@@ -223,7 +223,7 @@ export class Plan {
     const text = JSON.stringify(message);
     const bytes = Buffer.byteLength(text);
     checkBytes(message, bytes);
-    const offset = this.#spool.add(text);
+    const offset = this.#spool.addText(text);
     for (const [measure, amount] of Object.entries({
       depth,
       bytes,
@@ -239,7 +239,9 @@ export class Plan {
 
   #link(id: string, earlier: readonly string[], head?: Head): void {
     const before = earlier.flatMap((key) => this.#links.get(key) ?? []);
-    const offset = this.#spool.add(JSON.stringify(head === undefined ? [before] : [before, head]));
+    const offset = this.#spool.addText(
+      JSON.stringify(head === undefined ? [before] : [before, head]),
+    );
     this.#links.set(id, offset);
     at('the import', () => checkCount(this.#links.size, CONVERSATIONS_MAX, 'conversations'));
   }
@@ -249,7 +251,7 @@ export class Plan {
     const copies = new Map<number, Head>();
     const waiting = [newest];
     for (let offset = waiting.pop(); offset !== undefined; offset = waiting.pop()) {
-      const text = this.#spool.read(offset);
+      const text = this.#spool.textAt(offset);
       const [before, head] = JSON.parse(text) as Link;
       waiting.push(...before);
       if (head === undefined) continue;
@@ -370,7 +372,7 @@ export class Plan {
 
   #messageAt({ offset }: Slot): ForeignMessage {
     if (offset === undefined) throw new Error('a slot without a message is in a branch');
-    return parseExactly(this.#spool.read(offset)) as ForeignMessage;
+    return parseExactly(this.#spool.textAt(offset)) as ForeignMessage;
   }
 }
 

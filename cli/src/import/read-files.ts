@@ -1,8 +1,8 @@
 /** Reads the records of files into a plan, and names the conversations that have no id. */
 import type { Settings } from '../../../sdk/src/index.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { MAX_RECORD_BYTES, openSources, type FileRecord, type Source } from '../files/index.ts';
-import { checkValues, tooLarge } from '../files/records.ts';
+import { openBytes, sourcesIn, type FileRecord, type Source } from '../files/index.ts';
+import { checkValues, MAX_RECORD_BYTES, tooLarge, type List } from '../files/records.ts';
 import {
   at,
   createFormats,
@@ -41,21 +41,18 @@ const OWNER_FIELD =
 
 /** Throws CliError or Refusal, both with the place. */
 export async function readFile(file: string, plan: Plan, options: FileOptions): Promise<void> {
-  const sources = await openSources(file);
-  try {
-    const skipped: Refusal[] = [];
-    for (const source of sources) {
-      const reader = new SourceReader(source, plan, options);
-      await reader.read().catch((error: unknown) => {
-        // Archives of chat products also have files about the account.
-        if (!(error instanceof Refusal) || reader.isRecognised) throw error;
-        if (skipped.push(error) === sources.length) throw skipped[0];
-        plan.note(file, `skipped ${source.label}, which has no conversation`);
-      });
-      for (const note of source.notes) plan.note(source.label, note);
-    }
-  } finally {
-    for (const source of sources) await source.close();
+  using bytes = await openBytes(file);
+  const sources = await sourcesIn(bytes);
+  const skipped: Refusal[] = [];
+  for (const source of sources) {
+    const reader = new SourceReader(source, plan, options);
+    await reader.read().catch((error: unknown) => {
+      // Archives of chat products also have files about the account.
+      if (!(error instanceof Refusal) || reader.isRecognised) throw error;
+      if (skipped.push(error) === sources.length) throw skipped[0];
+      plan.note(file, `skipped ${source.label}, which has no conversation`);
+    });
+    for (const note of source.notes) plan.note(source.label, note);
   }
 }
 
@@ -293,7 +290,7 @@ class SourceReader {
 }
 
 /** For a list that its reader needs whole. */
-function listFor(list: NonNullable<FileRecord['within']>, place: string): unknown[] {
+function listFor(list: List, place: string): unknown[] {
   const subject = `${place}: the list ${quoted(list.key)}`;
   if (list.bytes > MAX_RECORD_BYTES) throw tooLarge(subject);
   checkValues(list, subject);
