@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { Refusal } from '../../cli/src/formats/index.ts';
+import { Refusal, type ForeignMessage } from '../../cli/src/formats/index.ts';
 import { readTime } from '../../cli/src/formats/times.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
-import { Plan, type PlannedMessage } from '../../cli/src/import/plan.ts';
+import { Plan } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/files/spool.ts';
 import '../support/seed.ts';
@@ -18,7 +18,7 @@ const user = (content: string, more = {}): object => ({ role: 'user', content, .
 async function planned(
   records: Sample['records'],
   options: ImportOptions = {},
-): Promise<Record<string, PlannedMessage[]>> {
+): Promise<Record<string, ForeignMessage[]>> {
   const plan = new Plan(options, new Spool(512));
   try {
     await readFile(save(fileText(records), 'file'), plan, options);

@@ -11,6 +11,7 @@ import { authorize, printResult, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import type { Format } from '../export-formats.ts';
 import { keepDigits as reviver } from '../files/exact-number.ts';
+import { exportedSettings } from '../formats/format.ts';
 import { inOrder } from '../in-order.ts';
 import { eachContext } from '../listing.ts';
 import { localPath } from '../local-path.ts';
@@ -105,8 +106,8 @@ async function read(client: Client, id: string): Promise<Exported | null> {
 
 /** The id comes first: PartialFile looks for it there. */
 function lineOf({ info, messages }: Exported, format: Format, shape: (messages: readonly Message[]) => readonly object[]): string {
-  const { id, metadata, token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } = info;
-  const settings = format === 'fastpaca' ? { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } : {};
+  const { id, metadata } = info;
+  const settings = format === 'fastpaca' ? exportedSettings(info) : {};
   return JSON.stringify({ id, metadata, ...settings, messages: shape(messages) });
 }
 

@@ -247,17 +247,13 @@ function takeContent(fields: Fields, role: string, { isCsv }: Reading): unknown 
 
 /** Tells a JSON column from text that somebody typed. */
 function isPartList(value: unknown): boolean {
-  const isPart = ({ type, text, toolCallId, image_url: url }: Json): boolean =>
-    isText(type) && (text ?? toolCallId ?? url) !== undefined;
+  const isPart = (part: Json): boolean => {
+    const { type, text, toolCallId, image_url: url } = part;
+    if (String(type).startsWith('tool_') && isToolPart(part)) return true;
+    return /text$|^tool-|^image/.test(String(type)) && (text ?? toolCallId ?? url) !== undefined;
+  };
   const parts = listIn(value).map(objectIn);
-  return (
-    parts.every(({ type }) => isText(type)) &&
-    parts.some(
-      (part) =>
-        (String(part['type']).startsWith('tool_') && isToolPart(part)) ||
-        (/text$|^tool-|^image/.test(String(part['type'])) && isPart(part)),
-    )
-  );
+  return parts.every(({ type }) => isText(type)) && parts.some(isPart);
 }
 
 /** The API's fields beside the content, other than calls. Values that it would refuse are left out. */

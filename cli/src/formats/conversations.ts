@@ -20,6 +20,7 @@ import {
 } from './fields.ts';
 import {
   at,
+  exportedSettings,
   Refusal,
   type Entry,
   type Format,
@@ -331,18 +332,7 @@ function readSettings(fields: Fields, reading: Reading): Settings {
     unpacked(fields.take(fields.find(['metadata'], (value) => isJson(unpacked(value))))),
   );
   const rest = fields.rest();
-  const { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } = rest;
-  if (typeof token_budget === 'number') {
-    return {
-      token_budget,
-      trigger_ratio,
-      policy,
-      model,
-      dialect,
-      ttl_seconds,
-      metadata,
-    } as Settings;
-  }
+  if (typeof rest['token_budget'] === 'number') return { ...exportedSettings(rest), metadata };
   return { metadata: { ...scalarsOf(rest, reading).metadata, ...metadata } };
 }
 

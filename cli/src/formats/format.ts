@@ -8,6 +8,8 @@ export interface ForeignMessage {
   readonly parts: readonly Json[];
   readonly metadata?: Json | undefined;
   readonly token_count?: number | undefined;
+  /** Set by the plan of an import, from the time of the entry. */
+  readonly inserted_at?: string | undefined;
 }
 
 /** The facts that give a message its place in a conversation. */
@@ -115,6 +117,12 @@ export interface Format {
   readonly read: (record: Json, reading: Reading) => Result;
   /** Called after the last record of a file. Throws Refusal. */
   readonly end?: () => void;
+}
+
+/** The settings that an export of this store has, and that its import restores. */
+export function exportedSettings(from: Json): Settings {
+  const { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } = from;
+  return { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } as Settings;
 }
 
 /** A fault of a record, with its remedy. The caller adds the place. */

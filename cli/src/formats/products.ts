@@ -273,13 +273,11 @@ function webUiEntry(
         ? filePart(url, url.startsWith('data:') ? undefined : 'image/*', name)
         : namedFile(name ?? url, reading);
     });
-  const items = listIn(output).map(objectIn).flatMap(webUiItem);
-  if (items.length > 0)
-    return readChatMessage({ ...rest, content: [...items, ...attached] }, reading);
-  const said =
-    isText(content) && rest['role'] === 'assistant'
-      ? webUiAnswer(content, reading)
-      : readParts(content);
+  let said = listIn(output).map(objectIn).flatMap(webUiItem);
+  if (said.length === 0) {
+    const isAnswer = isText(content) && rest['role'] === 'assistant';
+    said = isAnswer ? webUiAnswer(content, reading) : readParts(content);
+  }
   return readChatMessage({ ...rest, content: [...said, ...attached] }, reading);
 }
 

@@ -18,10 +18,6 @@ import type { Slot } from './order.ts';
 const FILE = '\ufffc';
 const OWNER_FIELD = /^(user|customer|owner|account)[_-]?(id|uuid)?$/i;
 
-interface Compared extends ForeignMessage {
-  readonly inserted_at?: string | undefined;
-}
-
 /** Whether the metadata of two conversations name different people. */
 export function haveOtherOwners(a: Json = {}, b: Json = {}): boolean {
   return Object.keys(a).some((key) => OWNER_FIELD.test(key) && differ(idOf(a[key]), idOf(b[key])));
@@ -45,7 +41,7 @@ export function continuesSeq(rows: readonly Slot[]): boolean {
 }
 
 /** Role and parts are equal, and so are id and time where both have one. */
-export function isSameMessage(a: Compared, b: Compared): boolean {
+export function isSameMessage(a: ForeignMessage, b: ForeignMessage): boolean {
   // A system prompt may have the time of the last request.
   if (roleOf(a) !== 'system' && differ(a.inserted_at, b.inserted_at)) return false;
   return hasSameHead(a, b) && haveSameParts(a, b);
@@ -55,7 +51,7 @@ export function isSameMessage(a: Compared, b: Compared): boolean {
  * For a stored message without the mark of an import, whose time may be that of its write. Version
  * 0.1.0 translated fewer parts, and left out calls and files that stand beside the content.
  */
-export function isSameContent(stored: Compared, expected: Compared): boolean {
+export function isSameContent(stored: ForeignMessage, expected: ForeignMessage): boolean {
   if (!hasSameHead(stored, expected)) return false;
   const isOld = ({ type, [CHAT_FIELDS]: fields }: Json): boolean =>
     !/^(function|dynamic-tool|file)$|_call$/.test(String(type)) &&
@@ -65,17 +61,17 @@ export function isSameContent(stored: Compared, expected: Compared): boolean {
 }
 
 /** The first comparison makes no copy of a large text. */
-function haveSameParts(a: Compared, b: Compared): boolean {
+function haveSameParts(a: ForeignMessage, b: ForeignMessage): boolean {
   return isDeepStrictEqual(a.parts, b.parts) || meanTheSame(partsToday(a), partsToday(b));
 }
 
 /** Earlier versions stored the thinking of ChatGPT as the message of a tool. */
-function hasSameHead(a: Compared, b: Compared): boolean {
+function hasSameHead(a: ForeignMessage, b: ForeignMessage): boolean {
   const isThought = a.role === 'tool' && b.parts[0]?.['type'] === 'reasoning';
   return (isThought || roleOf(a) === roleOf(b)) && !differ(a.id, b.id);
 }
 
-function roleOf({ role }: Compared): string {
+function roleOf({ role }: ForeignMessage): string {
   return knownRole(role) ?? role;
 }
 

@@ -2,7 +2,8 @@
 import { FastpacaError, type Settings } from '../../../sdk/src/index.ts';
 import { assertCovers } from '../access.ts';
 import type { Session } from '../connection.ts';
-import { CliError, ExitCode, failureOf } from '../errors.ts';
+import { ExitCode, failureOf } from '../errors.ts';
+import { refusal } from '../files/records.ts';
 import { Refusal } from '../formats/index.ts';
 import { Progress } from '../progress.ts';
 import { counted, oneLine, print, printJson, warn } from '../terminal.ts';
@@ -52,9 +53,8 @@ export async function importFiles(files: readonly string[], job: Job): Promise<v
     await store.check(planned.lastId);
     printTotal(await storeAll(plan, store, new Progress('Importing', planned.messages)), job);
   } catch (error) {
-    throw error instanceof Refusal
-      ? new CliError(ExitCode.refused, `${oneLine(error.message)} Nothing was stored.`)
-      : error;
+    if (!(error instanceof Refusal)) throw error;
+    throw refusal(`${oneLine(error.message)} Nothing was stored.`);
   } finally {
     plan.close();
   }
@@ -94,18 +94,12 @@ async function storeAll(plan: Plan, store: Store, progress: Progress): Promise<T
 }
 
 function printTotal(total: Total, { isJson }: Job): void {
-  const present =
-    total.present > 0 ? `, ${total.present.toLocaleString('en')} were there already` : '';
+  const { conversations, messages, present, failed } = total;
+  const sums = `${counted(conversations, 'conversation')}: ${counted(messages, 'message')} added`;
+  const rest = present > 0 ? `, ${present.toLocaleString('en')} were there already` : '';
   if (isJson) printJson(total);
-  else
-    print(
-      `Imported ${counted(total.conversations, 'conversation')}: ${counted(total.messages, 'message')} added${present}.`,
-    );
-  if (total.failed > 0)
-    throw new CliError(
-      ExitCode.refused,
-      `${counted(total.failed, 'conversation')} could not be imported`,
-    );
+  else print(`Imported ${sums}${rest}.`);
+  if (failed > 0) throw refusal(`${counted(failed, 'conversation')} could not be imported`);
 }
 
 function printNotes({ notes }: Plan): void {

@@ -37,7 +37,7 @@ const APART = 'Import files of different people one by one, each with its own --
 /** Key of rows whose conversation gets its name at the end of the file. No id is empty. */
 export const UNNAMED = '';
 
-export interface Origin {
+interface Origin {
   /** Such as `chats.jsonl, line 3`. */
   readonly place: string;
   readonly format: string;
@@ -69,10 +69,6 @@ export interface Conversation extends Omit<Origin, 'copy' | 'file' | 'owners'> {
   readonly times: { readonly created_at?: string; readonly updated_at?: string };
   /** By the index of their answer. Of branches that share an answer, the first has its calls. */
   readonly calls: ReadonlyMap<number, readonly Call[]>;
-}
-
-export interface PlannedMessage extends ForeignMessage {
-  readonly inserted_at?: string | undefined;
 }
 
 export interface PlanOptions extends OrderOptions {
@@ -178,7 +174,7 @@ export class Plan {
     }
   }
 
-  *messages({ id, slots, place }: Conversation): Generator<PlannedMessage, void> {
+  *messages({ id, slots, place }: Conversation): Generator<ForeignMessage, void> {
     const [calls, named] = [new CallPairs<true>(), new NamedResults()];
     for (const [index, slot] of slots.entries()) {
       const read = this.#messageAt(slot);
@@ -336,7 +332,7 @@ export class Plan {
       at(head.place, () => this.#branchesOf(id, head).next().value?.slots),
     );
     const [short, long] = second.length > first.length ? [first, second] : [second, first];
-    const timed = (slot: Slot): PlannedMessage => ({
+    const timed = (slot: Slot): ForeignMessage => ({
       ...this.#messageAt(slot),
       inserted_at: slot.time?.toString(),
     });

@@ -15,12 +15,11 @@ import type { Session } from '../connection.ts';
 import { isImported } from '../diagnostics/imported.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { refusal } from '../files/records.ts';
-import { filtered, isFilled, Refusal } from '../formats/index.ts';
+import { filtered, isFilled, Refusal, type ForeignMessage } from '../formats/index.ts';
 import { CALLS_MAX } from '../../../src/base/message-limits.ts';
 import { haveOtherOwners, isSameContent, isSameMessage } from './comparison.ts';
 import { isContextId } from './limits.ts';
-import type { Conversation, Plan, PlannedMessage } from './plan.ts';
-import { reportCalls } from './usage.ts';
+import type { Conversation, Plan } from './plan.ts';
 import { ifExists } from '../../../sdk/src/adapters/history.ts';
 
 /** Of a conversation that somebody else changes. */
@@ -36,8 +35,8 @@ const RENAME =
 /** The messages of a file that are stored already. */
 interface Match {
   readonly count: number;
-  readonly rest: Iterable<PlannedMessage>;
-  /** Stored versions of the messages that have model calls, by index. */
+  readonly rest: Iterable<ForeignMessage>;
+  /** Stored versions of the messages that have model calls, by index and in that order. */
   readonly versions: Map<number, number>;
 }
 
@@ -65,16 +64,12 @@ export class Store {
   /** Asks for the limits that depend on the nodes, and changes nothing. Throws Refusal, CliError. */
   async check(id: string): Promise<void> {
     await this.#checkSettings(id);
+    const context = this.#client.context(id);
     for (const { place, message } of this.#plan.extremes()) {
-      await this.#client
-        .context(id)
-        .replace(ABSENT_SEQ, { ...message, id: undefined })
-        .catch((error: unknown) => {
-          if (!isAnswer(error)) throw error;
-          if (error.status === 400 || error.status === 413) {
-            throw new Refusal(`${place}: ${error.code}: ${error.message}`);
-          }
-        });
+      const error = await errorOf(context.replace(ABSENT_SEQ, { ...message, id: undefined }));
+      if (error?.status === 400 || error?.status === 413) {
+        throw new Refusal(`${place}: ${error.code}: ${error.message}`);
+      }
     }
   }
 
@@ -90,8 +85,7 @@ export class Store {
     for (let attempt = 1; ; attempt++) {
       try {
         const versions = await this.#complete(context, conversation, onAdded);
-        const note = (text: string): void => this.#plan.note(conversation.place, text);
-        await reportCalls(context, conversation, { versions, note });
+        if (versions.size > 0) await this.#reportCalls(context, conversation, versions);
         return added;
       } catch (error) {
         if (hasCode(error, 'context_purged')) {
@@ -146,6 +140,24 @@ export class Store {
     return match.versions;
   }
 
+  /** Reports the calls that the context lacks, by version and step: a stored call may have no id. */
+  async #reportCalls(context: Context, conversation: Conversation, versions: Match['versions']) {
+    const { calls, times, place } = conversation;
+    const stored = await storedSteps(context);
+    for (const [index, written] of versions) {
+      const version = written - 1;
+      for (const [step, { time = 0, id = '', ...call }] of (calls.get(index) ?? []).entries()) {
+        if (stored.has(`${version} ${step}`)) continue;
+        const at = time > 0 ? new Date(time).toISOString() : times.updated_at;
+        const report = { ...call, id: id.slice(-256), version, step, at, calibrate: false };
+        const error = await errorOf(context.usage(report as Parameters<Context['usage']>[0]));
+        if (error === null) continue;
+        if (error.code !== 'invalid_request') throw error;
+        this.#plan.note(place, `recorded usage is not stored: ${error.message}`);
+      }
+    }
+  }
+
   /** With --budget, the default limit of messages must not bind before the budget. */
   #withLimit(settings: Settings): Settings {
     const policy = settings.policy ?? { strategy: 'last_n' };
@@ -168,15 +180,12 @@ export class Store {
   async #checkSettings(id: string): Promise<void> {
     if (this.#settings === null) return;
     // Each conversation has its own trigger, which bounds the target of a policy.
-    await this.#client
-      .context(id, { ...this.#settings, trigger_ratio: 1 })
-      .append({ role: 'user', content: '.' }, { if_version: ABSENT_VERSION })
-      .catch((error: unknown) => {
-        if (!isAnswer(error)) throw error;
-        if (error.status !== 400) return;
-        const reason = error.message.replaceAll('create.', '');
-        throw new CliError(ExitCode.usage, `${reason} Nothing was stored.`);
-      });
+    const context = this.#client.context(id, { ...this.#settings, trigger_ratio: 1 });
+    const probe = { role: 'user', content: '.' };
+    const error = await errorOf(context.append(probe, { if_version: ABSENT_VERSION }));
+    if (error?.status !== 400) return;
+    const reason = error.message.replaceAll('create.', '');
+    throw new CliError(ExitCode.usage, `${reason} Nothing was stored.`);
   }
 
   /** An import that began under the name of the file continues there. */
@@ -253,12 +262,30 @@ function undeleteLine(id: string, { tenant }: Access): string {
   return `fastpaca undelete ${[...options, id].map(shellWord).join(' ')}`;
 }
 
-function isAnswer(error: unknown): error is FastpacaError {
-  return error instanceof FastpacaError && error.status !== 0;
+/** The error that a node answers with; null after a success. Throws if no node answers. */
+async function errorOf(call: Promise<unknown>): Promise<FastpacaError | null> {
+  try {
+    await call;
+    return null;
+  } catch (error) {
+    if (error instanceof FastpacaError && error.status !== 0) return error;
+    throw error;
+  }
 }
 
-function* batchesOf(messages: Iterable<PlannedMessage>): Generator<PlannedMessage[], void> {
-  let batch: PlannedMessage[] = [];
+/** Version and step of each stored call. */
+async function storedSteps(context: Context): Promise<Set<string>> {
+  const steps = new Set<string>();
+  for (let query = {}; ;) {
+    const { calls, next_cursor: cursor } = await context.costs({ ...query, limit: 1000 });
+    for (const { version, step = 0 } of calls) steps.add(`${version} ${step}`);
+    if (cursor === null) return steps;
+    query = { cursor };
+  }
+}
+
+function* batchesOf(messages: Iterable<ForeignMessage>): Generator<ForeignMessage[], void> {
+  let batch: ForeignMessage[] = [];
   let characters = 0;
   let parts = 0;
   for (const message of messages) {

@@ -18,7 +18,6 @@ const CONTEXT_BYTES = 1024;
 
 /** BackupFolder of src/admin/backup-folder.ts. Its methods throw RestoreError. */
 export interface Folder {
-  readonly path: string;
   readonly manifest: { readonly cluster_id: string; readonly started_at: string };
   readonly hasArchivedMessages: boolean;
   verify(group: number): Promise<void>;
