@@ -5,7 +5,7 @@ import o200k from 'js-tiktoken/ranks/o200k_base';
 import { buildRankTable } from '../../src/ingest/tokenizer/tokens-table.ts';
 import { Encoding } from '../../src/ingest/tokenizer/tokens.ts';
 
-const table = buildRankTable(o200k.bpe_ranks, (bytes) => new ArrayBuffer(bytes));
+const table = buildRankTable(o200k.bpe_ranks);
 const encoding = new Encoding(o200k.pat_str, table, 64);
 
 test('texts of many megabytes neither fail nor change at the cuts between words', () => {

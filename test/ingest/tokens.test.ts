@@ -10,7 +10,7 @@ import gpt2 from 'js-tiktoken/ranks/gpt2';
 import o200k from 'js-tiktoken/ranks/o200k_base';
 import p50kEdit from 'js-tiktoken/ranks/p50k_edit';
 import { Encoding } from '../../src/ingest/tokenizer/tokens.ts';
-import { RankTable, buildRankTable } from '../../src/ingest/tokenizer/tokens-table.ts';
+import { buildRankTable, rankIn } from '../../src/ingest/tokenizer/tokens-table.ts';
 import { SLICE_BYTES } from '../../src/ingest/tokenizer/tokens.ts';
 import { BYTE_BIAS, HASH_FACTOR } from '../../src/ingest/tokenizer/tokens-table.ts';
 import { encodingOf, isKnownModel, KNOWN_MODELS } from '../../src/ingest/tokenizer/models.ts';
@@ -25,7 +25,7 @@ function pair(name: string, ranks: TiktokenBPE, cacheEntries: number): Pair {
   const reference = new Tiktoken(ranks);
   return {
     name,
-    ours: new Encoding(ranks.pat_str, buildRankTable(ranks.bpe_ranks, (bytes) => new ArrayBuffer(bytes)), cacheEntries),
+    ours: new Encoding(ranks.pat_str, buildRankTable(ranks.bpe_ranks), cacheEntries),
     reference: (text) => reference.encode(text, [], []).length,
   };
 }
@@ -86,7 +86,7 @@ test('pieces above the slice are the sum of their slices, cut between characters
 });
 
 test('a sequence that shares a hash with a token is not taken for it', () => {
-  const table = buildRankTable(o200k.bpe_ranks, (bytes) => new ArrayBuffer(bytes));
+  const table = buildRankTable(o200k.bpe_ranks);
   const pick = seeded(3);
   const bytes = new Uint8Array(8);
   // Bytes that UTF-8 never uses, so no such token exists; among so many, some share length and hash with one.
@@ -97,16 +97,16 @@ test('a sequence that shares a hash with a token is not taken for it', () => {
       bytes[i] = 0xf8 + pick(8);
       hash = (Math.imul(hash, HASH_FACTOR) + (bytes[i] ?? 0) + BYTE_BIAS) | 0;
     }
-    if (table.rank(bytes, 0, length, hash) !== -1) assert.fail(`found ${bytes.slice(0, length).join()}`);
+    if (rankIn(table, bytes, 0, length, hash) !== -1) assert.fail(`found ${bytes.slice(0, length).join()}`);
   }
 });
 
-test('a table from another thread reads the same, and anything else is refused', () => {
-  const built = buildRankTable(gpt2.bpe_ranks, (bytes) => new SharedArrayBuffer(bytes));
-  const again = new Encoding(gpt2.pat_str, new RankTable(built.buffer), 16);
+test('a table from another thread reads the same, and ranks of another form are refused', () => {
+  const built = buildRankTable(gpt2.bpe_ranks);
+  const again = new Encoding(gpt2.pat_str, structuredClone(built), 16);
   assert.equal(again.count('Hello, world!'), 4);
-  assert.throws(() => new RankTable(new ArrayBuffer(64)));
-  assert.throws(() => buildRankTable('IQ== Ig==', (bytes) => new ArrayBuffer(bytes)));
+  for (const { buffer } of [built.slots, built.offsets, built.bytes]) assert.ok(buffer instanceof SharedArrayBuffer);
+  assert.throws(() => buildRankTable('IQ== Ig=='));
 });
 
 test('every model of the reference maps to its encoding; others to the fallback', () => {

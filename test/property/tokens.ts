@@ -28,7 +28,7 @@ const PAIRS: readonly Pair[] = Object.entries<TiktokenBPE>({ o200k_base: o200k, 
   const reference = new Tiktoken(ranks);
   return {
     name,
-    ours: new Encoding(ranks.pat_str, buildRankTable(ranks.bpe_ranks, (bytes) => new ArrayBuffer(bytes)), 500),
+    ours: new Encoding(ranks.pat_str, buildRankTable(ranks.bpe_ranks), 500),
     reference: (text) => reference.encode(text, [], []).length,
   };
 });

@@ -17,7 +17,7 @@ import type { TiktokenBPE } from 'js-tiktoken/lite';
 import { isPydanticFile, isPydanticPart, pydanticText } from '../../base/parts/part-types.ts';
 import { COMMAND_FORMAT, FILE_TOKENS, FLOOR_FORMAT, INPUT_MEMBERS, PartRole, documentText, referenceText, replaceFiles, type NewMessage } from '../../contexts/index.ts';
 import { Encoding } from './tokens.ts';
-import { RankTable, buildRankTable } from './tokens-table.ts';
+import { type RankTable, buildRankTable } from './tokens-table.ts';
 import type { MessageDraft, PartDraft } from '../messages.ts';
 import type { EncodingName } from './models.ts';
 import { dialectOf } from '../../base/dialects.ts';
@@ -173,7 +173,7 @@ function plainText({ kind, value }: PartDraft): string | null {
 export interface SharedTable {
   readonly encoding: EncodingName;
   readonly pattern: string;
-  readonly buffer: SharedArrayBuffer;
+  readonly ranks: RankTable;
 }
 
 const RANKS: Readonly<Record<EncodingName, () => Promise<{ readonly default: TiktokenBPE }>>> = {
@@ -199,7 +199,7 @@ export class Encodings {
   }
 
   add(table: SharedTable): Encoding {
-    const encoding = this.get(table.encoding) ?? new Encoding(table.pattern, new RankTable(table.buffer), CACHE_ENTRIES);
+    const encoding = this.get(table.encoding) ?? new Encoding(table.pattern, table.ranks, CACHE_ENTRIES);
     this.known.set(table.encoding, { encoding, table });
     return encoding;
   }
@@ -209,8 +209,6 @@ export class Encodings {
     const known = this.get(name);
     if (known !== undefined) return known;
     const { default: ranks } = await RANKS[name]();
-    let buffer = new SharedArrayBuffer(0);
-    buildRankTable(ranks.bpe_ranks, (bytes) => (buffer = new SharedArrayBuffer(bytes)));
-    return this.add({ encoding: name, pattern: ranks.pat_str, buffer });
+    return this.add({ encoding: name, pattern: ranks.pat_str, ranks: buildRankTable(ranks.bpe_ranks) });
   }
 }

@@ -48,18 +48,14 @@ const BY_MODEL: ReadonlyMap<string, EncodingName> = new Map(
 /** Names, and families of names such as `gpt-4o-…`. */
 export const KNOWN_MODELS: readonly string[] = Object.freeze([...PREFIXES.map(([prefix]) => `${prefix}…`), ...BY_MODEL.keys()]);
 
-const KNOWN_MODEL = new RegExp(knownPattern());
+/** No colon in a base: colons separate the fields of a fine-tuned model's name. */
+const BASE_NAME = /^(?:([!-9;-~]+)|ft:([!-9;-~]+)(?::[!-~]*)?)$/;
 
 /** A fine-tuned model (`ft:BASE:…`) is known if its base is. */
 export function isKnownModel(model: string): boolean {
-  return KNOWN_MODEL.test(model);
-}
-
-function knownPattern(): string {
-  const escaped = (name: string): string => name.replaceAll('.', '\\.');
-  // No colon in a base: colons separate the fields of a fine-tuned model's name.
-  const base = [...[...BY_MODEL.keys()].map(escaped), ...PREFIXES.map(([prefix]) => `${escaped(prefix)}[!-9;-~]+`)].join('|');
-  return `^(?:(?:${base})|ft:(?:${base})(?::[!-~]*)?)$`;
+  const [, plain, tuned] = BASE_NAME.exec(model) ?? [];
+  const base = plain ?? tuned ?? '';
+  return BY_MODEL.has(base) || PREFIXES.some(([prefix]) => base.startsWith(prefix) && base !== prefix);
 }
 
 interface Tokenizer {

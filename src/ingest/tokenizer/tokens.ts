@@ -5,8 +5,7 @@
  * Counts are exact for pieces up to SLICE_BYTES. Longer ones (a megabyte of one letter) are cut, which adds a few tokens a cut
  * and keeps the cost O(n log SLICE_BYTES). Texts above STRETCH_UNITS are cut between words.
  */
-import { BYTE_BIAS, HASH_FACTOR } from './tokens-table.ts';
-import type { RankTable } from './tokens-table.ts';
+import { BYTE_BIAS, HASH_FACTOR, rankIn, type RankTable } from './tokens-table.ts';
 
 export const SLICE_BYTES = 16_384;
 /** Most text that the pattern gets at once: on tens of millions of ideographs in a row the engine runs out of stack. */
@@ -30,40 +29,29 @@ export class Encoding {
   readonly #table: RankTable;
   readonly #cacheEntries: number;
   /** Cache in two generations: when the young one is full it becomes the old one, and pieces still in use move back. */
-  #young: Map<string, number>;
-  #old: Map<string, number>;
+  #young = new Map<string, number>();
+  #old = new Map<string, number>();
   /** The present slice. */
-  readonly #bytes: Uint8Array;
-  #length: number;
+  readonly #bytes = new Uint8Array(SLICE_BYTES + 4);
+  #length = 0;
   /** #prefix[i]: hash of bytes[0, i). */
-  readonly #prefix: Int32Array;
+  readonly #prefix = new Int32Array(SLICE_BYTES + 1);
   /** #power[n]: HASH_FACTOR to the n. */
-  readonly #power: Int32Array;
+  readonly #power = new Int32Array(SLICE_BYTES + 1);
   /** By start of a part: its end, the start of the part before, the rank of merging it with the next. */
-  readonly #end: Int32Array;
-  readonly #before: Int32Array;
-  readonly #rank: Int32Array;
-  readonly #heap: Uint32Array;
-  #heapSize: number;
+  readonly #end = new Int32Array(SLICE_BYTES + 1);
+  readonly #before = new Int32Array(SLICE_BYTES + 1);
+  readonly #rank = new Int32Array(SLICE_BYTES + 1);
+  readonly #heap = new Uint32Array(3 * SLICE_BYTES);
+  #heapSize = 0;
 
   /** `pattern` is the encoding's own regular expression source, read with the u flag. */
   constructor(pattern: string, table: RankTable, cacheEntries: number) {
     this.#pattern = new RegExp(pattern, 'uy');
     this.#table = table;
     this.#cacheEntries = cacheEntries;
-    this.#young = new Map();
-    this.#old = new Map();
-    this.#bytes = new Uint8Array(SLICE_BYTES + 4);
-    this.#prefix = new Int32Array(SLICE_BYTES + 1);
-    this.#power = new Int32Array(SLICE_BYTES + 1);
     this.#power[0] = 1;
     for (let i = 1; i <= SLICE_BYTES; i++) this.#power[i] = Math.imul(this.#power[i - 1] as number, HASH_FACTOR);
-    this.#end = new Int32Array(SLICE_BYTES + 1);
-    this.#before = new Int32Array(SLICE_BYTES + 1);
-    this.#rank = new Int32Array(SLICE_BYTES + 1);
-    this.#heap = new Uint32Array(3 * SLICE_BYTES);
-    this.#heapSize = 0;
-    this.#length = 0;
   }
 
   /** Number of tokens of `text`; lone surrogates count as U+FFFD. Never throws. */
@@ -145,7 +133,7 @@ export class Encoding {
   /** Tokens of the piece text[start, end), which #bytes holds. */
   #whole(text: string, start: number, end: number): number {
     const length = this.#length;
-    if (this.#table.rank(this.#bytes, 0, length, this.#prefix[length] as number) !== -1) return 1;
+    if (rankIn(this.#table, this.#bytes, 0, length, this.#prefix[length] as number) !== -1) return 1;
     if (end - start > CACHED_UNITS_MAX) return this.#merge(length);
     const key = text.slice(start, end);
     const young = this.#young.get(key);
@@ -155,13 +143,13 @@ export class Encoding {
       this.#old = this.#young;
       this.#young = new Map();
     }
-    this.#young.set(key.length > SUBSTRING_COPIED_UNITS ? copied(key) : key, tokens);
+    this.#young.set(key.length > SUBSTRING_COPIED_UNITS ? structuredClone(key) : key, tokens);
     return tokens;
   }
 
   #slice(): number {
     const length = this.#length;
-    return this.#table.rank(this.#bytes, 0, length, this.#prefix[length] as number) !== -1 ? 1 : this.#merge(length);
+    return rankIn(this.#table, this.#bytes, 0, length, this.#prefix[length] as number) !== -1 ? 1 : this.#merge(length);
   }
 
   /** Encodes text[start, end) into #bytes, with prefix hashes, up to a full slice; returns the index of the first unit left out. */
@@ -218,7 +206,7 @@ export class Encoding {
   #rankOf(start: number, stop: number): number {
     const prefix = this.#prefix;
     const hash = ((prefix[stop] as number) - Math.imul(prefix[start] as number, this.#power[stop - start] as number)) | 0;
-    const rank = this.#table.rank(this.#bytes, start, stop, hash);
+    const rank = rankIn(this.#table, this.#bytes, start, stop, hash);
     return rank === -1 ? NO_RANK : rank;
   }
 
@@ -327,11 +315,4 @@ function stretchEnd(text: string, start: number): number {
 function isLetter(unit: number): boolean {
   const lower = unit | 0x20;
   return lower >= 0x61 && lower <= 0x7a;
-}
-
-/** A string that shares no memory with `text`. */
-function copied(text: string): string {
-  const units: number[] = [];
-  for (let i = 0; i < text.length; i++) units.push(text.charCodeAt(i));
-  return String.fromCharCode(...units);
 }
