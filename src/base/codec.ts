@@ -3,6 +3,12 @@
  * Decoding is total: a Reader that met malformed bytes is no longer ok, and `row` then answers null.
  */
 
+// Every runtime has these two. src/contexts is compiled without the types of any runtime, to keep it pure.
+declare const TextEncoder: new () => { encode(text: string): Uint8Array };
+declare const TextDecoder: new (label: string, options: object) => { decode(bytes: Uint8Array): string };
+
+const ENCODER = new TextEncoder();
+const DECODER = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const EMPTY = new Uint8Array(0);
 
 /** Ids and keys are no longer. */
@@ -106,7 +112,7 @@ export class Writer {
       const unit = value.charCodeAt(i);
       if (unit >= 0x80) {
         this.#at = this.#start + written;
-        this.bytes(Uint8Array.from(encodeUtf8(value)));
+        this.bytes(encodeUtf8(value));
         return;
       }
       this.#bytes[this.#at++] = unit;
@@ -250,52 +256,24 @@ export function textOf(bytes: Uint8Array): string {
   return readUtf8(bytes, 0, bytes.length) ?? '';
 }
 
-export function encodeUtf8(value: string): number[] {
-  const bytes: number[] = [];
-  for (const character of value) {
-    let point = character.codePointAt(0) ?? 0;
-    if (point >= 0xd800 && point <= 0xdfff) point = 0xfffd;
-    const tail = (shift: number): number => 0x80 | ((point >> shift) & 0x3f);
-    if (point < 0x80) bytes.push(point);
-    else if (point < 0x800) bytes.push(0xc0 | (point >> 6), tail(0));
-    else if (point < 0x10000) bytes.push(0xe0 | (point >> 12), tail(6), tail(0));
-    else bytes.push(0xf0 | (point >> 18), tail(12), tail(6), tail(0));
-  }
-  return bytes;
+export function encodeUtf8(value: string): Uint8Array {
+  return ENCODER.encode(value);
 }
 
 /** Strict UTF-8 (no overlong forms, no surrogates); null when malformed. */
 export function readUtf8(bytes: Uint8Array, start: number, end: number): string | null {
   if (end - start <= NAME_BYTES_MAX) {
-    // In one piece: a string that grew by characters is a tree, which every use as a key must flatten first.
+    // Faster than the decoder for a short text of ASCII.
     const units = new Array<number>(end - start);
     let bits = 0;
     for (let i = 0; i < units.length; i++) bits |= units[i] = bytes[start + i] ?? 0;
     if (bits < 0x80) return String.fromCharCode.apply(null, units);
   }
-  let text = '';
-  let at = start;
-  while (at < end) {
-    const lead = bytes[at] ?? 0;
-    if (lead < 0x80) {
-      text += String.fromCharCode(lead);
-      at++;
-      continue;
-    }
-    const size = lead >= 0xf0 ? 4 : lead >= 0xe0 ? 3 : 2;
-    if (lead < 0xc2 || lead > 0xf4 || at + size > end) return null;
-    let point = size === 2 ? lead & 0x1f : size === 3 ? lead & 0x0f : lead & 0x07;
-    for (let i = 1; i < size; i++) {
-      const next = bytes[at + i] ?? 0;
-      if ((next & 0xc0) !== 0x80) return null;
-      point = (point << 6) | (next & 0x3f);
-    }
-    const overlong = (size === 3 && point < 0x800) || (size === 4 && point < 0x10000);
-    if (overlong || point > 0x10ffff || (point >= 0xd800 && point <= 0xdfff)) return null;
-    text += String.fromCodePoint(point);
-    at += size;
+  try {
+    return DECODER.decode(bytes.subarray(start, end));
+  } catch {
+    return null;
   }
-  return text;
 }
 
 /** True when both hold the same bytes. */
@@ -442,8 +420,8 @@ const ROW_BYTES = 160;
 
 export interface RowCodec<T> {
   encode(value: T): Uint8Array;
-  /** null for bytes that are no such row. */
-  decode(bytes: Uint8Array): T | null;
+  /** null for a row that is missing, and for bytes that are no such row. */
+  decode(bytes: Uint8Array | undefined): T | null;
 }
 
 /** A stored row: its format, then the value. */
@@ -456,6 +434,7 @@ export function row<T>(codec: Codec<T>): RowCodec<T> {
       return writer.done();
     },
     decode(bytes) {
+      if (bytes === undefined) return null;
       const reader = new Reader(bytes);
       if (reader.byte() !== FORMAT) return null;
       const value = codec.read(reader);

@@ -40,6 +40,7 @@ export class Opening {
 export function mayOpen(seq: number, { rows, context, view }: WindowRead): boolean {
   if (seq <= view.leadingSeq + 1) return true;
   const { replacementVersion: version } = view.window;
-  const stored = version === 0 ? undefined : rows.get('compaction', context, version);
-  return stored !== undefined && decodeCompaction(stored)?.toSeq === seq - 1;
+  return (
+    version > 0 && decodeCompaction(rows.get('compaction', context, version))?.toSeq === seq - 1
+  );
 }

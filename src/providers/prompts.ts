@@ -82,8 +82,9 @@ export class Prompts {
   }
 
   #former(seq: number, number: number): MessageRow | null {
-    const value = this.read.rows.get('former', this.read.context, formerKey(seq, number));
-    return value === undefined ? null : decodeMessageRow(value);
+    return decodeMessageRow(
+      this.read.rows.get('former', this.read.context, formerKey(seq, number)),
+    );
   }
 
   /** Null if no window of this context was the request. */

@@ -1,5 +1,5 @@
 /** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
-import type { ContextStatus, CostsQuery, ForkQuery } from '../contexts/index.ts';
+import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage } from '../contexts/index.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
 import type { PieceQuery } from './summary-piece.ts';
 
@@ -13,9 +13,7 @@ export interface ReadAnswer extends Pick<ReadResult, 'mayHaveAttachments'> {
   readonly appliedIndex: number | null;
 }
 
-export interface WindowSelection {
-  readonly budgetTokens: number | null;
-  readonly full: boolean;
+export interface WindowSelection extends ProjectionQuery {
   /** Refuse with `conflict` unless the context is at this version. */
   readonly ifVersion: number | null;
   /** Null: the present version. */
@@ -41,13 +39,9 @@ export interface WindowQuery extends WindowSelection {
   readonly ifNoneMatch: string | null;
 }
 
-export interface ExplainQuery extends WindowSelection {
+export interface ExplainQuery extends WindowSelection, ExplainedPage {
   /** Also lists the parts that this format leaves out. */
   readonly provider?: Provider | null;
-  readonly fromSeq: number;
-  readonly limit: number;
-  /** Messages that are not shown as runs; then fromSeq is 1, and limit has no effect. */
-  readonly fold?: boolean;
 }
 
 export interface CompactionsQuery {

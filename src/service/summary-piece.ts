@@ -129,8 +129,7 @@ function isFile(value: unknown): boolean {
 /** The summary so far. Before the first, that is a client's replacement without its system prompt. */
 function earlierRows({ rows, context, header }: Summarised): MessageRow[] {
   const { window, version, updatedAt: stampMs } = header;
-  const waiting = header.summary?.next && rows.get('summary', context, '');
-  const message = waiting && NEXT_SUMMARY_ROW.decode(waiting);
+  const message = header.summary?.next && NEXT_SUMMARY_ROW.decode(rows.get('summary', context, ''));
   const stored = { version, stampMs, links: [], windowTokens: 0, windowCount: 0 };
   if (message) return [messageRow(encodeMessageRow(message, stored))];
   const rowAt = (key: number) => messageRow(storedRow(rows, context, 'replacement', key));

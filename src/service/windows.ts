@@ -1,5 +1,5 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type Sum, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../base/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
@@ -174,12 +174,12 @@ function explanationJson({ version, configRevision, messages, leftOut, nextSeq, 
       fixed_tokens: sums.fixedTokens,
       trigger_tokens: sums.triggerTokens,
       target_tokens: sums.targetTokens,
-      stored: sumJson(sums.stored),
-      left_out: sumJson(sums.leftOut),
-      replacement: sumJson(sums.replacement),
-      pinned: sumJson(sums.pinned),
-      rest: sumJson(sums.rest),
-      sum: sumJson(sums.sum),
+      stored: sums.stored,
+      left_out: sums.leftOut,
+      replacement: sums.replacement,
+      pinned: sums.pinned,
+      rest: sums.rest,
+      sum: sums.sum,
       used_tokens: sums.used,
     },
   };
@@ -202,10 +202,6 @@ function explainedJson({ seq, version, state, rule, atVersion, tokensCounted, to
 
 function leftOutJson({ fromSeq, toSeq, messages, state, rule, atVersion }: LeftOut): object {
   return { from_seq: fromSeq, to_seq: toSeq, messages, state, rule, at_version: atVersion };
-}
-
-function sumJson({ messages, tokens }: Sum): object {
-  return { messages, tokens };
 }
 
 function cutJson(cut: CutRecord): object {

@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, put, reasoning, result, system, text, textOf, tool, user } from '../support/contexts-fixture.ts';
+import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, projected, put, reasoning, result, system, text, textOf, tool, user } from '../support/contexts-fixture.ts';
 import { Log, checkWindow, current, edit, edits, patch, rewind, runRestoring, withId } from './models/edits.ts';
 import { conversations, converse } from './models/conversation.ts';
 import { CachingRows, answered, explainedBothWays } from './models/windows.ts';
-import { decodeMessageRow, projectView, rowLinks, windowAt, windowNow, type NewMessage } from '../../src/contexts/index.ts';
+import { decodeMessageRow, rowLinks, windowAt, windowNow, type NewMessage } from '../../src/contexts/index.ts';
 import { versionOfSeq } from '../../src/contexts/records/window-history.ts';
 
 const encoder = new TextEncoder();
@@ -40,7 +40,7 @@ describe('generated edits', () => {
           const view = windowAt(rows, 'c', version);
           assert.ok(view !== null && !('code' in view), `version ${version} has no window`);
           assert.deepEqual(view.window, then.window, `the stored window at ${version}`);
-          for (const [i, query] of queries.entries()) assert.deepEqual(answered(projectView(rows, 'c', view, query)), then.answers[i], `version ${version}, query ${i}`);
+          for (const [i, query] of queries.entries()) assert.deepEqual(answered(projected(rows, 'c', view, query)), then.answers[i], `version ${version}, query ${i}`);
           if (version === rows.head.version) explainedBothWays(rows, view, { budgetTokens: budget, full: false });
         }
       }),

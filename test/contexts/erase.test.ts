@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { projectView, windowAt, type Command, type NewMessage } from '../../src/contexts/index.ts';
+import { windowAt, type Command, type NewMessage } from '../../src/contexts/index.ts';
 import { replyError } from '../../src/service/reply-errors.ts';
-import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, result, system, text, textOf, tool, user, type Part } from '../support/contexts-fixture.ts';
+import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, result, system, text, textOf, tool, user, type Part, projected } from '../support/contexts-fixture.ts';
 import { checkSums, erase, fork } from './models/edits.ts';
 
 const bytes = (value: string): Uint8Array => new TextEncoder().encode(value);
@@ -186,6 +186,6 @@ describe('erased messages', () => {
 function shown(rows: MemoryRows, version: number): string | null {
   const view = windowAt(rows, 'c', version);
   if (view === null || 'code' in view) return null;
-  const projection = projectView(rows, 'c', view, { budgetTokens: null, full: true });
+  const projection = projected(rows, 'c', view, { budgetTokens: null, full: true });
   return projection.missing > 0 ? null : projection.elements.map(({ source, row }) => `${source === 'replacement' ? 'r0' : ''}${textOf(row.bytes, row.partsStart, row.partsEnd)}`).join(' ');
 }

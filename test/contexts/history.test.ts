@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { append, assistant, call, compact, created, explained, MemoryRows, message, policy, put, reasoning, system, text, TOMBSTONE, tool, user } from '../support/contexts-fixture.ts';
+import { append, assistant, call, compact, created, explained, MemoryRows, message, policy, put, reasoning, system, text, TOMBSTONE, tool, user, projected } from '../support/contexts-fixture.ts';
 import { checkHistory, commands } from './models/windows.ts';
-import { explain, listCuts, projectView, windowAt, type Explanation } from '../../src/contexts/index.ts';
+import { explain, listCuts, windowAt, type Explanation } from '../../src/contexts/index.ts';
 
 /** seq:state:rule@version, as shown/counted. */
 function lines(of: Explanation): string[] {
@@ -21,7 +21,7 @@ describe('at_version', () => {
   const at = (rows: MemoryRows, version: number) => {
     const view = windowAt(rows, 'c', version);
     assert.ok(view !== null && !('code' in view));
-    return projectView(rows, 'c', view, { budgetTokens: null, full: true });
+    return projected(rows, 'c', view, { budgetTokens: null, full: true });
   };
   const seqs = (rows: MemoryRows, version: number): string =>
     at(rows, version)

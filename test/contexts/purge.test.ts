@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, type Command, type RowRef } from '../../src/contexts/index.ts';
+import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, type Command, type CommandOf } from '../../src/contexts/index.ts';
 import { append, call, codeOf, compact, created, MemoryRows, message, policy, put, system, text, textOf, TOMBSTONE, tool, usage, user } from '../support/contexts-fixture.ts';
 import { commands } from './models/windows.ts';
 
@@ -18,7 +18,7 @@ function rowsLeft(rows: MemoryRows): string[] {
 /** Names the rows there are, as the leader does, a step at a time. */
 function erase(rows: MemoryRows): void {
   for (;;) {
-    const found: RowRef[] = [];
+    const found: CommandOf<'purge_step'>['rows'][number][] = [];
     for (const name of rows.stored.keys()) {
       const [table, context, ...key] = name.split('|');
       const known = ERASED_TABLES.find((candidate) => candidate === table);

@@ -5,12 +5,20 @@ import fc from 'fast-check';
 import * as today from '../../src/contexts/index.ts';
 import { checkOutRelease } from '../support/released.ts';
 import { anyEdit } from './models/edits.ts';
-import { append, MemoryRows, policy, put, user } from '../support/contexts-fixture.ts';
+import {
+  append,
+  MemoryRows,
+  policy,
+  put,
+  user,
+  projected,
+  type Projection,
+} from '../support/contexts-fixture.ts';
 import { anyUsage, commands } from './models/windows.ts';
 
 const STAMP_MS = 1_700_000_000_000;
 
-function shown({ elements, ...rest }: today.Projection): unknown {
+function shown({ elements, ...rest }: Projection): unknown {
   const parts = elements.map(({ seq, kept, shrunk, tokens }) => ({ seq, kept, shrunk, tokens }));
   return { ...rest, parts };
 }
@@ -29,14 +37,14 @@ it('applies and shows commands of format 4 as the release does', async () => {
       const outcome = rows.run(command, STAMP_MS);
       assert.deepEqual([outcome.reply, outcome.writes], [reply, writes]);
       const view = released.windowNow(rows, 'c') ?? assert.fail();
-      windows.set(view.version, shown(released.projectView(rows, 'c', view, query)));
+      windows.set(view.version, shown(released.projectView(rows, 'c', view, query) as Projection));
     }
     rows.format = today.FLOOR_FORMAT;
     rows.run(append([user()]));
     for (const [version, window] of windows) {
       const view = today.windowAt(rows, 'c', version);
       assert.ok(view !== null && !('code' in view));
-      assert.deepEqual(shown(today.projectView(rows, 'c', view, query)), window);
+      assert.deepEqual(shown(projected(rows, 'c', view, query)), window);
     }
   });
   fc.assert(property, { numRuns: 100 });

@@ -3,7 +3,7 @@ import './seed.ts';
 import assert from 'node:assert/strict';
 import { partType } from '../../src/base/parts/part-types.ts';
 import { classifyPart } from '../../src/base/parts/tool-parts.ts';
-import { COMMAND_FORMAT, RoleKind, apply, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, isVisible, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Projection, type Reply, type RowKey, type Rows, type Table } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, RoleKind, apply, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, isVisible, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Reply, type RowKey, type Rows, type Table, usedTokens, needsCompaction, type WindowView, type ProjectionQuery } from '../../src/contexts/index.ts';
 import { withRules } from '../../src/contexts/records/context-record.ts';
 
 const encoder = new TextEncoder();
@@ -66,7 +66,7 @@ export class MemoryRows implements Rows {
   }
 
   window(budgetTokens: number | null = null, full = false): Projection {
-    const window = projectView(this, 'c', windowNow(this, 'c') ?? assert.fail('there is no context c'), { budgetTokens, full });
+    const window = projected(this, 'c', windowNow(this, 'c') ?? assert.fail('there is no context c'), { budgetTokens, full });
     this.windows++;
     return window;
   }
@@ -86,7 +86,7 @@ export function created(settings: Partial<ContextConfig> = {}, ...appends: (read
 }
 
 /** Messages of a window: seqs, replacement messages as r0, r1 …; stripped ones with the kept part indices. */
-export function namesOf({ elements }: Projection): string {
+export function namesOf({ elements }: Pick<Projection, 'elements'>): string {
   const name = (e: Projection['elements'][number]): string => (e.source === 'message' ? `${e.seq}` : `r${e.position}`);
   return elements.map((e) => (e.kept === null ? name(e) : `${name(e)}[${e.kept.join(' ')}]`)).join(',');
 }
@@ -174,3 +174,22 @@ export function textOf(bytes: Uint8Array, start = 0, end = bytes.length): string
 export function codeOf(reply: Reply): string {
   return reply.ok ? 'ok' : reply.code;
 }
+
+/** A window with the figures that an answer derives from its view. */
+export function projected(rows: Rows, context: string, view: WindowView, query: ProjectionQuery) {
+  const { version, window, settings } = view;
+  const projection = projectView(rows, context, view, query);
+  const used = usedTokens(projection.countedTokens, settings);
+  return {
+    ...projection,
+    version,
+    configRevision: settings.revision,
+    usedTokens: used,
+    needsCompaction: needsCompaction(settings, window.tokens, settings),
+    tokenBudget: settings.tokenBudget,
+    overBudget: used > (query.budgetTokens ?? settings.tokenBudget),
+    stableSinceVersion: window.stableSinceVersion,
+  };
+}
+
+export type Projection = ReturnType<typeof projected>;

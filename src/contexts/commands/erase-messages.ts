@@ -37,17 +37,14 @@ const ERASURE = record({
   sinceVersion: UINT,
 });
 export interface ErasedRange extends ValueOf<typeof ERASURE> {}
-const { encode, decode } = row(list(ERASURE));
-export const decodeErasures = decode;
-export const encodeErasures = encode;
+export const { encode: encodeErasures, decode: decodeErasures } = row(list(ERASURE));
 
 /** Erasures of one context that are under way; further ones are refused. */
 export const ERASURES_MAX = 1000;
 
 /** The context's erasures that are under way. */
 export function erasuresOf(rows: Rows, context: string): readonly ErasedRange[] {
-  const value = rows.get('purging', context, '');
-  return value === undefined ? [] : (decode(value) ?? []);
+  return decodeErasures(rows.get('purging', context, '')) ?? [];
 }
 
 /** Whether another erasure can be listed. */
@@ -64,7 +61,7 @@ export function eraseRange({ rows, context, header }: Target, { fromSeq, endSeq 
   const drafts = discardDrafts(rows, context, { withOpen: erasure.sinceVersion === 0 });
   return {
     header: { ...header, erasing: true, erasedVersion: version },
-    writes: [{ table: 'purging', context, key: '', value: encode([...erasuresOf(rows, context), erasure]) }, ...drafts.writes],
+    writes: [{ table: 'purging', context, key: '', value: encodeErasures([...erasuresOf(rows, context), erasure]) }, ...drafts.writes],
     events: [...drafts.events, { type: 'erasing', context, version }],
   };
 }
@@ -155,7 +152,7 @@ function namedRow(rows: Rows, { context, table, key, header, value: given, isRem
 
 /** `erased`: the listed erasures. */
 function attachmentRow(row: Uint8Array, { header, value: erased, isRemoved }: RowInput): Uint8Array | null | undefined {
-  const erasures = decode(erased) ?? [];
+  const erasures = decodeErasures(erased) ?? [];
   return withoutErased(row, {
     message: (seq) => isRemoved(seq) && erasures.some(({ fromSeq, endSeq }) => seq >= fromSeq && seq < endSeq),
     replacement: (made) => made !== header.window.replacementVersion && erasures.some(({ sinceVersion, version }) => made >= sinceVersion && made < version),
@@ -165,7 +162,7 @@ function attachmentRow(row: Uint8Array, { header, value: erased, isRemoved }: Ro
 /** No replica's files hold the content of the erasures up to `version`. */
 export function eraseDone(rows: Rows, header: ContextHeader, { context, version }: CommandOf<'erase_done'>): Outcome {
   const left = erasuresOf(rows, context).filter((erasure) => erasure.version > version);
-  const write: Write = left.length === 0 ? listing('purging', context, false) : { table: 'purging', context, key: '', value: encode(left) };
+  const write: Write = left.length === 0 ? listing('purging', context, false) : { table: 'purging', context, key: '', value: encodeErasures(left) };
   return { ...answer({ ok: true, type: 'erase_done' }), writes: [write], header: { ...header, erasing: left.length > 0 } };
 }
 

@@ -11,7 +11,7 @@ import type { MessageRow } from '../records/message.ts';
 import type { Reply } from '../records/outcome.ts';
 import { messageAt, Removals } from '../records/past-messages.ts';
 import { lastCompaction } from '../window/refill.ts';
-import { countOf, gaps, holds, within, withRange } from '../../base/seq-ranges.ts';
+import { countOf, gaps, holds, within, withRange, firstOf, minus } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows } from '../records/tables.ts';
 import type { WindowRead } from '../window/window-changes.ts';
@@ -68,7 +68,7 @@ export function copyCommand(source: ForkSource, query: ForkQuery, mark = ({ row 
   const messages: Uint8Array[] = [];
   let bytes = 0;
   let windowsOf: ReturnType<typeof windowsOfCopy> | undefined;
-  const left = within(current, seqAt(current, fromSeq) || seq + 1, seq + 1);
+  const left = minus(current, firstOf(current, fromSeq - 1));
   for (let i = 0; i < left.length; i += 2) {
     for (let at = left[i] ?? 0; at < (left[i + 1] ?? 0); at++) {
       const windows: CopiedMessage['windows'] = () => (windowsOf ??= windowsOfCopy(source, { seq, current, version }))(fromSeq + messages.length);
@@ -187,16 +187,4 @@ function renumbered(window: WindowState, current: SeqRanges, lastSeq: number): W
 /** Number of seqs in the ranges up to `seq`. */
 function rankOf(ranges: SeqRanges, seq: number): number {
   return countOf(within(ranges, 1, seq + 1));
-}
-
-/** The seq at `rank`, from 1; 0 if there are not so many. */
-function seqAt(ranges: SeqRanges, rank: number): number {
-  let left = rank - 1;
-  for (let i = 0; i < ranges.length; i += 2) {
-    const from = ranges[i] ?? 0;
-    const length = (ranges[i + 1] ?? 0) - from;
-    if (left < length) return from + left;
-    left -= length;
-  }
-  return 0;
 }

@@ -12,7 +12,7 @@ import { decodeMessageRow, encodeMessageRow, messageOf, replacementKey } from '.
 import type { MessageRow } from '../records/message.ts';
 import { indexWrites } from '../records/metadata-index.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
-import type { Outcome } from '../records/outcome.ts';
+import type { Outcome, Target } from '../records/outcome.ts';
 import { configWrites } from './put.ts';
 import { nextWrite, showNext, withoutNext } from './summarise.ts';
 import { countOf } from '../../base/seq-ranges.ts';
@@ -50,7 +50,7 @@ export function copy(rows: Rows, { stampMs, format }: Pick<CopyTarget, 'stampMs'
   for (const message of messages) copying.add(message);
   const next = copying.done(isLast);
   if (!isLast) return { ...copied(next), writes, header: next };
-  const config = decodeConfig(withWrites(rows, writes).get('config', context, '') ?? new Uint8Array());
+  const config = decodeConfig(withWrites(rows, writes).get('config', context, ''));
   if (config === null) return refuse('invalid_command');
   if (config.ttlSeconds === 0) writes.push(listing('expiring', context, false));
   // If the source needed compaction, so does the copy.
@@ -83,13 +83,9 @@ function planWrites({ context, format }: Pick<CopyTarget, 'context' | 'format'>,
   return writes;
 }
 
-interface CopyTarget {
-  readonly context: string;
-  readonly header: ContextHeader;
+interface CopyTarget extends Omit<Target, 'rows' | 'config'> {
   /** Gets the rows of the copy. */
   readonly writes: Write[];
-  readonly stampMs: number;
-  readonly format: number;
 }
 
 /** A fork while one command adds messages. */

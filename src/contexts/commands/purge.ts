@@ -9,7 +9,7 @@ import type { ContextConfig, ContextHeader } from '../records/context-record.ts'
 import { isDrafting } from '../records/draft-rows.ts';
 import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
 import { answer, refuse } from '../records/outcome.ts';
-import type { Outcome, Reply } from '../records/outcome.ts';
+import type { Outcome, Reply, Target } from '../records/outcome.ts';
 import { listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
 
@@ -19,10 +19,7 @@ export const PURGE_STEP_ROWS_MAX = 1000;
 const COPYING_MS_MAX = 3_600_000;
 
 /** Stamp and format of a command. */
-export interface Proposal {
-  readonly stampMs: number;
-  readonly format: number;
-}
+export type Proposal = Pick<Target, 'stampMs' | 'format'>;
 
 export function purge(rows: Rows, context: string, header: ContextHeader, proposal: Proposal): Outcome {
   if (header.status === 'purged') return answer({ ok: true, type: 'purge', complete: rows.get('purging', context, '') === undefined });
@@ -58,8 +55,7 @@ export function purgeDone(context: string, { forkedFrom }: ContextHeader): Outco
 
 /** Also of an unfinished fork or restore, whose settings `rows.config` hides. */
 export function indexedMetadata(rows: Rows, context: string): Uint8Array | null {
-  const row = rows.get('config', context, '');
-  return row === undefined ? null : (decodeConfig(row)?.metadataText ?? null);
+  return decodeConfig(rows.get('config', context, ''))?.metadataText ?? null;
 }
 
 function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Reply): Outcome {

@@ -92,8 +92,8 @@ export function showNext(
   writes: Write[],
 ): WindowState {
   const end = header.summary?.next?.end;
-  const stored = end && withWrites(rows, writes).get('summary', context, '');
-  const message = stored && NEXT_SUMMARY_ROW.decode(stored);
+  const message =
+    end && NEXT_SUMMARY_ROW.decode(withWrites(rows, writes).get('summary', context, ''));
   if (!end || !message) return window;
   const sums = { links: [], windowTokens: 0, windowCount: 0 };
   const value = encodeMessageRow(message, { version, stampMs, ...sums });

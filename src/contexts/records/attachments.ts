@@ -15,6 +15,7 @@ import { REPLACEMENT_SPAN } from './message.ts';
 import { answer, refuse } from './outcome.ts';
 import type { Outcome } from './outcome.ts';
 import type { Rows, Write } from './tables.ts';
+import type { Span } from '../../base/json.ts';
 
 /** Content in one command. A multiple of 3, so that pieces have a base64 of their own. */
 export const PIECE_BYTES = 384 * 1024;
@@ -58,8 +59,7 @@ export function storedAttachments(rows: Pick<Rows, 'get'>, context: string, shas
 }
 
 export function readAttachment(rows: Pick<Rows, 'get'>, context: string, sha: string): Attachment | null {
-  const value = sha === '' ? undefined : rows.get('attachment', context, sha);
-  return value === undefined ? null : decode(value);
+  return sha === '' ? null : decode(rows.get('attachment', context, sha));
 }
 
 export function pieceKey(sha: string, piece: number): string {
@@ -115,8 +115,7 @@ function addWaiting(rows: Rows, context: string, sha: string, stampMs: number): 
 type Waiting = readonly { readonly sha: string; readonly stampMs: number }[];
 
 function waitingOf(rows: Pick<Rows, 'get'>, context: string): Waiting {
-  const value = rows.get('attachment', context, '');
-  return (value === undefined ? null : WAITING.decode(value)) ?? [];
+  return WAITING.decode(rows.get('attachment', context, '')) ?? [];
 }
 
 function waitingWrite(context: string, waiting: Waiting): Write {
@@ -196,10 +195,7 @@ export function mediaTypeOf(base64: string): string {
   return SIGNATURES.find(([start]) => base64.startsWith(start))?.[1] ?? '';
 }
 
-export interface Reference {
-  /** Position in the text. */
-  readonly start: number;
-  readonly end: number;
+export interface Reference extends Span {
   readonly sha: string;
 }
 

@@ -59,9 +59,6 @@ const BASE_PLAN = record({
 const FORK_PLAN = withOptional(withOptional(withOptional(BASE_PLAN, 'rules', RULES), 'importedSeq', UINT, 1), 'summary', nullable(record({ end: POSITION, message: NEW_MESSAGE })), 2);
 export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}
 
-const ROW_REF = record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY });
-export interface RowRef extends ValueOf<typeof ROW_REF> {}
-
 const BASE_APPEND = record({
   messages: NEW_MESSAGES,
   /** -1: unconditional. From format 5, 0 without `mustExist` only creates. */
@@ -119,7 +116,7 @@ const COMMANDS = {
   /** Erases a fork that is not complete; leaves any other context as it is. */
   cancel_copy: record({}),
   /** Deletes rows of a purged context that the proposer has found; at most PURGE_STEP_ROWS_MAX. */
-  purge_step: record({ rows: list(ROW_REF) }),
+  purge_step: record({ rows: list(record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY })) }),
   /** No row of the context is left on any replica. */
   purge_done: record({}),
   /** Purges the context if its ttl has passed since its last write. */

@@ -56,18 +56,15 @@ export function isDraftId(id: string): boolean {
 
 /** Ids of the context's drafts, in the order of opening and of ending. */
 export function listDrafts(rows: Pick<Rows, 'get'>, context: string): Drafts {
-  const value = rows.get('draft', context, '');
-  return (value === undefined ? null : decodeDrafts(value)) ?? { open: [], ended: [] };
+  return decodeDrafts(rows.get('draft', context, '')) ?? { open: [], ended: [] };
 }
 
 export function readDraft(rows: Pick<Rows, 'get'>, context: string, id: string): Draft | null {
-  const value = id === '' ? undefined : rows.get('draft', context, id);
-  return value === undefined ? null : decodeDraft(value);
+  return id === '' ? null : decodeDraft(rows.get('draft', context, id));
 }
 
 export function readDraftChunks(rows: Pick<Rows, 'get'>, context: string, id: string, rowNumber: number): DraftChunks | null {
-  const value = rows.get('draftChunk', context, `${id}/${rowNumber}`);
-  return value === undefined ? null : decodeChunks(value);
+  return decodeChunks(rows.get('draftChunk', context, `${id}/${rowNumber}`));
 }
 
 /** Whether a chunk row belongs to no draft: those were discarded. */

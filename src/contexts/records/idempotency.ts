@@ -26,8 +26,7 @@ const KEYED_ANSWER = record({
 });
 export interface KeyedAnswer extends ValueOf<typeof KEYED_ANSWER> {}
 export const { encode: encodeKeyed, decode: decodeKeyed } = row(KEYED_ANSWER);
-const RING_ENTRY = record({ stampMs: UINT, key: STRING });
-const { encode: encodeRing, decode: decodeRing } = row(RING_ENTRY);
+const { encode: encodeRing, decode: decodeRing } = row(record({ stampMs: UINT, key: STRING }));
 
 /** The first answer under this key, if it has not expired. */
 export function findAnswer(target: Target, key: string): KeyedAnswer | null {
@@ -39,16 +38,16 @@ export function findAnswer(target: Target, key: string): KeyedAnswer | null {
 
 /** Writes the answer under its key and deletes a few expired ones; returns the new bounds of the ring. */
 export function rememberAnswer(target: Target, key: string, given: Omit<KeyedAnswer, 'position' | 'stampMs'>, writes: Write[]): { keyedNewest: number; keyedOldest: number } {
-  const { context, stampMs, header } = target;
+  const { rows, context, stampMs, header } = target;
   const position = header.keyedNewest + 1;
   writes.push({ table: 'keyed', context, key, value: encodeKeyed({ ...given, position, stampMs }) });
   writes.push({ table: 'keyedRing', context, key: position, value: encodeRing({ stampMs, key }) });
   let oldest = header.keyedOldest;
   for (let i = 0; i < EXPIRED_PER_WRITE && oldest < position; i++, oldest++) {
-    const entry = ringEntry(target, oldest);
-    if (entry !== undefined && !isExpired(target, { position: oldest, stampMs: entry.stampMs }, position)) break;
+    const entry = decodeRing(rows.get('keyedRing', context, oldest));
+    if (entry !== null && !isExpired(target, { position: oldest, stampMs: entry.stampMs }, position)) break;
     writes.push({ table: 'keyedRing', context, key: oldest, value: null });
-    if (entry === undefined || entry.key === key) continue;
+    if (entry === null || entry.key === key) continue;
     // A key that was used again since has a newer position, and its answer stays.
     const newest = storedAnswer(target, entry.key)?.position;
     if (newest === oldest) writes.push({ table: 'keyed', context, key: entry.key, value: null });
@@ -60,12 +59,6 @@ function isExpired({ stampMs }: Target, entry: { readonly position: number; read
   return newest - entry.position >= KEYED_MAX || stampMs - entry.stampMs > KEYED_AGE_MS_MAX;
 }
 
-function ringEntry({ rows, context }: Target, position: number): ValueOf<typeof RING_ENTRY> | undefined {
-  const value = rows.get('keyedRing', context, position);
-  return value === undefined ? undefined : (decodeRing(value) ?? undefined);
-}
-
 function storedAnswer({ rows, context }: Target, key: string): KeyedAnswer | null {
-  const value = rows.get('keyed', context, key);
-  return value === undefined ? null : decodeKeyed(value);
+  return decodeKeyed(rows.get('keyed', context, key));
 }

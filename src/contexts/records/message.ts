@@ -310,9 +310,9 @@ function beginsTurn(roleKind: RoleKind, parts: readonly PartInfo[]): boolean {
   return roleKind === RoleKind.user && (parts.length === 0 || parts.some(({ role }) => role !== PartRole.result));
 }
 
-/** null for bytes that are no message row. */
-export function decodeMessageRow(bytes: Uint8Array): MessageRow | null {
-  return decode(bytes, true);
+/** null for a row that is missing, and for bytes that are no message row. */
+export function decodeMessageRow(bytes: Uint8Array | undefined): MessageRow | null {
+  return bytes === undefined ? null : decode(bytes, true);
 }
 
 /** Decodes a row that was cut off before its texts, at `roleStart`. The offsets of the texts are those in the whole row. */

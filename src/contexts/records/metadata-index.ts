@@ -3,10 +3,11 @@
  * top-level field with its value. Only changed settings and purges write here: an append pays nothing.
  * Each tenant has terms of its own, and one that all its contexts have.
  */
-import { list, nullable, readUtf8, record, row, STRING, UINT } from '../../base/codec.ts';
+import { list, nullable, record, row, STRING, UINT, textOf } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import type { Rows, Write } from './tables.ts';
 import { storedId, tenantOf, tenantTerm } from './tenants.ts';
+import { parseOr } from '../../base/json.ts';
 
 /** Fields of one context that are indexed, the first ones, so that no entry takes long to apply. */
 export const TERMS_MAX = 64;
@@ -88,13 +89,9 @@ export function indexedFields(metadata: Uint8Array | null): ReadonlyMap<string, 
 function fieldsOf(metadata: Uint8Array | null): [string, unknown][] {
   // `{}`
   if (metadata === null || metadata.length <= 2) return [];
-  try {
-    const value: unknown = JSON.parse(readUtf8(metadata, 0, metadata.length) ?? 'null');
-    return typeof value === 'object' && value !== null ? Object.entries(value) : [];
-  } catch {
-    // The edge lets nothing else pass, but no command may break a replica.
-    return [];
-  }
+  // The edge lets only objects pass, but no command may break a replica.
+  const value = parseOr(textOf(metadata), null);
+  return typeof value === 'object' && value !== null ? Object.entries(value) : [];
 }
 
 function addition(rows: Rows, term: string, context: string): Write[] {
@@ -113,8 +110,7 @@ function removal(rows: Rows, term: string, context: string): Write[] {
 }
 
 function termRow(rows: Rows, term: string): TermRow | null {
-  const bytes = rows.get('metadata', term, '');
-  return bytes === undefined ? null : decodeTerm(bytes);
+  return decodeTerm(rows.get('metadata', term, ''));
 }
 
 function termWrite(term: string, next: TermRow): Write {

@@ -127,8 +127,8 @@ export class CostRows {
 
   /** Tokens of the stored call with this id; undefined if there is none. */
   tokensOf(id: string): number | undefined {
-    const value = id === '' ? undefined : this.#rows.get('callId', this.#context, id);
-    const found = value === undefined ? null : CALL_ID_ROW.decode(value);
+    const found =
+      id === '' ? null : CALL_ID_ROW.decode(this.#rows.get('callId', this.#context, id));
     return found !== null && found.key >= this.first ? found.tokens : undefined;
   }
 
@@ -138,7 +138,7 @@ export class CostRows {
     return known ?? revisionAt(this.#rows, this.#context, usage.version)?.model ?? '';
   }
 
-  #get(key: number): Uint8Array {
-    return this.#rows.get('cost', this.#context, key) ?? new Uint8Array();
+  #get(key: number): Uint8Array | undefined {
+    return this.#rows.get('cost', this.#context, key);
   }
 }

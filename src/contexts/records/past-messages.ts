@@ -104,8 +104,7 @@ export class Removals {
   #block(number: number): readonly Removed[] {
     let block = this.#blocks.get(number);
     if (block === undefined) {
-      const value = this.#hasAny ? this.#rows.get('removal', this.#context, number) : undefined;
-      block = value === undefined ? NONE : (decodeBlock(value) ?? NONE);
+      block = (this.#hasAny ? decodeBlock(this.#rows.get('removal', this.#context, number)) : null) ?? NONE;
       this.#blocks.set(number, block);
     }
     return block;
@@ -120,13 +119,9 @@ export function isNewest(rows: Rows, context: string, seq: number, { edit }: Pic
 
 /** The message as it was at `version`; null if storage does not have it. */
 export function messageAt(rows: Pick<Rows, 'get'>, context: string, seq: number, version: number): MessageRow | null {
-  const value = rows.get('message', context, seq);
-  const present = value === undefined ? null : decodeMessageRow(value);
+  const present = decodeMessageRow(rows.get('message', context, seq));
   if (present?.edit === undefined || present.edit.version <= version) return present;
-  const former = (number: number): MessageRow | null => {
-    const before = rows.get('former', context, formerKey(seq, number));
-    return before === undefined ? null : decodeMessageRow(before);
-  };
+  const former = (number: number): MessageRow | null => decodeMessageRow(rows.get('former', context, formerKey(seq, number)));
   return former(firstWhere(1, present.edit.count, (number) => (former(number)?.edit?.version ?? 0) > version) - 1);
 }
 
@@ -135,8 +130,7 @@ export function* formerMessages(rows: Pick<Rows, 'get'>, context: string, seq: n
   let next = messageAt(rows, context, seq, before - 1);
   while (next?.edit !== undefined) {
     const replacedAt = next.edit.version;
-    const value = rows.get('former', context, formerKey(seq, next.edit.count - 1));
-    next = value === undefined ? null : decodeMessageRow(value);
+    next = decodeMessageRow(rows.get('former', context, formerKey(seq, next.edit.count - 1)));
     if (next !== null) yield { row: next, replacedAt };
   }
 }
@@ -146,6 +140,6 @@ export function currentMessage(rows: Rows, context: string, seq: number): { read
   const header = rows.header(context);
   if (header === undefined || seq < 1 || seq > header.lastSeq || new Removals(rows, context).versionOf(seq) > 0) return null;
   const value = rows.get('message', context, seq);
-  const message = value === undefined ? null : decodeMessageRow(value);
+  const message = decodeMessageRow(value);
   return value === undefined || message === null ? null : { row: message, value };
 }

@@ -61,6 +61,12 @@ export function isDistant(call: Place, result: Place): boolean {
   return result > 0 && (call < 0 || result - call > NEAR_MESSAGES);
 }
 
+/** Index of the call that a link names: an edit may have moved it within its message. -1 if it is gone. */
+export function callPartOf(parts: readonly PartInfo[], linked: number, id: string | undefined): number {
+  const isCall = (part: PartInfo | undefined): boolean => part?.role === PartRole.call && part.callId === id;
+  return isCall(parts[linked]) ? linked : parts.findIndex(isCall);
+}
+
 export function callsIn(message: MessageRow): Set<string> {
   return new Set(rowParts(message).flatMap(({ role, callId }) => (role === PartRole.call ? [callId] : [])));
 }
@@ -266,8 +272,7 @@ export class CallTracker {
     return { open: calls.open.filter(isCurrent), answered: calls.answered.filter(isCurrent) };
   }
 
-  #read<T>(table: Table, key: number | string, decode: (bytes: Uint8Array) => T | null): T | null {
-    const value = this.#rows?.get(table, this.#context, key);
-    return value === undefined ? null : decode(value);
+  #read<T>(table: Table, key: number | string, decode: (bytes: Uint8Array | undefined) => T | null): T | null {
+    return decode(this.#rows?.get(table, this.#context, key));
   }
 }

@@ -43,8 +43,7 @@ export function revisionWrite(context: string, header: ContextHeader, config: Co
 }
 
 function storedRevision(rows: Rows, context: string, revision: number): Revision | null {
-  const value = rows.get('revision', context, revision);
-  return value === undefined ? null : decodeRevision(value);
+  return decodeRevision(rows.get('revision', context, revision));
 }
 
 /** The view with the settings under which its version was made, or with a later `revision` of that version. Else the revisions that it had. */
@@ -145,8 +144,7 @@ export class Cuts {
     if (number < 1 || number > this.count) return null;
     let cut = this.#decoded.get(number);
     if (cut === undefined) {
-      const value = this.#rows.get('cut', this.#context, number);
-      cut = value === undefined ? null : decodeCut(value);
+      cut = decodeCut(this.#rows.get('cut', this.#context, number));
       this.#decoded.set(number, cut);
     }
     return cut;

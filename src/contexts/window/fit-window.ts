@@ -2,7 +2,7 @@
  * The window that a model is sent: the stored window, or as much of it as fits a budget. Units are left out in the order of
  * unit-set.ts; the floor always stays, with shorter results if it must, and even over the budget. The stored window is never changed.
  */
-import { countedBudget, needsCompaction, usedTokens } from '../records/budget.ts';
+import { countedBudget } from '../records/budget.ts';
 import { REPLACEMENT_SPAN } from '../records/message.ts';
 import type { MessageRow, Place } from '../records/message.ts';
 import { readWithin } from './partial-window.ts';
@@ -48,22 +48,12 @@ export interface Segment {
 }
 
 export interface Projection {
-  readonly version: number;
-  readonly configRevision: number;
   readonly elements: readonly ProjectionElement[];
-  /** Cost of the answer at the provider. */
-  readonly usedTokens: number;
   /** Sum over the elements. */
   readonly countedTokens: number;
-  /** Of the stored window, whatever this answer holds. */
-  readonly needsCompaction: boolean;
-  readonly tokenBudget: number;
   readonly segments: readonly Segment[];
   /** Some of the stored window was left out. */
   readonly truncated: boolean;
-  /** The answer costs more than the budget. */
-  readonly overBudget: boolean;
-  readonly stableSinceVersion: number;
   /** The answer would take more than ANSWER_BYTES_MAX: it is not given, `elements` is empty. */
   readonly tooLarge: boolean;
   /** Messages of the window that storage no longer has, or that were erased. If not 0, the answer is incomplete. */
@@ -98,22 +88,14 @@ export function fitUnits(rows: Rows, context: string, view: WindowView, query: P
 
 /** The messages of `view` that fit the query's budget. */
 export function projectView(rows: Rows, context: string, view: WindowView, query: ProjectionQuery): Projection {
-  const { window, settings } = view;
-  const { units, source, budget } = fitUnits(rows, context, view, query);
-  const used = usedTokens(units.tokens, settings);
+  const { window } = view;
+  const { units, source } = fitUnits(rows, context, view, query);
   const kept = source.exhausted ? [] : inShownOrder(units.items.filter((item) => units.keeps(item)), view);
   return {
-    version: view.version,
-    configRevision: settings.revision,
     elements: kept.map((item) => elementOf(view, item)),
-    usedTokens: used,
     countedTokens: units.tokens,
-    needsCompaction: needsCompaction(settings, window.tokens, settings),
-    tokenBudget: settings.tokenBudget,
     segments: segmentsOf(rows, context, window, units),
     truncated: units.count < window.count || units.tokens < window.tokens,
-    overBudget: used > budget,
-    stableSinceVersion: window.stableSinceVersion,
     tooLarge: source.exhausted,
     missing: source.exhausted ? 0 : source.missing + units.items.filter(({ row }) => row.isErased === true).length,
   };
@@ -130,8 +112,7 @@ function inShownOrder(items: WindowItem[], { window, leadingSeq }: WindowView): 
 /** The segment of the window's summary and replacement. */
 export function summarySegment(rows: Rows, context: string, { summary, replacementVersion }: WindowState): Segment {
   if (summary !== undefined) return { type: 'summary', fromSeq: Math.min(1, summary.end.seq - 1), toSeq: summary.end.seq - 1 };
-  const row = rows.get('compaction', context, replacementVersion);
-  const { fromSeq = 0, toSeq = 0 } = (row && decodeCompaction(row)) ?? {};
+  const { fromSeq = 0, toSeq = 0 } = decodeCompaction(rows.get('compaction', context, replacementVersion)) ?? {};
   return { type: 'summary', fromSeq, toSeq };
 }
 

@@ -16,6 +16,7 @@ import {
 import { unmarked } from '../records/part-marks.ts';
 import type { ShrunkResult, WindowItem } from './window-items.ts';
 import type { Shrink } from '../records/window-state.ts';
+import { callPartOf } from '../records/tool-calls.ts';
 
 /** Counted tokens of a note. */
 export const NOTE_TOKENS = 16;
@@ -100,7 +101,7 @@ export function shrinkItems(items: readonly WindowItem[], shrink: Shrink): void 
       const result = message.parts[index];
       const link = links.get(index);
       const caller = messages.get(link?.target ?? 0);
-      const call = caller === undefined ? undefined : callIn(caller, link?.targetPart ?? 0, result);
+      const call = caller?.parts[callPartOf(caller.parts, link?.targetPart ?? 0, result?.callId)];
       return keepTools.includes(toolName(caller, call) || toolName(message, result));
     };
     const isMasked = (index: number): boolean =>
@@ -165,13 +166,6 @@ function fieldsOf(partsText: Uint8Array, part: PartInfo): Map<string, Span> {
   const kind = unmarked(part.kind);
   const nested = NESTING.has(kind) ? fields.get(kind) : undefined;
   return nested === undefined ? fields : membersOf(partsText, nested);
-}
-
-/** An edit may have moved the call from the index that its link names. */
-function callIn({ parts }: NewMessage, linked: number, result?: PartInfo): PartInfo | undefined {
-  const isCall = (part?: PartInfo): boolean =>
-    part?.role === PartRole.call && part.callId === result?.callId;
-  return isCall(parts[linked]) ? parts[linked] : parts.find(isCall);
 }
 
 /** '' if the part names no tool. */

@@ -4,12 +4,13 @@
  * gone goes as well, even if a later run would keep the two.
  */
 import { leaveSteps, limitResults } from './floor.ts';
-import { PartRole, rowParts } from '../records/message.ts';
+import { rowParts } from '../records/message.ts';
 import type { PartInfo, Place } from '../records/message.ts';
 import { shrinkItems } from './shrink-results.ts';
 import { NONE_SHRUNK } from './window-items.ts';
 import type { WindowItem } from './window-items.ts';
 import type { Stripped, WindowState } from '../records/window-state.ts';
+import { callPartOf } from '../records/tool-calls.ts';
 
 /** Most runs that are kept apart, and most kinds of a run that stands for several. */
 const RUNS_MAX = 4;
@@ -78,12 +79,6 @@ function strip(items: readonly WindowItem[], runs: readonly Stripped[], leadingS
 export function sumsOf(items: readonly WindowItem[], window: WindowState, leadingSeq: number): Pick<WindowState, 'tokens' | 'count'> {
   show(items, window, leadingSeq);
   return { tokens: items.reduce((sum, { tokens }) => sum + tokens, 0), count: items.filter(({ hidden }) => !hidden).length };
-}
-
-/** Index of the call that a link names: an edit may have moved it within its message. -1 if it is gone. */
-function callPartOf(parts: readonly PartInfo[], linked: number, id: string | undefined): number {
-  const isCall = (part: PartInfo | undefined): boolean => part?.role === PartRole.call && part.callId === id;
-  return isCall(parts[linked]) ? linked : parts.findIndex(isCall);
 }
 
 /** A call outside of `items`, or one that an edit has taken out, decides nothing: its result stands for itself. */

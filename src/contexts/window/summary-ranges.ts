@@ -7,11 +7,10 @@ import {
   triggerTokens,
   usedTokens,
 } from '../records/budget.ts';
-import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
+import type { ContextConfig } from '../records/context-record.ts';
 import { Removals } from '../records/past-messages.ts';
 import { isBefore, positionOf, summaryKey } from '../records/summary.ts';
 import type { Position, ShownSummary } from '../records/summary.ts';
-import type { Rows } from '../records/tables.ts';
 import { Cuts, decodeCompaction, isEdit, windowNow } from '../records/window-history.ts';
 import type { CutRecord } from '../records/window-history.ts';
 import {
@@ -24,6 +23,7 @@ import {
 import { fitUnits } from './fit-window.ts';
 import { isQuestion, stepStarts } from './floor.ts';
 import { RowSource } from './window-items.ts';
+import type { Target } from '../records/outcome.ts';
 
 /** Records of cuts that one search reads. */
 const CUTS_MAX = 2048;
@@ -34,12 +34,7 @@ const DEFAULT_TOKENS_MAX = 4000;
 const TARGET_SHARE_MAX = 0.75;
 const TOKENS_MIN = 16;
 
-export interface Summarised {
-  readonly rows: Rows;
-  readonly context: string;
-  readonly header: ContextHeader;
-  readonly config: ContextConfig;
-}
+export type Summarised = Pick<Target, 'rows' | 'context' | 'header' | 'config'>;
 
 export function takesSummaries({ policy }: ContextConfig): boolean {
   return policy.strategy === 'summary' || policy.strategy === 'manual';

@@ -136,14 +136,12 @@ export class RowSource {
   }
 
   #replacement(key: number): MessageRow | null {
-    const value = this.#rows.get('replacement', this.#context, key);
-    return value === undefined ? null : decodeMessageRow(value);
+    return decodeMessageRow(this.#rows.get('replacement', this.#context, key));
   }
 
   /** Seqs of the distant results (see tool-calls.ts) of the calls at `place`. */
   distantResults(place: Place): readonly number[] {
-    const value = this.#rows.get('answers', this.#context, answersKey(place));
-    return value === undefined ? [] : (decodeAnswers(value) ?? []);
+    return decodeAnswers(this.#rows.get('answers', this.#context, answersKey(place))) ?? [];
   }
 }
 

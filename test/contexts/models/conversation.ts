@@ -5,14 +5,14 @@
  */
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
-import { decodeMessageRow, inWindow, PartRole, projectView, rowLinks, rowParts, windowAt, type Command, type ContextEvent } from '../../../src/contexts/index.ts';
+import { decodeMessageRow, inWindow, PartRole, rowLinks, rowParts, windowAt, type Command, type ContextEvent } from '../../../src/contexts/index.ts';
 import { versionOfSeq } from '../../../src/contexts/records/window-history.ts';
 import { PROVIDERS, renderFor } from '../../../src/providers/provider-formats.ts';
 import { renderMessage } from '../../../src/service/render.ts';
 import { LogReplay } from '../../../src/streams/replay.ts';
 import { anyDraftCommand, at, DraftsModel, open } from './drafts.ts';
 import { anyEdit, anyErasure, checkWindow, current, erase, fork, Log, readable } from './edits.ts';
-import { codeOf, namesOf, policy, put, textOf, type MemoryRows } from '../../support/contexts-fixture.ts';
+import { codeOf, namesOf, policy, put, textOf, type MemoryRows, projected } from '../../support/contexts-fixture.ts';
 import { answered, anyUsage, CachingRows, manyMessages, reference } from './windows.ts';
 import { requestOf, RULES } from '../../providers/rules/index.ts';
 
@@ -195,7 +195,7 @@ class Conversation {
     const heldErased = [...this.#log.erased].some((seq) => seq <= view.lastSeq && inWindow(view.window, seq));
     const heldSummary = this.#log.erasures > 0 && view.window.replacementVersion > 0;
     for (const [i, query] of this.#queries.entries()) {
-      const now = projectView(rows, 'c', view, query);
+      const now = projected(rows, 'c', view, query);
       if (now.missing === 0) assert.deepEqual(answered(now), then[i], `version ${version}, query ${i}`);
       else assert.ok(heldErased || heldSummary, `version ${version}, query ${i}: it held nothing that was erased`);
       if (query.full && heldErased) assert.ok(now.missing > 0, `version ${version} shows an erased message`);

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { compactionDue, cutTarget, triggerTokens } from '../../../src/contexts/records/budget.ts';
-import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Projection, projectView, RoleKind, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../../src/contexts/index.ts';
+import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, RoleKind, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../../src/contexts/index.ts';
 import { stepStarts } from '../../../src/contexts/window/floor.ts';
 import { REPLACEMENT_SPAN } from '../../../src/contexts/records/message.ts';
 import { hasTextResult } from '../../../src/contexts/window/shrink-results.ts';
@@ -14,8 +14,8 @@ import { show } from '../../../src/contexts/window/skip-parts.ts';
 import { floorIn, UnitSet } from '../../../src/contexts/window/unit-set.ts';
 import { readWindow, RowSource } from '../../../src/contexts/window/window-items.ts';
 import { ContextCache } from '../../../src/replication/context-cache.ts';
-import { append, call, compact, MemoryRows, message, policy, put, reasoning, result, text } from '../../support/contexts-fixture.ts';
-import type { Part } from '../../support/contexts-fixture.ts';
+import { append, call, compact, MemoryRows, message, policy, put, reasoning, result, text, projected } from '../../support/contexts-fixture.ts';
+import type { Part, Projection } from '../../support/contexts-fixture.ts';
 
 /** Caches heads of messages and their ids as a node does. */
 export class CachingRows extends MemoryRows {
@@ -205,7 +205,6 @@ export function check(model: Model, rows: MemoryRows, budget: number, why: strin
     assert.equal(answer.missing, 0);
     assert.deepEqual({ shown: rows.shown(budgetTokens, false), tokens: answer.countedTokens }, reference(rows, budgetTokens), `${why} within ${budgetTokens}`);
     assertPairsWhole(model, rows, answer, `${why} within ${budgetTokens}`);
-    if (answer.usedTokens > (budgetTokens ?? answer.tokenBudget)) assert.ok(answer.overBudget, why);
     assert.equal(answer.truncated, answer.elements.length < whole.elements.length || sum(answer) < sum(whole));
     assert.deepEqual(answer.elements.at(-1)?.seq, whole.elements.at(-1)?.seq, `${why}: the newest message is always there`);
     const allowed = budgetTokens ?? answer.tokenBudget;
@@ -288,7 +287,7 @@ export function checkHistory(given: readonly Command[], budget: number): MemoryR
     const view = windowAt(rows, 'c', version);
     assert.ok(view !== null && !('code' in view), `version ${version} has no window`);
     assert.deepEqual({ ...view.window }, { ...then.window }, `the stored window at ${version}`);
-    for (const [i, query] of queries.entries()) assert.deepEqual(answered(projectView(rows, 'c', view, query)), then.answers[i], `version ${version}, query ${i}`);
+    for (const [i, query] of queries.entries()) assert.deepEqual(answered(projected(rows, 'c', view, query)), then.answers[i], `version ${version}, query ${i}`);
   }
   for (const version of [...lived.keys()].slice(-3)) checkExplained(rows, lived, { version, budget });
   return rows;
@@ -314,7 +313,7 @@ function checkExplained(rows: MemoryRows, lived: ReadonlyMap<number, Lived>, at:
   const view = windowAt(rows, 'c', at.version);
   assert.ok(view !== null && !('code' in view));
   const query = { budgetTokens: at.budget, full: false };
-  const shown = new Map(projectView(rows, 'c', view, query).elements.map((e) => [e.seq, e]));
+  const shown = new Map(projected(rows, 'c', view, query).elements.map((e) => [e.seq, e]));
   const told = explainedBothWays(rows, view, query);
   assert.equal(told.messages.length, view.lastSeq);
   const versions = [...lived.keys()].filter((version) => version <= at.version);
