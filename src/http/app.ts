@@ -8,7 +8,7 @@ import type { NodeTls } from '../transport/index.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
 import type { RequestSpan, RequestTraces } from '../telemetry/tracing.ts';
 import { mountAccessRoutes } from './routes/access-routes.ts';
-import { Access, checking, requireCertificates } from './hooks/guards.ts';
+import { checking, checkToken, PageGuard, requireCertificates } from './hooks/guards.ts';
 import { limitRate, MinuteCounter } from './hooks/rate-limit.ts';
 import { mountAttachmentRoutes } from './routes/attachment-routes.ts';
 import { auditCalls, type Recorder } from './hooks/audit-hook.ts';
@@ -92,18 +92,18 @@ export async function buildApp(deps: AppDeps): Promise<FastifyInstance> {
     unknown.addHook('onRequest', checking(notFound));
     unknown.setNotFoundHandler(notFound);
   });
-  app.register(async (api) => mountApi(api, deps));
-  const metricsAccess = new Access(config.metricsToken === null ? [] : [config.metricsToken], config);
-  app.register(async (node) => mountNodeRoutes(node.withTypeProvider<SchemaTypes>(), deps, (request) => metricsAccess.check(request)));
+  const pages = new PageGuard(config);
+  app.register(async (api) => mountApi(api, deps, pages));
+  const checkMetrics = (request: FastifyRequest): void => (config.metricsToken === null ? pages.check(request) : checkToken(request, config.metricsToken));
+  app.register(async (node) => mountNodeRoutes(node.withTypeProvider<SchemaTypes>(), deps, checkMetrics));
   mountConsole(app);
   await app.ready();
   return app;
 }
 
 /** Everything under /v1, and /mcp. Hooks run in the order of their registration. */
-function mountApi(api: FastifyInstance, deps: AppDeps): void {
+function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   const { config, streams } = deps;
-  const pages = new Access([], config);
   const callers = { ...deps, checkPage: (request: FastifyRequest) => pages.check(request), endStream: (socket: Duplex) => streams?.revoke(socket) ?? false };
   if (deps.traces != null) traceRequests(api, deps.traces);
   const record = deps.audit == null ? undefined : auditCalls(api, deps.audit, deps);

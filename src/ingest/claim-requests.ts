@@ -1,15 +1,10 @@
 /** Compaction claims: their request body, and the text of a claim's token. */
 import { randomFillSync } from 'node:crypto';
-import { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX } from '../contexts/index.ts';
+import { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX, type CommandOf } from '../contexts/index.ts';
 import { closed, invalid } from '../base/validation.ts';
 import { parseFields } from './scanner.ts';
 
-export interface ClaimRequest {
-  /** 0 releases the claim. */
-  readonly ttlSeconds: number;
-  /** Proves who holds the claim. */
-  readonly token: Uint8Array;
-}
+export type ClaimRequest = Pick<CommandOf<'claim'>, 'ttlSeconds' | 'token'>;
 
 export const CLAIM_PATTERN = `^[0-9a-f]{${CLAIM_TOKEN_BYTES * 2}}$`;
 const CLAIM_TEXT = new RegExp(CLAIM_PATTERN);

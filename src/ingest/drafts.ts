@@ -1,7 +1,7 @@
 /** Drafts: the request bodies that open one and add chunks to it. The body that finishes one is that of an append. */
 import { elementsOf } from '../base/json.ts';
 import { randomUUID } from 'node:crypto';
-import { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_MAX, isDraftId } from '../contexts/index.ts';
+import { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_MAX, isDraftId, type CommandOf } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { closed, invalid } from '../base/validation.ts';
 import { parseFields } from './scanner.ts';
@@ -16,18 +16,10 @@ const CR = 0x0d;
 const SPACE = 0x20;
 const EMPTY_OBJECT = Buffer.from('{}');
 
-export interface DraftRequest {
-  readonly draft: string;
-  /** JSON object text. */
-  readonly metadataText: Uint8Array;
-  readonly ttlSeconds: number;
-}
+export type DraftRequest = Pick<CommandOf<'draft_open'>, 'draft' | 'metadataText' | 'ttlSeconds'>;
 
-export interface ChunksRequest {
-  readonly offset: number;
-  /** JSON texts of the chunks as sent, separated by line breaks. Line breaks between their tokens are spaces. */
-  readonly lines: Uint8Array;
-}
+/** `lines`: the chunks as sent. Line breaks between their tokens are spaces. */
+export type ChunksRequest = Pick<CommandOf<'draft_add'>, 'offset' | 'lines'>;
 
 export const DRAFT_BODY = {
   ...closed({

@@ -7,7 +7,7 @@ import { unknownMember } from '../base/parts/native-parts.ts';
 import { STORED_ROLES } from '../base/roles.ts';
 import { partType } from '../base/parts/part-types.ts';
 import { classifyPart } from '../base/parts/tool-parts.ts';
-import { PartRole, RoleKind, type ContextConfig, type OriginalTimes, type PartInfo } from '../contexts/index.ts';
+import { PartRole, RoleKind, type ContextConfig, type OriginalTimes, type PartInfo, type NewMessage } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { assertChatMessage, CHAT_MESSAGE_FIELDS, chatParts } from '../base/parts/chat-messages.ts';
 import { inApiSpelling } from '../base/parts/gemini-spelling.ts';
@@ -30,23 +30,16 @@ export interface PartDraft extends Omit<PartInfo, 'tokens'> {
   readonly value: JsonObject;
 }
 
-/** A valid message before its tokens are counted. The texts are views of the request body. */
-export interface MessageDraft {
+/** A valid message before its tokens are counted. The texts are views of the request body. Edits and replacements have no `givenMs`. */
+export interface MessageDraft extends Omit<NewMessage, 'parts' | 'tokens' | 'tokensGiven'> {
   /** Its place in the body, and that of a part, for errors. */
   readonly path: string;
   readonly partPath: (index: number) => string;
   /** Of its JSON text. */
   readonly bytes: number;
-  readonly roleText: Uint8Array;
-  readonly roleKind: RoleKind;
-  readonly idText: Uint8Array;
-  readonly partsText: Uint8Array;
-  readonly metadataText: Uint8Array;
   readonly parts: readonly PartDraft[];
   /** The client's `token_count`; -1 if absent. */
   readonly tokenCount: number;
-  /** The client's `inserted_at`. Edits and replacements have none. */
-  readonly givenMs?: number | undefined;
 }
 
 export interface ParsedAppend {

@@ -10,21 +10,12 @@ import { mergePatch, type JsonObject } from '../base/json.ts';
 import { closed, invalid, shorten, validate, type Schema, type ValueOf } from '../base/validation.ts';
 import { parseFields } from './scanner.ts';
 
-/** PUT body after validation; absent fields do not change. */
-export interface PutSettings {
-  readonly tokenBudget?: number;
-  readonly triggerRatio?: number;
-  /** Complete, with defaults. */
-  readonly policy?: Policy;
+/** PUT body after validation; absent fields do not change. The policy is complete, and the numbers of the metadata survive a double. */
+export interface PutSettings extends Partial<ContextConfig> {
   /** The client set policy.config.target_ratio, so mergeSettings must not lower it. */
   readonly targetRatioGiven?: boolean;
   /** The policy has neither `limit` nor `cache`. */
   readonly hasDefaultLimit?: boolean;
-  /** JSON object text whose numbers survive a double. */
-  readonly metadataText?: Uint8Array;
-  readonly model?: string;
-  readonly dialect?: string;
-  readonly ttlSeconds?: number;
 }
 
 /** Body limit of PUT and PATCH: metadata, a policy and white space. */

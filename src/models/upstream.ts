@@ -2,6 +2,7 @@
 import { Agent, request, type Dispatcher } from 'undici';
 import { ApiError } from '../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../base/json.ts';
+import type { Config } from '../config/config.ts';
 
 /** A stream has about 300 bytes for each token. */
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
@@ -61,6 +62,8 @@ interface Sending {
   readonly signal: AbortSignal;
 }
 
+type UpstreamSettings = Pick<NonNullable<Config['upstream']>, 'url' | 'key' | 'timeoutMs'>;
+
 export class Upstream {
   readonly url: string;
   /** The longest silence. */
@@ -68,15 +71,7 @@ export class Upstream {
   readonly #key: string | null;
   readonly #agent: Agent;
 
-  constructor({
-    url,
-    key,
-    timeoutMs,
-  }: {
-    readonly url: string;
-    readonly key: string | null;
-    readonly timeoutMs: number;
-  }) {
+  constructor({ url, key, timeoutMs }: UpstreamSettings) {
     this.url = url;
     this.timeoutMs = timeoutMs;
     this.#key = key;

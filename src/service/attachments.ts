@@ -17,11 +17,8 @@ const NO_WRITES: ReadonlySet<string> = new Set(['context_not_found', 'context_to
 /** How answers show attachments: as the base64 that was sent, or as links. */
 export type AttachmentForm = 'inline' | 'links';
 
-interface Piece {
-  /** Of the whole file. */
-  readonly bytes: number;
-  readonly content: Uint8Array;
-}
+/** `bytes`: of the whole file. */
+type Piece = Pick<CommandOf<'attach'>, 'bytes' | 'content'>;
 
 /** The header for which a write was judged valid. */
 type Judged = Pick<CommandOf<'attach'>, 'incarnation' | 'erasedVersion'>;

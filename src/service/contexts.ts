@@ -8,7 +8,7 @@ import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { groupOf } from '../base/constants.ts';
-import { ApiError } from '../base/errors.ts';
+import { ApiError, nullOn } from '../base/errors.ts';
 import { RIGHTS, type Right } from '../base/rights.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { Attachments } from './attachments.ts';
@@ -102,11 +102,9 @@ export class ContextService {
       if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(merged)) !== 0) {
         throw new ApiError('forbidden', 'This context exists. To change its settings or metadata needs the right "write".');
       }
-      // The default of a new context's trigger depends on its policy.
-      const hasOwnDefault = current === null && merged.policy.savings !== undefined;
-      // The default limit depends on the budget. If another call creates the context first, this call is repeated.
-      const own = current === null && hasBudget ? { ...settings, policy: merged.policy } : settings;
-      return changedSettings(hasOwnDefault ? { ...own, triggerRatio: merged.triggerRatio } : own, merged);
+      // The defaults of a new context depend on its budget and its policy, so the command has them.
+      const hasOwnDefaults = current === null && (hasBudget || merged.policy.savings !== undefined);
+      return changedSettings(hasOwnDefaults ? { ...settings, policy: merged.policy, triggerRatio: merged.triggerRatio } : settings, merged);
     }, isAppendOnly || hasBudget);
   }
 
@@ -281,16 +279,11 @@ export class ContextService {
     const asMade = (): Promise<WindowAnswer> => this.window(id, { ...query, ifVersion: null, atVersion: version }, { afterVersion: version }, client);
     // A usage report may have changed the present window since the first answer.
     if (isReplay) return asMade();
-    try {
-      // Only the present window is cached, and nearly always it is the one.
-      const answer = await this.window(id, query, { afterVersion: version }, client);
-      // The write does not wait for this: if it fails, the next write repeats it.
-      if (answer.hasNewMarks === true) this.propose({ type: 'cache_marks', context: id, isHour: query.cacheTtl === '1h' }).catch(() => undefined);
-      return answer;
-    } catch (error) {
-      if (!(error instanceof ApiError) || error.code !== 'conflict') throw error;
-      return asMade();
-    }
+    // Only the present window is cached, and nearly always it is the one.
+    const answer = await this.window(id, query, { afterVersion: version }, client).catch(nullOn('conflict'));
+    // The write does not wait for this: if it fails, the next write repeats it.
+    if (answer?.hasNewMarks === true) this.propose({ type: 'cache_marks', context: id, isHour: query.cacheTtl === '1h' }).catch(() => undefined);
+    return answer ?? asMade();
   }
 
   /** A page of the log with the reason why each message is in the window or not. */
@@ -309,7 +302,10 @@ export class ContextService {
     return { ...answer, isHere: this.options.router.hosts(groupOf(id)) };
   }
 
-  /** Reads the settings, computes the change and applies it if nobody changed them in between. */
+  /**
+   * Reads the settings, computes the change and applies it if nobody changed them in between. `createsAlone`: the change is also
+   * computed again if another call creates the context first.
+   */
   private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>, createsAlone = false): Promise<{ created: boolean; body: Buffer }> {
     for (let attempt = 0; attempt < SETTINGS_ATTEMPTS; attempt++) {
       const current = await this.settings(id);
@@ -337,8 +333,7 @@ export class ContextService {
     try {
       return decodeSettings((await this.reads.read(id, { verb: 'settings' }, 'linearizable', NO_CLIENT)).body);
     } catch (error) {
-      if (!(error instanceof ApiError)) throw error;
-      if (error.code === 'context_not_found') return null;
+      if (error instanceof ApiError && error.code === 'context_not_found') return null;
       throw notApplied(error);
     }
   }

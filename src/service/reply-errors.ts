@@ -27,10 +27,6 @@ export function versionConflict(expected: number, found: number): ApiError {
   return new ApiError('conflict', `Context version changed (expected ${expected}, found ${found})`, { expected, found });
 }
 
-export function draftNotFound(id: string): ApiError {
-  return new ApiError('draft_not_found', `Context ${quotedId(id)} has no such draft. It was never opened, or ended more than a minute ago. GET …/drafts lists the open ones.`);
-}
-
 const ENDED: Readonly<Record<DraftEnd, string>> = {
   finished: 'finished: its messages are in the log',
   deleted: 'deleted',
@@ -77,7 +73,7 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
     case 'attachment_missing':
       return new ApiError('raft_unavailable', 'Erasures deleted files of this write repeatedly before it was applied. Nothing was applied. Retry.', { outcome: 'not_applied' });
     case 'draft_not_found':
-      return draftNotFound(id);
+      return new ApiError('draft_not_found', `Context ${quotedId(id)} has no such draft. It was never opened, or ended more than a minute ago. GET …/drafts lists the open ones.`);
     case 'draft_ended':
       return new ApiError('draft_ended', `This draft is ${ENDED[reply.reason]}. Nothing was applied.${reply.reason === 'finished' ? '' : ' Open another draft.'}`, { reason: reply.reason, ...(reply.seq === 0 ? {} : { seq: reply.seq }) });
     case 'draft_conflict':

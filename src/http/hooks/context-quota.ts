@@ -4,7 +4,7 @@
  * same moment can together exceed the limit by these.
  */
 import type { Consistency, StoreApi, TenantApi } from '../../service/index.ts';
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, nullOn } from '../../base/errors.ts';
 
 /** Nodes that can use up their shares at once without exceeding the limit. */
 const SHARES = 8;
@@ -72,12 +72,7 @@ export class ContextQuota {
   }
 
   async #exists(id: string, consistency: Consistency): Promise<boolean> {
-    try {
-      await this.#options.store.get(id, consistency);
-      return true;
-    } catch (error) {
-      if (error instanceof ApiError && error.code === 'context_not_found') return false;
-      throw error;
-    }
+    const context = this.#options.store.get(id, consistency);
+    return (await context.catch(nullOn('context_not_found'))) !== null;
   }
 }

@@ -22,17 +22,15 @@ const READING: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS']);
 
 type AccessConfig = Pick<Config, 'allowedHosts' | 'corsOrigins' | 'advertise' | 'clusterSeeds' | 'tls'>;
 
-/** Accepts any of `tokens`. Without tokens, checks the page that a request comes from. */
-export class Access {
-  private readonly digests: readonly Buffer[];
+/** Checks the page that a request comes from, on a node that asks for no credential. */
+export class PageGuard {
   private readonly origins: readonly string[];
   /** Names under which the node is served; one that begins with a dot includes its subdomains. null: any. */
   private readonly names: readonly string[] | null;
   /** The Host header that was accepted last; most requests send the same. */
   private acceptedHost = '';
 
-  constructor(tokens: readonly string[], { allowedHosts, corsOrigins, advertise, clusterSeeds, tls }: AccessConfig) {
-    this.digests = tokens.map((token) => hash('sha256', token, 'buffer'));
+  constructor({ allowedHosts, corsOrigins, advertise, clusterSeeds, tls }: AccessConfig) {
     this.origins = corsOrigins;
     const own = [...clusterSeeds, ...(advertise === null ? [] : [advertise])].map(nameIn);
     // With TLS, browsers refuse a name that is not in the certificate.
@@ -40,15 +38,8 @@ export class Access {
     this.names = isAnyServed ? null : [...PRIVATE_DOMAINS.map((domain) => `.${domain}`), ...allowedHosts, ...own];
   }
 
-  /** Throws ApiError unauthorized, forbidden or invalid_request. */
+  /** Throws ApiError forbidden or invalid_request. */
   check(request: FastifyRequest): void {
-    if (this.digests.length === 0) return this.checkPage(request);
-    // Digests have one length, so the time does not reveal that of the token.
-    const given = hash('sha256', bearerOf(request), 'buffer');
-    if (!this.digests.some((candidate) => timingSafeEqual(given, candidate))) throw new ApiError('unauthorized', 'Send one of the configured keys as Authorization: Bearer KEY.');
-  }
-
-  private checkPage(request: FastifyRequest): void {
     const { host, origin } = request.headers;
     if (host !== undefined && host !== this.acceptedHost) {
       if (!this.isServed(nameIn(host))) {
@@ -74,6 +65,12 @@ export class Access {
     if (this.names === null || !name.includes('.') || isIP(name) !== 0) return true;
     return this.names.some((served) => (served.startsWith('.') ? `.${name}`.endsWith(served) : name === served));
   }
+}
+
+/** Throws ApiError unauthorized. */
+export function checkToken(request: FastifyRequest, token: string): void {
+  // Digests have one length, so the time does not reveal that of the token.
+  if (!timingSafeEqual(hash('sha256', bearerOf(request), 'buffer'), hash('sha256', token, 'buffer'))) throw new ApiError('unauthorized', 'Send one of the configured keys as Authorization: Bearer KEY.');
 }
 
 /** '' if there is none. */

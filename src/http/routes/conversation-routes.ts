@@ -26,7 +26,7 @@ const CONVERSATIONS_PATH = '/v1/conversations/';
 const PREFIXED_ID = /(?<=^\/v1\/conversations\/)(?:(?!\/items\/)[^?])+\/conv_[0-9a-f]{32}/;
 const ITEM = { item: { type: 'string', minLength: 1, description: 'Item id.' } } as const;
 /** Sent by the packages; items are always complete. */
-const INCLUDE = { include: listOf(text), 'include[]': listOf(text) } as const;
+export const INCLUDE = { include: listOf(text), 'include[]': listOf(text) } as const;
 const NEW_ITEM = { ...anyObject, if: { required: ['type'] }, else: { required: ['role', 'content'] } } as const;
 const ITEMS = { type: 'array', items: NEW_ITEM, maxItems: 1000 } as const;
 const METADATA = { type: ['object', 'null'], additionalProperties: true } as const;

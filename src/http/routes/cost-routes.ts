@@ -16,6 +16,8 @@ import {
   listOf,
   pageSize,
   READ_ERRORS,
+  text,
+  withOptional,
 } from './schemas.ts';
 import { TIME_RANGE, timeRangeOf } from './time-range.ts';
 
@@ -37,23 +39,18 @@ const CALL_FIELDS = {
     description: 'Cause of the miss; null if only new messages were paid.',
   },
 } as const;
-const TEXT = { type: 'string' } as const;
 const REPORTED = {
-  id: TEXT,
-  provider: TEXT,
-  model: TEXT,
-  service_tier: TEXT,
+  id: text,
+  provider: text,
+  model: text,
+  service_tier: text,
   step: count,
   cache_write_tokens: count,
   cache_write_1h_tokens: count,
   unmeasured: { type: 'boolean', description: 'Present if the size of the call is unknown.' },
 } as const;
-const CALL = closed(
-  { ...CALL_FIELDS, ...REPORTED },
-  Object.keys(CALL_FIELDS) as (keyof typeof CALL_FIELDS)[],
-);
 const COSTS = closed({
-  calls: { type: 'array', items: CALL },
+  calls: listOf(withOptional(CALL_FIELDS, REPORTED)),
   total: closed({ ...SUM.properties, unmeasured_calls: count }, SUM.required),
   by_cause: closed({ first: SUM, expired: SUM, compact: SUM, cut: SUM, edit: SUM }),
   next_cursor: { type: ['string', 'null'] },

@@ -20,9 +20,9 @@ import {
   type Api,
   type ApiRouteDeps,
 } from '../operation.ts';
-import { ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
+import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
-import { anyObject, CONTEXT, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
+import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
 
 const NAMED_CALL = /^\/v1\/(?:chat\/completions|responses)(?:\?|$)/;
 const RESPONSE_CALL = /^\/v1\/responses\/([^/?]+)/;
@@ -104,11 +104,7 @@ function mountResponses(api: Api, deps: ApiRouteDeps): void {
   const find = (request: FastifyRequest<{ Params: { id: string; response: string } }>) =>
     gatewayOf(deps).response(request.params.id, request.params.response, () => clientOf(request));
 
-  const query = {
-    include: listOf(text),
-    'include[]': listOf(text),
-    stream: { type: 'string', enum: ['false'] },
-  } as const;
+  const query = { ...INCLUDE, stream: { type: 'string', enum: ['false'] } } as const;
   const getResponse = operation({
     call: { name: 'getResponse', rights: ['read'] },
     summary: 'Read a response (OpenAI)',

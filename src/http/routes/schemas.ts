@@ -27,7 +27,7 @@ export function ref(name: string): { readonly $ref: string } {
 export const CREATE = { oneOf: [{ type: 'boolean' }, ref('Settings')], description: 'Create the context if there is none, with default or these settings.' } as const;
 
 /** Schema of an object with fields that are always there, and others that may be. */
-function withOptional<R extends object, O extends object>(required: R, optional: O): object {
+export function withOptional<R extends object, O extends object>(required: R, optional: O): object {
   return closed({ ...required, ...optional }, Object.keys(required) as (keyof (R & O))[]);
 }
 

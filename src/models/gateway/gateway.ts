@@ -5,8 +5,7 @@ import { MODEL_ANSWERS_MS } from '../../base/constants.ts';
 import { ApiError, stopping, type ErrorCode } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { reasonOf, type JobLog } from '../../base/job.ts';
-import type { ContextService } from '../../service/index.ts';
-import { failureOf, type Upstream } from '../upstream.ts';
+import { failureOf } from '../upstream.ts';
 import { Budgets } from './budgets.ts';
 import type { Call, ModelCall } from './call.ts';
 import { Exchange, type ExchangeParts } from './exchange.ts';
@@ -19,11 +18,8 @@ const TOTAL_FACTOR = 6;
 /** Time to store what was shown of the answers that a stop has ended. */
 const LAST_WRITES_MS = 1500;
 
-export interface GatewayOptions {
-  readonly store: ContextService;
-  readonly upstream: Upstream;
+export interface GatewayOptions extends Pick<ExchangeParts, 'store' | 'upstream' | 'depthMax'> {
   readonly callsMax: number;
-  readonly depthMax: number;
   readonly logger: JobLog;
 }
 

@@ -238,22 +238,18 @@ export class StoredConversation {
     for (let limit = MESSAGES_MAX; !this.#isAllRead && this.log.length < count;) {
       limit = Math.min(limit, count - this.log.length);
       const query = { offset: 0, limit, toSeq: (this.log[0]?.seq ?? Number.MAX_SAFE_INTEGER) - 1 };
-      const answer = await this.#store
-        .tail(this.context, query, 'linearizable', this.#client)
-        .catch((error: unknown) => {
-          if (limit > 1 && error instanceof ApiError && error.code === 'payload_too_large')
-            return null;
-          throw error;
-        });
-      if (answer === null) limit >>= 1;
-      const page: Stored[] =
-        answer === null
-          ? []
-          : await messagesIn(this.#store.attachments.renderTail(this.context, answer, 'links'));
+      const tail = this.#store.tail(this.context, query, 'linearizable', this.#client);
+      const answer = await (limit > 1 ? tail.catch(nullOn('payload_too_large')) : tail);
+      if (answer === null) {
+        limit >>= 1;
+        continue;
+      }
+      const page = await messagesIn(
+        this.#store.attachments.renderTail(this.context, answer, 'links'),
+      );
       this.log = page.filter(({ seq }) => seq > (this.#prompt.at(-1)?.seq ?? 0)).concat(this.log);
       this.#isAllRead =
-        answer !== null &&
-        (page.length < limit || (page[0]?.seq ?? 0) <= (this.#prompt.at(-1)?.seq ?? 1));
+        page.length < limit || (page[0]?.seq ?? 0) <= (this.#prompt.at(-1)?.seq ?? 1);
     }
     return this.log.length > before;
   }
