@@ -86,13 +86,8 @@ function checkPrefix(prefix: unknown): void {
 async function listThreads(client: Client, prefix: string, after: string | undefined) {
   // Without a metadata filter, an order by time reaches only the store's most recent contexts.
   const query = { prefix, metadata: { [FIELD]: prefix }, limit: PAGE_SIZE };
-  for (let cursor = after; ;) {
-    const page = await client.contextsPage({ ...query, order: 'last_message_at', cursor });
-    cursor = page.next_cursor ?? undefined;
-    if (page.contexts.length > 0 || cursor === undefined) {
-      return { threads: page.contexts.map(toThread), nextCursor: cursor };
-    }
-  }
+  const page = await client.contextsPage({ ...query, order: 'last_message_at', cursor: after });
+  return { threads: page.contexts.map(toThread), nextCursor: page.next_cursor ?? undefined };
 }
 
 function toThread({ id, metadata, updated_at, last_message_at }: ContextEntry): Thread {

@@ -11,7 +11,7 @@ import { decoded, findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';
 import { withTextsAndLinks } from './attachments.ts';
 import type { RecentContexts } from './recent-contexts.ts';
-import { messageRow, renderContext, renderMessage, timestamp } from './render.ts';
+import { messageRow, renderContext, renderMessage, timestamp, withField } from './render.ts';
 import { joined } from './replica-reads.ts';
 import type { Consistency, ListQuery, ListSelection } from './queries.ts';
 
@@ -87,9 +87,7 @@ export class Listing {
     const { contexts, through } = merged(pages, query);
     const next = through === null ? 'null' : JSON.stringify(cursorAfter(through, selection));
     // Added here, because nodes of earlier releases sort by the same time but do not show it.
-    const entries = contexts.map(({ json, position }) =>
-      query.order === 'last_message_at' ? Buffer.concat([json.subarray(0, -1), Buffer.from(`,"last_message_at":"${timestamp(position.time)}"}`)]) : json,
-    );
+    const entries = contexts.map(({ json, position }) => (query.order === 'last_message_at' ? withField(json, 'last_message_at', `"${timestamp(position.time)}"`) : json));
     return Buffer.concat([Buffer.from('{"contexts":['), ...joined(entries), Buffer.from(`],"next_cursor":${next}}\n`)]);
   }
 
@@ -128,22 +126,19 @@ export class Listing {
     const config = decoded(decodeConfig(configRow));
     if (status !== null && header.status !== status) return null;
     const context = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
-    return lastMessage ? Buffer.concat([context.subarray(0, -1), LAST_MESSAGE, this.newestMessage(id, config, header), OBJECT_END]) : context;
+    return lastMessage ? withField(context, 'last_message', this.newestMessage(id, config, header)) : context;
   }
 
   /** The newest current message in hot storage. */
-  private newestMessage(id: string, config: ContextConfig, header: ContextHeader): Buffer {
+  private newestMessage(id: string, config: ContextConfig, header: ContextHeader): Buffer | 'null' {
     const group = groupOf(id);
     const rows: Rows = { header: () => header, config: () => config, get: (table, context, key) => this.options.rows.get(group, table, context, key) };
     const [seq = 0] = new Removals(rows, id).lastCurrent(header.lastSeq + 1, 1);
     const row = seq === 0 ? undefined : rows.get('message', id, seq);
-    return row === undefined ? NULL : withTextsAndLinks(rows, id, renderMessage(seq, messageRow(row)));
+    return row === undefined ? 'null' : withTextsAndLinks(rows, id, renderMessage(seq, messageRow(row)));
   }
 }
 
-const LAST_MESSAGE = Buffer.from(',"last_message":');
-const OBJECT_END = Buffer.from('}');
-const NULL = Buffer.from('null');
 /** Query that a cursor belongs to. */
 function queryOf({ prefix, status, terms, order, descending }: ListSelection): unknown {
   return [prefix, status, terms, order, descending];

@@ -50,6 +50,11 @@ export function withItems(body: Buffer): Buffer {
   return Buffer.from(`${JSON.stringify({ ...answer, messages })}\n`);
 }
 
+/** The JSON object with one more field. A `value` that is a string must be ASCII. */
+export function withField(object: Uint8Array, name: string, value: Uint8Array | string): Buffer {
+  return joinText([object.subarray(0, -1), `,"${name}":`, value, '}']);
+}
+
 /** Concatenates JSON text and ASCII strings: faster than a Buffer for each string. */
 function joinText(pieces: readonly (string | Uint8Array)[]): Buffer {
   let length = 0;

@@ -8,7 +8,7 @@ import { ApiError } from '../base/errors.ts';
 import { forkMarker } from '../providers/index.ts';
 import { costsAnswer } from './costs.ts';
 import { renderDrafts } from './drafts.ts';
-import { messageRow, renderContext, renderMessage, storedRow, withItems } from './render.ts';
+import { messageRow, renderContext, renderMessage, storedRow, withItems, withField } from './render.ts';
 import type { RenderCache } from './render-cache.ts';
 import { pieceAnswer } from './summary-piece.ts';
 import { compactionsAnswer, explainAnswer, hasNewMarks, windowAnswer } from './windows.ts';
@@ -141,20 +141,16 @@ interface PastInput {
 /** A message after its newest former contents, as many as fit and at least one; those that are not current say since when. Throws ColdMiss. */
 function pastAndPresent({ rows, id, removals, texts }: Log, seq: number, { message, replacedBefore, bytesMax }: PastInput): Page {
   const removedAt = removals.versionOf(seq);
-  const present = removedAt === 0 ? message : replaced(message, removedAt);
+  const present = removedAt === 0 ? message : withField(message, 'replaced_at_version', `${removedAt}`);
   const contents = [present];
   let bytes = present.length;
   for (const { row, replacedAt } of formerMessages(rows, id, seq, replacedBefore)) {
-    const content = replaced(texts.inline(renderMessage(seq, row)), replacedAt);
+    const content = withField(texts.inline(renderMessage(seq, row)), 'replaced_at_version', `${replacedAt}`);
     bytes += content.length;
     if (bytes > bytesMax && contents.length > 1) return { page: contents.reverse(), count: 1, nextReplacedBefore: replacedAt + 1 };
     contents.push(content);
   }
   return { page: contents.reverse(), count: 1 };
-}
-
-function replaced(message: Uint8Array, version: number): Uint8Array {
-  return Buffer.concat([message.subarray(0, -1), Buffer.from(`,"replaced_at_version":${version}}`)]);
 }
 
 /** Throws ColdMiss. */

@@ -2,7 +2,7 @@
 import { Context, contextPath } from './context.ts';
 import { metadataFilters, pages } from './pages.ts';
 import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
-import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsPage, ContextsPageQuery, ContextsQuery, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
+import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsPage, ContextsQuery, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
 export function createClient(options: ClientOptions = {}): Client {
@@ -33,7 +33,7 @@ export class Client {
   }
 
   /** One page of `contexts`, of up to `limit` entries. Pass its `next_cursor` as `cursor` for the next one, also in a later request. */
-  async contextsPage({ signal, metadata, ...query }: ContextsPageQuery = {}): Promise<ContextsPage> {
+  async contextsPage({ signal, metadata, ...query }: ContextsQuery & { readonly cursor?: string | null | undefined } = {}): Promise<ContextsPage> {
     return this.#transport.send({ path: '/contexts', query: { ...query, ...metadataFilters(metadata) }, signal });
   }
 

@@ -166,10 +166,6 @@ export interface DraftOptions extends CallOptions, Optional<Omit<BodyOf<'openDra
 type Filter = { readonly metadata?: Readonly<Record<string, string | number | boolean>> | undefined };
 type ListQuery<O extends keyof Schemas['Queries']> = CallOptions & Filter & Omit<QueryOf<O>, 'cursor'>;
 export interface ContextsQuery extends ListQuery<'listContexts'> {}
-export interface ContextsPageQuery extends ContextsQuery {
-  /** The `next_cursor` of the page before, with the same filters and order. */
-  readonly cursor?: string | null | undefined;
-}
 export interface SearchQuery extends ListQuery<'searchMessages'> {}
 export interface RecallQuery extends ListQuery<'recall'> {}
 export interface Recalled extends AnswerOf<'recall'> {}

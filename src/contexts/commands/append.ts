@@ -4,7 +4,8 @@
  */
 import { compactionDue, needsCompaction, triggerTokens } from '../records/budget.ts';
 import { paceAfter } from '../window/cache-cuts.ts';
-import { equalBytes, textOf } from '../../base/codec.ts';
+import { encodeUtf8, equalBytes, textOf } from '../../base/codec.ts';
+import { isObject, mergePatch, parseOr, valueEnd } from '../../base/json.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { cutWindow, isFull, needsTexts, removeLateResults, SHRUNK_BYTES_STEP } from '../window/cut-window.ts';
 import type { CutInput, CutWindow } from '../window/cut-window.ts';
@@ -15,12 +16,12 @@ import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
 import { isOfModel } from '../window/floor.ts';
 import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
-import { encodeMessageRow, RoleKind, validMessages } from '../records/message.ts';
+import { encodeMessageRow, messageOf, RoleKind, validMessages } from '../records/message.ts';
 import type { Link, NewMessage, Place } from '../records/message.ts';
 import { idsOf, indexedSeq, seqOfId } from '../records/message-ids.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { ContextEvent, Outcome, Target } from '../records/outcome.ts';
-import { Removals } from '../records/past-messages.ts';
+import { currentMessage, Removals } from '../records/past-messages.ts';
 import { isByPolicy, isRefillDue, refill } from '../window/refill.ts';
 import { HotRows } from './restore-messages.ts';
 import { cutBySummary, withoutNext } from './summarise.ts';
@@ -38,6 +39,8 @@ import type { WindowState } from '../records/window-state.ts';
 const LEADING_MAX = 64;
 const KEY_UNITS_MAX = 256;
 const DIGEST_BYTES_MAX = 64;
+/** The highest FASTPACA_MAX_DEPTH. The merge is recursive. */
+const PATCH_DEPTH_MAX = 512;
 
 export function append(target: Target, command: CommandOf<'append'>): Outcome {
   const { header, config } = target;
@@ -146,6 +149,27 @@ export function edit(target: Target, command: CommandOf<'edit'>): Outcome {
   const outcome = addMessages(afterStep(target, step), { messages: [], idempotency: null }, { before: header });
   if (!outcome.reply.ok) return outcome;
   return { ...outcome, reply, writes: [...step.writes, ...outcome.writes], events: [...step.events, ...outcome.events] };
+}
+
+/** Merges here, and not at the edge, so that concurrent patches keep each other's keys. */
+export function patchMessage(target: Target, command: CommandOf<'patch_message'>): Outcome {
+  const { context, header, config } = target;
+  const { idText, bytesMax } = command;
+  const patch = textOf(command.patchText);
+  const isWhole = valueEnd(patch, 0, PATCH_DEPTH_MAX) === patch.length;
+  if (!isWhole || !isObject(parseOr(patch, null))) return refuse('invalid_command');
+  const hot = new HotRows(target);
+  const seq = command.seq === 0 ? seqOfId(hot, context, idText) : command.seq;
+  const row = currentMessage(hot, context, seq)?.row;
+  const missing = { ok: false, code: 'message_not_found', lastSeq: header.lastSeq } as const;
+  if (row === undefined) return hot.refusal(header.window) ?? answer(missing);
+  const message = messageOf(row);
+  const metadataText = Uint8Array.from(encodeUtf8(mergePatch(textOf(message.metadataText), patch)));
+  const growth = metadataText.length - message.metadataText.length;
+  if (growth > 0 && row.metadataEnd - row.roleStart + growth > bytesMax)
+    return answer({ ok: false, code: 'message_full', bytesMax });
+  const fields = { seq, idText, ifVersion: -1, model: config.model, erase: false };
+  return edit(target, { type: 'edit', context, ...fields, message: { ...message, metadataText } });
 }
 
 function joined(first: Step, second: Step): Step {

@@ -2,7 +2,7 @@
  * The state machine: applies one command to the rows of one context. Pure and total: every decoded command has an answer, the
  * same on every replica, and nothing throws; a refusal writes nothing.
  */
-import { append, edit } from './append.ts';
+import { append, edit, patchMessage } from './append.ts';
 import { ackArchived, isPending } from '../records/archive-marks.ts';
 import { attach, referenceWrites } from '../records/attachments.ts';
 import { heldByOther, newClaim } from '../records/claims.ts';
@@ -16,7 +16,6 @@ import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
-import { patchMessage } from './patch-message.ts';
 import { expire, purge, purgeDone, purgeStep } from './purge.ts';
 import { changeSettings, create } from './put.ts';
 import { firstRules } from '../window/refill.ts';
