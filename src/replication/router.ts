@@ -5,7 +5,7 @@
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
 import { formatOf, setStamp } from '../contexts/index.ts';
-import { Deadline, RequestKind, TimeoutWheel, type PeerNetwork } from '../transport/index.ts';
+import { RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import type { CommandTraces } from '../telemetry/tracing.ts';
@@ -51,9 +51,8 @@ export class Router {
   private pendingCalls = 0;
   private pendingBytes = 0;
   private closed = false;
-  private readonly deadlines = new TimeoutWheel(performance.now());
-  /** Runs while a call is pending. */
-  private ticker: ReturnType<typeof setInterval> | null = null;
+  /** Set while a call waits for a leader. */
+  private retry: NodeJS.Timeout | null = null;
 
   constructor(host: RaftHost, network: PeerNetwork, options: RouterOptions) {
     this.host = host;
@@ -65,7 +64,7 @@ export class Router {
   /** Fails all calls that wait for a leader. Calls that were sent to a leader end with its answer or their deadline. */
   close(): void {
     this.closed = true;
-    for (const group of [...this.waiting.keys()]) this.wake(group);
+    this.wakeAll();
   }
 
   /** Number of calls without an answer. */
@@ -125,12 +124,12 @@ export class Router {
         settled = true;
         this.pendingCalls--;
         this.pendingBytes -= command.length;
-        this.deadlines.cancel(deadline);
+        clearTimeout(deadline);
         span?.end(error === null ? 'applied' : error.code);
         if (error === null) resolve(reply);
         else reject(error);
       };
-      const deadline = this.startDeadline(Math.max(1, until - performance.now()), () => finish(isOpen ? unknownOutcome('no answer in time') : noLeader(group), null));
+      const deadline = setTimeout(() => finish(isOpen ? unknownOutcome('no answer in time') : noLeader(group), null), Math.max(1, until - performance.now())).unref();
       const pause = (): void => {
         redirects = 0;
         redirect = null;
@@ -178,11 +177,11 @@ export class Router {
         if (settled) return;
         settled = true;
         this.pendingCalls--;
-        this.deadlines.cancel(deadline);
+        clearTimeout(deadline);
         if (isCurrent === null) reject(new ApiError('raft_unavailable', `Raft group ${group} has no leader that this node can reach. Retry.`));
         else resolve(isCurrent);
       };
-      const deadline = this.startDeadline(timeoutMs, () => finish(null));
+      const deadline = setTimeout(() => finish(null), timeoutMs).unref();
       const attempt = (): void => {
         if (settled) return;
         if (this.closed) return finish(null);
@@ -203,9 +202,9 @@ export class Router {
   proposeLed(group: GroupId, command: Uint8Array): Promise<boolean> {
     return new Promise((resolve) => {
       if (this.closed || !this.host.isLeader(group)) return resolve(false);
-      const deadline = this.startDeadline(this.options.timeoutMs, () => resolve(false));
+      const deadline = setTimeout(() => resolve(false), this.options.timeoutMs).unref();
       this.proposeHere({ group, command, urgency: 'essential', trace: null }, ({ status }) => {
-        this.deadlines.cancel(deadline);
+        clearTimeout(deadline);
         resolve(status === 'applied');
       });
     });
@@ -263,27 +262,17 @@ export class Router {
     return [...new Set(inOrder.map((replica) => replica.node))].filter((node) => node !== this.options.self);
   }
 
-  private startDeadline(timeoutMs: number, expired: () => void): Deadline {
-    const deadline = new Deadline(expired);
-    this.deadlines.add(deadline, performance.now(), timeoutMs);
-    this.ticker ??= setInterval(() => this.tick(), RETRY_MS).unref();
-    return deadline;
-  }
-
-  /** Every waiting attempt belongs to a call with a deadline, so an empty wheel means that nothing waits. */
-  private tick(): void {
-    this.deadlines.advance(performance.now());
-    for (const group of [...this.waiting.keys()]) this.wake(group);
-    if (this.deadlines.size > 0 || this.ticker === null) return;
-    clearInterval(this.ticker);
-    this.ticker = null;
-  }
-
   private wait(group: GroupId, attempt: () => void): void {
     if (this.closed) return attempt();
     const waiting = this.waiting.get(group);
     if (waiting === undefined) this.waiting.set(group, [attempt]);
     else waiting.push(attempt);
+    this.retry ??= setTimeout(() => this.wakeAll(), RETRY_MS).unref();
+  }
+
+  private wakeAll(): void {
+    this.retry = null;
+    for (const group of [...this.waiting.keys()]) this.wake(group);
   }
 
   private wake(group: GroupId): void {

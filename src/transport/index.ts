@@ -12,5 +12,5 @@ export { LINK_PATH, readRefusal } from './link-dialer.ts';
 export { PeerLinks } from './links.ts';
 export { PeerRequests, RequestKind, type PeerNetwork } from './peer-network.ts';
 export { PeerRegistry, PEERS_FACT } from './peer-registry.ts';
-export { Deadline, Ticker, TimeoutWheel, Turn, type Every } from './timers.ts';
+export { Ticker, Turn, type Every } from './timers.ts';
 export { nameProblem, NodeTls, readCertificate, TlsError } from './tls.ts';

@@ -26,7 +26,6 @@ import {
   type PeerHello,
 } from './link-frames.ts';
 import type { RequestDone, RequestFailure } from './peer-network.ts';
-import { Deadline, type TimeoutWheel } from './timers.ts';
 
 /**
  * Bytes buffered for the socket of a link. At the bound frames are dropped, requests fail with 'link_down' and answers
@@ -44,7 +43,6 @@ const EMPTY = new Uint8Array(0);
 
 /** The owner of a link: PeerLinks. */
 export interface LinkOwner {
-  readonly deadlines: TimeoutWheel;
   /** Frames of one turn leave together at its end. */
   readonly turn: Turn;
   hello(): PeerHello;
@@ -84,7 +82,7 @@ export class Link {
 
   readonly #requests = new BatchWriter(FrameKind.requests);
   readonly #answers = new BatchWriter(FrameKind.answers);
-  readonly #pending: PendingRequests;
+  readonly #pending = new PendingRequests();
   /** Number of the batch being filled. Earlier ones have been handed to the socket. */
   #batch = 0;
   #isFlushScheduled = false;
@@ -97,7 +95,6 @@ export class Link {
 
   constructor(owner: LinkOwner, options: { ws: WebSocket; socket: Socket; dialed: string | null; order: number }) {
     this.#owner = owner;
-    this.#pending = new PendingRequests(owner.deadlines);
     this.#ws = options.ws;
     this.#socket = options.socket;
     this.dialed = options.dialed;
@@ -330,40 +327,30 @@ export class Link {
   }
 }
 
-class PendingRequest extends Deadline {
+interface PendingRequest {
   readonly done: RequestDone;
   /** The batch that carries it. */
   readonly batch: number;
-
-  constructor(expired: () => void, done: RequestDone, batch: number) {
-    super(expired);
-    this.done = done;
-    this.batch = batch;
-  }
+  readonly timer: NodeJS.Timeout;
 }
 
 /** Requests in flight, with their deadlines. Each is answered once. */
 class PendingRequests {
-  readonly #wheel: TimeoutWheel;
   readonly #pending = new Map<number, PendingRequest>();
   #nextId = 1;
-
-  constructor(wheel: TimeoutWheel) {
-    this.#wheel = wheel;
-  }
 
   get size(): number {
     return this.#pending.size;
   }
 
   /** Returns the id of the new request, a u32. `done` gets the answer, or 'lost' after `timeoutMs`. */
-  add(request: { readonly batch: number; readonly timeoutMs: number; readonly done: RequestDone }): number {
+  add({ batch, timeoutMs, done }: { readonly batch: number; readonly timeoutMs: number; readonly done: RequestDone }): number {
     while (this.#pending.has(this.#nextId)) this.#nextId = (this.#nextId + 1) >>> 0;
     const id = this.#nextId;
     this.#nextId = (id + 1) >>> 0;
-    const pending = new PendingRequest(() => this.settle(id, 'lost', null), request.done, request.batch);
-    this.#pending.set(id, pending);
-    this.#wheel.add(pending, performance.now(), request.timeoutMs);
+    // setImmediate: an answer that arrived during a stall of this process is read first.
+    const timer = setTimeout(() => setImmediate(() => this.settle(id, 'lost', null)), timeoutMs).unref();
+    this.#pending.set(id, { done, batch, timer });
     return id;
   }
 
@@ -372,7 +359,7 @@ class PendingRequests {
     const pending = this.#pending.get(id);
     if (pending === undefined) return;
     this.#pending.delete(id);
-    this.#wheel.cancel(pending);
+    clearTimeout(pending.timer);
     pending.done(failure, failure === null ? answer : null);
   }
 

@@ -20,9 +20,8 @@ import { WEBSOCKET_OPTIONS, dialDelayMs, dialLink } from './link-dialer.ts';
 import type { PeerHello } from './link-frames.ts';
 import type { PeerNetwork, RequestDone, RequestHandler, RequestKind } from './peer-network.ts';
 import type { PeerRegistry } from './peer-registry.ts';
-import { TimeoutWheel } from './timers.ts';
 
-/** One timer drives redials, deadlines, pings and liveness checks. */
+/** One timer drives redials, pings and liveness checks. */
 const TICK_MS = 50;
 /** Ticks between liveness checks: a ping every 250 ms. */
 const LIVENESS_TICKS = 5;
@@ -79,7 +78,6 @@ export class PeerLinks implements PeerNetwork {
   readonly #up = new Map<string, Link>();
   readonly #refusals = new Map<string, string>();
   readonly #handlers = new Map<number, RequestHandler>();
-  readonly #deadlines = new TimeoutWheel(performance.now());
   readonly #owner: LinkOwner;
   readonly #checkpoints: Checkpoints;
   #stopTicks: (() => void) | null = null;
@@ -94,7 +92,6 @@ export class PeerLinks implements PeerNetwork {
       for (const link of this.#up.values()) link.announceCheckpoint(announcement);
     });
     this.#owner = {
-      deadlines: this.#deadlines,
       turn,
       hello: () => ({ ...options.self(), lineage: fence.lineage(), stores: registry.stores() }),
       admit: (link, peer) => this.#admit(link, peer),
@@ -241,7 +238,6 @@ export class PeerLinks implements PeerNetwork {
     this.#options.turn.soon(() => {
       if (this.#closed) return;
       const now = performance.now();
-      this.#deadlines.advance(now);
       if (isLivenessDue) for (const link of this.#links) link.checkLiveness();
       for (const target of this.#targets.values()) if (target.dialAtMs <= now) this.#dial(target);
       if (this.#up.size > 0) this.#checkpoints.tick(now);
