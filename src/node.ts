@@ -312,8 +312,8 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
   });
   const peers = await buildPeerApp({
     serverFactory: (handler) => cluster.door.createServer(handler),
-    routes: cluster.routes,
     mount: (inside) => {
+      cluster.founding.mount(inside);
       mountSnapshots(inside, cluster.sender);
       backups.mount(inside);
     },

@@ -78,6 +78,7 @@ export class ClusterNode {
   /** Accepts the connections of other nodes. */
   readonly door: PeerDoor;
   readonly formats: FormatGate;
+  readonly founding: Founding;
   readonly health: Health;
   readonly history: History;
   readonly host: RaftHost;
@@ -95,7 +96,6 @@ export class ClusterNode {
   private readonly ticker: Ticker;
   private readonly topologyMachine: TopologyMachine;
   private readonly receiver: SnapshotReceiver;
-  private readonly founding: Founding;
   private readonly statuses: PeerStatuses;
   private readonly recorder: Recorder;
   private readonly startedAt = Date.now();
@@ -203,11 +203,6 @@ export class ClusterNode {
   checkFormats(): void {
     const tooOld = tooOldFor(this.topologyMachine.table()?.formats ?? FOUNDING_FORMATS);
     if (tooOld !== null) throw new StartError(tooOld);
-  }
-
-  /** Calls of other nodes over HTTP. */
-  get routes(): ReturnType<Founding['routes']> {
-    return this.founding.routes();
   }
 
   /** Takes part in the cluster, or founds it. The node must be listening: others call it. */

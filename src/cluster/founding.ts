@@ -7,10 +7,11 @@
  * a promise that meets a founded cluster never founds: it asks to join.
  */
 import { randomBytes, randomUUID } from 'node:crypto';
+import type { FastifyInstance } from 'fastify';
 import { ApiError, messageOf } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { NodeFacts } from '../storage/index.ts';
-import { DocumentError, asFoundingRecord, asObject, asText, compareNames, encodeDocument, readFact, readFounded, recordDigest, writeFounded, type FoundingRecord, type Member, type NodeIdentity, type PeerDialer, type PeerKeys } from '../transport/index.ts';
+import { asFoundingRecord, asObject, asText, compareNames, encodeDocument, readFact, readFounded, recordDigest, writeFounded, type FoundingRecord, type Member, type NodeIdentity, type PeerDialer, type PeerKeys } from '../transport/index.ts';
 import { asAdmission, asJoinRequest, type Admission } from './admission.ts';
 import { Discovery, HELLO_PATH, asNodeHello, publicRecord, type NodeHello, type PublicRecord } from './discovery.ts';
 import { commonFormats, OWN_FORMATS } from './formats.ts';
@@ -49,12 +50,6 @@ interface FoundingOptions {
   /** Member `by` knows this directory as a member, but it has lost its promise. */
   readonly onRolledBack: (by: string, reason: string) => void;
   readonly fatal: (error: Error) => void;
-}
-
-/** A POST with a JSON body from another node that has proved a key. */
-export interface PeerRoute {
-  readonly path: string;
-  handler(body: unknown): Promise<{ readonly status: number; readonly body: object }>;
 }
 
 export class Founding {
@@ -149,33 +144,19 @@ export class Founding {
     return lines.length > 0 ? lines : ['all nodes are here; waiting for the one with the lowest name to propose the cluster'];
   }
 
-  /** Calls of other nodes. */
-  routes(): readonly PeerRoute[] {
-    const route = (path: string, answer: (body: unknown) => object | Promise<object>): PeerRoute => ({
-      path,
-      handler: async (body) => {
-        try {
-          return { status: 200, body: await answer(body) };
-        } catch (error) {
-          if (error instanceof ApiError) return { status: error.status, body: error.toBody() };
-          if (error instanceof DocumentError) return { status: 400, body: { error: 'invalid_request', message: error.message } };
-          throw error;
-        }
-      },
+  /** Serves the calls of other nodes, which have proved a key. Handlers throw ApiError and DocumentError. */
+  mount(app: FastifyInstance): void {
+    app.post(HELLO_PATH, async ({ body }) => {
+      this.discovery.learn(asNodeHello(body, 'hello'));
+      return this.hello();
     });
-    return [
-      route(HELLO_PATH, (body) => {
-        this.discovery.learn(asNodeHello(body, 'hello'));
-        return this.hello();
-      }),
-      route(PROMISE_PATH, (body) => this.#givePromise(asObject({ record: asFoundingRecord })(body, 'body').record)),
-      route(COMMIT_PATH, (body) => this.#commitPromised(asObject({ digest: asText })(body, 'body').digest)),
-      route(JOIN_PATH, (body) => {
-        const member = asJoinRequest(body, 'body');
-        if (this.#record === null) throw refusal('this node belongs to no cluster yet');
-        return this.#options.admit(member, this.#record);
-      }),
-    ];
+    app.post(PROMISE_PATH, async ({ body }) => this.#givePromise(asObject({ record: asFoundingRecord })(body, 'body').record));
+    app.post(COMMIT_PATH, async ({ body }) => this.#commitPromised(asObject({ digest: asText })(body, 'body').digest));
+    app.post(JOIN_PATH, async ({ body }) => {
+      const member = asJoinRequest(body, 'body');
+      if (this.#record === null) throw refusal('this node belongs to no cluster yet');
+      return this.#options.admit(member, this.#record);
+    });
   }
 
   // --- the proposer ------------------------------------------------------------------------------------------------

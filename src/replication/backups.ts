@@ -67,15 +67,10 @@ export class GroupBackups {
   /** Serves the groups of this node to other nodes. */
   mount(app: FastifyInstance): void {
     app.get<{ Querystring: { group?: string } }>(PATH, async ({ query, ip, headers }, reply) => {
-      try {
-        const body = await this.#openHere(Number(query.group), () => ip, ARCHIVED_HEADER in headers);
-        if (body === null) throw gone();
-        reply.raw.setTimeout(STALLED_MS, () => reply.raw.destroy());
-        return await reply.type('application/octet-stream').send(body);
-      } catch (error) {
-        if (!(error instanceof ApiError)) throw error;
-        return reply.code(error.status).send(error.toBody());
-      }
+      const body = await this.#openHere(Number(query.group), () => ip, ARCHIVED_HEADER in headers);
+      if (body === null) throw gone();
+      reply.raw.setTimeout(STALLED_MS, () => reply.raw.destroy());
+      return reply.type('application/octet-stream').send(body);
     });
   }
 

@@ -1,13 +1,14 @@
 import assert from 'node:assert/strict';
 import { copyFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import type { IncomingMessage, Server, ServerResponse } from 'node:http';
+import type { Server } from 'node:http';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import { json } from 'node:stream/consumers';
 import { afterEach, test } from 'node:test';
+import type { FastifyInstance } from 'fastify';
+import { buildPeerApp } from '../../src/http/peer-app.ts';
 import { PeerKeys, PeerDialer, PeerDoor } from '../../src/transport/channel.ts';
-import { Founding, type PeerRoute } from '../../src/cluster/founding.ts';
+import { Founding } from '../../src/cluster/founding.ts';
 import { encodeDocument } from '../../src/transport/documents.ts';
 import { recordDigest, openIdentity, readFounded, type FoundingRecord } from '../../src/transport/identity.ts';
 import { readTableCopy } from '../../src/cluster/topology-machine.ts';
@@ -43,7 +44,7 @@ class Member {
   fatals = 0;
   /** Lets others join. */
   admits = false;
-  #routes: readonly PeerRoute[] = [];
+  app: FastifyInstance | null = null;
   #door: PeerDoor | null = null;
   readonly #sockets = new Set<Socket>();
   /** Calls of other nodes so far. */
@@ -71,8 +72,7 @@ class Member {
   async start(crash: CrashPoint | null = null): Promise<void> {
     this.facts = new FileFacts(this.disk, crash);
     const keys = new PeerKeys(this.secrets);
-    this.#door = new PeerDoor(keys, () => undefined);
-    this.#door.createServer((request, response) => void this.#handle(request, response));
+    const door = new PeerDoor(keys, () => undefined);
     const identity = await openIdentity(this.facts, this.name);
     const founding = new Founding({
       facts: this.facts,
@@ -98,7 +98,8 @@ class Member {
       },
     });
     this.founding = founding;
-    this.#routes = founding.routes();
+    this.app = await buildPeerApp({ serverFactory: (handler) => door.createServer(handler), mount: (app) => this.#mount(app, founding), metrics: { peerRefused: () => undefined } });
+    this.#door = door;
     await founding.open();
   }
 
@@ -106,7 +107,6 @@ class Member {
   async stop(): Promise<void> {
     const founding = this.founding;
     this.founding = null;
-    this.#routes = [];
     this.#door = null;
     for (const socket of this.#sockets) socket.destroy();
     this.#sockets.clear();
@@ -130,20 +130,18 @@ class Member {
     return this.founding?.missing().join('\n') ?? '';
   }
 
-  async #handle(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    this.asked += 1;
-    const body = await json(request);
-    const route = this.#routes.find((candidate) => candidate.path === request.url);
-    const asker = typeof body === 'object' && body !== null && 'name' in body ? String(body.name) : '';
-    if (route === undefined || this.deafTo.has(asker)) return void request.socket.destroy();
-    try {
-      const answer = await route.handler(body);
-      // A process that has just died answers nothing.
-      if (this.founding === null) return void request.socket.destroy();
-      response.writeHead(answer.status, { 'content-type': 'application/json' }).end(JSON.stringify(answer.body));
-    } catch {
-      request.socket.destroy();
-    }
+  #mount(app: FastifyInstance, founding: Founding): void {
+    app.addHook('preHandler', ({ body, socket }, _reply, serve) => {
+      this.asked += 1;
+      const asker = typeof body === 'object' && body !== null && 'name' in body ? String(body.name) : '';
+      if (this.deafTo.has(asker)) socket.destroy();
+      else serve();
+    });
+    // A process that has just died answers nothing.
+    app.addHook('onSend', async ({ socket }, { statusCode }) => {
+      if (this.founding === null || statusCode === 500) socket.destroy();
+    });
+    founding.mount(app);
   }
 }
 
@@ -467,9 +465,9 @@ test('a member promises one record for ever and names both when asked for anothe
     members: [{ name: 'a', storeId: 'a-store', address: 'nowhere.invalid:1' }, { name: 'b', storeId, address: node.address }],
     mintedKey: 'k',
   });
-  const ask = async (path: string, body: unknown): Promise<{ status: number; body: object }> => {
-    const route = node.founding?.routes().find((candidate) => candidate.path === path);
-    return (await route?.handler(body)) ?? assert.fail(path);
+  const ask = async (path: string, body: object): Promise<{ status: number; body: object }> => {
+    const answer = (await node.app?.inject({ method: 'POST', path, body })) ?? assert.fail(path);
+    return { status: answer.statusCode, body: answer.json() };
   };
   // Two proposals at the same moment: one wins, and stays the winner.
   const [first, second] = await Promise.all(['one', 'two'].map((id) => ask('/founding/promise', { record: record(id) })));
