@@ -468,7 +468,7 @@ export class RaftHost {
         const change = decodeConfChange(entry.data);
         if (change === null) throw new Error(`group ${group}: entry ${entry.index} is a membership change of a newer version`);
         conf = raft.applyConfChange(change);
-        machine.applyConf(group, entry, conf, change.context);
+        machine.applyConf?.(group, entry, conf, change.context);
         reply = conf;
         bytes += entry.data.length;
       } else if (entry.data.length > 0) {

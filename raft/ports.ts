@@ -49,7 +49,7 @@ export interface StateMachine {
   /** Size of an entry in HostOptions.applyBytesMax, if it is not the length of its data. */
   bytesOf?(entry: Entry): number;
   /** A membership change was applied. `context` is the proposer's. */
-  applyConf(group: GroupId, entry: Entry, conf: ConfState, context: Uint8Array): void;
+  applyConf?(group: GroupId, entry: Entry, conf: ConfState, context: Uint8Array): void;
   /** A snapshot replaced the group's state: drop caches. */
   restored(group: GroupId, meta: SnapshotMeta): void;
 }

@@ -15,7 +15,7 @@ import type { Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { Machine, Router, SnapshotReceiver, SnapshotSender } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
-import type { CommandTraces } from '../telemetry/tracing.ts';
+import type { OtlpTraces } from '../telemetry/tracing.ts';
 import { ClusterClock, MACHINE_TIME, PeerDialer, PeerDoor, PeerKeys, PeerLinks, PeerRegistry, StoreFence, Ticker, Turn, type FoundingRecord, type Member, type NodeIdentity, type NodeTls } from '../transport/index.ts';
 import { admitNode } from './admission.ts';
 import { ClusterApi } from './cluster-api.ts';
@@ -53,7 +53,7 @@ export interface NodeParts {
 interface ClusterNodeOptions extends NodeParts {
   /** host:port at which peers reach this node. */
   readonly address: string;
-  readonly traces: (CommandTraces & { timed(machine: StateMachine): StateMachine }) | null;
+  readonly traces: OtlpTraces | null;
   /** Called at most once, when the process must end. */
   readonly fatal: (error: Error) => void;
   /** Close this node and start another one in its place. */
@@ -314,7 +314,7 @@ export class ClusterNode {
       {
         storage,
         transport: this.links,
-        machine: traces === null ? machine : traces.timed(machine),
+        machine: traces === null ? machine : { ...machine, apply: traces.timed(machine.apply) },
         snapshots: this.receiver,
         directory: this.view,
         schedule: (work) => this.turn.soon(work),
@@ -424,7 +424,6 @@ export function byGroup(topology: StateMachine, contexts: Machine): StateMachine
   return {
     apply: (group, entry) => of(group).apply(group, entry),
     bytesOf: (entry) => contexts.bytesOf(entry),
-    applyConf: () => undefined,
     restored: (group, meta) => of(group).restored(group, meta),
   };
 }

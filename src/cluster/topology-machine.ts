@@ -50,10 +50,6 @@ export class TopologyMachine implements StateMachine {
     return reply;
   }
 
-  applyConf(): void {
-    // Raft stores the membership itself.
-  }
-
   restored(): void {
     this.cached = null;
     const topology = this.table();

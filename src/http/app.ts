@@ -6,7 +6,7 @@ import type { AuditLog } from '../access/index.ts';
 import type { Ingest } from '../ingest/index.ts';
 import type { NodeTls } from '../transport/index.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
-import type { RequestSpan, RequestTraces } from '../telemetry/tracing.ts';
+import type { OtlpTraces, RequestSpan } from '../telemetry/tracing.ts';
 import { mountAccessRoutes } from './routes/access-routes.ts';
 import { checking, checkToken, PageGuard, requireCertificates } from './hooks/guards.ts';
 import { limitRate, MinuteCounter } from './hooks/rate-limit.ts';
@@ -42,7 +42,7 @@ export interface AppDeps extends RouteDeps {
   /** Outlines bodies for the audit trail. */
   readonly ingest?: Pick<Ingest, 'outline'>;
   readonly leaders?: Leaders;
-  readonly traces?: RequestTraces | null;
+  readonly traces?: OtlpTraces | null;
   /** null: plain TCP. */
   readonly tls?: NodeTls | null;
   /** Default: unbounded. */
@@ -166,7 +166,7 @@ function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connecti
   return app;
 }
 
-function traceRequests(api: FastifyInstance, traces: RequestTraces): void {
+function traceRequests(api: FastifyInstance, traces: OtlpTraces): void {
   const spans = new WeakMap<FastifyRequest, RequestSpan>();
   api.addHook('onRequest', (request, reply, done) => {
     const { params, headers } = request;

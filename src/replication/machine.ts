@@ -4,7 +4,7 @@
  */
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../raft/ports.ts';
-import type { ConfState, Entry, GroupId, SnapshotMeta } from '../../raft/types.ts';
+import type { Entry, GroupId } from '../../raft/types.ts';
 import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, summaryPlace, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
 import { commandBytes, unpackCommand } from '../ingest/index.ts';
 import { DamageError, type Storage } from '../storage/index.ts';
@@ -163,11 +163,7 @@ export class Machine implements StateMachine {
     return commandBytes(data);
   }
 
-  applyConf(_group: GroupId, _entry: Entry, _conf: ConfState, _context: Uint8Array): void {
-    // Membership lives in Raft's own rows; placement follows through topology commands.
-  }
-
-  restored(group: GroupId, _meta: SnapshotMeta): void {
+  restored(group: GroupId): void {
     // All groups share the cache; a snapshot is rare enough to clear it.
     this.cache.clear();
     for (const listener of this.listeners) listener.restored?.(group);

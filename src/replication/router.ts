@@ -8,7 +8,7 @@ import { formatOf, setStamp } from '../contexts/index.ts';
 import { RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
-import type { CommandTraces } from '../telemetry/tracing.ts';
+import type { OtlpTraces } from '../telemetry/tracing.ts';
 import { decodeOutcome, decodeProposal, encodeOutcome, encodeProposal, type Outcome, type Proposal, type Urgency } from './proposal-codec.ts';
 
 /** Interval at which waiting requests look for a leader again; a leader change wakes them earlier. */
@@ -36,7 +36,7 @@ interface RouterOptions {
   readonly screen?: (group: GroupId, command: Uint8Array) => unknown;
   /** Milliseconds from a proposal on its leader, here, until it was applied here. */
   readonly onApplied?: (ms: number) => void;
-  readonly traces?: CommandTraces | null;
+  readonly traces?: OtlpTraces | null;
   /** Cluster time, the stamp of each command. */
   readonly now: () => number;
 }

@@ -16,24 +16,11 @@ import type { StateMachine } from '../../raft/ports.ts';
 import type { Logger } from './log.ts';
 import type { Metrics } from './metrics.ts';
 
-export interface RequestTraces {
-  /** `route` is the registered path, with parameter names. `traceparent` is the header as sent. */
-  begin(request: { readonly method: string; readonly route: string; readonly contextId: string | null; readonly traceparent: string | undefined }): RequestSpan;
-}
-
 export interface RequestSpan {
   /** Runs the handler of the request; the spans that it causes become children. */
   run(work: () => void): void;
   /** Called once. `isComplete`: the whole answer was sent. */
   end(status: number, isComplete: boolean): void;
-}
-
-/** Every span is ended exactly once. */
-export interface CommandTraces {
-  /** A command of a client of this node. */
-  propose(group: number): ProposeSpan;
-  /** A command that this node received as leader. `parent` is ProposeSpan.context. */
-  lead(group: number, parent: Uint8Array): LeadSpan;
 }
 
 interface ProposeSpan {
@@ -58,7 +45,8 @@ const CLOSE_TIMEOUT_MS = 1000;
 /** Trace context between nodes: trace id 16, span id 8, flags 1. */
 const CONTEXT_BYTES = 25;
 
-export class OtlpTraces implements RequestTraces, CommandTraces {
+/** Callers end every span exactly once. */
+export class OtlpTraces {
   private readonly provider: BasicTracerProvider;
   private readonly tracer: Tracer;
   private readonly propagator = new W3CTraceContextPropagator();
@@ -88,7 +76,8 @@ export class OtlpTraces implements RequestTraces, CommandTraces {
     clearTimeout(timer);
   }
 
-  begin({ method, route, contextId, traceparent }: Parameters<RequestTraces['begin']>[0]): RequestSpan {
+  /** `route` is the registered path, with parameter names. `traceparent` is the header as sent. */
+  begin({ method, route, contextId, traceparent }: { method: string; route: string; contextId: string | null; traceparent: string | undefined }): RequestSpan {
     const attributes = { 'http.request.method': method, 'http.route': route, ...(contextId === null ? {} : { context_id: contextId }) };
     const span = this.tracer.startSpan(`${method} ${route}`, { kind: SpanKind.SERVER, attributes }, this.propagator.extract(ROOT_CONTEXT, { traceparent }, defaultTextMapGetter));
     return {
@@ -102,6 +91,7 @@ export class OtlpTraces implements RequestTraces, CommandTraces {
     };
   }
 
+  /** A command of a client of this node. */
   propose(group: number): ProposeSpan {
     const span = this.tracer.startSpan('propose', { attributes: { group } }, childOf(this.current.getStore()?.spanContext() ?? null));
     return {
@@ -113,6 +103,7 @@ export class OtlpTraces implements RequestTraces, CommandTraces {
     };
   }
 
+  /** A command that this node received as leader. `parent` is ProposeSpan.context. */
   lead(group: number, parent: Uint8Array): LeadSpan {
     const context = childOf(decodeContext(parent));
     const commit = this.tracer.startSpan('commit', { attributes: { group }, startTime: nowMs() }, context);
@@ -126,17 +117,13 @@ export class OtlpTraces implements RequestTraces, CommandTraces {
     };
   }
 
-  /** Wraps `machine` to measure its applies. */
-  timed(machine: StateMachine): StateMachine {
-    return {
-      apply: (group, entry) => {
-        this.applyStarted = nowMs();
-        const reply = machine.apply(group, entry);
-        this.applyEnded = nowMs();
-        return reply;
-      },
-      applyConf: (group, entry, conf, context) => machine.applyConf(group, entry, conf, context),
-      restored: (group, meta) => machine.restored(group, meta),
+  /** Wraps `apply` to measure it. */
+  timed(apply: StateMachine['apply']): StateMachine['apply'] {
+    return (group, entry) => {
+      this.applyStarted = nowMs();
+      const reply = apply(group, entry);
+      this.applyEnded = nowMs();
+      return reply;
     };
   }
 }
