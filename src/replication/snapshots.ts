@@ -9,6 +9,7 @@ import type { FastifyInstance } from 'fastify';
 import { Agent, request } from 'undici';
 import type { SnapshotFetcher } from '../../raft/ports.ts';
 import type { ConfState, GroupId, NodeId, SnapshotMeta } from '../../raft/types.ts';
+import { FairQueue } from '../base/fair-queue.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { DamageError, DamagedChunkError, SnapshotError, type StagedSnapshot, type Storage } from '../storage/index.ts';
 import { asBoolean, asCount, asList, asObject, decodeDocument, type PeerDialer } from '../transport/index.ts';
@@ -195,14 +196,10 @@ type Done = (error: Error | null, meta: SnapshotMeta | null) => void;
 export class SnapshotReceiver implements SnapshotFetcher {
   private readonly options: SnapshotReceiverOptions;
   private readonly agent: Agent;
-  /** Groups with a running or queued transfer. */
-  private readonly groups = new Set<GroupId>();
-  private readonly queue: (() => Promise<void>)[] = [];
-  private readonly running = new Set<Promise<void>>();
+  /** Running and queued transfers. They never reject. */
+  private readonly transfers = new Map<GroupId, Promise<void>>();
+  private readonly queue = new FairQueue({ what: 'snapshots', running: FETCHES_MAX, runningPerClient: FETCHES_MAX, waiting: Infinity, waitingPerClient: Infinity });
   private readonly abort = new AbortController();
-  /** Numbers of finished transfers, for metrics. */
-  installed = 0;
-  failed = 0;
 
   constructor(options: SnapshotReceiverOptions) {
     this.options = options;
@@ -211,11 +208,9 @@ export class SnapshotReceiver implements SnapshotFetcher {
 
   /** Queued, not refused, beyond FETCHES_MAX: the leader would retry only after an election timeout. */
   fetch(group: GroupId, from: NodeId, index: number, done: Done): void {
-    if (this.groups.has(group)) return done(new Error(`group ${group} is being fetched`), null);
+    if (this.transfers.has(group)) return done(new Error(`group ${group} is being fetched`), null);
     if (this.abort.signal.aborted) return done(new Error('the node is closing'), null);
-    this.groups.add(group);
-    this.queue.push(() => this.run({ group, from, index, session: '', cursor: '' }, done));
-    this.startNext();
+    this.transfers.set(group, this.run({ group, from, index, session: '', cursor: '' }, done));
   }
 
   /** Raft does not install a finished transfer. */
@@ -226,19 +221,8 @@ export class SnapshotReceiver implements SnapshotFetcher {
   /** Cancels all transfers; resolves when none uses the storage any more. */
   async close(): Promise<void> {
     this.abort.abort(new Error('the node is closing'));
-    this.startNext();
-    await Promise.all(this.running);
+    await Promise.all(this.transfers.values());
     await this.agent.destroy();
-  }
-
-  private startNext(): void {
-    while (this.queue.length > 0 && (this.running.size < FETCHES_MAX || this.abort.signal.aborted)) {
-      const running = this.queue.shift()?.().finally(() => {
-        this.running.delete(running as Promise<void>);
-        this.startNext();
-      });
-      this.running.add(running as Promise<void>);
-    }
   }
 
   private async run(transfer: Transfer, done: Done): Promise<void> {
@@ -246,15 +230,13 @@ export class SnapshotReceiver implements SnapshotFetcher {
     const { logger } = this.options;
     let meta: SnapshotMeta;
     try {
-      meta = await this.receive(transfer);
+      meta = await this.queue.run(() => '', () => this.receive(transfer));
     } catch (error) {
-      this.groups.delete(group);
-      this.failed++;
+      this.transfers.delete(group);
       logger.warn({ type: 'snapshot_failed', group, from, reason: String(error) }, 'snapshot transfer failed, will retry');
       return done(error instanceof Error ? error : new Error(String(error)), null);
     }
-    this.groups.delete(group);
-    this.installed++;
+    this.transfers.delete(group);
     logger.info({ type: 'snapshot_received', group, from, index: meta.index }, 'snapshot received');
     done(null, meta);
   }

@@ -246,7 +246,6 @@ describe('a snapshot transfer', () => {
     await assertArrives(node);
     assert.equal(answers, 2 * CHUNKS);
     assert.equal(sender.sessions.sent, sent + 1);
-    assert.equal(node.receiver.failed, 0);
   });
 
   it('whose sender is killed at any chunk starts over with what the sender has then, and takes nothing from before', async () => {
@@ -327,7 +326,6 @@ describe('a snapshot transfer', () => {
     await assertArrives(node);
     assert.equal(answers, 2 * CHUNKS);
     assert.equal(sender.sessions.sent, sent + 1);
-    assert.equal(node.receiver.failed, 0);
   });
 
   it('gives up where every chunk comes damaged, and nothing of it stays', async () => {
