@@ -2,8 +2,8 @@
  * Reads below hot storage. A read is synchronous: where it needs a message that only the archive has, it throws ColdMiss;
  * the caller fetches the messages and repeats the read. Messages that were edited since they were fetched are fetched again.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
 import { PERMANENT_SECONDS } from '../src/base/errors.ts';
+import { within } from '../src/base/pause.ts';
 import { decodeMessageHead, isNewest, isTrimmed, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/records/index.ts';
 import { joinRow, type ArchivedMessage } from './archived-rows.ts';
 import type { ArchiveRead, ArchiveReader, ArchiveUnavailable, RangeQuery } from './reader.ts';
@@ -162,7 +162,7 @@ export class ColdReads {
       return { code: 'payload_too_large', message: `This answer needs more than ${READ_BYTES_MAX} bytes from the archive. Request fewer tokens (budget_tokens) or a later version.`, retryAfterSeconds: 0 };
     }
     if (need.what === 'seqAfter') {
-      const found = await within(this.reader.firstSeqAfter(context, need.version, need.to), timeoutMs);
+      const found = await within(timeoutMs, this.reader.firstSeqAfter(context, need.version, need.to), TIMEOUT);
       if (found.ok) pages.addSeqAfter(need.version, found.value);
       return found.ok ? null : found;
     }
@@ -173,19 +173,9 @@ export class ColdReads {
 
   /** Messages from `from` on without gaps: up to `to`, or fewer but at least one where they exceed `bytesMax`. */
   page(context: string, range: RangeQuery, timeoutMs: number): Promise<ArchiveRead<readonly ArchivedMessage[]>> {
-    return this.reader === null ? Promise.resolve(OFF) : within(this.reader.readRange(context, range), timeoutMs);
+    return this.reader === null ? Promise.resolve(OFF) : within(timeoutMs, this.reader.readRange(context, range), TIMEOUT);
   }
 }
 
 const OFF: ArchiveUnavailable = { ok: false, code: 'archive_unavailable', message: 'The archive is off on this node, and older messages are only there. A retry does not help. Start the node with FASTPACA_ARCHIVER_ENABLED=true and the DATABASE_URL of its archive.', retryAfterSeconds: PERMANENT_SECONDS };
 const TIMEOUT: ArchiveUnavailable = { ok: false, code: 'archive_unavailable', message: 'The archive (Postgres) did not answer in time, and older messages are only there. Try again later.', retryAfterSeconds: 1 };
-
-/** The request's deadline may be earlier than the reader's own; the read then ends in the background. */
-async function within<T>(read: Promise<ArchiveRead<T>>, timeoutMs: number): Promise<ArchiveRead<T>> {
-  const timer = new AbortController();
-  try {
-    return await Promise.race([read, sleep(Math.max(0, timeoutMs), TIMEOUT, { signal: timer.signal })]);
-  } finally {
-    timer.abort();
-  }
-}

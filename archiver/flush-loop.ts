@@ -6,6 +6,7 @@
  */
 import type pg from 'pg';
 import { Job } from '../src/base/job.ts';
+import { pause } from '../src/base/pause.ts';
 import { plainId, tenantOf } from '../src/contexts/records/index.ts';
 import { Connector } from './connection.ts';
 import type { ArchiveOptions } from './options.ts';
@@ -66,7 +67,7 @@ export class FlushLoop {
   private statisticsDueAt = 0;
   /** Contexts that the current flush left out, because Postgres rejects them. */
   private rejections = 0;
-  private wake: () => void = () => undefined;
+  private pausing: AbortController | null = null;
 
   /** `flushed` is called when all pending contexts are flushed. It returns why the work that follows a flush fails, or null. */
   constructor(options: ArchiveOptions, flushed: () => string | null = () => null) {
@@ -87,13 +88,13 @@ export class FlushLoop {
   /** Reports messages committed in groups led here: a full batch does not wait for the interval. */
   noteAppended(count: number): void {
     this.appended += count;
-    if (this.isBatchDue) this.wake();
+    if (this.isBatchDue) this.pausing?.abort();
   }
 
   /** Stops after the current flush, or cancels it after CLOSE_MS. */
   async close(): Promise<void> {
     const ended = this.job.close();
-    this.wake();
+    this.pausing?.abort();
     const timer = setTimeout(() => {
       this.cancel.abort();
       this.disconnect();
@@ -289,16 +290,11 @@ export class FlushLoop {
     client?.end().catch(() => undefined);
   }
 
-  private pause(): Promise<void> {
-    if (this.job.isClosed || this.isBatchDue) return Promise.resolve();
+  private async pause(): Promise<void> {
+    if (this.job.isClosed || this.isBatchDue) return;
     const { flushIntervalMs } = this.options.config;
     const ms = this.breaker.isOpen ? Math.min(this.breaker.waitMs(), flushIntervalMs) : flushIntervalMs;
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, ms);
-      this.wake = () => {
-        clearTimeout(timer);
-        resolve();
-      };
-    });
+    this.pausing = new AbortController();
+    await pause(ms, this.pausing.signal);
   }
 }

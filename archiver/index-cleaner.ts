@@ -3,8 +3,7 @@
  * words. A rebuild reads the whole table and blocks searches, so it serves all erasures since the
  * last one, and a large index is left to deploy/postgres/fastpaca-scrub.sql.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { pause } from '../src/base/pause.ts';
+import { pause, within } from '../src/base/pause.ts';
 import type pg from 'pg';
 import { Connector } from './connection.ts';
 import type { DatabaseConfig } from './database-url.ts';
@@ -68,7 +67,7 @@ export class IndexCleaner {
     if (!this.isQueued) this.last = this.last.then(() => this.run());
     this.isQueued = true;
     if (this.restsUntil - performance.now() > waitMs) return;
-    await Promise.race([this.last, sleep(waitMs, undefined, { ref: false })]);
+    await within(waitMs, this.last, undefined);
   }
 
   async close(): Promise<void> {

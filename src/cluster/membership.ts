@@ -22,6 +22,7 @@ import { foundingTopology, type Topology, type TopologyCommand, type TopologyRef
 
 const PLAN_MS = 100;
 const MAINTAIN_MS = 250;
+const COMPARE_MS = 1000;
 /** Interval at which a node without a replica of the topology group asks a peer for the table. */
 const FETCH_MS = 1000;
 
@@ -90,7 +91,7 @@ export class Membership {
     if (isFounder && !this.replicas.existed()) await this.replicas.found(foundingTopology(record));
     this.update(latestTable(machine, storage.facts) ?? foundingTopology(record));
     if (view.table !== null) await this.replicas.open(view.table);
-    this.comparison.open();
+    this.stops.push(every(COMPARE_MS, () => void this.comparison.round()));
     this.stops.push(every(PLAN_MS, () => this.plan()), every(MAINTAIN_MS, () => this.maintain()), every(FETCH_MS, () => this.fetchTable()));
     this.correctTable();
   }
@@ -119,7 +120,6 @@ export class Membership {
   async close(): Promise<void> {
     this.closed = true;
     for (const stop of this.stops) stop();
-    this.comparison.close();
     this.mover.close();
     await this.replicas.close();
   }

@@ -4,6 +4,7 @@
  */
 import type { RaftHost } from '../../raft/host.ts';
 import type { NodeId } from '../../raft/types.ts';
+import { within } from '../base/pause.ts';
 import type { Config } from '../config/config.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { PeerNetwork } from '../transport/index.ts';
@@ -119,7 +120,7 @@ export class Recorder {
     this.clusterId = null;
     if (clusterId === null) return;
     const written = Promise.resolve(this.saving).then(() => this.save(clusterId, true));
-    await Promise.race([written, new Promise((end) => setTimeout(end, CLOSE_MS).unref())]);
+    await within(CLOSE_MS, written, undefined);
   }
 
   /** The status of this node with its report and timeline. */

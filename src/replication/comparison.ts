@@ -14,7 +14,6 @@ import type { Logger } from '../telemetry/log.ts';
 /** Hash of a replica's state at one log index. */
 type StateMark = NonNullable<ReturnType<Storage['stateMarks']>>['marks'][number];
 
-const ROUND_MS = 1000;
 const GROUPS_PER_ROUND = 8;
 const ANSWER_MS = 1000;
 
@@ -73,7 +72,6 @@ export function compareMarks(marks: ReadonlyMap<ReplicaId, readonly StateMark[]>
 export class StateComparison {
   private readonly options: ComparisonOptions;
   private readonly requests: PeerRequests<CompareRequest, Marks>;
-  private timer: NodeJS.Timeout | null = null;
   private counts = { comparisons: 0, mismatches: 0 };
   /** Last index at which all replicas of a group were equal. */
   private readonly equalAt = new Map<GroupId, number>();
@@ -83,15 +81,6 @@ export class StateComparison {
   constructor(options: ComparisonOptions) {
     this.options = options;
     this.requests = new PeerRequests(options.network, RequestKind.compare, (request) => this.serve(request));
-  }
-
-  open(): void {
-    this.timer = setInterval(() => void this.round(), ROUND_MS);
-    this.timer.unref();
-  }
-
-  close(): void {
-    if (this.timer !== null) clearInterval(this.timer);
   }
 
   get stats(): ComparisonStats {

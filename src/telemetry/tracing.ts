@@ -13,6 +13,7 @@ import { resourceFromAttributes } from '@opentelemetry/resources';
 import { BasicTracerProvider, BatchSpanProcessor } from '@opentelemetry/sdk-trace-base';
 import type { SpanExporter, SpanProcessor } from '@opentelemetry/sdk-trace-base';
 import type { StateMachine } from '../../raft/ports.ts';
+import { within } from '../base/pause.ts';
 import type { Logger } from './log.ts';
 import type { Metrics } from './metrics.ts';
 
@@ -69,11 +70,7 @@ export class OtlpTraces {
 
   /** Exports waiting spans, for at most CLOSE_TIMEOUT_MS. */
   async close(): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const timer = setTimeout(resolve, CLOSE_TIMEOUT_MS);
-    this.provider.shutdown().then(resolve, () => resolve());
-    await promise;
-    clearTimeout(timer);
+    await within(CLOSE_TIMEOUT_MS, this.provider.shutdown().catch(() => undefined), undefined);
   }
 
   /** `route` is the registered path, with parameter names. `traceparent` is the header as sent. */

@@ -4,6 +4,7 @@ import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { isIPv6 } from 'node:net';
 import { networkInterfaces } from 'node:os';
+import { within } from '../base/pause.ts';
 
 const LOOKUP_MS = 3000;
 const ROUTE_MS = 1000;
@@ -33,8 +34,7 @@ export async function ownAddress({ advertise, host, port, clusterSeeds }: { adve
   if (clusterSeeds.length === 0) return join('127.0.0.1', port);
   const interfaces = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
   const own = new Set(interfaces.map(({ address }) => join(address, port)));
-  const late = new Promise<never[]>((resolve) => setTimeout(resolve, LOOKUP_MS, []).unref());
-  const seeds = (await Promise.all(clusterSeeds.map((seed) => Promise.race([resolveAddress(seed).catch(() => []), late])))).flat();
+  const seeds = (await Promise.all(clusterSeeds.map((seed) => within(LOOKUP_MS, resolveAddress(seed).catch(() => []), [])))).flat();
   const self = seeds.find((seed) => own.has(seed));
   if (self !== undefined) return self;
   for (const seed of seeds) {

@@ -11,6 +11,7 @@
  *
  * A directory that was rolled back to within the last second before its node died is not detected.
  */
+import { within } from '../base/pause.ts';
 import type { NodeFacts } from '../storage/index.ts';
 import { asCount, asList, asObject, asText, encodeDocument, type Decoder } from './documents.ts';
 import { CHECKPOINT_FACT, LINEAGE_MAX, readFact, type Generation, type NodeIdentity } from './identity.ts';
@@ -193,13 +194,8 @@ export class Checkpoints {
 
   /** The checkpoint at a clean stop; resolves when it is announced, or after LAST_CHECKPOINT_MS_MAX. */
   async last(): Promise<void> {
-    let timer: NodeJS.Timeout | undefined;
-    const late = new Promise<void>((resolve) => {
-      timer = setTimeout(resolve, LAST_CHECKPOINT_MS_MAX);
-    });
     // The first one may have begun before the last promise.
-    await Promise.race([this.#fence.writeCheckpoint().then(() => this.#next(), () => undefined), late]);
-    clearTimeout(timer);
+    await within(LAST_CHECKPOINT_MS_MAX, this.#fence.writeCheckpoint().then(() => this.#next(), () => undefined), undefined);
   }
 
   /** Never rejects: a failed write stops the node elsewhere. */
