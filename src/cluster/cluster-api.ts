@@ -1,6 +1,6 @@
 /** Calls of operators about the cluster: GET /v1/cluster, drain, remove, transfer and the record of a backup. */
 import type { RaftHost } from '../../raft/host.ts';
-import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
+import type { GroupId, NodeId } from '../../raft/types.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import type { JobReport } from '../base/job.ts';
@@ -8,7 +8,6 @@ import { shellWord } from '../base/shell-word.ts';
 import type { Router } from '../replication/index.ts';
 import type { PeerNetwork } from '../transport/index.ts';
 import { BACKUP_RECORD_FORMAT, backupJob } from './backup-records.ts';
-import type { Formats } from './formats.ts';
 import type { History } from './history.ts';
 import type { Membership } from './membership.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
@@ -23,55 +22,6 @@ const ABSENT_MS = 15_000;
 /** Groups named in an error. */
 const NAMED_MAX = 5;
 const JOBS_TIMEOUT_MS = 1000;
-
-interface ClusterDescription {
-  readonly cluster_id: string | null;
-  readonly coordinator: NodeId | null;
-  /** The formats in use. */
-  readonly formats: Formats | null;
-  readonly nodes: readonly NodeDescription[];
-  readonly groups: readonly GroupDescription[];
-  /** Replicas that join or leave a group. */
-  readonly moves: readonly { readonly group: GroupId; readonly node: NodeId; readonly replica: ReplicaId; readonly phase: 'joining' | 'leaving'; readonly waits_for: string | null }[];
-  /** Replicas that cannot serve and will be replaced. */
-  readonly damaged: readonly { readonly node: NodeId; readonly group: GroupId; readonly replica: ReplicaId; readonly reason: string }[];
-  /** Changes that are needed but not possible, one line each. */
-  readonly waiting: readonly string[];
-}
-
-interface GroupDescription {
-  readonly id: GroupId;
-  readonly leader: NodeId | null;
-  /** Term, commit and applied index of this node's replica; null if it has none. */
-  readonly term: number | null;
-  readonly replicas: readonly NodeId[];
-  readonly commit: number | null;
-  readonly applied: number | null;
-  /** Of this node's replica: `joining` before its first snapshot, `remote` if it has none. */
-  readonly state: 'ok' | 'damaged' | 'joining' | 'remote';
-}
-
-interface NodeDescription {
-  readonly id: NodeId;
-  readonly address: string;
-  /** Null: a zone of its own. */
-  readonly zone: string | null;
-  /** The state in the table; but `unreachable` without a link, and `drained` once a draining node hosts nothing. */
-  readonly state: 'active' | 'draining' | 'drained' | 'removed' | 'unreachable';
-  readonly reason: string | null;
-  readonly groups: number;
-  readonly leaders: number;
-  /** Null without a link. */
-  readonly version: string | null;
-  readonly disk: DiskDescription | null;
-}
-
-interface DiskDescription {
-  /** `low`: refuses new data. `full`: writes nothing. `slow`: leads no group if another node can. */
-  readonly state: 'ok' | 'slow' | 'low' | 'full';
-  readonly used_bytes: number;
-  readonly free_bytes: number;
-}
 
 interface ClusterApiOptions {
   readonly self: NodeId;
@@ -102,7 +52,8 @@ export class ClusterApi {
     return { ...this.state(), events: this.options.recorder.latest() };
   }
 
-  state(): ClusterDescription {
+  /** The fields of the schema `Cluster` (http/routes/schemas.ts), without the events. */
+  state() {
     const { self, view, host, membership, statuses } = this.options;
     const topology = view.table;
     if (topology === null) return { cluster_id: null, coordinator: null, formats: null, nodes: [], groups: [], moves: [], damaged: [], waiting: [] };
@@ -110,10 +61,11 @@ export class ClusterApi {
     const peers = statuses.linked();
     const all = new Map([...peers, [self, own]]);
     const leaderElsewhere = new Map([...peers].flatMap(([node, { leads }]) => leads.map((group) => [group, node] as const)));
-    const groups = topology.groups.map(({ replicas }, id): GroupDescription => {
+    const groups = topology.groups.map(({ replicas }, id) => {
       const status = host.status(id);
       const leader = view.node(id, status?.leader ?? 0) ?? leaderElsewhere.get(id) ?? null;
       const isDamaged = own.damaged.some(({ group }) => group === id);
+      // `joining`: the replica here has not had its first snapshot.
       const state = isDamaged ? 'damaged' : status === undefined ? 'remote' : host.serves(id) ? 'ok' : 'joining';
       const nodes = replicas.filter(({ phase }) => phase !== 'leaving').map(({ node }) => node);
       return { id, leader, term: status?.term ?? null, replicas: nodes, commit: status?.commit ?? null, applied: status?.applied ?? null, state };
@@ -204,7 +156,8 @@ export class ClusterApi {
     return at;
   }
 
-  private stateOf(topology: Topology, { name, state }: TopologyNode, peers: ReadonlyMap<NodeId, NodeStatus>, starting?: string): Pick<NodeDescription, 'state' | 'reason'> {
+  /** The state in the table; but `unreachable` without a link, and `drained` once a draining node hosts nothing. */
+  private stateOf(topology: Topology, { name, state }: TopologyNode, peers: ReadonlyMap<NodeId, NodeStatus>, starting?: string) {
     if (state === 'removed') return { state, reason: 'its last replicas are leaving their groups' };
     const refused = [...peers].flatMap(([by, status]) => status.refused.filter(({ node }) => node === name).map(({ reason }) => `node '${by}': ${reason}`));
     if (name !== this.options.self && !this.options.network.isUp(name)) {
@@ -287,7 +240,8 @@ function describeJob({ name, state, succeededAt, error, backlog }: JobReport, no
   return { name, node, state, last_success_at: timeOf(succeededAt), last_error: error?.reason ?? null, last_error_at: timeOf(error?.at ?? null), backlog };
 }
 
-function machineOf(status: NodeStatus | undefined): Pick<NodeDescription, 'version' | 'disk'> {
+/** A `low` disk refuses new data, a `full` one writes nothing, and a `slow` one leads no group if another node can. */
+function machineOf(status: NodeStatus | undefined) {
   if (status === undefined) return { version: null, disk: null };
   const { space, slow, version, storageBytes, freeBytes } = status;
   const state = space === 'hard' ? 'full' : space === 'soft' ? 'low' : slow ? 'slow' : 'ok';

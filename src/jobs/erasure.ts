@@ -9,6 +9,8 @@ import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { ERASED_TABLES, LIFE_FORMAT, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table, type MessageRow } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
+import type { Router } from '../replication/index.ts';
+import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { eraseMessages, headerOf, type ErasedRows } from './message-erasure.ts';
@@ -33,14 +35,8 @@ export interface ErasureOptions {
     trimLog(group: GroupId, index: number): void;
     status(group: GroupId): Pick<GroupStatus, 'applied' | 'conf' | 'firstIndex' | 'fetchingSnapshot'> | undefined;
   };
-  readonly storage: ReplicaCleanerOptions['storage'] & {
-    listed(group: GroupId, table: 'purging', range: { limit: number }): Promise<readonly string[]>;
-  } & ErasedRows;
-  readonly router: {
-    barrier(group: GroupId): Promise<boolean>;
-    hasFormat(format: number): boolean;
-    propose(group: GroupId, command: Uint8Array, urgency: 'essential'): Promise<unknown>;
-  };
+  readonly storage: ReplicaCleanerOptions['storage'] & ErasedRows & Pick<Storage, 'listed'>;
+  readonly router: Pick<Router, 'barrier' | 'hasFormat' | 'propose'>;
   readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'isUp'>;
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId | undefined;
   /** Nodes whose disks may have traces of former replicas. */

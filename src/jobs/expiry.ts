@@ -7,8 +7,11 @@ import { Job, reasonOf } from '../base/job.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { decodeConfig, decodeHeader, draftDueAt, encodeCommand, FINGERPRINT_FORMAT, expiresAt, LIFE_FORMAT, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
+import { decodeConfig, draftDueAt, encodeCommand, FINGERPRINT_FORMAT, expiresAt, LIFE_FORMAT, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
+import type { Router } from '../replication/index.ts';
+import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
+import { headerOf } from './message-erasure.ts';
 
 const SCAN_INTERVAL_MS = 5000;
 /** Groups scanned at a time, so that their deletions of drafts share a sync. */
@@ -25,12 +28,8 @@ export interface ExpiryOptions {
     isLeader(group: GroupId): boolean;
     status(group: GroupId): { readonly applied: number } | undefined;
   };
-  readonly storage: {
-    listed(group: GroupId, table: 'expiring' | 'draft', range: { after?: string; limit: number }): Promise<readonly string[]>;
-    get(group: GroupId, table: Table, context: string, key: RowKey): Uint8Array | undefined;
-  };
-  /** Rejects unless the command is committed. */
-  readonly router: { hasFormat(format: number): boolean; propose(group: GroupId, command: Uint8Array, urgency: 'essential'): Promise<unknown> };
+  readonly storage: Pick<Storage, 'listed' | 'get'>;
+  readonly router: Pick<Router, 'hasFormat' | 'propose'>;
   readonly logger: Pick<Logger, 'warn'>;
   readonly now: () => number;
   /** For tests. */
@@ -160,9 +159,8 @@ export class Expiry {
   /** Milliseconds since the epoch; infinite if the context does not expire. */
   private endsAt(group: GroupId, context: string): number {
     const { storage } = this.options;
-    const headerRow = storage.get(group, 'header', context, '');
+    const header = headerOf(storage, group, context);
     const configRow = storage.get(group, 'config', context, '');
-    const header = headerRow === undefined ? null : decodeHeader(headerRow);
     const config = configRow === undefined ? null : decodeConfig(configRow);
     return header === null ? Number.POSITIVE_INFINITY : expiresAt(header, config);
   }

@@ -5,16 +5,14 @@
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { GroupId } from '../../raft/types.ts';
 import { decodeErasures, decodeHeader, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, PURGE_STEP_ROWS_MAX, replacementKey, type CommandOf, type ContextHeader, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
+import type { Storage } from '../storage/index.ts';
 
 /** Rows without content are small; those of messages with many tool results less so. */
 const STEP_BYTES_MAX = 256 * 1024;
 /** Message rows read in one turn of the event loop. */
 const ROWS_PER_TURN = 16;
 
-export interface ErasedRows {
-  get(group: GroupId, table: Table, context: string, key: RowKey): Uint8Array | undefined;
-  keys(group: GroupId, table: Table, context: string, range: { after: RowKey | null; limit: number }): Promise<readonly RowKey[]>;
-}
+export type ErasedRows = Pick<Storage, 'get' | 'keys'>;
 
 const NO_VALUE = new Uint8Array();
 

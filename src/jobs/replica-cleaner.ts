@@ -4,6 +4,7 @@
  */
 import { Job, reasonOf } from '../base/job.ts';
 import type { GroupId } from '../../raft/types.ts';
+import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 
 /** Data to remove: all rows of the contexts, and the group's log up to an entry behind all commands about them. */
@@ -36,10 +37,7 @@ export interface ReplicaCleanerOptions {
     trimLog(group: GroupId, index: number): void;
     status(group: GroupId): { readonly firstIndex: number; readonly fetchingSnapshot: boolean } | undefined;
   };
-  readonly storage: {
-    durableApplied(group: GroupId): number;
-    purgeDeleted(traces: readonly Trace[]): Promise<readonly GroupId[]>;
-  };
+  readonly storage: Pick<Storage, 'durableApplied' | 'purgeDeleted'>;
   readonly logger: Pick<Logger, 'warn'>;
 }
 

@@ -6,10 +6,11 @@
  */
 import { createHmac } from 'node:crypto';
 import { Agent, request } from 'undici';
-import { GroupScan, type HeaderReader } from '../base/group-scan.ts';
+import { GroupScan } from '../base/group-scan.ts';
 import { Job, reasonOf } from '../base/job.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { decodeConfig, decodeHeader, needsCompaction, usedTokens, plainId, tenantOf } from '../contexts/index.ts';
+import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 
 export const SIGNATURE_HEADER = 'x-fastpaca-signature';
@@ -38,11 +39,7 @@ export interface WebhookOptions {
   readonly url: string;
   /** Key of the signature. */
   readonly secret: string;
-  /** Rows of the groups hosted here (src/storage). */
-  readonly rows: {
-    contexts: HeaderReader;
-    get(group: GroupId, table: 'config', context: string, key: ''): Uint8Array | undefined;
-  };
+  readonly rows: Pick<Storage, 'contexts' | 'get'>;
   readonly leads: (group: GroupId) => boolean;
   readonly counters: Record<'sent' | 'failed' | 'dropped', { inc(): void }>;
   readonly logger: Logger;

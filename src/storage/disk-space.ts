@@ -10,6 +10,7 @@ import { join } from 'node:path';
 export type SpaceState = 'ok' | 'soft' | 'hard';
 
 export interface DiskSpaceOptions {
+  /** Free space below which the state is 'soft', and below which it is 'hard'. */
   readonly freeSoftBytes: number;
   readonly freeHardBytes: number;
   /** 0: no ballast. */

@@ -13,7 +13,7 @@ import type { Database } from './database.ts';
 import { addChecksum, DamageError, groupKey, isRowIntact, NODE_KEY, Space, stateKeyBytesMax, stripChecksum, writeStateKey } from './disk-format.ts';
 import type { GroupRecord } from './disk-format.ts';
 import { DiskSpace } from './disk-space.ts';
-import type { SpaceState } from './disk-space.ts';
+import type { DiskSpaceOptions, SpaceState } from './disk-space.ts';
 import { DurableWriter } from './durable-writer.ts';
 import { compactDeletedRows, GarbageCollector } from './garbage-collector.ts';
 import type { Purge } from './garbage-collector.ts';
@@ -29,16 +29,11 @@ import { StagedSnapshot, StateSnapshot } from './snapshot-chunks.ts';
 import { isFormatted, nodeRecord, readGroups, readSlots, verifyLog } from './verify.ts';
 import { checkWriteAheadLogs } from './wal-check.ts';
 
-export interface StorageOptions {
+export interface StorageOptions extends DiskSpaceOptions {
   /** LevelDB's write buffer: takes twice this memory, and this much log is replayed at open. */
   readonly writeBufferBytes: number;
   /** How long applied state may wait to share a write; the log repeats it after a crash. */
   readonly stateFlushMs: number;
-  /** Free space below which the state is 'soft', and below which it is 'hard'. */
-  readonly freeSoftBytes: number;
-  readonly freeHardBytes: number;
-  /** Size of the file that reserves space for the 'hard' state; 0: none. */
-  readonly ballastBytes: number;
   /** 0 turns the scrubber off. */
   readonly scrubRowsPerSecond: number;
   readonly logger: JobLog;
