@@ -28,7 +28,7 @@ export class RaftHost {
   readonly stats: HostStats = {
     elections: 0, termChanges: 0, proposals: 0, readRounds: 0, bytesIn: 0, bytesOut: 0,
     malformedFrames: 0, strayMessages: 0, withheldAppends: 0, writes: 0, entriesPersisted: 0,
-    snapshotsInstalled: 0, compactions: 0,
+    snapshotsInstalled: 0,
   };
   readonly #options: HostOptions;
   readonly #ports: HostPorts;
@@ -556,7 +556,6 @@ export class RaftHost {
   }
 
   #compactTo(replica: HostedReplica, target: number): void {
-    this.stats.compactions += 1;
     if (replica.next === null) this.#nextWrite.push(replica);
     replica.addCompaction(target);
   }

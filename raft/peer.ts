@@ -22,7 +22,6 @@ export interface HostStats {
   writes: number;
   entriesPersisted: number;
   snapshotsInstalled: number;
-  compactions: number;
 }
 
 export interface PeerLimits {

@@ -8,7 +8,7 @@ import { loadEnvironment, placedMessage, type Environment } from './config/envir
 import type { Settings } from './config/setting-options.ts';
 import { ConfigError, isOpen, loadConfig } from './config/config.ts';
 import type { Config } from './config/config.ts';
-import { MODEL_ANSWERS_MS, PROGRAM_VERSION } from './base/constants.ts';
+import { MODEL_ANSWERS_MS } from './base/constants.ts';
 import { StartError } from './base/errors.ts';
 import { createLogger } from './telemetry/log.ts';
 import type { Logger, NodeLogger } from './telemetry/log.ts';
@@ -29,11 +29,8 @@ export async function main(): Promise<void> {
     case 'trial':
       for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
       return end(await trialCommand(invocation.from, (cleanUp) => process.once('exit', cleanUp)));
-    case 'help':
+    case 'print':
       process.stdout.write(invocation.text);
-      return;
-    case 'version':
-      process.stdout.write(`fastpaca ${PROGRAM_VERSION}\n`);
       return;
     case 'refuse':
       process.stderr.write(`fastpaca: ${invocation.reason}\n`);

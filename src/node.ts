@@ -5,7 +5,7 @@ import type { FastifyInstance } from 'fastify';
 import { ColdReads, type Archive } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
 import { Storage, type StorageOptions } from './storage/index.ts';
-import { IdentityError, LINK_PATH, NodeTls, PEER_PATH, TlsError, openIdentity, ownAddress } from './transport/index.ts';
+import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
@@ -89,7 +89,6 @@ export class Node {
       return node;
     } catch (error) {
       await storage.close();
-      if (error instanceof IdentityError || error instanceof TlsError) throw new StartError(error.message);
       throw error;
     }
   }
@@ -241,8 +240,8 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const gateway = models && config.upstream && models.openGateway(config.upstream, { store, logger, depthMax: config.depthMax });
   const jobs = () => [archive?.flushes.job.report() ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
-  machine.subscribe({ draftRenewed: (context, draft) => expiry.renewDraft(context, draft) });
   machine.subscribe({
+    draftRenewed: (context, draft) => expiry.renewDraft(context, draft),
     changed: (group, event) => {
       streams.hub.changed(event);
       if (event.type === 'message' && leads(group)) archive?.flushes.noteAppended(1);
@@ -284,31 +283,18 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
 async function serve({ config, logger, metrics, tls, traces, identity }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
-  const { store, listing, bill, tenants, shares, search, recall, streams, backups, connections, authenticator, audit } = services;
+  const { store, streams, backups } = services;
   const app = await buildApp({
-    store,
-    listing,
-    bill,
-    tenants,
-    shares,
-    search,
-    recall,
+    ...services,
     exports: messageExporter((id, query, consistency) => store.slice(id, query, consistency), store.attachments),
-    backups,
     health: cluster.health,
     cluster: cluster.api,
     leaders: { self: identity.name, leaderOf: (group) => cluster.router.likelyLeader(group) },
     metrics,
     traces,
     tls,
-    connections,
     config,
     logger,
-    streams,
-    authenticator,
-    audit,
-    ingest: services.ingest,
-    gateway: services.gateway,
   });
   const peers = await buildPeerApp({
     serverFactory: (handler) => cluster.door.createServer(handler),

@@ -1,5 +1,6 @@
 /** Command line of the server, and its commands that run without a node. */
 import { parseArgs } from 'node:util';
+import { PROGRAM_VERSION } from '../base/constants.ts';
 import { RestoreError } from '../base/errors.ts';
 import { remoteProblem } from '../base/local-paths.ts';
 import { ConfigError, loadConfig } from '../config/config.ts';
@@ -7,8 +8,7 @@ import type { Environment } from '../config/environment.ts';
 import { describeSettings, takeSettings, type Settings } from '../config/setting-options.ts';
 
 type Invocation =
-  | { readonly do: 'help'; readonly text: string }
-  | { readonly do: 'version' }
+  | { readonly do: 'print'; readonly text: string }
   | { readonly do: 'start' | 'check'; readonly dotenv: boolean; readonly settings: Settings; readonly pretty: boolean }
   | { readonly do: 'restore'; readonly from: string; readonly dotenv: boolean; readonly settings: Settings }
   | { readonly do: 'trial'; readonly from: string }
@@ -61,9 +61,9 @@ export function readArguments(argv: readonly string[]): Invocation {
         version: { type: 'boolean' },
       },
     });
-    if (values.help === true) return { do: 'help', text: `${USAGE}\n${describeSettings()}` };
-    if (values['help-start'] === true) return { do: 'help', text: `${START_USAGE}\n${describeSettings()}` };
-    if (values.version === true) return { do: 'version' };
+    if (values.help === true) return { do: 'print', text: `${USAGE}\n${describeSettings()}` };
+    if (values['help-start'] === true) return { do: 'print', text: `${START_USAGE}\n${describeSettings()}` };
+    if (values.version === true) return { do: 'print', text: `fastpaca ${PROGRAM_VERSION}\n` };
     const dotenv = values.dotenv === true;
     if (values.restore !== undefined) {
       if (values.check === true || values.restore === '') return { do: 'refuse', reason: '--restore takes one directory and no other option; --help lists the options' };

@@ -144,7 +144,7 @@ export class Discovery {
 
   /** One line for each name that more than one store answers to. */
   nameClashes(): readonly string[] {
-    return [...this.#clashes()].map(([name, stores]) => `more than one node is named '${name}' (stores ${[...stores].join(', ')})`);
+    return [...this.#clashes()].map(([name, nodes]) => `more than one node is named '${name}' (stores ${nodes.map(({ storeId }) => storeId).join(', ')})`);
   }
 
   /** One line for each seed without an answer. */
@@ -246,13 +246,9 @@ export class Discovery {
     return client;
   }
 
-  /** Names that more than one store has, this node included, with their stores. */
-  #clashes(): Map<string, Set<string>> {
-    const stores = new Map<string, Set<string>>();
-    for (const hello of [this.#options.self(), ...this.seen()]) {
-      const known = stores.get(hello.name) ?? new Set();
-      stores.set(hello.name, known.add(hello.storeId));
-    }
-    return new Map([...stores].filter(([, ids]) => ids.size > 1));
+  /** Names that more than one store has, this node included, with the hello of each store. */
+  #clashes(): Map<string, NodeHello[]> {
+    const byName = Map.groupBy([this.#options.self(), ...this.seen()], ({ name }) => name);
+    return new Map([...byName].filter(([, nodes]) => nodes.length > 1));
   }
 }

@@ -1,9 +1,8 @@
 /** Latest topology table that this node knows: where replicas live, and the addresses of the other nodes. */
 import type { Directory } from '../../raft/ports.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
-import { GROUP_COUNT } from '../base/constants.ts';
 import { successorRank } from './placement.ts';
-import type { Topology } from './topology.ts';
+import { hostsData, type Topology } from './topology.ts';
 
 export class TopologyView implements Directory {
   private readonly self: NodeId;
@@ -44,11 +43,10 @@ export class TopologyView implements Directory {
 
   /** Members that may once have had a replica of the group. One that is down and has no groups left counts as gone. */
   mayHaveHosted(group: GroupId, isUp: (node: NodeId) => boolean): NodeId[] {
-    const { groups = [] } = this.latest ?? {};
-    const placement = groups[group];
-    if (placement === undefined || placement.nextReplica === placement.replicas.length + 1) return [];
-    const hasData = (name: NodeId): boolean => groups.slice(0, GROUP_COUNT).some(({ replicas }) => replicas.some(({ node, phase }) => node === name && phase !== 'leaving'));
-    return [...this.members().keys()].filter((name) => isUp(name) || hasData(name));
+    const table = this.latest;
+    const placement = table?.groups[group];
+    if (table === null || placement === undefined || placement.nextReplica === placement.replicas.length + 1) return [];
+    return [...this.members().keys()].filter((name) => isUp(name) || hostsData(table, name));
   }
 
   /** host:port of a node, or undefined if the table does not have it. */

@@ -179,10 +179,6 @@ export class Storage implements HostStorage {
     return store !== undefined && store.damaged === null && store.record.replica === replica;
   }
 
-  createGroup(group: GroupId, start: Omit<NewGroup, 'group' | 'rows'>, rows: readonly Write[] = []): Promise<void> {
-    return this.createGroups([{ ...start, group, rows }]);
-  }
-
   /** Creates groups in one synced batch. Throws RangeError for a group that this node already has. */
   async createGroups(groups: readonly NewGroup[]): Promise<void> {
     const created = groups.map(({ group, replica, conf, index, term, rows = [] }) => {

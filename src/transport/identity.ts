@@ -3,6 +3,7 @@
  * Every open takes the next generation; fencing.ts says why.
  */
 import { createHash, randomBytes, randomUUID } from 'node:crypto';
+import { StartError } from '../base/errors.ts';
 import type { NodeFacts } from '../storage/index.ts';
 import { DocumentError, asCount, asList, asObject, asOptional, asString, asText, decodeDocument, encodeDocument, type Decoder } from './documents.ts';
 
@@ -14,12 +15,7 @@ const FOUNDED_FACT = 'founding/record';
 export const LINEAGE_MAX = 1024;
 
 /** The data directory belongs to another node, or what it says of itself cannot be read. */
-export class IdentityError extends Error {
-  constructor(message: string) {
-    super(message);
-    this.name = 'IdentityError';
-  }
-}
+export class IdentityError extends StartError {}
 
 /** One open of a data directory. */
 export interface Generation {

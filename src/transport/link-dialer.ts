@@ -3,8 +3,8 @@ import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { finished } from 'node:stream';
 import { WebSocket } from 'ws';
+import { isObject, parseOr } from '../base/json.ts';
 import { NoCommonKeyError, type PeerDialer } from './channel.ts';
-import { DocumentError, asObject, asText, decodeDocument } from './documents.ts';
 import { compareNames } from './identity.ts';
 import { FRAME_BYTES_MAX } from './link-frames.ts';
 
@@ -89,10 +89,6 @@ export function readRefusal(response: IncomingMessage, done: (status: number, bo
 
 /** The status of a refusal, with its JSON reason if it has one. */
 function reasonOf(status: number, body: Buffer): string {
-  try {
-    return `HTTP ${status}: ${decodeDocument(body, 'refusal', asObject({ message: asText })).message}`;
-  } catch (error) {
-    if (!(error instanceof DocumentError)) throw error;
-    return `HTTP ${status}`;
-  }
+  const refusal = parseOr(body.toString(), null);
+  return isObject(refusal) && typeof refusal['message'] === 'string' ? `HTTP ${status}: ${refusal['message']}` : `HTTP ${status}`;
 }

@@ -14,7 +14,7 @@ import type { SecureContext } from 'node:tls';
 import type { TlsConfig } from '../config/config.ts';
 import { hostOf } from './addresses.ts';
 import { refuseUpgrade } from './channel.ts';
-import { messageOf } from '../base/errors.ts';
+import { messageOf, StartError } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
 
 /** Callers of a route. */
@@ -30,12 +30,7 @@ const DAY_MS = 86_400_000;
 const EXPIRES_SOON_MS = 14 * DAY_MS;
 
 /** Invalid files. The message is one line for the operator. */
-export class TlsError extends Error {
-  constructor(message: string) {
-    super(message);
-    this.name = 'TlsError';
-  }
-}
+export class TlsError extends StartError {}
 
 /** Contents of the files, PEM. */
 interface Texts {

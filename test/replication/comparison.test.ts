@@ -55,7 +55,7 @@ describe('comparing replicas', () => {
       const damaged: string[] = [];
       const log: string[] = [];
       const storage = await Storage.open(newDirectory(), { onDamage: (group, reason) => damaged.push(`${group}: ${reason}`) });
-      await storage.createGroup(GROUP, { replica: i + 1, conf: foundingConf(placement), index: 1, term: 1 });
+      await storage.createGroups([{ group: GROUP, replica: i + 1, conf: foundingConf(placement), index: 1, term: 1 }]);
       // Applied entries are in the log.
       const entries = Array.from({ length: 199 }, (_, n) => ({ index: n + 2, term: 1, type: EntryType.normal, data: Buffer.from([1]) }));
       await writeGroups(storage, { group: GROUP, entries });

@@ -170,10 +170,10 @@ describe('a snapshot transfer', () => {
   before(async () => {
     root = newDirectory();
     const old = await Storage.open(join(root, 'old'));
-    await old.createGroup(GROUP, { replica: 4, conf: CONF, index: 1, term: 1 }, rowsOf(0));
+    await old.createGroups([{ group: GROUP, replica: 4, conf: CONF, index: 1, term: 1, rows: rowsOf(0) }]);
     await old.close();
     sender = await startSender(join(root, 'sender'), { port: 0, way });
-    await sender.storage.createGroup(GROUP, { replica: 1, conf: CONF, index: 1, term: 1 });
+    await sender.storage.createGroups([{ group: GROUP, replica: 1, conf: CONF, index: 1, term: 1 }]);
     await advance(sender.storage, 1);
   });
 

@@ -185,7 +185,7 @@ describe('rendered messages', () => {
         assert.ok((machine.cache.get('c')?.rendered?.size ?? 0) > 0);
       };
       await fill();
-      machine.restored(GROUP, { index: 1, term: 1, conf: { voters: [], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false } });
+      machine.restored(GROUP);
       assert.equal(machine.cache.get('c')?.rendered ?? null, null);
       await fill();
       machine.forget(GROUP);

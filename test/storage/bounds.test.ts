@@ -105,7 +105,7 @@ describe('applied state waits to share a write', () => {
     await write({ entries: entries(1, 3), hardState: { term: 1, vote: 0, commit: 0 } });
     await write({ entries: entries(4, 4) });
     await storage.deleteGroup(GROUP);
-    await storage.createGroup(GROUP, { replica: 5, conf: CONF, index: 0, term: 0 });
+    await storage.createGroups([{ group: GROUP, replica: 5, conf: CONF, index: 0, term: 0 }]);
     await crashed((found) => assert.deepEqual([found.log(GROUP).firstIndex(), found.log(GROUP).lastIndex()], [1, 0]));
   });
 

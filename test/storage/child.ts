@@ -13,7 +13,7 @@ if (directory === undefined) throw new Error('which directory?');
 process.on('SIGXFSZ', () => undefined);
 
 const storage = await Storage.open(directory, { onError: (error) => process.stdout.write(`failed ${error.message}\n`) });
-await storage.createGroup(GROUP, { replica: 1, conf: { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false }, index: 0, term: 0 });
+await storage.createGroups([{ group: GROUP, replica: 1, conf: { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false }, index: 0, term: 0 }]);
 
 let index = 0;
 let failures = 0;

@@ -8,12 +8,12 @@ async function under(directory: string): Promise<StorageUnderTest> {
   const storage = await Storage.open(directory);
   return {
     storage,
-    createGroup: (group, founding) => storage.createGroup(group, founding),
+    createGroup: (group, founding) => storage.createGroups([{ group, ...founding }]),
     stage: async (group, meta) => {
       // A snapshot comes from another store: one whose group was founded at that position.
       const elsewhere = newDirectory();
       const sender = await Storage.open(elsewhere);
-      await sender.createGroup(group, { replica: 9, ...meta });
+      await sender.createGroups([{ group, replica: 9, ...meta }]);
       const snapshot = sender.openSnapshot(group);
       const staged = storage.stage(group);
       await staged.write((await snapshot.read('', 1 << 20)).chunk);

@@ -24,7 +24,7 @@ describe('purging deleted rows from the files', () => {
     directory = newDirectory();
     storage = await Storage.open(directory, { scrubRowsPerSecond: 0 });
     index = 0;
-    for (const group of [GROUP, GROUP + 1]) await storage.createGroup(group, { replica: 1, conf: CONF, index: 0, term: 0 });
+    for (const group of [GROUP, GROUP + 1]) await storage.createGroups([{ group, replica: 1, conf: CONF, index: 0, term: 0 }]);
   });
 
   afterEach(() => storage.close());
@@ -72,7 +72,7 @@ describe('purging deleted rows from the files', () => {
       assert.notDeepEqual(await filesWith(SECRET), []);
       await until('the purge', async () => (await sweep()).length === 1);
       assert.deepEqual(await filesWith(SECRET), []);
-      await storage.createGroup(GROUP, { replica, conf: CONF, index: 0, term: 0 });
+      await storage.createGroups([{ group: GROUP, replica, conf: CONF, index: 0, term: 0 }]);
       index = 0;
     }
   });

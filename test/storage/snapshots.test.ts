@@ -44,8 +44,8 @@ describe('storage snapshots', () => {
     root = newDirectory();
     sender = await Storage.open(join(root, 'sender'));
     receiver = await Storage.open(join(root, 'receiver'));
-    await sender.createGroup(GROUP, { replica: 1, conf: CONF, index: 0, term: 0 });
-    await receiver.createGroup(GROUP, { replica: 4, conf: CONF, index: 0, term: 0 });
+    await sender.createGroups([{ group: GROUP, replica: 1, conf: CONF, index: 0, term: 0 }]);
+    await receiver.createGroups([{ group: GROUP, replica: 4, conf: CONF, index: 0, term: 0 }]);
     await write(sender, { entries: [1, 2, 3].map((index) => ({ term: 2, index, type: 0, data: Buffer.from('e') })), hardState: { term: 2, vote: 1, commit: 3 } });
     for (let key = 0; key < ROWS; key++) sender.put(GROUP, { table: 'message', context: `context ${key % 7}`, key, value: value('new', key) });
     sender.setStateHash(GROUP, 4711);
@@ -174,7 +174,7 @@ describe('storage snapshots', () => {
     assert.ok(first !== undefined && second !== undefined);
     await staged.write(first);
     await receiver.deleteGroup(GROUP);
-    await receiver.createGroup(GROUP, { replica: 5, conf: CONF, index: 0, term: 0 });
+    await receiver.createGroups([{ group: GROUP, replica: 5, conf: CONF, index: 0, term: 0 }]);
     await assert.rejects(staged.write(second), /left this node/);
   });
 
@@ -203,8 +203,8 @@ describe('storage snapshots', () => {
   });
 
   it('sends a group without rows', async () => {
-    await sender.createGroup(8, { replica: 1, conf: CONF, index: 7, term: 3 });
-    await receiver.createGroup(8, { replica: 4, conf: CONF, index: 0, term: 0 });
+    await sender.createGroups([{ group: 8, replica: 1, conf: CONF, index: 7, term: 3 }]);
+    await receiver.createGroups([{ group: 8, replica: 4, conf: CONF, index: 0, term: 0 }]);
     const empty = sender.openSnapshot(8);
     const staged = receiver.stage(8);
     const { chunk, next } = await empty.read('', CHUNK_BYTES);

@@ -42,7 +42,7 @@ describe('storage', () => {
     directory = newDirectory();
     damage = [];
     await open();
-    await storage.createGroup(GROUP, { replica: 2, conf: CONF, index: 0, term: 0 });
+    await storage.createGroups([{ group: GROUP, replica: 2, conf: CONF, index: 0, term: 0 }]);
   });
 
   afterEach(() => storage.close());
@@ -127,7 +127,7 @@ describe('storage', () => {
   });
 
   it('separates tables, contexts, kinds of keys and groups', async () => {
-    await storage.createGroup(8, { replica: 2, conf: CONF, index: 0, term: 0 }, [{ table: 'message', context: 'c', key: 1, value: Buffer.from('other group') }]);
+    await storage.createGroups([{ group: 8, replica: 2, conf: CONF, index: 0, term: 0, rows: [{ table: 'message', context: 'c', key: 1, value: Buffer.from('other group') }] }]);
     put(1, 'message');
     put(1, 'compaction', 'c', 'compaction');
     put(1, 'longer id', 'cc');
@@ -225,7 +225,7 @@ describe('storage', () => {
     await write(storage, part({ entries: entries(1, 5) }));
     await storage.deleteGroup(GROUP);
     assert.deepEqual(storage.groups(), []);
-    await storage.createGroup(GROUP, { replica: 9, conf: CONF, index: 3, term: 2 });
+    await storage.createGroups([{ group: GROUP, replica: 9, conf: CONF, index: 3, term: 2 }]);
     assert.equal(get(1), undefined);
     assert.equal(storage.log(GROUP).firstIndex(), 4);
     await reopen();
@@ -258,7 +258,7 @@ describe('storage', () => {
 
   for (const at of [0, 8, 10, -1]) {
     it(`finds a flipped bit in a log entry at open (byte ${at}): the group is marked, the others go on`, async () => {
-      await storage.createGroup(8, { replica: 2, conf: CONF, index: 0, term: 0 });
+      await storage.createGroups([{ group: 8, replica: 2, conf: CONF, index: 0, term: 0 }]);
       await write(storage, part({ entries: entries(1, 5), hardState: { term: 1, vote: 0, commit: 5 } }));
       await flipBit(logKey(GROUP, 1, 3), at);
       await open();
@@ -271,7 +271,7 @@ describe('storage', () => {
       await open();
       assert.match(storage.groups().find(({ group }) => group === GROUP)?.damaged ?? '', /log entry 3/);
       await storage.deleteGroup(GROUP);
-      await storage.createGroup(GROUP, { replica: 12, conf: CONF, index: 0, term: 0 });
+      await storage.createGroups([{ group: GROUP, replica: 12, conf: CONF, index: 0, term: 0 }]);
       assert.deepEqual(storage.groups().find(({ group }) => group === GROUP), { group: GROUP, replica: 12, damaged: null });
     });
   }
@@ -291,7 +291,7 @@ describe('storage', () => {
       await storage.close();
       directory = newDirectory();
       await open();
-      await storage.createGroup(GROUP, { replica: 2, conf: CONF, index: 0, term: 0 });
+      await storage.createGroups([{ group: GROUP, replica: 2, conf: CONF, index: 0, term: 0 }]);
     }
   });
 
@@ -300,7 +300,7 @@ describe('storage', () => {
     await open();
     assert.match(storage.groups()[0]?.damaged ?? '', /record of group 7 is damaged/);
     assert.throws(() => storage.log(GROUP), RangeError);
-    await assert.rejects(storage.createGroup(GROUP, { replica: 3, conf: CONF, index: 0, term: 0 }), RangeError);
+    await assert.rejects(storage.createGroups([{ group: GROUP, replica: 3, conf: CONF, index: 0, term: 0 }]), RangeError);
   });
 
   it('finds a flipped bit in a state row in every kind of read', async () => {

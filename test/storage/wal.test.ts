@@ -21,7 +21,7 @@ describe('write-ahead log check', () => {
   before(async () => {
     root = newDirectory();
     const storage = await Storage.open(join(root, 'live'));
-    await storage.createGroup(GROUP, { replica: 1, conf: confOf([1]), index: 0, term: 1 });
+    await storage.createGroups([{ group: GROUP, replica: 1, conf: confOf([1]), index: 0, term: 1 }]);
     for (let index = 1; index <= WRITES; index++) {
       // Some records are far larger than a block.
       const data = Buffer.alloc(index % 10 === 0 ? 100_000 : 3000, index);
