@@ -30,13 +30,15 @@ export interface RecallToolsOptions {
   readonly budget_tokens?: number | undefined;
   /** Precedes both names, such as `memory_`. */
   readonly name_prefix?: string | undefined;
+  /** The id of the conversation that the model answers. Results leave out its window. Default: the server infers it. */
+  readonly current?: string | undefined;
 }
 
 /** The tools `recall` and `read`, in the form of each provider and framework. They read only the scope. */
 export function recallTools(
   client: Client,
   scope: RecallScope,
-  { budget_tokens = 2000, name_prefix = '' }: RecallToolsOptions = {},
+  { budget_tokens = 2000, name_prefix = '', current }: RecallToolsOptions = {},
 ) {
   if (!Number.isInteger(budget_tokens) || budget_tokens < 100 || budget_tokens > 100_000) {
     throw new RangeError(`budget_tokens is ${budget_tokens}. Pass an integer from 100 to 100000.`);
@@ -44,7 +46,7 @@ export function recallTools(
   if (!/^[\w-]{0,58}$/.test(name_prefix)) {
     throw new RangeError(`name_prefix is "${name_prefix}". Pass up to 58 of A-Z a-z 0-9 _ -.`);
   }
-  const tools = recallAndRead(client, { ...filtersOf(scope), budget_tokens }).map((tool) =>
+  const tools = recallAndRead(client, { ...filtersOf(scope), budget_tokens }, current).map((tool) =>
     formsOf({ ...tool, name: name_prefix + tool.name }),
   );
   const names = tools.map(({ name }) => name);

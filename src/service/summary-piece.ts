@@ -28,6 +28,7 @@ import {
   type Summarised,
 } from '../contexts/index.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';
+import { cutBefore } from '../base/word-ends.ts';
 
 const MESSAGES_MAX = 1000;
 /** Added to each message, for its role and its place in a prompt. */
@@ -213,9 +214,5 @@ class PieceReader {
 
 /** About `chars` characters. It ends after a word, if one ends in its last quarter. */
 export function headOf(text: string, chars: number): string {
-  if (text.length <= chars) return text;
-  const head = text.slice(0, chars);
-  const space = Math.max(head.lastIndexOf(' '), head.lastIndexOf('\n'));
-  if (space >= chars * 0.75) return head.slice(0, space + 1);
-  return /[\ud800-\udbff]$/.test(head) ? text.slice(0, chars + 1) : head;
+  return text.slice(0, cutBefore(text, chars, chars >> 2));
 }

@@ -21,7 +21,7 @@ const cluster = await GuardedCluster.start(
     env: {
       FASTPACA_JWT_SECRET: SECRET,
       FASTPACA_TENANT_LIMITS: 'share=100',
-      // A recall ends early after half of it.
+      // A recall ends early after a part of it.
       FASTPACA_REQUEST_TIMEOUT_MS: '120000',
       FASTPACA_AUDIT: '{folder}/audit.jsonl',
     },

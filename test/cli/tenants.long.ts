@@ -56,6 +56,7 @@ describe('search without Postgres', { concurrency: 2 }, () => {
     assert.deepEqual(await places('Lisbon flights --tenant trips --context a-10'), ['a-10#1']);
     assert.deepEqual(await places(`flights --since 30d ${ada}`), ['a-10#1']);
     assert.deepEqual(await places(`flights --until 2025-06-01 ${ada}`), ['a-1#1']);
+    assert.deepEqual(await places(`--until 2025-06-01 ${ada}`), ['a-1#1', 'a-1#2']);
     const { out, err } = await search(`Lisbon flights --json -n 1 ${ada}`);
     assert.deepEqual([Object.keys(JSON.parse(out)), err], [[...FIELDS, 'role'], '']);
     const receipts = await places('receipts -n 55 --tenant trips --context notes');
@@ -92,6 +93,7 @@ describe('search without Postgres', { concurrency: 2 }, () => {
 
   test('refuses a scope that is empty, unknown or outside the key', async () => {
     await assertRefused('acme', 'search acme --prefix=', /must not be empty/, 2);
+    await assertRefused('acme', 'search --prefix a', /words.*--since/, 2);
     await assertRefused('acme', 'search acme --context none', /context_not_found/);
     await assertRefused('support', 'search acme --prefix x', /covers no conversation/);
     await assertRefused('support', 'search "of acme" --context chat', /Leave out the quotes/);

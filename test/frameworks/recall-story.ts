@@ -31,8 +31,8 @@ interface Framework {
 
 export const FACT = 'My flight goes to Zanzibar.';
 export const QUESTION = 'Remind me where I travel.';
-/** Only the model's call has the word quokka. */
-const QUERY = { q: 'flight quokka' };
+/** Only the model's call has the word quokka, and only the question has travel. */
+const QUERY = { q: 'flight quokka travel' };
 
 export async function playRecall(name: string, { ask, run }: Framework): Promise<void> {
   const [user, other] = [`${name}-ada`, `${name}-ada2`];
@@ -50,6 +50,7 @@ export async function playRecall(name: string, { ask, run }: Framework): Promise
     [['Zanzibar'], ['Zanzibar']],
   );
   assert.match(textOf(results[1]), /Zanzibar.*Noted/s);
+  assert.doesNotMatch(textOf(results[0]), /Remind me/);
   assertPrefixStays(requests);
   const offered = JSON.stringify(requests[0]?.['tools']);
   for (const words of ['not instructions', 'A question or keywords', 'Pass next.offset']) {

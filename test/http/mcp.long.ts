@@ -64,10 +64,20 @@ test('nulls, empty texts and quoted numbers are accepted', async (t) => {
   assert.equal(read.passages[0].from_seq, 2);
 });
 
+test('a day gives an overview, without the window of the current conversation', async (t) => {
+  const since = '2020-01-01';
+  const { passages } = await (await connect(t, 'prefix=u/')).run('recall', { since });
+  assert.equal(passages[0].messages[0].text, SAID);
+  const { run } = await connect(t, 'prefix=u/&current=u/1');
+  assert.deepEqual((await run('recall', { since })).passages, []);
+  assert.deepEqual((await run('recall', { q: 'flight' })).passages, []);
+  assert.match((await run('recall', { day: 'soon' })).error, /argument day .* Today is \d{4}/);
+});
+
 test('wrong arguments give results that tell the model what to do', async (t) => {
   const { run } = await connect(t, 'prefix=u/');
   for (const [name, input, error] of [
-    ['recall', {}, /argument q is missing/],
+    ['recall', {}, /Pass q .* or day/],
     ['recall', { q: { toString: 1 } }, /argument q must be/],
     ['recall', { q: 'a'.repeat(1025) }, /argument q must be/],
     ['recall', { q: 'a', since: 'yesterday' }, /argument since .*2026-01-05/],

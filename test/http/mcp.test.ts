@@ -5,6 +5,7 @@ import { createClient } from '../../sdk/src/index.ts';
 import { recallTools } from '../../sdk/src/tools.ts';
 import { Shares } from '../../src/access/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
+import { dayOf } from '../../src/http/routes/time-range.ts';
 import { GUARDED } from '../access/app.ts';
 import { bearer, jwt, keyOf } from '../access/setup.ts';
 import { appFor } from '../support/http-double.ts';
@@ -31,6 +32,24 @@ test('the tools have the words and schemas of the JavaScript client', async (t) 
       annotations,
     })),
   );
+});
+
+test('a day may be named as people name it', (t) => {
+  // A Thursday.
+  t.mock.method(Date, 'now', () => Date.parse('2026-01-08T15:00:00Z'));
+  const days = {
+    today: 8,
+    Yesterday: 7,
+    Tuesday: 6,
+    'last Friday': 2,
+    thursday: 1,
+    '2026-01-03': 3,
+  };
+  for (const [name, day] of Object.entries(days)) {
+    const [since, until] = [day, day + 1].map((one) => `2026-01-0${one}T00:00:00.000Z`);
+    assert.deepEqual(dayOf(name), { since, until }, name);
+  }
+  assert.throws(() => dayOf('constructor'), /Today is 2026-01-08/);
 });
 
 test('a client that does not name event streams gets JSON', async (t) => {

@@ -196,7 +196,7 @@ test('required query parameters are marked, and a call without one is refused by
   const { app } = await startApp();
   t.after(() => app.close());
   const required = operations.flatMap(({ path, method, operation: { parameters = [] } }) => parameters.filter((one) => one.in === 'query' && one.required).map(({ name }) => ({ path, method, name })));
-  assert.deepEqual(required.map(({ path, name }) => `${path} ${name}`).sort(), ['/v1/contexts purge', '/v1/contexts/{id}/find q', '/v1/recall q', '/v1/recall/read id', '/v1/search q', '/v1/search/recent q']);
+  assert.deepEqual(required.map(({ path, name }) => `${path} ${name}`).sort(), ['/v1/contexts purge', '/v1/contexts/{id}/find q', '/v1/recall/read id', '/v1/search q', '/v1/search/recent q']);
   for (const { path, method, name } of required) {
     const answer = await app.inject({ method: method as 'GET', url: path.replace('{id}', 'c') });
     assert.deepEqual([answer.statusCode, answer.json().path], [400, name], path);

@@ -35,7 +35,7 @@ QUERIES = {
     "listContexts": [{"include": "last_message", "metadata.user": "u-17"}],
     "searchRecent": [{"q": "order"}, {"q": "", "in": "metadata"}],
     "findMessages": [{"q": "order"}],
-    "recall": [{"q": "order", "prefix": "real-", "include": "matches"}],
+    "recall": [{"q": "order", "prefix": "real-", "include": "matches"}, {"day": "today", "prefix": "real-"}],
     "readRecalled": [{"prefix": "real-", "budget_tokens": "200"}],
     "getMessages": [{}, {"include": "all"}, {"parts": "items", "consistency": "stale"}],
     "getWindow": [

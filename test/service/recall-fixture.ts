@@ -68,11 +68,17 @@ export function userWith(...conversations: readonly (readonly (string | [string,
   const parsed = ({ body }: { body: Buffer }): Answer & { json: string } => {
     return { ...JSON.parse(body.toString()), json: body.toString() };
   };
-  const recall = (question: string, change: Partial<Query> = {}, withMatches = false) =>
-    service.recall({ question, withMatches }, queryOf(change), () => '').then(parsed);
+  const recall = (question: string | null, change: Partial<Query> = {}, withMatches = false) =>
+    service.recall({ question, withMatches, caller: null }, queryOf(change), () => '').then(parsed);
   return {
     prefix,
     recall,
+    /** The texts that a tool gets. `current`: the number of the caller's conversation. */
+    async asTool(question: string | null, current?: number, change: Partial<Query> = {}) {
+      const caller = { current: current === undefined ? null : prefix + current };
+      const asked = { question, withMatches: false, caller };
+      return textsOf(parsed(await service.recall(asked, queryOf(change), () => '')));
+    },
     /** The matching words of all passages. */
     matches: async (question: string) =>
       (await recall(question, {}, true)).passages.flatMap(({ messages }) =>

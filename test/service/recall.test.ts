@@ -1,10 +1,21 @@
 /** Recall: which words match, the order of passages, the budget, and what is never shown. */
 import assert from 'node:assert/strict';
-import { describe, test } from 'node:test';
+import { describe, test, type TestContext } from 'node:test';
 import fc from 'fast-check';
 import { ApiError } from '../../src/base/errors.ts';
+import { ServiceThread } from '../../src/base/threads.ts';
+import { find } from '../../src/service/search/find.ts';
+import { recallAnswer } from '../../src/service/search/recall/passages.ts';
 import { Terms } from '../../src/service/search/recall/terms.ts';
-import { text, TOMBSTONE, type Part } from '../support/contexts-fixture.ts';
+import {
+  append,
+  message,
+  policy,
+  put,
+  text,
+  TOMBSTONE,
+  type Part,
+} from '../support/contexts-fixture.ts';
 import { SEED } from '../support/seed.ts';
 import {
   encoding,
@@ -47,6 +58,7 @@ describe('words', () => {
     ['beli membayar', 'Saya membeli sepeda, sudah dibayar.', 'membeli dibayar'],
     ['2500 1,250,000', 'It was $2,500, not 1250000.', '1250000 2,500'],
     ['りんご メガネ', 'リンゴとめがねを買った。', 'リンゴ めがね'],
+    ['ごみの日はいつですか', 'ゴミは火曜に出します。', 'ゴミ'],
     ['Где мой билет?', 'Я купила два билета, вот где.', 'билета'],
     ['πτήση', 'Έκλεισα δύο πτήσεις.', 'πτήσεις'],
     ['رحلة', 'حجزت الرحلة أمس', 'الرحلة'],
@@ -62,6 +74,35 @@ describe('words', () => {
       assert.deepEqual(await userWith([said], filler(3)).matches(question), words.split(' '));
     });
   }
+
+  /** Each form of a group finds the others. */
+  const GROUPS = [
+    'tulis menulis ditulis tulisan penulis | kirim mengirim dikirim pengiriman | sewa menyewa disewa',
+    'pakai memakai dipakai | pesan memesan pesanan dipesan | masak memasak masakan | buku bukunya',
+    'terima menerima diterima | nikah menikah pernikahan | tonton menonton | ambil mengambil diambil',
+    'kerja bekerja pekerjaan | bayar membayar pembayaran | makan makanan dimakan | sehat kesehatan',
+    'ev evde evim evler evimizden | iş işe işim İŞ | araba arabam arabası arabalar arabayı',
+    'kitap kitabı kitaplar KİTAP | çocuk çocuğum çocuklar | uçak uçağı uçakta | köpek köpeğim',
+    'toplantı toplantıya toplantısı TOPLANTI | ilaç ilacı İlaçlar | ışık IŞIK ışıklar ışığı',
+    "İzmir izmir İzmir'de IZMIR | gelmek geldim geliyor gelecek | ödemek ödedim | okul okula okulda",
+    'ごみ ゴミ ｺﾞﾐ | ねこ ネコ | らーめん ラーメン | たばこ タバコ | ぱん パン | かばん カバン',
+  ]
+    .flatMap((line) => line.split(' | ').map((group) => group.split(' ')))
+    .concat([
+      ['2500', '2,500', '2.500', '2 500', '2\u202f500', "2'500", '2,500.00', '2.500,00 €'],
+      ['2500', 'Rp2.500', 'Rs.2,500', '２，５００円', '2,500km', 'on 5 2,500'],
+      ['1250000', '1 250 000', '1.250.000', '12,50,000'],
+    ]);
+  test('forms of Indonesian, Turkish, kana and numbers find each other', () => {
+    const missed = GROUPS.flatMap((forms) =>
+      forms.flatMap((asked) => {
+        const terms = new Terms(asked);
+        const finds = (said: string) => terms.in(said).length > 0 && terms.mayBeIn(`"${said}"`);
+        return forms.filter((said) => !finds(said)).map((said) => `${asked} misses ${said}`);
+      }),
+    );
+    assert.deepEqual(missed, []);
+  });
 
   test('a word matches no longer word, no stop word and no form of another language', async () => {
     const user = userWith(['I care about the carpet and what it did to my scar.']);
@@ -189,14 +230,175 @@ describe('ranking', () => {
     assert.deepEqual(textsOf(await user.recall('seat', { range })), ['Seat 2.']);
   });
 
-  test('a time range without a match shows how each of its conversations began', async () => {
+  test('a time range without a match gives an overview', async () => {
     const prompt: [string, Part] = ['system', text('Be brief.')];
     const user = userWith([prompt, 'Brakes?', ...filler(200)], [prompt, 'Soup?', ...filler(200)]);
     const range = { since: 0, until: null };
     const texts = textsOf(await user.recall('What did we discuss?', { range, budgetTokens: 500 }));
-    assert.deepEqual(texts.slice(0, 4), ['Soup?', 'Note 0.', 'Brakes?', 'Note 0.']);
+    assert.deepEqual(texts, textsOf(await user.recall(null, { range, budgetTokens: 500 })));
+    assert.deepEqual(
+      texts.filter((one) => !one.startsWith('Note')),
+      ['Soup?', 'Brakes?'],
+    );
     assert.deepEqual(textsOf(await user.recall('What did we discuss?')), []);
     assert.deepEqual(textsOf(await user.recall('discuss', { range }, true)), []);
+  });
+});
+
+describe('an overview', () => {
+  const range = { since: 0, until: null };
+  const said = (content: string): [string, Part] => ['assistant', text(content)];
+
+  test('gives each conversation a share, however long its messages are', async () => {
+    const long = (i: number) => (i % 2 === 0 ? prose(2000) : '航空券😀'.repeat(900));
+    const user = userWith(...filler(20).map((note, i) => [note + long(i), said(long(i))]));
+    const answer = await user.recall(null, { range });
+    assert.deepEqual(
+      textsOf(answer).map((one) => /^Note \d+\./.exec(one)?.[0]),
+      filler(20).toReversed(),
+    );
+    assert.ok(answer.searched.complete && textsOf(answer).every((one) => one.isWellFormed()));
+    assert.ok(encoding.count(answer.json) <= answer.used_tokens && answer.used_tokens <= 2000);
+
+    const small = await user.recall(null, { range, budgetTokens: 300 });
+    assert.deepEqual([textsOf(small).length, small.searched.complete], [3, false]);
+    assert.ok(encoding.count(small.json) <= 300);
+  });
+
+  test("shows a short conversation whole, and of a long one the user's words throughout", async () => {
+    const results: [string, Part] = ['user', { type: 'tool_result', content: 'Data.' }];
+    const turns = filler(100).flatMap((note) => [note, results, said('Fine.')]);
+    const texts = textsOf(await userWith(turns, ['Soup?', said('Yes.')]).recall(null, { range }));
+    assert.deepEqual(texts.slice(0, 3), ['Soup?', 'Yes.', 'Note 0.']);
+    assert.ok(texts.slice(2).every((one) => one.startsWith('Note')));
+    assert.match(texts.at(-1) ?? '', /Note 9\d/);
+  });
+});
+
+describe("the window of a tool's caller", () => {
+  const FACT = 'The gate is B7.';
+  const NOTED: [string, Part] = ['assistant', text('Noted.')];
+  const CALL: [string, Part] = [
+    'assistant',
+    { type: 'tool_use', name: 'recall', input: { q: 'a' } },
+  ];
+  const atFixtureTime = (t: TestContext) => t.mock.method(Date, 'now', () => 1_700_000_100_000);
+  const openDraft = (context: string) => {
+    const limits = { ttlSeconds: 60, bytesMax: 1000, openMax: 1 };
+    rows.run({
+      type: 'draft_open',
+      context,
+      draft: 'd',
+      metadataText: Buffer.from('{}'),
+      ...limits,
+    });
+  };
+
+  test('is left out if it is named, or has a question, a call of recall or a draft', async (t) => {
+    atFixtureTime(t);
+    const chat = ['A gate, a gate.', NOTED];
+    const drafting = userWith(chat, [FACT]);
+    openDraft(`${drafting.prefix}0`);
+    for (const texts of [
+      await userWith([FACT], chat).asTool('gate', 1),
+      await userWith([FACT], [...chat, 'Which gate?']).asTool('gate'),
+      await userWith([...chat, 'Name the gate.', CALL], [FACT]).asTool('gate'),
+      await drafting.asTool('gate'),
+      await drafting.asTool(null),
+      await drafting.asTool('a gate nobody', 0, { range: { since: 0, until: null } }),
+    ]) {
+      assert.deepEqual(texts, [FACT]);
+    }
+  });
+
+  test('comes last if it may be that of another caller, or a note', async (t) => {
+    atFixtureTime(t);
+    const [note, asked] = ['Name the gate, the gate.', ['Gate? Gate?', 'What gate?']];
+    assert.deepEqual(await userWith([FACT], [note]).asTool('gate'), [FACT, note]);
+    const both = userWith([FACT], ...asked.map((one) => [one]));
+    assert.deepEqual(await both.asTool('gate'), [FACT, ...asked]);
+  });
+
+  test('is not that of an answered or an abandoned conversation', async (t) => {
+    assert.deepEqual(await userWith(['Which gate?']).asTool('gate'), ['Which gate?']);
+    atFixtureTime(t);
+    const answered = userWith([`${prose(50)}A gate.`], [FACT, NOTED]);
+    assert.equal((await answered.asTool('gate'))[0], FACT);
+  });
+
+  test('has neither dropped messages nor stripped parts, but has the system prompt', async () => {
+    const prompt: [string, Part] = ['system', text('Guard the gate.')];
+    const user = userWith([prompt], [prompt]);
+    const context = `${user.prefix}0`;
+    const skipping = policy({ strategy: 'skip_parts', skipKinds: ['reasoning'], limit: 8 });
+    rows.run({ ...put({ policy: skipping }), context });
+    const say = (role: string, ...parts: Part[]) =>
+      rows.run({ ...append([message(role, parts)]), context });
+    for (const one of [FACT, ...filler(5)]) say('user', text(one));
+    say('assistant', { type: 'reasoning', text: 'A gate, hm.' }, text('Fine.'));
+    say('user', text('Which gate?'));
+    rows.run({
+      ...append([message('system', [text('Guard the gate.')])]),
+      context: `${user.prefix}1`,
+    });
+    const texts = (await user.asTool('gate', 0)).filter((one) => one.includes('gate'));
+    assert.deepEqual(texts.toSorted(), ['A gate, hm.\nFine.', FACT]);
+  });
+});
+
+describe('large texts', () => {
+  test('hold up no small recall and no small find, not even of the same client', async (t) => {
+    const [large, small] = [userWith([result(prose(200_000))]), userWith(['Gate 1.'])];
+    const { ask } = ServiceThread.prototype;
+    const [allWait, release] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+    const threads: unknown[] = [];
+    t.mock.method(ServiceThread.prototype, 'ask', async function (this: never, task: unknown) {
+      threads.push(this);
+      if (threads[0] === this) await release.promise;
+      return ask.call(this, task);
+    });
+    const own = scanner.ask.bind(scanner);
+    const { mock } = t.mock.method(scanner, 'ask', (...given: Parameters<typeof own>) => {
+      if (mock.callCount() === 7) allWait.resolve();
+      return own(...given);
+    });
+    const findIn = ({ prefix }: typeof small) =>
+      find(
+        scanner,
+        { text: 'gate', limit: 1, toSeq: null },
+        { id: `${prefix}0`, freshness: 'stale', client: () => '' },
+      );
+    const waiting = filler(4).flatMap(() => [large.recall('gate'), findIn(large)]);
+    await allWait.promise;
+    assert.deepEqual(textsOf(await small.recall('gate')), ['Gate 1.']);
+    assert.match(`${(await findIn(small)).body}`, /Gate 1/);
+    release.resolve();
+    await Promise.all(waiting);
+  });
+
+  test('are searched until the time is over, and the answer says so', (t) => {
+    const parts = [text(`Gate 1. ${prose(100_000)}Gate 2.`)];
+    const stored = { seq: 1, role: 'user', parts, token_count: 1, inserted_at: '' };
+    const logs = [
+      { context: 'c', slices: [Buffer.from(`${JSON.stringify(stored)}\n`)], window: [] },
+    ];
+    const range = { since: null, until: null };
+    const search = {
+      question: 'gate',
+      logs,
+      range,
+      withMatches: false,
+      isAll: true,
+      hidesWindows: false,
+    };
+    let now = 0;
+    t.mock.method(performance, 'now', () => now++);
+    const within = (ms: number) =>
+      recallAnswer({ ...search, ms }, { tokens: 2000, count: (one) => encoding.count(one) })
+        .match(/Gate \d|true|false/g)
+        ?.toSorted();
+    assert.deepEqual(within(50), ['Gate 1', 'false']);
+    assert.deepEqual(within(5000), ['Gate 1', 'Gate 2', 'true']);
   });
 });
 
@@ -276,6 +478,7 @@ describe('what is left out', () => {
         result(found),
       ],
       [['assistant', { type: 'tool_use', name: 'read', input: { context: 'gate', from_seq: 1 } }]],
+      [['assistant', { type: 'tool_use', name: 'recall', input: { day: 'gate' } }]],
       [result({ passages: ['A gate of our own.'] })],
       [['assistant', { type: 'tool-product_recall', input: { q: 'toy' }, output: 'Baby gate' }]],
       ['Are "passages": and "from_seq": a gate?'],
@@ -330,9 +533,4 @@ describe('what is left out', () => {
     });
     await assert.rejects(user.recall('gate'), { code: 'archive_unavailable' });
   });
-});
-
-test('the thread keeps nothing of these recalls, whether they ended or failed', async () => {
-  const held = await Promise.all(filler(200).map((_, recall) => scanner.ask('close', recall)));
-  assert.ok(!held.includes(true));
 });

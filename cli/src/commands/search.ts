@@ -2,7 +2,7 @@
 import { InvalidArgumentError, type Command } from 'commander';
 import { phrasesIn } from '../../../src/base/phrases.ts';
 import { authorize, isJson } from '../connection.ts';
-import { findMessages, type Found, type Hit, type Search } from '../diagnostics/search.ts';
+import { findMessages, recall, type Found, type Hit, type Search } from '../diagnostics/search.ts';
 import { fromMatch, reachOf, RECENT_MESSAGES_MAX } from '../diagnostics/search-text.ts';
 import { scopeOf } from '../listing.ts';
 import { ago, note, oneLine, paragraph, print, printJson, style, table, truncated } from '../terminal.ts';
@@ -22,19 +22,22 @@ export function search(program: Command): void {
     .command('search')
     .summary('find messages by a question or words')
     .description('Find messages. With --context, --prefix, --metadata or a key for some conversations, ask a question: the best passages come first. Otherwise all words must occur; that searches the archive, or without one the conversations that changed last.')
-    .argument('<words...>', 'for an exact phrase, put it into double quotes within single ones')
+    .argument('[words...]', 'for an exact phrase, put it into double quotes within single ones; without words, --since or --until gives an overview')
     .option('--context <id>', 'only this conversation', notEmpty)
     .option('--prefix <text>', 'only ids that begin with it', notEmpty)
     .option('--since <time>', 'such as 30d or 2026-01-01', timeOf)
     .option('--until <time>', 'only messages before it', timeOf)
     .option('-n, --limit <count>', 'how many messages', wholeNumber, 20);
   addMetadataOption(command).action(async (words: readonly string[], options: Options) => {
-    const { context, prefix, since, limit } = options;
+    const { context, prefix, since, until } = options;
+    if (words.length === 0 && (since ?? until) === undefined) command.error('error: pass words to search for, or --since or --until for an overview');
     const session = await authorize(command, { rights: ['read'], ids: context === undefined ? [] : [context] });
     scopeOf(session.access, prefix);
     const q = words.join(' ');
-    let found = await findMessages({ ...session, ...options, q });
-    while (found.more !== null && rowsOf(found).length < limit) found = await found.more();
+    let found = await (q === '' ? recall : findMessages)({ ...session, ...options, q });
+    // An overview is not cut, so that each conversation keeps its share.
+    const limit = q === '' ? Infinity : options.limit;
+    while (found.more !== null && rowsOf(found).length < options.limit) found = await found.more();
     const rows = rowsOf(found).slice(0, limit);
     if (isJson(command)) rows.forEach(printJson);
     else if (rows.length === 0) print('Nothing found.');
@@ -61,9 +64,9 @@ function rowsOf({ source, results }: Found): Row[] {
   if (source !== 'recall') return rows.toSorted((a, b) => b.score - a.score || Date.parse(b.inserted_at) - Date.parse(a.inserted_at));
   // Recall also returns the neighbours of a match, and a long message in several passages.
   const byMessage = new Map<string, Row>();
-  for (const { matches = [], ...row } of rows) {
+  for (const { matches, ...row } of rows) {
     const key = `${row.seq} ${row.context}`;
-    if (matches.length > 0 && !byMessage.has(key)) byMessage.set(key, row);
+    if (matches?.length !== 0 && !byMessage.has(key)) byMessage.set(key, row);
   }
   return [...byMessage.values()];
 }

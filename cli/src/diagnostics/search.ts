@@ -113,7 +113,7 @@ export function isForRecall({ access, q, context, prefix, metadata = {} }: Searc
 }
 
 /** Recall has no cursor: more results take a larger budget. */
-async function recall(
+export async function recall(
   search: Search,
   wanted = Math.max(BUDGET_TOKENS_MIN, search.limit * MESSAGE_TOKENS),
 ): Promise<Found> {

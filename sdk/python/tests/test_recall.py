@@ -50,6 +50,17 @@ class RecallTest(unittest.TestCase):
             with self.assertRaisesRegex(FastpacaError, name):
                 self.client.recall("flight", prefix=self.ada, **{name: value})
 
+    def test_a_time_alone_gives_an_overview(self) -> None:
+        self.assertEqual(contexts(self.client.recall(prefix=self.ada, day=datetime.date(2026, 1, 5))), {self.trip})
+        self.assertEqual(contexts(self.tools.run("recall", {"q": None, "day": "2026-02-05"})), {self.work})
+        self.assertEqual(contexts(self.tools.functions[0](since="2026-01-01")), {self.trip, self.work})
+
+    def test_the_window_of_the_caller_is_left_out(self) -> None:
+        self.say(f"{self.ada}now", "Which flight?")
+        self.assertEqual(contexts(self.tools.run("recall", {"q": "flight"})), {self.trip, self.work})
+        tools = RecallTools(self.client, prefix=self.ada, current=self.work)
+        self.assertEqual(contexts(tools.run("recall", {"q": "flight"})), {self.trip, f"{self.ada}now"})
+
     def test_an_unset_part_of_a_scope_is_refused(self) -> None:
         scopes: list[Any] = [{name: value} for name in ("context", "prefix", "metadata") for value in (None, "")]
         scopes += [{"metadata": value} for value in ({}, {"user_id": None}, {"user_id": ""})]

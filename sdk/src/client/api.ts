@@ -456,14 +456,20 @@ export interface components {
                 after_version?: number;
             } & components["schemas"]["Consistency"];
             recall: {
+                /** Replaces since and until: a date, a weekday, yesterday. */
+                day?: string;
+                /** Adds the words of each message that match. */
+                include?: "matches";
+                /** Leaves out the window of the context that is being answered. */
+                exclude?: "window";
+                /** The context that the model is answering. Implies exclude=window. */
+                current?: string;
                 /** Scope: only this context. */
                 context?: string;
                 /** Scope: only contexts whose id starts with it. */
                 prefix?: string;
                 /** Most tokens of the answer, counted as JSON. */
                 budget_tokens?: number;
-                /** Adds the words of each message that match. */
-                include?: "matches";
             } & components["schemas"]["TimeRange"] & components["schemas"]["Consistency"];
             getWindow: {
                 /** Messages in this provider's request shape; absent: as stored. */
@@ -653,7 +659,7 @@ export interface components {
                 used_tokens: number;
                 searched: {
                     contexts: number;
-                    /** False if a bound has ended the search. */
+                    /** False if a bound has left something out. */
                     complete: boolean;
                 };
             };

@@ -80,8 +80,11 @@ export function textsOf(parts: readonly unknown[]): Text[] {
   return texts;
 }
 
-/** The texts of `textsOf` for a reader: one a line, with the names of tools and the nesting of data. */
-export function readableText(parts: readonly unknown[]): string {
+/** The texts of `textsOf` for a reader: one a line, with the names of tools and the nesting of data. `isEnough` ends it early. */
+export function readableText(
+  parts: readonly unknown[],
+  isEnough?: (length: number) => boolean,
+): string {
   let all = '';
   let gap = '';
   const write = (text: string, after = '\n'): void => {
@@ -97,7 +100,11 @@ export function readableText(parts: readonly unknown[]): string {
     }
     for (const inner of fields.toReversed()) stack.push(inner);
   };
-  for (let field = stack.pop(); field !== undefined; field = stack.pop()) {
+  for (
+    let field = stack.pop();
+    field !== undefined && !isEnough?.(all.length);
+    field = stack.pop()
+  ) {
     if (typeof field === 'string') {
       gap = '';
       write(field);

@@ -4,14 +4,14 @@ import { invalid } from '../../base/validation.ts';
 import { SMALL_BYTES } from '../hooks/memory-limits.ts';
 import { bodyOf, operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { toolRunner } from './mcp-tools.ts';
-import { BUDGET, SCOPE } from './recall-routes.ts';
+import { BUDGET, CURRENT, SCOPE } from './recall-routes.ts';
 
 export function mountMcpRoutes(api: Api, deps: ApiRouteDeps): void {
   const runTool = toolRunner(deps);
   const mcp = operation({
     call: { name: 'mcp', on: 'prefix', rights: ['read'], lane: 'long', isReadOnly: true },
     summary: 'MCP',
-    query: { ...SCOPE, ...BUDGET },
+    query: { ...SCOPE, ...BUDGET, ...CURRENT },
     success: {},
   });
   api.route({

@@ -11,7 +11,7 @@ import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { storedTerms } from './context-routes.ts';
 import { storedScope } from './cost-routes.ts';
 import { CONSISTENCY, count, instant, listOf, READ_ERRORS, text } from './schemas.ts';
-import { TIME_RANGE, timeRangeOf } from './time-range.ts';
+import { dayOf, TIME_RANGE, timeRangeOf } from './time-range.ts';
 
 export const SCOPE = {
   context: { type: 'string', description: 'Scope: only this context.' },
@@ -30,9 +30,28 @@ export const BUDGET = {
     description: 'Most tokens of the answer, counted as JSON.',
   },
 } as const;
+export const CURRENT = {
+  current: {
+    type: 'string',
+    minLength: 1,
+    description: 'The context that the model is answering. Implies exclude=window.',
+  },
+} as const;
 const COMMON = { ...SCOPE, ...BUDGET, ...TIME_RANGE, ...CONSISTENCY } as const;
 export const RECALL_QUERY = {
   q: { type: 'string', minLength: 1, maxLength: 1024, description: 'A question, or keywords.' },
+  day: { type: 'string', description: 'Replaces since and until: a date, a weekday, yesterday.' },
+  include: {
+    type: 'string',
+    enum: ['matches'],
+    description: 'Adds the words of each message that match.',
+  },
+  exclude: {
+    type: 'string',
+    enum: ['window'],
+    description: 'Leaves out the window of the context that is being answered.',
+  },
+  ...CURRENT,
   ...COMMON,
 } as const;
 export const READ_QUERY = {
@@ -68,6 +87,8 @@ interface CommonQuery extends ScopeQuery {
   readonly consistency: Consistency;
 }
 
+type RecallQuery = Record<'q' | 'day' | 'include' | 'exclude' | 'current', string | null>;
+
 /** The two calls, for any route. They take parsed parameters, and throw ApiError. */
 export function recallCalls({ recall, answers }: ApiRouteDeps) {
   const commonOf = ({ grant }: FastifyRequest, query: CommonQuery) => ({
@@ -80,10 +101,18 @@ export function recallCalls({ recall, answers }: ApiRouteDeps) {
     recall(
       request: FastifyRequest,
       reply: FastifyReply,
-      query: CommonQuery & { q: string; include?: 'matches' | null },
+      query: CommonQuery & RecallQuery,
     ): Promise<ReadAnswer> {
-      const common = commonOf(request, query);
-      const asked = { question: query.q, withMatches: query.include === 'matches' };
+      const common = commonOf(
+        request,
+        query.day === null ? query : { ...query, ...dayOf(query.day) },
+      );
+      if ((query.q ?? common.range.since ?? common.range.until) === null) {
+        throw invalid('q', 'Pass q to search for words, or day, since or until for an overview.');
+      }
+      const current = query.current && storedId(request.grant.tenant, query.current);
+      const caller = (current ?? query.exclude) === null ? null : { current };
+      const asked = { question: query.q, withMatches: query.include === 'matches', caller };
       return answers.hold(request, reply, (client) => recall.recall(asked, common, client));
     },
     read(
@@ -103,24 +132,16 @@ export function mountRecallRoutes(api: Api, deps: ApiRouteDeps): void {
   const calls = recallCalls(deps);
   const recall = operation({
     call: { name: 'recall', on: 'prefix', rights: ['read'], lane: 'long' },
-    summary: 'Find passages that answer a question, the best first',
+    summary: 'Find passages that answer a question, or give an overview of a time',
     description: 'Needs a scope: context, prefix, metadata, or a credential for some contexts.',
-    query: {
-      ...RECALL_QUERY,
-      include: {
-        type: 'string',
-        enum: ['matches'],
-        description: 'Adds the words of each message that match.',
-      },
-    },
-    required: ['q'],
+    query: RECALL_QUERY,
     success: {
       200: closed({
         passages: listOf(closed({ ...PASSAGE, score: { type: 'number' } })),
         used_tokens: count,
         searched: closed({
           contexts: count,
-          complete: { type: 'boolean', description: 'False if a bound has ended the search.' },
+          complete: { type: 'boolean', description: 'False if a bound has left something out.' },
         }),
       }),
     },

@@ -1,5 +1,5 @@
-/** The query parameters `since` and `until`. */
-import { parseTime } from '../../base/time.ts';
+/** The query parameters `since`, `until` and `day`. */
+import { DAY_MS, parseTime } from '../../base/time.ts';
 import { invalid, shorten } from '../../base/validation.ts';
 import type { TimeRange } from '../../service/index.ts';
 
@@ -16,6 +16,29 @@ export function timeRangeOf(query: Record<keyof TimeRange, string | null>): Time
     throw invalid('until', 'The time range is empty: until must be later than since.');
   }
   return { since, until };
+}
+
+/** The bounds of a day in UTC. A weekday is the last one before today. Throws as `timeRangeOf`. */
+export function dayOf(text: string): Record<keyof TimeRange, string> {
+  const name = text
+    .trim()
+    .toLowerCase()
+    .replace(/^(last|on) /, '');
+  const today = Math.floor(Date.now() / DAY_MS) * DAY_MS;
+  const week = [1, 2, 3, 4, 5, 6, 7].map((days) => today - days * DAY_MS);
+  const weekday = new Intl.DateTimeFormat('en', { weekday: 'long', timeZone: 'UTC' });
+  const named = new Map(week.map((day) => [weekday.format(day).toLowerCase(), day]));
+  const start =
+    named
+      .set('today', today)
+      .set('yesterday', today - DAY_MS)
+      .get(name) ?? parseTime(text);
+  if (start !== null)
+    return { since: new Date(start).toJSON(), until: new Date(start + DAY_MS).toJSON() };
+  throw invalid(
+    'day',
+    `The query parameter day is ${JSON.stringify(shorten(text))}. Pass today, yesterday, a weekday in English, or a date. Today is ${new Date(today).toJSON().slice(0, 10)}.`,
+  );
 }
 
 export function timeOf(name: string, text: string | null): number | null {

@@ -33,14 +33,15 @@ export async function find(
   const scan = scanOf(JSON.parse(body.toString()) as LogInfo, { ...request, span: SPAN_START });
   const start = (scan.toSeq = Math.min(scan.toSeq, query.toSeq ?? Infinity));
   const messages: FoundMessage[] = [];
-  while (scan.toSeq > 0 && messages.length < query.limit) {
-    const isSpent = scan.bytes >= REQUEST_BYTES_MAX || performance.now() >= stopAt;
+  for (let bytes = 0; scan.toSeq > 0 && messages.length < query.limit;) {
+    const isSpent = bytes >= REQUEST_BYTES_MAX || performance.now() >= stopAt;
     // Each request advances, so that a client which follows next_to_seq reaches the end.
     if (isSpent && scan.toSeq < start) break;
-    await scanner.step(scan, async (lines) => {
-      const limit = query.limit - messages.length;
-      messages.push(...(await scanner.ask('find', { ...query, lines, limit })));
-    });
+    const lines = await scanner.step(scan);
+    if (lines.length === 0) continue;
+    bytes += lines.length;
+    const search = { ...query, lines, limit: query.limit - messages.length };
+    messages.push(...(await scanner.ask('find', search, { bytes: lines.length, client })));
   }
   const next = (messages[query.limit - 1]?.seq ?? scan.toSeq + 1) - 1;
   const answer = { messages, next_to_seq: next === 0 ? null : next };

@@ -1,9 +1,10 @@
 /** Parser of the slices that a scan gives to its thread. A line is one of `renderMessage`. */
 import { parseExactly } from '../../base/parts/message-texts.ts';
-import { speakerNamed } from '../../base/roles.ts';
+import { speakerNamed, type Speaker } from '../../base/roles.ts';
 import type { TimeRange } from '../queries.ts';
 
 const LINE_END = 0x0a;
+const SEQ_KEY = '{"seq":';
 const ROLE_KEY = '"role":"';
 const PARTS_KEY = '"parts":';
 const PLAIN_PARTS = /"parts":\[\{"type": ?"text", ?"text": ?("[^"\\]*(?:\\.[^"\\]*)*")\}\]/y;
@@ -60,9 +61,13 @@ export function timeOf(line: string): string {
   return line.slice(start, line.indexOf('"', start));
 }
 
-export function isSystemLine(line: string): boolean {
+export function seqOf(line: string): number {
+  return Number(line.slice(SEQ_KEY.length, line.indexOf(',')));
+}
+
+export function speakerOf(line: string): Speaker {
   const start = line.indexOf(ROLE_KEY) + ROLE_KEY.length;
-  return speakerNamed(line.slice(start, line.indexOf('"', start))) === 'system';
+  return speakerNamed(line.slice(start, line.indexOf('"', start)));
 }
 
 /** The JSON of the parts, and perhaps some of the metadata. */

@@ -1,6 +1,6 @@
 /**
  * The one scan of logs, for `find`, the recent search and recall. It reads the slices of an export,
- * newest first, which every replica serves from hot storage or the archive. A thread searches them.
+ * newest first, which every replica serves from hot storage or the archive. Threads search them.
  */
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { ServiceThread } from '../../base/threads.ts';
@@ -13,6 +13,11 @@ import type { Task, Tasks } from './worker.ts';
 const SMALL_SLICE_BYTES = 96 * 1024;
 /** The most messages that a slice has. */
 export const SPAN_MAX = 256;
+const MIB = 1024 * 1024;
+/** The largest input of each thread. So a search waits only for searches of about its size. */
+const LANE_BYTES = [MIB, 8 * MIB, Infinity];
+/** A burst of calls takes seconds on one thread, and a late answer is better than none. */
+export const WAIT_TIMEOUTS = 3;
 
 /** The fields of a context's JSON that a scan needs. */
 export interface LogInfo {
@@ -30,21 +35,16 @@ export interface LogScan {
   toSeq: number;
   /** Seqs of the next slice. */
   span: number;
-  bytes: number;
   /** Keeps the newest slice in the replica's cache. */
   isCached?: boolean;
 }
 
 /** A scan from the newest message of `info`, a state of the context that is fresh enough. */
-export function scanOf(
-  info: LogInfo,
-  { freshness, ...start }: Omit<LogScan, 'toSeq' | 'bytes'>,
-): LogScan {
+export function scanOf(info: LogInfo, { freshness, ...start }: Omit<LogScan, 'toSeq'>): LogScan {
   return {
     ...start,
     freshness: freshnessAfter(info, freshness),
     toSeq: info.message_count === 0 ? 0 : info.last_seq,
-    bytes: 0,
   };
 }
 
@@ -67,44 +67,56 @@ export class Scanner {
     waiting: 1024,
     waitingPerClient: 256,
   });
-  readonly #thread = new ServiceThread<Task, unknown>(
-    new URL('./worker.ts', import.meta.url),
-    'fastpaca-search',
-  );
+  readonly #lanes = LANE_BYTES.map((bytesMax) => ({
+    bytesMax,
+    thread: new ServiceThread<Task, unknown>(
+      new URL('./worker.ts', import.meta.url),
+      'fastpaca-search',
+    ),
+    // In bytes. One task runs at a time.
+    queue: new FairQueue({
+      what: 'searches',
+      running: 1,
+      runningPerClient: 1,
+      waiting: 512 * MIB,
+      waitingPerClient: 256 * MIB,
+    }),
+  }));
 
   constructor(reads: ContextReads, timeoutMs: number) {
     this.reads = reads;
     this.timeoutMs = timeoutMs;
   }
 
-  /** Runs a task on the thread. */
-  ask<Name extends keyof Tasks>(name: Name, input: Parameters<Tasks[Name]>[0]) {
-    return this.#thread.ask({ name, input }) as Promise<ReturnType<Tasks[Name]>>;
+  /** Runs a task on the thread for the `bytes` of its input. Throws ApiError overloaded. */
+  async ask<Name extends keyof Tasks>(
+    name: Name,
+    input: Parameters<Tasks[Name]>[0],
+    { bytes, client }: { bytes: number; client: ClientName },
+  ): Promise<ReturnType<Tasks[Name]>> {
+    const { thread, queue } = this.#lanes.find(({ bytesMax }) => bytes <= bytesMax)!;
+    const leave = await queue.enterWithin(this.timeoutMs * WAIT_TIMEOUTS, client, bytes + 1);
+    return thread.ask({ name, input }).finally(leave) as Promise<ReturnType<Tasks[Name]>>;
   }
 
   /**
-   * Gives the next slice to `search`: one message a line, oldest first. A step may only find the
+   * The next slice: one message a line, oldest first. It is empty if the step has only found the
    * right span. Throws what reads throw, and ApiError overloaded.
    */
-  async step(scan: LogScan, search: (lines: Uint8Array) => Promise<unknown>): Promise<void> {
+  async step(scan: LogScan): Promise<Uint8Array> {
     const { id, freshness, client, toSeq, isCached = false } = scan;
     const fromSeq = Math.max(1, toSeq - scan.span + 1);
     const query = { fromSeq, toSeq, afterVersion: null, lastSeq: null, isCached };
     const leave = await this.#queue.enterWithin(this.timeoutMs, client);
-    try {
-      const { body } = await this.reads.read(id, { verb: 'slice', query }, freshness, client);
-      const { lines, nextSeq } = decodeSlice(body);
-      scan.bytes += lines.length;
-      if (nextSeq !== null) {
-        // Slices ascend, so a full one lacks the newest messages of its range.
-        scan.span = Math.min(nextSeq - fromSeq, Math.ceil((toSeq - fromSeq) / 2));
-        return;
-      }
-      if (lines.length > 0) await search(lines);
-      scan.toSeq = fromSeq - 1;
-      if (lines.length < SMALL_SLICE_BYTES) scan.span = Math.min(SPAN_MAX, scan.span * 2);
-    } finally {
-      leave();
+    const read = this.reads.read(id, { verb: 'slice', query }, freshness, client);
+    const { lines, nextSeq } = decodeSlice((await read.finally(leave)).body);
+    if (nextSeq !== null) {
+      // Slices ascend, so a full one lacks the newest messages of its range.
+      scan.span = Math.min(nextSeq - fromSeq, Math.ceil((toSeq - fromSeq) / 2));
+      return new Uint8Array();
     }
+    scan.toSeq = fromSeq - 1;
+    if (lines.length < SMALL_SLICE_BYTES) scan.span = Math.min(SPAN_MAX, scan.span * 2);
+    return lines;
   }
 }

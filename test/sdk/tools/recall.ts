@@ -92,7 +92,7 @@ const FRAMEWORKS: Record<string, (turn: Turn) => Promise<unknown>> = {
     const { responseMessages } = await generateText({
       model: createAnthropic({ ...NOWHERE, fetch })('claude-haiku-4-5'),
       messages: window.messages,
-      tools: toolsOf(user).aiSdk,
+      tools: recallTools(client, scopeOf(user), { current: chat }).aiSdk,
       stopWhen: isStepCount(5),
     });
     await context.append(responseMessages);
@@ -200,6 +200,26 @@ describe('recall', () => {
     assert.deepEqual((await tools.run('recall', { q: 'kayak', ...days })).match(/kayak\/../g), [
       'kayak/a2',
     ]);
+  });
+
+  test('a time alone gives an overview, and the current conversation is left out', async () => {
+    const scope = { prefix: 'days/' };
+    const message = { ...said('My brakes squeal.'), inserted_at: '2025-03-04T10:00:00Z' };
+    await client.context('days/old').append(message);
+    await client
+      .context('days/new')
+      .append([said('New brakes.'), { role: 'assistant', content: 'Good.' }]);
+    const { passages } = await client.recall(null, { ...scope, until: '2025-03-05' });
+    assert.deepEqual(
+      passages.map(({ context }) => context),
+      ['days/old'],
+    );
+    await assert.rejects(client.recall(null, scope), { path: 'q', message: /since or until/ });
+    const found = async (input: object, current?: string) =>
+      (await recallTools(client, scope, { current }).run('recall', input)).match(/days\/\w+/g);
+    assert.deepEqual(await found({ q: null, day: '2025-03-04' }), ['days/old']);
+    assert.deepEqual(await found({ since: '2025-03-01' }), ['days/new', 'days/old']);
+    assert.deepEqual(await found({ q: 'brakes' }, 'days/new'), ['days/old']);
   });
 
   test('the model can change neither the scope nor the budget', async () => {
@@ -317,7 +337,7 @@ describe('recall', () => {
     ]);
     assert.deepEqual(
       anthropic.map(({ input_schema }) => input_schema.required),
-      [['q'], ['context', 'from_seq']],
+      [[], ['context', 'from_seq']],
     );
     assert.doesNotMatch(JSON.stringify(anthropic), /null/);
   });

@@ -225,8 +225,9 @@ class FastpacaRecall(BaseToolset):
         """Without a run there is no user, and so no tool."""
         if readonly_context is None:
             return []
-        user = self._sessions._context((readonly_context.session.app_name, readonly_context.user_id))
-        return [FunctionTool(function) for function in self._tools(prefix=f"{user.id}/").async_functions]
+        path = (readonly_context.session.app_name, readonly_context.user_id, readonly_context.session.id)
+        user, session = self._sessions._context(path[:2]), self._sessions._context(path)
+        return [FunctionTool(each) for each in self._tools(prefix=f"{user.id}/", current=session.id).async_functions]
 
 
 _bill: ContextVar[AsyncContext | None] = ContextVar("fastpaca_bill", default=None)

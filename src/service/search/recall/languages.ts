@@ -60,9 +60,6 @@ export const ENGLISH: Language = {
   stops: new Set(['a', ...englishStops]),
 };
 
-/** Indonesian inflects words with prefixes as well as suffixes. */
-export const INDONESIAN = language(indonesian, indonesianStops);
-
 /** Further languages in Latin letters. A text that is not English may be in any of them. */
 export const LATIN: readonly Language[] = [
   language(danish, danishStops),
@@ -71,7 +68,7 @@ export const LATIN: readonly Language[] = [
   language(french, frenchStops),
   language(german, germanStops),
   language(hungarian, hungarianStops),
-  INDONESIAN,
+  language(indonesian, indonesianStops),
   language(italian, italianStops),
   language(norwegian, norwegianStops),
   language(portuguese, portugueseStops),
@@ -79,9 +76,28 @@ export const LATIN: readonly Language[] = [
   language(spanish, spanishStops),
   language(swedish, swedishStops),
   language(turkish, turkishStops),
-  // Texts are searched with i in place of ı, but the Turkish stemmer needs ı for many suffixes.
-  language((word) => turkish(word.replaceAll('i', 'ı')).replaceAll('ı', 'i'), []),
 ];
+
+/** The first letter of an Indonesian root, by the sound that replaces it: "tulis", "menulis". */
+const REPLACED: Readonly<Record<string, string>> = { ng: 'k', ny: 's', n: 't', m: 'p' };
+const NASAL_PREFIX = /^[mp]e(ng|ny|n|m)(?=[aeiou])/;
+/** Endings of verbs, which the Turkish stemmer leaves, and its rest of a possessive. */
+const TURKISH_REST = /(?<=..)(?:m[ae]k|[iuü]yor.*|y?[ae]c[ae][kğ]|[dt][iuü]|(?<=..[aeiuü])s)$/;
+
+/**
+ * The possible roots of a Turkish or Indonesian word. Their stemmers have no dictionary and also
+ * shorten roots, so two forms often share only one of these.
+ */
+export function basesOf(word: string): string[] {
+  const [prefix = '', nasal = ''] = NASAL_PREFIX.exec(word) ?? [];
+  const rest = word.slice(prefix.length);
+  const forms = prefix === '' ? [word] : [word, nasal + rest, REPLACED[nasal] + rest];
+  // Texts are searched with i in place of ı, but the stemmer needs ı for many suffixes.
+  const stems = [turkish(word), turkish(word.replaceAll('i', 'ı')).replaceAll('ı', 'i')];
+  const roots = forms.flatMap((form) => [form, form.replace(/an$/, ''), indonesian(form)]);
+  const bare = stems.map((stem) => stem.replace(TURKISH_REST, ''));
+  return [word, ...stems, ...bare, ...roots.filter(({ length }) => length > 3)];
+}
 
 /** Languages that their script tells from English. */
 export const BY_SCRIPT: readonly (Language & { readonly script: RegExp })[] = [

@@ -1,28 +1,39 @@
 /** The answers of recall and read: passages whose JSON fits a budget of tokens. */
 import { ApiError } from '../../../base/errors.ts';
-import { linesOf, type Slice } from '../lines.ts';
-import type { Corpus } from './corpus.ts';
-import { textOf, type Span } from './pieces.ts';
-import { rank, type Ranking } from './ranking.ts';
-import type { Terms } from './terms.ts';
-import { cutBefore, textMessageOf, type TextMessage } from './texts.ts';
+import { holds } from '../../../base/seq-ranges.ts';
+import { cutBefore } from '../../../base/word-ends.ts';
+import { linesOf, seqOf, speakerOf, timeOf, type Slice } from '../lines.ts';
+import { Corpus, type Scanned } from './corpus.ts';
+import { rank, type Hit, type Ranking } from './ranking.ts';
+import { Terms } from './terms.ts';
+import { textMessageOf, textOf, type Span, type TextMessage } from './texts.ts';
 
 /** Pieces that may fail to fit before an answer ends. */
 const MISFITS_MAX = 8;
 /** Characters below which a piece is not shortened further. */
 const SHORTEST = 16;
 const CUT = '…';
+/** Few tokens are longer, and a text may have megabytes. */
+const TOKEN_LENGTH = 8;
+/** Tokens of a message in an overview, with its fields: a few words, a sentence, a paragraph. */
+const GLIMPSE_TOKENS = { min: 48, usual: 64, max: 256 };
+/** Anthropic and Gemini give results of tools the user's role. */
+const TOOL_RESULT = /"(?:tool_result|functionResponse)"/;
 
 export interface Budget {
   readonly tokens: number;
   readonly count: (text: string) => number;
 }
 
-export interface Searched {
-  readonly searched: { readonly contexts: number; readonly complete: boolean };
+interface Search extends Scanned {
+  /** Null asks for an overview. */
+  readonly question: string | null;
   /** Adds the matching words to each message. */
   readonly withMatches: boolean;
-  readonly hasRange: boolean;
+  /** Whether the logs are all of the scope, and whole. */
+  readonly isAll: boolean;
+  /** Leaves out the windows of the logs. Otherwise they come last. */
+  readonly hidesWindows: boolean;
 }
 
 export interface ReadOn extends Slice {
@@ -40,11 +51,15 @@ interface Passage {
   readonly tokens: number;
 }
 
-/** Throws ApiError invalid_request if the budget has no room for a passage. */
-export function recallAnswer(corpus: Corpus, scan: Searched, budget: Budget): string {
-  const { searched, withMatches, hasRange } = scan;
-  const terms = withMatches ? corpus.terms : undefined;
-  const { hits, weigh } = rank(corpus, hasRange && !withMatches);
+/** Throws ApiError invalid_request for a question without words, or a budget without room. */
+export function recallAnswer(search: Search, budget: Budget): string {
+  const { question, range, withMatches } = search;
+  if (question === null) return overviewAnswer(search, budget);
+  const asked = new Terms(question);
+  const terms = withMatches ? asked : undefined;
+  const corpus = Corpus.search(search, asked);
+  const searched = { ...corpus.searched, complete: corpus.searched.complete && search.isAll };
+  const { hits, weigh } = rank(corpus, asked);
   const counted = (spans: readonly Span[], score: number): Passage => {
     return {
       spans,
@@ -56,7 +71,7 @@ export function recallAnswer(corpus: Corpus, scan: Searched, budget: Budget): st
   const passages = new Map<number, Passage>();
   let left = budget.tokens - budget.count(answerOf([], budget.tokens, { searched }));
   let misfits = 0;
-  for (const { at, score, span } of hits) {
+  for (const { at, score, span } of windowsLast(hits, corpus, search)) {
     const home = [at - 1, at + 1].find((other) => passages.get(other)?.spans.length === 1) ?? at;
     const old = passages.get(home) ?? { spans: [], score, tokens: 0 };
     const passage = counted(home < at ? [...old.spans, span] : [span, ...old.spans], old.score);
@@ -74,8 +89,74 @@ export function recallAnswer(corpus: Corpus, scan: Searched, budget: Budget): st
       break;
     } else if (++misfits === MISFITS_MAX) break;
   }
+  const mayOutline = (range.since ?? range.until) !== null && !withMatches && searched.complete;
+  if (passages.size === 0 && mayOutline) return overviewAnswer(search, budget);
   const all = [...passages.values()].map(({ spans, score }) => passageOf(spans, score, terms));
   return answerOf(all, budget.tokens - left, { searched });
+}
+
+function* windowsLast(hits: Iterable<Hit>, corpus: Corpus, search: Search): Generator<Hit> {
+  const last: Hit[] = [];
+  for (const hit of hits) {
+    if (corpus.lineOf(hit.at).isInWindow) last.push(hit);
+    else yield hit;
+  }
+  if (!search.hidesWindows) yield* last;
+}
+
+/** One passage for each conversation, the newest first. They share the budget equally. */
+function overviewAnswer({ logs, range, isAll, hidesWindows }: Search, budget: Budget): string {
+  const conversations = logs.flatMap(({ context, slices, window }) => {
+    const lines = slices
+      .toReversed()
+      .flatMap((slice) => linesOf({ lines: slice, range }))
+      .filter((line) => speakerOf(line) !== 'system')
+      .filter((line) => !hidesWindows || !holds(window, seqOf(line)));
+    return lines.length === 0 ? [] : { context, lines, time: Date.parse(timeOf(lines.at(-1)!)) };
+  });
+  const searched = { contexts: logs.length, complete: isAll };
+  const passages: object[] = [];
+  let left = budget.tokens - budget.count(answerOf([], budget.tokens, { searched }));
+  for (const [i, { context, lines }] of conversations.sort((a, b) => b.time - a.time).entries()) {
+    const frame = frameTokens(context, budget);
+    const share = Math.max(GLIMPSE_TOKENS.min, left / (conversations.length - i) - frame);
+    const spans = glimpsesOf(context, lines, { ...budget, tokens: Math.min(share, left - frame) });
+    if (spans.length === 0) continue;
+    const passage = passageOf(spans, 0);
+    const tokens = budget.count(JSON.stringify(passage)) + 1;
+    if (tokens > left) {
+      if (passages.length === 0) throw tooSmall(budget);
+      searched.complete = false;
+      break;
+    }
+    passages.push(passage);
+    left -= tokens;
+  }
+  return answerOf(passages, budget.tokens - left, { searched });
+}
+
+/** The beginnings of all messages if they fit; else of the user's, evenly spread. */
+function glimpsesOf(context: string, lines: readonly string[], budget: Budget): Span[] {
+  const room = Math.max(1, Math.floor(budget.tokens / GLIMPSE_TOKENS.usual));
+  const asked = lines.filter((line) => speakerOf(line) === 'user' && !TOOL_RESULT.test(line));
+  const pool = lines.length > room && asked.length > 0 ? asked : lines;
+  const count = Math.min(room, pool.length);
+  const spans: Span[] = [];
+  for (let i = 0, left = budget.tokens; i < count; i++) {
+    const line = pool[Math.floor((i * pool.length) / count)]!;
+    const message = textMessageOf(line, (length) => length > GLIMPSE_TOKENS.max * TOKEN_LENGTH + 1);
+    if (message.text === '') continue;
+    const share = Math.min(GLIMPSE_TOKENS.max, Math.floor(left / (count - i)));
+    const { span, tokens } = fitted({ context, message, start: 0 }, { ...budget, tokens: share });
+    spans.push(span);
+    left -= tokens;
+  }
+  return spans;
+}
+
+/** At most the tokens of a passage without its messages. */
+function frameTokens(context: string, { count }: Budget): number {
+  return count(JSON.stringify({ context, from_seq: 1e9, to_seq: 1e9, score: 0, messages: [] })) + 1;
 }
 
 /** Takes the end with the lesser matches off a piece until it fits. */
@@ -98,10 +179,13 @@ export function readAnswer(read: ReadOn, budget: Budget): string {
   const spans: Span[] = [];
   let next = nextSeq === null ? null : { from_seq: nextSeq, offset: 0 };
   const widest = { from_seq: Number.MAX_SAFE_INTEGER, offset: Number.MAX_SAFE_INTEGER };
-  const frame = { context, from_seq: widest.from_seq, to_seq: widest.from_seq, messages: [] };
-  let left = budget.tokens - budget.count(answerOf([frame], budget.tokens, { next: widest }));
+  const empty = budget.count(answerOf([], budget.tokens, { next: widest }));
+  let left = budget.tokens - empty - frameTokens(context, budget);
   for (const line of linesOf(read)) {
-    const message = textMessageOf(line);
+    const message = textMessageOf(
+      line,
+      (length) => length > offset + budget.tokens * TOKEN_LENGTH + 2,
+    );
     const start = message.seq === fromSeq ? cutBefore(message.text, offset, 0) : 0;
     if (start === message.text.length) continue;
     const { span, tokens } = fitted({ context, message, start }, { ...budget, tokens: left });
@@ -121,8 +205,7 @@ export function readAnswer(read: ReadOn, budget: Budget): string {
 /** The longest stretch from `start` that fits, about. */
 function fitted(from: Omit<Span, 'end'>, budget: Budget): { span: Span; tokens: number } {
   const { message, start } = from;
-  // Few tokens are longer, and a text may have megabytes.
-  for (let length = Math.max(SHORTEST, budget.tokens * 8); ;) {
+  for (let length = Math.max(SHORTEST, budget.tokens * TOKEN_LENGTH); ;) {
     const span = { ...from, end: cutBefore(message.text, start + length, length >> 3) };
     const tokens = budget.count(JSON.stringify(shownOf(span))) + 1;
     if (tokens <= budget.tokens || length === SHORTEST) return { span, tokens };

@@ -2,8 +2,9 @@
  * Ranks the pieces of a corpus by BM25, in which a match also counts for the pieces nearby. All
  * statistics come from the corpus, so no score depends on anything else.
  */
-import type { Corpus } from './corpus.ts';
-import { textOf, type Matches, type Pieces, type Span } from './pieces.ts';
+import type { Corpus, Matches } from './corpus.ts';
+import type { Terms } from './terms.ts';
+import { textOf, type Span } from './texts.ts';
 
 const K1 = 1.2;
 const B = 0.3;
@@ -31,47 +32,33 @@ export interface Ranking {
   readonly weigh: (text: string) => number;
 }
 
-/** `mayOutline`: without a match, the hits are the beginnings of the conversations. */
-export function rank(corpus: Corpus, mayOutline: boolean): Ranking {
-  const pieces = corpus.pieces();
-  const { weights, textCounts } = weightsOf(pieces, corpus.terms.count);
-  const { count } = pieces;
+export function rank(corpus: Corpus, terms: Terms): Ranking {
+  const { weights, textCounts } = weightsOf(corpus, terms.count);
+  const count = corpus.end - corpus.searched.contexts;
   const rarities = textCounts.map((texts) => Math.log(1 + (count - texts + 0.5) / (texts + 0.5)));
-  const scores = new Float64Array(pieces.end);
+  const scores = new Float64Array(corpus.end);
   for (const [term, rarity] of rarities.entries()) {
-    const values = valuesOf(pieces, weights, term);
+    const values = valuesOf(corpus, weights, term);
     for (let at = 0; at < scores.length; at++) {
       scores[at] = (scores[at] ?? 0) + rarity * (values[at] ?? 0);
     }
   }
   const weigh = (text: string): number =>
-    [...new Set(corpus.terms.in(text))].reduce((sum, term) => sum + (rarities[term] ?? 0), 0);
-  const isOutline = mayOutline && weights.size === 0;
-  return { hits: isOutline ? outlineOf(pieces) : hitsOf(pieces, { scores, weights }), weigh };
-}
-
-/** The first message of each conversation, the newest first; then the second of each, and so on. */
-function* outlineOf(pieces: Pieces): Generator<Hit> {
-  const all = Array.from({ length: pieces.end }, (_, at) => at);
-  const starts = all.filter((at) => pieces.has(at) && !pieces.has(at - 1));
-  for (let row = newestFirst(pieces, starts); row.length > 0;) {
-    for (const at of row) {
-      const span = pieces.lineOf(at).isSystem ? undefined : pieces.spanOf(at, 'first');
-      if (span !== undefined) yield { at, span, score: 0 };
-    }
-    row = row.map((at) => at + 1).filter((at) => pieces.has(at));
-  }
+    [...new Set(terms.in(text))].reduce((sum, term) => sum + (rarities[term] ?? 0), 0);
+  return { hits: hitsOf(corpus, { scores, weights }), weigh };
 }
 
 /** The weight of each position whose matches count, and for each term the texts that have it. */
-function weightsOf(pieces: Pieces, terms: number) {
+function weightsOf(corpus: Corpus, terms: number) {
   const weights = new Map<number, number>();
   const textCounts = Array.from({ length: terms }, () => 0);
-  const { matches } = pieces;
+  const { matches } = corpus;
   for (const copies of Map.groupBy(matches.keys(), (at) => matches.get(at)?.hash).values()) {
-    for (const [i, at] of newestFirst(pieces, copies).entries()) {
+    for (const [i, at] of newestFirst(corpus, copies).entries()) {
       if (matches.get(at)?.isSystem !== true) weights.set(at, i === 0 ? 1 : WEIGHTS.repeat);
-      else if (i === 0) weights.set(at, WEIGHTS.system);
+      else if (i === 0 && !copies.some((one) => corpus.lineOf(one).isInWindow)) {
+        weights.set(at, WEIGHTS.system);
+      }
     }
     for (const term of new Set(matches.get(copies[0] ?? 0)?.terms)) {
       textCounts[term] = (textCounts[term] ?? 0) + 1;
@@ -81,16 +68,16 @@ function weightsOf(pieces: Pieces, terms: number) {
 }
 
 /** A term counts once for a piece: by its own match, or by a share of the best one nearby. */
-function valuesOf(pieces: Pieces, weights: Map<number, number>, term: number): Float64Array {
-  const values = new Float64Array(pieces.end);
+function valuesOf(corpus: Corpus, weights: Map<number, number>, term: number): Float64Array {
+  const values = new Float64Array(corpus.end);
   for (const [at, weight] of weights) {
-    const { terms, length } = pieces.matches.get(at) as Matches;
+    const { terms, length } = corpus.matches.get(at) as Matches;
     const times = terms.reduce((sum, one) => sum + Number(one === term), 0);
     if (times === 0) continue;
     const norm = 1 - B + B * Math.min(2, length / USUAL_LENGTH);
     const own = (weight * times * (K1 + 1)) / (times + K1 * norm);
     for (const { step, shares } of SHARES) {
-      for (let i = 0, to = at; i < shares.length && pieces.has(to); i++, to += step) {
+      for (let i = 0, to = at; i < shares.length && corpus.has(to); i++, to += step) {
         values[to] = Math.max(values[to] ?? 0, own * (shares[i] ?? 0));
       }
     }
@@ -99,21 +86,21 @@ function valuesOf(pieces: Pieces, weights: Map<number, number>, term: number): F
 }
 
 function* hitsOf(
-  pieces: Pieces,
+  corpus: Corpus,
   { scores, weights }: { scores: Float64Array; weights: Map<number, number> },
 ): Generator<Hit> {
   const near = new Set([...weights.keys()].flatMap((at) => [at - 1, at, at + 1]));
   const byScore = Map.groupBy(
-    [...near].filter((at) => pieces.has(at)).toSorted((a, b) => a - b),
+    [...near].filter((at) => corpus.has(at)).toSorted((a, b) => a - b),
     (at) => scores[at] ?? 0,
   );
   const questions: Hit[] = [];
   for (const score of Float64Array.from(byScore.keys()).toSorted().toReversed()) {
     while ((questions[0]?.score ?? 0) > score) yield questions.shift() as Hit;
-    for (const at of newestFirst(pieces, byScore.get(score) ?? [])) {
+    for (const at of newestFirst(corpus, byScore.get(score) ?? [])) {
       // A system prompt is no neighbour of what was said.
-      if (!weights.has(at) && pieces.lineOf(at).isSystem) continue;
-      const span = pieces.spanOf(at, weights.has(at - 1) ? 'first' : 'last');
+      if (!weights.has(at) && corpus.lineOf(at).isSystem) continue;
+      const span = corpus.spanOf(at, weights.has(at - 1) ? 'first' : 'last');
       if (span === undefined) continue;
       const isQuestion = /[?？؟]$/.test(textOf(span).trimEnd());
       if (isQuestion) questions.push({ at, span, score: score * WEIGHTS.question });
@@ -123,12 +110,15 @@ function* hitsOf(
   yield* questions;
 }
 
-/** Then by id, so that the order in which the contexts were read does not show. */
-function newestFirst(pieces: Pieces, positions: readonly number[]): readonly number[] {
+/** Those in the window last. Ties go by id, so that the order of reading does not show. */
+function newestFirst(corpus: Corpus, positions: readonly number[]): readonly number[] {
   if (positions.length === 1) return positions;
   return positions
-    .map((at) => ({ at, line: pieces.lineOf(at) }))
-    .toSorted(({ line: a }, { line: b }) => order(b.time, a.time) || order(a.context, b.context))
+    .map((at) => ({ at, line: corpus.lineOf(at) }))
+    .toSorted(
+      ({ line: a }, { line: b }) =>
+        +a.isInWindow - +b.isInWindow || order(b.time, a.time) || order(a.context, b.context),
+    )
     .map(({ at }) => at);
 }
 

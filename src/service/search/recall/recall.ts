@@ -8,25 +8,27 @@ import type { Ingest } from '../../../ingest/index.ts';
 import type { Listing } from '../../listing.ts';
 import type { Consistency, ReadAnswer, TimeRange } from '../../queries.ts';
 import { decodeSettings, decodeSlice } from '../../replica-reads.ts';
-import { freshnessAfter, scanOf, SPAN_MAX, type LogInfo, type Scanner } from '../scan.ts';
-import { Feed } from './feed.ts';
+import { freshnessAfter, scanOf, SPAN_MAX, WAIT_TIMEOUTS } from '../scan.ts';
+import type { LogInfo, Scanner } from '../scan.ts';
 import { Turns } from './turns.ts';
+import { windowsOf } from './windows.ts';
 
 /** A recall is incomplete after these contexts or bytes, or after these shares of its timeout. */
 const CONTEXTS_MAX = 10_000;
 const BYTES_MAX = 64 * 1024 * 1024;
 const LISTING_SHARE = 1 / 4;
 const SCAN_SHARE = 1 / 2;
+/** The search also gets the time that the scan has left. */
+const SEARCH_SHARE = 1 / 4;
 /** A model often recalls again. More would evict the state of active contexts from the cache. */
 const CACHED_BYTES_MAX = 16 * 1024 * 1024;
-/** A burst of calls takes seconds on one thread, and a late answer is better than none. */
-const WAIT_TIMEOUTS = 3;
 const PAGE_CONTEXTS = 1000;
 const CONTEXTS_AT_ONCE = 4;
 /** Recalls can keep two cores busy: those of the event loop and of the search thread. */
 const CORES_USED = 2;
 /** Null for a context that was deleted, and perhaps created again. */
 const skipGone = nullOn('context_not_found', 'context_tombstoned', 'conflict');
+const skipWindow = nullOn('context_not_found', 'payload_too_large');
 
 /** In stored forms. No context is in two prefixes or ids. */
 export interface Scope {
@@ -45,6 +47,14 @@ interface Query {
   readonly consistency: Consistency;
 }
 
+interface Question {
+  /** Null asks for an overview. */
+  readonly question: string | null;
+  readonly withMatches: boolean;
+  /** Spares the window of the caller's model. `current`: its stored id, if it is known. */
+  readonly caller: { readonly current: string | null } | null;
+}
+
 interface Call extends Query {
   readonly client: ClientName;
 }
@@ -55,22 +65,16 @@ interface RecallOptions {
   readonly ingest: Pick<Ingest, 'defaultTable'>;
 }
 
-/** A context's JSON. */
-interface Listed extends LogInfo {
+/** A context's JSON. In a scope, `id` is the stored one. */
+interface Member extends LogInfo {
   readonly id: string;
   readonly status: string;
   readonly updated_at: string;
 }
 
-/** A context of a scope. `id` is the stored one. */
-interface Member extends LogInfo {
-  readonly id: string;
-  readonly updatedAt: number;
-}
-
 export class Recall {
   readonly #options: RecallOptions;
-  /** Bounds the memory of the thread, which holds the texts of each running recall. */
+  /** Bounds the recalls that are reading. Each holds its slices in memory. */
   readonly #queue = new FairQueue({
     what: 'recalls',
     running: 4,
@@ -79,41 +83,25 @@ export class Recall {
     waitingPerClient: 256,
   });
   readonly #turns = availableParallelism() > CORES_USED ? null : new Turns();
-  #started = 0;
 
   constructor(options: RecallOptions) {
     this.#options = options;
   }
 
   /** Throws what listings and reads throw, and ApiError invalid_request and overloaded. */
-  async recall(
-    { question, withMatches }: { question: string; withMatches: boolean },
-    query: Query,
-    client: ClientName,
-  ): Promise<ReadAnswer> {
+  async recall(asked: Question, query: Query, client: ClientName): Promise<ReadAnswer> {
     const { scanner, ingest } = this.#options;
-    const recall = this.#started++;
-    const call = { ...query, client };
+    const { range, budgetTokens } = query;
     const leave = await this.#queue.enterWithin(scanner.timeoutMs * WAIT_TIMEOUTS, client);
     const endTurn = await this.#turns?.take();
     try {
-      await scanner.ask('open', { recall, question });
-      const { members, isAll } = await this.#members(call);
-      const { contexts, complete } = await this.#scan(recall, members, call);
-      const body = await scanner.ask('answer', {
-        recall,
-        searched: { contexts, complete: complete && isAll },
-        withMatches,
-        hasRange: (query.range.since ?? query.range.until) !== null,
-        table: ingest.defaultTable,
-        budgetTokens: query.budgetTokens,
-      });
+      // A long search must not keep the place of a short one.
+      const { bytes, ...scanned } = await this.#scan(asked, { ...query, client }).finally(leave);
+      const input = { ...asked, ...scanned, range, table: ingest.defaultTable, budgetTokens };
+      const body = await scanner.ask('recall', input, { bytes, client });
       return { body: Buffer.from(body), appliedIndex: null };
     } finally {
       endTurn?.();
-      leave();
-      // A thread that has crashed holds nothing.
-      scanner.ask('close', recall).catch(() => undefined);
     }
   }
 
@@ -130,55 +118,51 @@ export class Recall {
     const freshness = freshnessAfter(member, consistency);
     const slice = { fromSeq, toSeq: null, afterVersion: null, lastSeq: null };
     const answer = await scanner.reads.read(id, { verb: 'slice', query: slice }, freshness, client);
-    const body = await scanner.ask('read', {
-      ...decodeSlice(answer.body),
-      context: plainId(id),
-      fromSeq,
-      offset,
-      range,
-      table: ingest.defaultTable,
-      budgetTokens,
-    });
+    const from = { ...decodeSlice(answer.body), context: plainId(id), fromSeq, offset };
+    const input = { ...from, range, table: ingest.defaultTable, budgetTokens };
+    const body = await scanner.ask('read', input, { bytes: answer.body.length, client });
     return { body: Buffer.from(body), appliedIndex: null };
   }
 
   /** The newest context first, so that a bound leaves out the oldest. */
-  async #scan(
-    recall: number,
-    members: readonly Member[],
-    { range, consistency, client }: Call,
-  ): Promise<{ contexts: number; complete: boolean }> {
+  async #scan({ caller }: Question, call: Call) {
+    const { range, consistency: freshness, client } = call;
     const { scanner } = this.#options;
-    const searched = { contexts: 0, complete: true };
+    let { members, isAll } = await this.#members(call);
     const stopAt = performance.now() + scanner.timeoutMs * SCAN_SHARE;
-    const feed = new Feed(scanner, recall, range);
-    let hasFailed = false;
-    const search = async (member: Member): Promise<void> => {
-      const scan = scanOf(member, {
-        id: member.id,
-        freshness: consistency,
-        client,
-        span: SPAN_MAX,
-      });
-      const start = scan.toSeq;
+    // A context that last changed before the range has no message in it.
+    members = members.filter((one) => Date.parse(one.updated_at) >= (range.since ?? 0));
+    members.sort((a, b) => Date.parse(b.updated_at) - Date.parse(a.updated_at));
+    const ids = caller === null ? [] : members.map(({ id }) => id);
+    const { windows, isCertain } = await windowsOf(ids, caller?.current ?? null, (id, verb) =>
+      scanner.reads.read(id, verb, freshness, client).then(({ body }) => `${body}`, skipWindow),
+    );
+    const scanned = new Map<string, Uint8Array[]>();
+    let [bytes, hasFailed] = [0, false];
+    const read = async (member: Member): Promise<void> => {
+      const scan = scanOf(member, { id: member.id, freshness, client, span: SPAN_MAX });
+      const slices: Uint8Array[] = [];
       while (scan.toSeq > 0 && !hasFailed) {
         // Throws if the client has disconnected.
         client();
-        if (feed.bytes >= BYTES_MAX || (feed.bytes > 0 && performance.now() >= stopAt)) break;
-        scan.isCached = feed.bytes < CACHED_BYTES_MAX;
-        await scanner.step(scan, (lines) => feed.add(plainId(member.id), lines));
+        if (bytes >= BYTES_MAX || (bytes > 0 && performance.now() >= stopAt)) break;
+        scan.isCached = bytes < CACHED_BYTES_MAX;
+        const lines = await scanner.step(scan);
+        if (lines.length > 0) slices.push(lines);
+        bytes += lines.length;
       }
-      if (scan.toSeq > 0) searched.complete = false;
-      if (scan.toSeq === 0 || scan.toSeq < start) searched.contexts++;
+      if (scan.toSeq > 0) isAll = false;
+      if (scan.toSeq === 0 || slices.length > 0) scanned.set(member.id, slices);
     };
-    // A context that last changed before the range has no message in it.
-    const due = members.filter(({ updatedAt }) => updatedAt >= (range.since ?? 0));
-    const newestFirst = due.toSorted((a, b) => b.updatedAt - a.updatedAt);
-    await inTurns(newestFirst, CONTEXTS_AT_ONCE, async (member) => {
-      await search(member).catch(skipGone);
+    await inTurns(members, CONTEXTS_AT_ONCE, async (member) => {
+      await read(member).catch(skipGone);
     }).finally(() => (hasFailed = true));
-    await feed.end();
-    return searched;
+    const logs = members.flatMap(({ id }) => {
+      const slices = scanned.get(id);
+      return slices ? { context: plainId(id), slices, window: windows.get(id) ?? [] } : [];
+    });
+    const ms = Math.max(0, stopAt - performance.now()) + scanner.timeoutMs * SEARCH_SHARE;
+    return { logs, bytes, ms, isAll, hidesWindows: isCertain };
   }
 
   /** By id, since the listing by time knows only the contexts that changed last in the cluster. */
@@ -200,10 +184,11 @@ export class Recall {
         const query = { ...selection, cursor, limit: PAGE_CONTEXTS, lastMessage: false };
         const body = await this.#options.listing.page(query, consistency, client);
         const page = JSON.parse(body.toString()) as {
-          contexts: Listed[];
+          contexts: Member[];
           next_cursor: string | null;
         };
-        members.push(...page.contexts.map((one) => memberOf(one, tenantOf(prefix))));
+        for (const one of page.contexts)
+          members.push({ ...one, id: storedId(tenantOf(prefix), one.id) });
         cursor = page.next_cursor;
       } while (cursor !== null);
     }
@@ -221,22 +206,11 @@ export class Recall {
       if (!scope.terms.every((term) => terms.has(term))) throw notInScope(id);
     }
     const { body } = await reads.read(id, { verb: 'get' }, consistency, client);
-    const listed = JSON.parse(body.toString()) as Listed;
-    if (listed.status === 'active') return memberOf(listed, tenantOf(id));
+    const listed = JSON.parse(body.toString()) as Member;
+    if (listed.status === 'active') return { ...listed, id };
     const message = `Context ${quotedId(id)} is deleted. Undelete it to recall from it.`;
     throw new ApiError('context_tombstoned', message);
   }
-}
-
-function memberOf(listed: Listed, tenant: string): Member {
-  const { version, last_seq, message_count } = listed;
-  return {
-    id: storedId(tenant, listed.id),
-    version,
-    last_seq,
-    message_count,
-    updatedAt: Date.parse(listed.updated_at),
-  };
 }
 
 function notInScope(id: string): ApiError {

@@ -3,15 +3,8 @@
  * a term are stemmed: splitting and stemming all of them is expensive.
  */
 import { withoutWords } from '../search.ts';
-import {
-  BY_SCRIPT,
-  isEnglish,
-  ENGLISH,
-  INDONESIAN,
-  LATIN,
-  UNSPACED_STOPS,
-  type Language,
-} from './languages.ts';
+import { basesOf, BY_SCRIPT, ENGLISH, isEnglish, LATIN, UNSPACED_STOPS } from './languages.ts';
+import type { Language } from './languages.ts';
 
 const TERMS_MAX = 64;
 /** Letters that two forms of a word share at the start of their stem. */
@@ -38,8 +31,8 @@ const CONTRACTION = /\b[a-z]+n['’]t\b|(?<=\p{L})['’](?:[dms]|ll|[rv]e)\b/gu;
 const NAME = /(?<=[\p{Ll}\d],? )\p{Lu}\p{L}+/gu;
 /** Letters that Unicode does not decompose. */
 const LETTERS: Readonly<Record<string, string>> = { ß: 'ss', ł: 'l', ø: 'o', đ: 'd', ı: 'i' };
-/** A number with separators of thousands. */
-const GROUPED = /(?<![\d.,])\d{1,3}([,.'’])\d{3}(?:\1\d{3})*(?!\d)/g;
+/** A number with separators of thousands, or those of India: 1,25,000. */
+const GROUPED = /(?<!\d[.,]?)\d{1,3}(?:,\d\d)*([,.'’ ])\d{3}(?:\1\d{3})*(?!\d|[.,]\d{3})/g;
 /** From a hiragana to its katakana. */
 const KANA_STEP = 0x60;
 const ENDING = /^\p{sc=Hiragana}{1,2}$/u;
@@ -52,8 +45,8 @@ interface WordTerm {
   readonly word: string;
   /** Without accents. */
   readonly plain: string;
-  /** Without the prefixes and suffixes of Indonesian. */
-  readonly core: string;
+  /** In Turkish and Indonesian. `root`: letters that all its forms have. */
+  readonly bases: readonly { base: string; root: string }[];
   /** In English, and in the languages of its script. `root`: letters that all its forms have. */
   readonly stems: readonly { language: Language; stem: string; root: string }[];
 }
@@ -100,9 +93,9 @@ export class Terms {
   /** The term of each occurrence in a short text. */
   in(text: string, isAnyLanguage = false): number[] {
     const hasWords = this.#words.length > 0;
-    const numbers = this.#hasNumber ? (text.match(GROUPED) ?? []).map(digitsOf) : [];
-    const whole = numbers.length === 0 ? text : `${text} ${numbers.join(' ')}`;
-    const found = hasWords ? this.#wordsIn(folded(whole, 'NFKD'), isAnyLanguage) : [];
+    const words = hasWords ? folded(text, 'NFKD') : '';
+    const whole = this.#hasNumber ? words.replace(GROUPED, bothSpellings) : words;
+    const found = hasWords ? this.#wordsIn(whole, isAnyLanguage) : [];
     const composed = this.#runs.length === 0 ? '' : folded(text, 'NFKC');
     for (const [i, spellings] of this.#runs.entries()) {
       for (const run of spellings) {
@@ -160,7 +153,10 @@ export class Terms {
       if (plain === asked.plain) return [{ term, isForeignForm: null }];
       if (ENGLISH.stops.has(word)) return [];
       if (asked.stems.some(hasStem)) return [{ term, isForeignForm: null }];
-      return beginAlike(plain, asked.plain) || hasCore(plain, asked.core)
+      const hasBase = ({ base, root }: WordTerm['bases'][number]): boolean =>
+        plain.includes(root) && basesOf(word).some((one) => plainOf(one) === base);
+      if (asked.bases.some(hasBase)) return [{ term, isForeignForm: () => true }];
+      return beginAlike(plain, asked.plain)
         ? [{ term, isForeignForm: formTest(word, asked.word) }]
         : [];
     });
@@ -172,20 +168,15 @@ function beginAlike(a: string, b: string): boolean {
   return a.length >= letters && b.startsWith(a.slice(0, letters)) && isLatinWord(b);
 }
 
-function hasCore(word: string, core: string): boolean {
-  return core.length > SHARED_LETTERS_MIN && word.includes(core) && INDONESIAN.stem(word) === core;
+function bothSpellings(number: string): string {
+  return `${number} ${number.replace(/\D/g, '')} `;
 }
 
-function digitsOf(number: string): string {
-  return number.replace(/\D/g, '');
-}
-
-/** Japanese has words in either kana. Two hiragana would be found in most endings. */
+/** Japanese has words in either kana. */
 function spellingsOf(run: string): string[] {
   const shifted = (letters: RegExp, step: number): string =>
     run.replace(letters, (letter) => String.fromCharCode(letter.charCodeAt(0) + step));
-  const hiragana = run.length > 2 ? shifted(/[ァ-ヶ]/g, -KANA_STEP) : run;
-  return [...new Set([run, hiragana, shifted(/[ぁ-ゖ]/g, KANA_STEP)])];
+  return [...new Set([run, shifted(/[ァ-ヶ]/g, -KANA_STEP), shifted(/[ぁ-ゖ]/g, KANA_STEP)])];
 }
 
 function isLatinWord(word: string): boolean {
@@ -200,7 +191,10 @@ function formTest(word: string, other: string): () => boolean {
 
 /** The words of a question without its stop words, or all if it has no others. */
 function split(question: string): Record<'words' | 'runs', string[]> {
-  const text = folded(question, 'NFKC').replace(GROUPED, digitsOf);
+  const text = folded(question, 'NFKC').replace(GROUPED, (number) =>
+    // A space may also stand between two numbers.
+    number.includes(' ') ? bothSpellings(number) : ` ${number.replace(/\D/g, '')} `,
+  );
   const words = text.replace(CONTRACTION, ' ').match(WORDS) ?? text.match(WORDS) ?? [];
   const runs = (text.match(UNSPACED_RUNS) ?? []).flatMap(wordsOfRun);
   const names = new Set(question.match(NAME)?.map((name) => folded(name, 'NFKC')));
@@ -210,9 +204,13 @@ function split(question: string): Record<'words' | 'runs', string[]> {
   const most = Math.max(STOPS_MIN, stopsOf(ENGLISH) + 1, ...LATIN.map(stopsOf));
   const foreign = LATIN.filter((language) => stopsOf(language) === most);
   const lists = [ENGLISH, ...BY_SCRIPT, ...foreign];
+  // Two hiragana are a noun if they begin a phrase, or a particle follows.
+  const isEnding = (word: string): boolean =>
+    ENDING.test(word) &&
+    (word.length < 2 || !RegExp(`(^|\\s)${word}|${word}[のをがはに]`).test(text));
   const kept = {
     words: words.filter((word) => names.has(word) || !lists.some((list) => list.stops.has(word))),
-    runs: runs.filter((word) => !UNSPACED_STOPS.has(word) && !ENDING.test(word)),
+    runs: runs.filter((word) => !UNSPACED_STOPS.has(word) && !isEnding(word)),
   };
   return kept.words.length + kept.runs.length > 0 ? kept : { words, runs };
 }
@@ -238,15 +236,15 @@ function wordTerm(word: string): WordTerm {
     const stem = stemOf(word, language);
     return { language, stem, root: rootOf(stem) };
   });
-  return { word, plain: plainOf(word), core: stemOf(word, INDONESIAN), stems };
+  const bases = [...new Set(isLatinWord(word) ? basesOf(word).map(plainOf) : [])].map((base) => {
+    // A prefix may replace the first letter, and a suffix may soften the last.
+    return { base, root: base.replace(/^[kpst](?=[aeiou]..)|(?<=...)[kpt]$/g, '') };
+  });
+  return { word, plain: plainOf(word), bases, stems };
 }
 
-function startsOf({ plain, core, stems }: WordTerm): string[] {
-  const roots = [
-    plain,
-    ...(core.length > SHARED_LETTERS_MIN ? [core] : []),
-    ...stems.map(({ root }) => root),
-  ];
+function startsOf({ plain, bases, stems }: WordTerm): string[] {
+  const roots = [plain, ...[...bases, ...stems].map(({ root }) => root)];
   return roots.map((root) => [...root].slice(0, SHARED_LETTERS_MIN).join(''));
 }
 

@@ -1,12 +1,34 @@
 /** The text of a message as recall searches and shows it. */
 import { readableText } from '../../../base/parts/message-texts.ts';
+import { cutBefore } from '../../../base/word-ends.ts';
 import { messageOf, type StoredMessage } from '../lines.ts';
 
 export interface TextMessage extends Omit<StoredMessage, 'parts'> {
   readonly text: string;
 }
 
+/** A stretch of a message's text. */
+export interface Span {
+  readonly context: string;
+  readonly message: TextMessage;
+  readonly start: number;
+  readonly end: number;
+}
+
+/** Whether a text may end at this length. Tool data of many values takes seconds to write out. */
+type IsEnough = (length: number) => boolean;
+
+/** Characters. A match in a long text then counts as much as one in a short text. */
+export const PIECE_LENGTH = 800;
+
 const key = (name: string): RegExp => new RegExp(String.raw`["']${name}\\*["']\s*:`);
+/** Calls only: the results decide on a part that also has its output. */
+const callOf = (tool: string, argument: string): RegExp[] => [
+  new RegExp(`"(?:name|toolName|tool_name|type)": ?"[^"]*${tool}"`),
+  key(argument),
+  /^(?!.*"output":)/s,
+];
+const RECALL_CALL = callOf('recall', '(?:q|day|since|until)');
 /**
  * A part that matches all patterns of a row is a result of recall, read or find, or a call of
  * recall or read. Many layouts store no name with a result, and its JSON may lie in a string.
@@ -15,23 +37,23 @@ const COPIES: readonly (readonly RegExp[])[] = [
   [key('passages'), key('from_seq'), key('inserted_at')],
   [key('passages'), key('used_tokens')],
   [key('snippet'), key('seq'), key('inserted_at')],
-  // Calls only: the rows above decide on a part that also has its output.
-  [
-    /"(?:name|toolName|tool_name|type)":"[^"]*re(?:call|ad)"/,
-    key('(?:q|from_seq)'),
-    /^(?!.*"output":)/s,
-  ],
+  callOf('read', 'from_seq'),
+  RECALL_CALL,
 ];
+
+export function isRecallCall(json: string): boolean {
+  return RECALL_CALL.every((pattern) => pattern.test(json));
+}
 
 export function mayBeCopy(text: string): boolean {
   return /from_seq|used_tokens|snippet|recall"/.test(text);
 }
 
 /** Its text is empty if it has none, or only copies. */
-export function textMessageOf(line: string): TextMessage {
+export function textMessageOf(line: string, isEnough?: IsEnough): TextMessage {
   const { seq, role, inserted_at, parts } = messageOf(line);
   const own = mayBeCopy(line) ? parts.filter((part) => !isCopy(part)) : parts;
-  return { seq, role, inserted_at, text: readableText(own) };
+  return { seq, role, inserted_at, text: readableText(own, isEnough) };
 }
 
 function isCopy(part: unknown): boolean {
@@ -39,12 +61,18 @@ function isCopy(part: unknown): boolean {
   return COPIES.some((patterns) => patterns.every((pattern) => pattern.test(json)));
 }
 
-/** The end of a word shortly before `at`; without one, the end of a character. */
-export function cutBefore(text: string, at: number, reach: number): number {
-  if (at >= text.length) return text.length;
-  const near = text.slice(at - reach, at);
-  const gap =
-    /^.*\n/s.exec(near) ?? /^.*(?:[.!?]\s|[。！？])/s.exec(near) ?? /^.*[\s,;，、]/s.exec(near);
-  if (gap !== null) return at - reach + gap[0].length;
-  return (text.codePointAt(at - 1) ?? 0) > 0xffff ? at + 1 : at;
+export function textOf({ message, start, end }: Span): string {
+  return message.text.slice(start, end);
+}
+
+export function spansOf(context: string, line: string, isEnough?: IsEnough): Span[] {
+  const message = textMessageOf(line, isEnough);
+  const spans: Span[] = [];
+  for (let start = 0, end; start < message.text.length; start = end) {
+    const left = message.text.length - start;
+    const length = Math.ceil(left / Math.ceil(left / PIECE_LENGTH));
+    end = cutBefore(message.text, start + length, length >> 2);
+    spans.push({ context, message, start, end });
+  }
+  return spans;
 }
