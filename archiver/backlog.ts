@@ -4,6 +4,7 @@
  */
 import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
 import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, encodeCommand, FLOOR_FORMAT, isEdit, lacksCalls, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type MessageRow, type Policy, type Rows } from '../src/contexts/records/index.ts';
+import { decoded } from '../src/base/codec.ts';
 import { gaps, withRange, type SeqRanges } from '../src/base/seq-ranges.ts';
 import { splitRow, type ArchiveMessage } from './archived-rows.ts';
 import { unarchivedCalls, type CallSlice } from './model-calls.ts';
@@ -233,12 +234,7 @@ export class Backlog {
     if (header.window.stableSinceVersion <= header.archivedVersion) return [];
     const range = { gte: header.archivedVersion + 1, lt: header.version + 1, limit: COMPACTIONS_MAX };
     const rows = await this.node.storage.rows(this.node.groupOf(context), 'compaction', context, range);
-    return rows.map(({ value }) => {
-      const record = decodeCompaction(value);
-      // The row passed its checksum, so this is a bug.
-      if (record === null) throw new Error('a compaction row does not decode');
-      return record;
-    });
+    return rows.map(({ value }) => decoded(decodeCompaction(value), 'a compaction row'));
   }
 }
 

@@ -122,8 +122,8 @@ export class ArchivedRestore {
 
   #slice(context: string, stored: readonly { key: number; value: Uint8Array }[]): ContextSlice {
     const get: Rows['get'] = (table, id, key) => this.#storage.get(this.#group, table, id, key);
-    const header = decodeHeader(get('header', context, '') ?? new Uint8Array()) ?? undefined;
-    const config = decodeConfig(get('config', context, '') ?? new Uint8Array());
+    const header = decodeHeader(get('header', context, '')) ?? undefined;
+    const config = decodeConfig(get('config', context, ''));
     if (!isVisible(header) || config === null)
       throw new Error(`${quotedId(context)} has no settings`);
     const removals = new Removals({ get, header: () => header, config: () => config }, context);

@@ -443,6 +443,12 @@ export function row<T>(codec: Codec<T>): RowCodec<T> {
   };
 }
 
+/** The value of a row that passed its checksum. This program wrote it, so null is a bug, which serving on would hide. */
+export function decoded<T>(value: T | null, what = 'a row of a context'): T {
+  if (value === null) throw new Error(`${what} does not decode`);
+  return value;
+}
+
 /** Decodes the first fields of a row that has more. */
 export function rowStart<T>(codec: Codec<T>): (bytes: Uint8Array) => T | null {
   return (bytes) => {

@@ -160,8 +160,7 @@ export class Expiry {
   private endsAt(group: GroupId, context: string): number {
     const { storage } = this.options;
     const header = headerOf(storage, group, context);
-    const configRow = storage.get(group, 'config', context, '');
-    const config = configRow === undefined ? null : decodeConfig(configRow);
+    const config = decodeConfig(storage.get(group, 'config', context, ''));
     return header === null ? Number.POSITIVE_INFINITY : expiresAt(header, config);
   }
 }

@@ -26,15 +26,13 @@ interface MessageErasureOptions {
 
 /** Header of a context; null if there is none. */
 export function headerOf(storage: Pick<ErasedRows, 'get'>, group: GroupId, context: string): ContextHeader | null {
-  const row = storage.get(group, 'header', context, '');
-  return row === undefined ? null : decodeHeader(row);
+  return decodeHeader(storage.get(group, 'header', context, ''));
 }
 
 /** Replaces the rows of a context's erasures; returns these erasures, none for a purged context. */
 export async function eraseMessages(options: MessageErasureOptions): Promise<readonly ErasedRange[]> {
   const { storage, group, context } = options;
-  const listed = storage.get(group, 'purging', context, '');
-  const erasures = listed === undefined ? null : decodeErasures(listed);
+  const erasures = decodeErasures(storage.get(group, 'purging', context, ''));
   const header = headerOf(storage, group, context);
   if (erasures === null || header === null || header.status === 'purged') return [];
   const work = new MessageErasure(options);
@@ -79,8 +77,7 @@ class MessageErasure {
     let read = 0;
     await this.each(table, { from, end }, async (key) => {
       if (++read % ROWS_PER_TURN === 0) await yieldToEventLoop();
-      const value = storage.get(group, table, context, key);
-      const row = value === undefined ? null : decodeMessageRow(value);
+      const row = decodeMessageRow(storage.get(group, table, context, key));
       if (row === null || row.isErased === true) return;
       // First, because after an interruption nothing else tells the calls.
       for (const call of callIdsOf(row)) await this.addCall(call);

@@ -142,8 +142,7 @@ export class CompactionWebhook {
   private dueOf(group: GroupId, context: string, headerRow: Uint8Array): DueContext | null {
     const header = decodeHeader(headerRow);
     if (header === null || header.status !== 'active' || header.window.tokens === 0) return null;
-    const configRow = this.options.rows.get(group, 'config', context, '');
-    const config = configRow === undefined ? null : decodeConfig(configRow);
+    const config = decodeConfig(this.options.rows.get(group, 'config', context, ''));
     if (config === null || !needsCompaction(config, header.window.tokens, header)) return null;
     return { context, version: header.version, usedTokens: usedTokens(header.window.tokens, header), tokenBudget: config.tokenBudget };
   }

@@ -11,6 +11,7 @@ import { DamageError, type Storage } from '../storage/index.ts';
 import { ContextCache } from './context-cache.ts';
 import { isFiltered } from './key-filter.ts';
 import { screen } from './screen.ts';
+import { decoded } from '../base/codec.ts';
 import { groupOf } from '../base/constants.ts';
 
 /** Rows with the content of clients. */
@@ -65,7 +66,7 @@ class GroupRows implements Rows {
       // Header and settings are written together. With one of them lost, a command could create the context a second time, on
       // this replica only.
       if (row === undefined && this.storage.get(this.group, 'config', context, '') !== undefined) throw this.missing('header', context, '');
-      entry.header = row === undefined ? null : decoded('header', decodeHeader(row));
+      entry.header = row === undefined ? null : decoded(decodeHeader(row), 'a header row');
       this.cache.keep(context, entry);
     }
     return entry.header ?? undefined;
@@ -78,7 +79,7 @@ class GroupRows implements Rows {
     if (!isVisible(header)) return undefined;
     const row = this.storage.get(this.group, 'config', context, '');
     if (row === undefined) throw this.missing('config', context, '');
-    entry.config = decoded('config', decodeConfig(row));
+    entry.config = decoded(decodeConfig(row), 'a config row');
     this.cache.keep(context, entry);
     return entry.config;
   }
@@ -129,12 +130,6 @@ class GroupRows implements Rows {
     this.onDamage(this.group, reason);
     return new DamageError(this.group, reason);
   }
-}
-
-/** The row passed its checksum, so this program wrote it: serving on would hide a bug. */
-function decoded<T>(table: Table, value: T | null): T {
-  if (value === null) throw new Error(`a ${table} row does not decode`);
-  return value;
 }
 
 export class Machine implements StateMachine {

@@ -4,6 +4,7 @@
  * recent-contexts.ts. Contexts outside the prefix may be another user's: they are neither read nor counted.
  */
 import { decodeListedHeader, decodeTerm, lastMessageAt, plainId, type ListedHeader, type RowKey, type Table, type TermRow } from '../contexts/index.ts';
+import { decoded } from '../base/codec.ts';
 import { ApiError } from '../base/errors.ts';
 import { compareIds, comparePositions, type Position } from './cursor.ts';
 import type { ListSelection } from './queries.ts';
@@ -234,10 +235,4 @@ export function timeOf(header: ListedHeader, order: ListSelection['order']): num
 /** `status` null: any that readers see. */
 export function hasStatus(header: ListedHeader | null, status: ListSelection['status']): header is ListedHeader {
   return header !== null && (status === null ? header.status === 'active' || header.status === 'tombstoned' : header.status === status);
-}
-
-/** The row passed its checksum, so this program wrote it: null is a bug. */
-export function decoded<T>(row: T | null): T {
-  if (row === null) throw new Error('a row of a context does not decode');
-  return row;
 }

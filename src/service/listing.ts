@@ -3,11 +3,12 @@
  * the one before, so nothing that stays in its place is skipped or repeated. Groups are not read at one moment.
  */
 import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextConfig, type ContextHeader, type ContextStatus, type Rows } from '../contexts/index.ts';
+import { decoded } from '../base/codec.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/constants.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
-import { decoded, findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type ScanQuery } from './context-scan.ts';
+import { findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';
 import { withTextsAndLinks } from './attachments.ts';
 import type { RecentContexts } from './recent-contexts.ts';

@@ -5,8 +5,9 @@
  */
 import { setImmediate } from 'node:timers/promises';
 import { decodeListedHeader, isVisible, plainId, tenantOf, type ContextHeader, type ListedHeader } from '../contexts/index.ts';
+import { decoded } from '../base/codec.ts';
 import { ApiError } from '../base/errors.ts';
-import { decoded, hasStatus, timeOf, type Found, type ListedRows, type ScanQuery } from './context-scan.ts';
+import { hasStatus, timeOf, type Found, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, type Position } from './cursor.ts';
 import { inTurns } from '../base/in-turns.ts';
 

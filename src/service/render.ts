@@ -1,4 +1,5 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
+import { decoded } from '../base/codec.ts';
 import { CALIBRATION_ONE, decodeMessageRow, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
 import { savingsJson, tokenizerOf } from '../ingest/index.ts';
 import { itemsOfMessage, type ItemMessage } from '../providers/index.ts';
@@ -17,11 +18,8 @@ function two(value: number): string {
   return value < 10 ? `0${value}` : `${value}`;
 }
 
-/** Decodes a message row. It passed its checksum, so this program wrote it: a row that does not decode is a bug. */
 export function messageRow(bytes: Uint8Array): MessageRow {
-  const row = decodeMessageRow(bytes);
-  if (row === null) throw new Error('a message row does not decode');
-  return row;
+  return decoded(decodeMessageRow(bytes), 'a message row');
 }
 
 /** JSON of a message. `seq` null: a message of a replacement. `kept`: indices of the parts to show; null: all. */

@@ -11,9 +11,10 @@ import {
   tenantTerm,
 } from '../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
+import { decoded } from '../base/codec.ts';
 import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
-import { decoded, GroupTerms, headerOf, type ListedRows } from './context-scan.ts';
+import { GroupTerms, headerOf, type ListedRows } from './context-scan.ts';
 import type { ListSelection } from './queries.ts';
 import { inTurns } from '../base/in-turns.ts';
 

@@ -112,8 +112,7 @@ export class LogReplay {
       const at = { rows: this.rows, context: this.context, seq, version };
       return messageFrame('message', at, then === null && cold !== null ? cold.body : renderMessage(seq, then as MessageRow));
     }
-    const row = this.rows.get('compaction', this.context, version);
-    const record = row === undefined ? null : decodeCompaction(row);
+    const record = decodeCompaction(this.rows.get('compaction', this.context, version));
     const change = record === null ? this.editOf(version, header, limits) : compactionFrame(version, record.fromSeq, record.toSeq);
     if (change === undefined) return this.gap(version, header);
     this.version = Math.max(this.version, version);

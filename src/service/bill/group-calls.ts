@@ -3,6 +3,7 @@
  * new ones are added as they are applied, so a sum seldom reads a call. Concurrent requests with the
  * same filters share a scan of the headers, if it began after their barrier.
  */
+import { decoded } from '../../base/codec.ts';
 import { groupOf } from '../../base/constants.ts';
 import { LruCache } from '../../base/lru-cache.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
@@ -19,7 +20,7 @@ import {
   type ModelCall,
   type Rows,
 } from '../../contexts/index.ts';
-import { decoded, GroupTerms, type ListedRows } from '../context-scan.ts';
+import { GroupTerms, type ListedRows } from '../context-scan.ts';
 import type { TimeRange } from '../queries.ts';
 import type { Prices } from './prices.ts';
 import { noCalls, type Sum } from './sums.ts';
