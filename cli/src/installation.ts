@@ -1,19 +1,14 @@
 /**
- * Version and location of this program, in a checkout and in @fastpaca/cli. The package `fastpaca`
- * and the binary have scripts/build/installation.ts instead.
+ * Location of the server's code, in a checkout and in @fastpaca/cli. The package `fastpaca` and the
+ * binary have scripts/build/installation.ts instead.
  */
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 
 /** Modules of the server. `node` and `cluster` run when they are loaded. null: not installed. */
 export type Entries = Readonly<
   Record<'node' | 'cluster' | 'backup', (() => Promise<unknown>) | null>
 >;
 
-// The compiled code lies deeper.
-const PACKAGE = new URL(import.meta.url.endsWith('.ts') ? '../' : '../../../', import.meta.url);
-const manifest = readFileSync(new URL('package.json', PACKAGE), 'utf8');
-
-export const VERSION = (JSON.parse(manifest) as { readonly version: string }).version;
 /** Version of the Node to fetch where this one cannot serve. null: the launcher has chosen one. */
 export const SERVER_NODE: string | null = null;
 export const ENTRIES: Entries = {

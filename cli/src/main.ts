@@ -1,9 +1,9 @@
 /** Entry of `fastpaca`: puts the commands together and runs one. */
 import { Command, CommanderError, type Argument } from 'commander';
+import { PROGRAM_VERSION } from '../../src/base/constants.ts';
 import { addCompletion } from './completion.ts';
 import { addConnectionOptions, tenantOf } from './connection.ts';
 import { CliError, ExitCode, failureOf } from './errors.ts';
-import { VERSION } from './installation.ts';
 import { warn } from './terminal.ts';
 import { append } from './commands/append.ts';
 import { audit } from './commands/audit.ts';
@@ -55,7 +55,7 @@ Exit codes: 0 done, 1 refused, 2 invalid command, 3 no answer.`;
 
 const program = new Command('fastpaca')
   .description('Conversations and cluster of a Fastpaca Context Store.')
-  .version(VERSION, '--version', 'print the version')
+  .version(PROGRAM_VERSION, '--version', 'print the version')
   .helpOption('-h, --help', 'explain a command')
   .helpCommand(false)
   .configureHelp({ showGlobalOptions: true, subcommandTerm: (command) => [command.name(), ...command.registeredArguments.map(argumentTerm)].join(' ') })

@@ -2,7 +2,6 @@
 import type { Entries } from '../../cli/src/installation.ts';
 import manifest from '../../package.json' with { type: 'json' };
 
-export const VERSION = manifest.version;
 export const SERVER_NODE = manifest.devDependencies.node;
 export const ENTRIES: Entries = {
   node: () => import('../../src/main.ts'),
