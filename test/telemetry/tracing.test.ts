@@ -6,11 +6,13 @@ import { buffer } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { loadConfig } from '../../src/config/config.ts';
+import { Node } from '../../src/node.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
 import { OtlpTraces } from '../../src/telemetry/tracing.ts';
+import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
-import { until } from '../support/processes.ts';
+import { call, until } from '../support/processes.ts';
 
 type Env = Record<string, string>;
 const ON = { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://collector:4318' };
@@ -244,4 +246,27 @@ test('spans beyond the queue are counted, and later ones are sent', async (t) =>
   assert.deepEqual(await send(100), { sent: 20, dropped: 80 });
   assert.deepEqual(await send(5), { sent: 25, dropped: 80 });
   assert.match(log.join(), /"traces_dropped".*the queue is full/);
+});
+
+test('a node with traces weighs a packed command by its unpacked size when it applies it', async (t) => {
+  const config = loadConfig({
+    OTEL_EXPORTER_OTLP_ENDPOINT: (await openCollector(t)).url,
+    FASTPACA_HOST: '127.0.0.1',
+    PORT: String(await freePort()),
+    FASTPACA_RAFT_DATA_DIR: newDirectory(),
+    FASTPACA_BALLAST_BYTES: '0',
+  });
+  const logger = createLogger({ level: 'error', node: null }, { write: () => undefined });
+  const node = await Node.start(config, logger, { fatal: assert.ifError, restart: assert.fail });
+  t.after(() => node.close());
+  assert.ok(node['base'].traces instanceof OtlpTraces);
+  const url = `http://127.0.0.1:${config.port}`;
+  await until('readiness', async () => (await call(`${url}/health/ready`)).status === 200);
+  const weighed = t.mock.method(node['cluster'].machine, 'bytesOf').mock;
+  const content = 'word '.repeat(1800);
+  const body = { create: true, message: { role: 'user', content } };
+  assert.equal((await call(`${url}/v1/contexts/c/messages`, 'POST', body)).status, 201);
+  const append = weighed.calls.find(({ result = 0 }) => result > content.length);
+  assert.ok(append !== undefined, 'the append was weighed');
+  assert.ok(append.arguments[0].data.length < content.length, 'the append was packed');
 });
