@@ -1,9 +1,9 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type ExplainedMessage, type Explanation, type LeftOut, type Projection, type Rows, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type Rows, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../base/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
-import { calibrationRatio, timestamp, withItems } from './render.ts';
+import { timestamp, withItems } from './render.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';
 import type { CompactionsQuery, ExplainQuery, ReadResult, WindowQuery, WindowSelection } from './queries.ts';
 import { versionConflict } from './reply-errors.ts';
@@ -84,12 +84,12 @@ interface WindowFields {
 /** Throws as windowAnswer does. */
 export function explainAnswer(rows: Rows, id: string, header: ContextHeader, query: ExplainQuery): Buffer {
   const view = selected(rows, id, header, query);
-  const explanation = explain(rows, id, view, query);
-  if (explanation.tooLarge) throw windowTooLarge();
+  const { tooLarge, ...explanation } = explain(rows, id, view, query);
+  if (tooLarge) throw windowTooLarge();
   const { provider = null } = query;
   const omissions = provider === null ? undefined : omittedFor(provider, projectView(rows, id, view, query).elements, new Prompts({ rows, context: id, view, query }), dialectIn(view, query));
   const omitted = omissions?.map(({ seq, index, kind, reason }) => ({ seq: seq === 0 ? null : seq, index, type: kind, reason }));
-  return Buffer.from(`${JSON.stringify({ ...explanationJson(explanation), omitted })}\n`);
+  return Buffer.from(`${JSON.stringify({ ...explanation, omitted })}\n`);
 }
 
 function windowTooLarge(): ApiError {
@@ -158,50 +158,6 @@ function matches(header: string, etag: string): boolean {
 function notWhole(id: string, query: WindowQuery, missing: number): Error {
   if (query.atVersion === null) return new Error(`${missing} messages of the window of context ${JSON.stringify(id)} are missing from storage`);
   return new ApiError('invalid_request', `Version ${query.atVersion} is no longer available: ${missing} of its messages were deleted.`, { path: 'at_version' });
-}
-
-function explanationJson({ version, configRevision, messages, leftOut, nextSeq, arithmetic: sums }: Explanation): object {
-  return {
-    version,
-    config_revision: configRevision,
-    messages: messages.map(explainedJson),
-    ...(leftOut === null ? {} : { left_out: leftOut.map(leftOutJson) }),
-    next_seq: nextSeq,
-    arithmetic: {
-      token_budget: sums.tokenBudget,
-      budget: sums.budget,
-      calibration: calibrationRatio(sums.calibration),
-      fixed_tokens: sums.fixedTokens,
-      trigger_tokens: sums.triggerTokens,
-      target_tokens: sums.targetTokens,
-      stored: sums.stored,
-      left_out: sums.leftOut,
-      replacement: sums.replacement,
-      pinned: sums.pinned,
-      rest: sums.rest,
-      sum: sums.sum,
-      used_tokens: sums.used,
-    },
-  };
-}
-
-function explainedJson({ seq, version, state, rule, atVersion, tokensCounted, tokensShown, partsTaken, partsShrunk, returnedAt }: ExplainedMessage): object {
-  return {
-    seq,
-    version,
-    state,
-    rule,
-    at_version: rule === null ? null : atVersion,
-    returned_at_version: returnedAt,
-    token_count: tokensCounted,
-    tokens_shown: tokensShown,
-    parts_taken: partsTaken.map(({ index, kind, tokens }) => ({ index, type: kind, tokens })),
-    parts_shrunk: partsShrunk?.map((part) => ({ index: part.index, rule: part.rule, tokens: part.tokens, tokens_shown: part.tokensShown })),
-  };
-}
-
-function leftOutJson({ fromSeq, toSeq, messages, state, rule, atVersion }: LeftOut): object {
-  return { from_seq: fromSeq, to_seq: toSeq, messages, state, rule, at_version: atVersion };
 }
 
 function cutJson(cut: CutRecord): object {

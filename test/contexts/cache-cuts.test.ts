@@ -116,7 +116,7 @@ it('cuts at the first question after the cache has expired, and explains it', ()
   rows.run(append([said('user')]), START + TTL_MS + 2);
   assert.deepEqual(cutsOf(rows), [['cache_expired', 4600, 4000]]);
   const [first] = explained(rows).messages;
-  assert.deepEqual([first?.rule, first?.atVersion], ['cache_expired', 92]);
+  assert.deepEqual([first?.rule, first?.at_version], ['cache_expired', 92]);
 });
 
 it('spares the cache that an answer after a pause has just written', () => {

@@ -150,7 +150,7 @@ describe('edits', () => {
     assert.equal(rows.shown(), '3');
     rows.run(compact([user()]));
     const { messages } = explainedBothWays(rows, windowNow(rows, 'c') ?? assert.fail(), { budgetTokens: null, full: false });
-    assert.deepEqual(messages.map(({ atVersion }) => atVersion), [4, 6, 9]);
+    assert.deepEqual(messages.map(({ at_version }) => at_version), [4, 6, 9]);
   });
 
   it('a rewind to 0 clears the conversation, and a new opening is pinned', () => {

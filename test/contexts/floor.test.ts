@@ -48,8 +48,8 @@ function longAnswer(count: number): NewMessage {
 }
 
 function rulesOf(rows: MemoryRows): string[] {
-  return explained(rows).messages.flatMap(({ seq, state, rule, atVersion }) =>
-    state === 'stripped' ? [`${seq} ${rule}@${atVersion}`] : [],
+  return explained(rows).messages.flatMap(({ seq, state, rule, at_version }) =>
+    state === 'stripped' ? [`${seq} ${rule}@${at_version}`] : [],
   );
 }
 

@@ -74,9 +74,9 @@ describe('a window of 20,000 messages', () => {
     const view = windowNow(rows, 'c') ?? assert.fail();
     const query = { budgetTokens: 50, full: false, fromSeq: 1, limit: 1, fold: true };
     const reads = readsOf(rows, () => {
-      const { messages, leftOut } = explain(rows, 'c', view, query);
+      const { messages, left_out: leftOut } = explain(rows, 'c', view, query);
       assert.deepEqual(messages.map(({ seq }) => seq), [1, 3997, 3998, 3999, 4000]);
-      assert.deepEqual(leftOut, [{ fromSeq: 2, toSeq: 3996, messages: 3995, state: 'dropped', rule: 'budget', atVersion: 4000 }]);
+      assert.deepEqual(leftOut, [{ from_seq: 2, to_seq: 3996, messages: 3995, state: 'dropped', rule: 'budget', at_version: 4000 }]);
     });
     assert.ok(reads < 100, `${reads} reads`);
   });

@@ -8,7 +8,7 @@ import { explain, listCuts, windowAt, type Explanation } from '../../src/context
 
 /** seq:state:rule@version, as shown/counted. */
 function lines(of: Explanation): string[] {
-  return of.messages.map((m) => `${m.seq} ${m.state}${m.rule === null ? '' : ` ${m.rule}@${m.atVersion}`} ${m.tokensShown}/${m.tokensCounted}`);
+  return of.messages.map((m) => `${m.seq} ${m.state}${m.rule === null ? '' : ` ${m.rule}@${m.at_version}`} ${m.tokens_shown}/${m.token_count}`);
 }
 
 describe('generated histories', () => {
@@ -129,9 +129,9 @@ describe('explain', () => {
     rows.run(append([message('assistant', [text(), reasoning, call('a')]), tool('a'), user(25), user(15)]));
     const told = explained(rows);
     assert.deepEqual(lines(told), ['1 stripped skip_parts@4 10/30', '2 dropped skip_parts@4 0/10', '3 in 25/25', '4 in 15/15']);
-    assert.deepEqual(told.messages[0]?.partsTaken, [
-      { index: 1, kind: 'reasoning', tokens: 10 },
-      { index: 2, kind: 'tool_call', tokens: 10 },
+    assert.deepEqual(told.messages[0]?.parts_taken, [
+      { index: 1, type: 'reasoning', tokens: 10 },
+      { index: 2, type: 'tool_call', tokens: 10 },
     ]);
   });
 
@@ -175,27 +175,27 @@ describe('explain', () => {
     const told = explained(rows, 25);
     assert.deepEqual(lines(told), ['1 in 7/7', '2 dropped budget@4 0/10', '3 in 10/10']);
     assert.deepEqual(told.arithmetic, {
-      tokenBudget: 1000,
+      token_budget: 1000,
       budget: 25,
-      calibration: 1024,
-      fixedTokens: 0,
-      triggerTokens: 700,
-      targetTokens: 500,
+      calibration: 1,
+      fixed_tokens: 0,
+      trigger_tokens: 700,
+      target_tokens: 500,
       stored: { messages: 4, tokens: 32 },
-      leftOut: { messages: 1, tokens: 10 },
+      left_out: { messages: 1, tokens: 10 },
       replacement: { messages: 1, tokens: 5 },
       pinned: { messages: 1, tokens: 7 },
       rest: { messages: 1, tokens: 10 },
       sum: { messages: 3, tokens: 22 },
-      used: 22,
+      used_tokens: 22,
     });
   });
 
   it('pages through the log', () => {
     const rows = created({}, [user(), user(), user()]);
     const page = explained(rows, null, { fromSeq: 2, limit: 1 });
-    assert.deepEqual([page.messages.map((m) => m.seq), page.nextSeq], [[2], 3]);
-    assert.deepEqual([explained(rows, null, { fromSeq: 3 }).nextSeq, explained(rows, null, { fromSeq: 9 }).messages.length], [null, 0]);
+    assert.deepEqual([page.messages.map((m) => m.seq), page.next_seq], [[2], 3]);
+    assert.deepEqual([explained(rows, null, { fromSeq: 3 }).next_seq, explained(rows, null, { fromSeq: 9 }).messages.length], [null, 0]);
   });
 
   it('explains the past too', () => {

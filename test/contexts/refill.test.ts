@@ -64,7 +64,7 @@ it('takes back all that stays below the trigger, once, as a recorded change', ()
   const past = windowAt(rows, 'c', 41);
   assert.ok(past !== null && !('code' in past));
   assert.equal(namesOf(projectView(rows, 'c', past, WHOLE)), before);
-  const returned = explained(rows).messages.map(({ returnedAt }) => returnedAt);
+  const returned = explained(rows).messages.map((one) => one.returned_at_version);
   assert.deepEqual(returned.slice(36, 38), [42, undefined]);
 });
 

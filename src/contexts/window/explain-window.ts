@@ -3,7 +3,7 @@
  * arithmetic of the answer that the same query gives. The cut that removed a message is found by binary search, because what
  * left the window stays out of it until a rewind or a refill.
  */
-import { cutTarget, triggerTokens, usedTokens } from '../records/budget.ts';
+import { CALIBRATION_ONE, cutTarget, triggerTokens, usedTokens } from '../records/budget.ts';
 import { fitUnits } from './fit-window.ts';
 import type { FittingUnits, ProjectionQuery } from './fit-window.ts';
 import { rowLinks, rowParts, wasEdited } from '../records/message.ts';
@@ -33,78 +33,45 @@ export type MessageState = 'in' | 'stripped' | 'dropped' | 'summarised';
 /** Reason why a message is not shown, or not whole. `budget`: this answer left it out; the stored window still holds it. `steps`: its first steps have left. */
 export type MessageRule = Exclude<CutKind, 'recount' | 'refill' | 'status'> | 'steps' | ShrunkResult['rule'];
 
-export interface PartTaken {
-  readonly index: number;
-  readonly kind: string;
-  readonly tokens: number;
-}
-
-export interface ExplainedMessage {
-  readonly seq: number;
-  readonly version: number;
+/** Whether a message is shown, and why not. */
+interface Verdict {
   readonly state: MessageState;
   /** null for a message that is in. */
   readonly rule: MessageRule | null;
-  /** Version at which the rule took effect; 0 for a message that is in. */
-  readonly atVersion: number;
-  /** As stored, and as shown: 0 for a message that is not. */
-  readonly tokensCounted: number;
-  readonly tokensShown: number;
-  /** Parts that skip_parts took out of it, while it is in the window. */
-  readonly partsTaken: readonly PartTaken[];
-  readonly partsShrunk?: readonly ShrunkResult[];
+  /** Version at which the rule took effect; null for a message that is in. */
+  readonly at_version: number | null;
+}
+
+export interface ExplainedMessage extends Verdict {
+  readonly seq: number;
+  readonly version: number;
   /** Version of the last refill that brought it back into the window. */
-  readonly returnedAt?: number;
+  readonly returned_at_version: number | undefined;
+  /** As stored, and as shown: 0 for a message that is not. */
+  readonly token_count: number;
+  readonly tokens_shown: number;
+  /** Parts that skip_parts took out of it, while it is in the window. */
+  readonly parts_taken: ReturnType<typeof partsWithout>;
+  readonly parts_shrunk: ReturnType<typeof shrunkPart>[] | undefined;
 }
 
-/** Messages that are not shown, for the same reason. */
-export interface LeftOut {
-  readonly fromSeq: number;
-  readonly toSeq: number;
+/** Messages that are not shown, for the same reason. `at_version` is that of the last one. */
+export interface LeftOut extends Verdict {
+  readonly from_seq: number;
+  readonly to_seq: number;
   readonly messages: number;
-  readonly state: MessageState;
-  readonly rule: MessageRule | null;
-  /** Version at which the last of them left. */
-  readonly atVersion: number;
 }
 
-/** Messages and their counted tokens. */
-export interface Sum {
-  readonly messages: number;
-  readonly tokens: number;
-}
-
-/** Counted tokens, except `used`, `fixedTokens` and the budgets, which are the provider's. */
-export interface Arithmetic {
-  readonly tokenBudget: number;
-  /** Of this answer. */
-  readonly budget: number;
-  /** In 1/1024. */
-  readonly calibration: number;
-  readonly fixedTokens: number;
-  /** Compaction is due above it, and cuts to the target. */
-  readonly triggerTokens: number;
-  readonly targetTokens: number;
-  /** The stored window, and the part of it that this answer leaves out. */
-  readonly stored: Sum;
-  readonly leftOut: Sum;
-  /** The answer: the replacement, pinned system messages, everything else; their sum, and its cost. */
-  readonly replacement: Sum;
-  readonly pinned: Sum;
-  readonly rest: Sum;
-  readonly sum: Sum;
-  readonly used: number;
-}
-
+/** The fields of the API's answer, and `tooLarge`. */
 export interface Explanation {
   readonly version: number;
-  readonly configRevision: number;
+  readonly config_revision: number;
   readonly messages: readonly ExplainedMessage[];
-  /** null without `fold`. */
-  readonly leftOut: readonly LeftOut[] | null;
+  /** Only with `fold`. */
+  readonly left_out: readonly LeftOut[] | undefined;
   /** null at the end of the log. */
-  readonly nextSeq: number | null;
-  readonly arithmetic: Arithmetic;
+  readonly next_seq: number | null;
+  readonly arithmetic: ReturnType<typeof arithmeticOf>;
   /** The answer explained would take more than ANSWER_BYTES_MAX: it is not given, and nothing is explained. */
   readonly tooLarge: boolean;
 }
@@ -124,37 +91,37 @@ export function explain(rows: Rows, context: string, view: WindowView, query: Ex
   // Messages of the window that do not fit the budget. A window can be as long as its log.
   const unread = fold ? minus(logRanges(view.window, view.lastSeq), rangesOf(shown.keys())) : [];
   const leftOut: LeftOut[] = [];
-  const leave = ({ fromSeq, toSeq: end, state, rule, atVersion }: Omit<LeftOut, 'messages'>): void => {
-    const current = removals.current(fromSeq, end + 1, view.version);
+  const leave = ({ from_seq, to_seq: end, state, rule, at_version }: Omit<LeftOut, 'messages'>): void => {
+    const current = removals.current(from_seq, end + 1, view.version);
     const count = countOf(current);
     const toSeq = (current.at(-1) ?? 0) - 1;
     const last = leftOut.at(-1);
-    const isSame = last !== undefined && last.state === state && last.rule === rule && last.toSeq > (messages.at(-1)?.seq ?? 0);
-    if (isSame) leftOut[leftOut.length - 1] = { ...last, toSeq, messages: last.messages + count, atVersion };
-    else leftOut.push({ fromSeq, toSeq, messages: count, state, rule, atVersion });
+    const isSame = last !== undefined && last.state === state && last.rule === rule && last.to_seq > (messages.at(-1)?.seq ?? 0);
+    if (isSame) leftOut[leftOut.length - 1] = { ...last, to_seq: toSeq, messages: last.messages + count, at_version };
+    else leftOut.push({ from_seq, to_seq: toSeq, messages: count, state, rule, at_version });
   };
   for (let seq = from; !tooLarge && seq <= to; seq++) {
     if (!removals.isCurrentAt(seq, view.version)) continue;
     let run: Omit<LeftOut, 'messages'> | null = null;
-    if (holds(unread, seq)) run = { fromSeq: seq, toSeq: (within(unread, seq, to + 1)[1] ?? 0) - 1, state: 'dropped', rule: 'budget', atVersion: view.version };
+    if (holds(unread, seq)) run = { from_seq: seq, to_seq: (within(unread, seq, to + 1)[1] ?? 0) - 1, state: 'dropped', rule: 'budget', at_version: view.version };
     else if (fold && !inWindow(view.window, seq)) run = past.run(seq);
     if (run !== null) {
       leave(run);
-      seq = run.toSeq;
+      seq = run.to_seq;
       continue;
     }
     const row = messageAt(rows, context, seq, view.version);
     if (row === null) continue;
     const message = explained({ seq, row, item: shown.get(seq), chosen, past, view });
-    if (fold && (message.state === 'dropped' || message.state === 'summarised')) leave({ ...message, fromSeq: seq, toSeq: seq });
+    if (fold && !isShown(message)) leave({ ...message, from_seq: seq, to_seq: seq });
     else messages.push(message);
   }
   return {
     version: view.version,
-    configRevision: view.settings.revision,
+    config_revision: view.settings.revision,
     messages,
-    leftOut: fold ? leftOut : null,
-    nextSeq: to < view.lastSeq ? to + 1 : null,
+    left_out: fold ? leftOut : undefined,
+    next_seq: to < view.lastSeq ? to + 1 : null,
     arithmetic: arithmeticOf(view, chosen),
     tooLarge,
   };
@@ -170,33 +137,45 @@ interface MessageInput {
   readonly view: WindowView;
 }
 
-function explained({ seq, row, item, chosen, past, view }: MessageInput): ExplainedMessage {
+function explained(input: MessageInput): ExplainedMessage {
+  const { seq, row, item, past, view } = input;
   const isIn = inWindow(view.window, seq);
-  const base = { seq, version: row.version, tokensCounted: row.tokens, ...(isIn ? past.returned(seq) : {}) };
-  if (!isIn) {
-    const { rule, atVersion, summarised } = past.left(seq, row);
-    return { ...base, state: summarised || isCovered(view, seq) ? 'summarised' : 'dropped', rule, atVersion, tokensShown: 0, partsTaken: [] };
-  }
-  const kept = item?.kept ?? null;
-  const partsTaken = kept === null ? [] : partsWithout(row, kept);
-  const lostSteps = item !== undefined && item.stepsLeft > 0;
-  const strippedAt = kept === null ? 0 : lostSteps ? past.reducedAt(item) : past.strippedAt(seq, row);
-  const stripped = { rule: lostSteps ? 'steps' : 'skip_parts', atVersion: strippedAt } as const;
-  if (item?.hidden === true) return { ...base, state: 'dropped', rule: 'skip_parts', atVersion: strippedAt, tokensShown: 0, partsTaken };
-  if (item === undefined || !chosen.units.keeps(item)) {
-    return { ...base, state: 'dropped', rule: 'budget', atVersion: view.version, tokensShown: 0, partsTaken };
-  }
-  const [shrunk] = item.shrunk;
-  if (shrunk !== undefined) {
-    const cause = kept === null ? { rule: shrunk.rule, atVersion: shrunk.rule === 'budget' ? past.reducedAt(item) : past.shrunkAt(seq, row, shrunk) } : stripped;
-    return { ...base, state: 'stripped', ...cause, tokensShown: item.tokens, partsTaken, partsShrunk: item.shrunk };
-  }
-  if (kept !== null) return { ...base, state: 'stripped', ...stripped, tokensShown: item.tokens, partsTaken };
-  return { ...base, state: 'in', rule: null, atVersion: 0, tokensShown: item.tokens, partsTaken };
+  const verdict = isIn ? verdictInWindow(input) : past.left(seq, row);
+  const shown = isShown(verdict) ? item : undefined;
+  return {
+    seq,
+    version: row.version,
+    ...verdict,
+    returned_at_version: isIn ? past.returnedAt(seq) : undefined,
+    token_count: row.tokens,
+    tokens_shown: shown?.tokens ?? 0,
+    parts_taken: isIn && item?.kept ? partsWithout(row, item.kept) : [],
+    parts_shrunk: shown?.shrunk.length ? shown.shrunk.map(shrunkPart) : undefined,
+  };
 }
 
-function partsWithout(row: MessageRow, kept: readonly number[]): PartTaken[] {
-  return rowParts(row).flatMap(({ kind, tokens }, index) => (kept.includes(index) ? [] : [{ index, kind: unmarked(kind), tokens }]));
+function verdictInWindow({ seq, row, item, chosen, past, view }: MessageInput): Verdict {
+  const kept = item?.kept ?? null;
+  const lostSteps = item !== undefined && item.stepsLeft > 0;
+  const strippedAt = kept === null ? 0 : lostSteps ? past.reducedAt(item) : past.strippedAt(seq, row);
+  if (item?.hidden === true) return { state: 'dropped', rule: 'skip_parts', at_version: strippedAt };
+  if (item === undefined || !chosen.units.keeps(item)) return { state: 'dropped', rule: 'budget', at_version: view.version };
+  if (kept !== null) return { state: 'stripped', rule: lostSteps ? 'steps' : 'skip_parts', at_version: strippedAt };
+  const [shrunk] = item.shrunk;
+  if (shrunk === undefined) return { state: 'in', rule: null, at_version: null };
+  return { state: 'stripped', rule: shrunk.rule, at_version: shrunk.rule === 'budget' ? past.reducedAt(item) : past.shrunkAt(seq, row, shrunk) };
+}
+
+function isShown({ state }: Verdict): boolean {
+  return state === 'in' || state === 'stripped';
+}
+
+function partsWithout(row: MessageRow, kept: readonly number[]) {
+  return rowParts(row).flatMap(({ kind, tokens }, index) => (kept.includes(index) ? [] : [{ index, type: unmarked(kind), tokens }]));
+}
+
+function shrunkPart({ index, rule, tokens, tokensShown }: ShrunkResult) {
+  return { index, rule, tokens, tokens_shown: tokensShown };
 }
 
 /** Effects of past cuts on single messages. */
@@ -224,10 +203,10 @@ class PastCuts {
     this.#refills = this.#returns.filter((number) => this.#cuts.at(number)?.kind === 'refill');
   }
 
-  /** The refill that brought back a message of the window, if it came back that way. */
-  returned(seq: number): Pick<ExplainedMessage, 'returnedAt'> {
+  /** Version of the refill that brought back a message of the window, if it came back that way. */
+  returnedAt(seq: number): number | undefined {
     const cut = this.#cuts.at(this.#returns.findLast((number) => this.#brings(number, seq)) ?? 0);
-    return cut?.kind === 'refill' ? { returnedAt: cut.version } : {};
+    return cut?.kind === 'refill' ? cut.version : undefined;
   }
 
   #brings(number: number, seq: number): boolean {
@@ -256,7 +235,7 @@ class PastCuts {
     const covered = isCovered(this.#view, seq);
     const state = isSummary(cut) || covered ? 'summarised' : 'dropped';
     const stateEnd = covered ? (this.#view.window.summary?.end.seq ?? end) : end;
-    return { fromSeq: seq, toSeq: Math.min(left[1] ?? end, stateEnd) - 1, state, rule: ruleOf(cut, seq), atVersion: cut.version };
+    return { from_seq: seq, to_seq: Math.min(left[1] ?? end, stateEnd) - 1, state, rule: ruleOf(cut, seq), at_version: cut.version };
   }
 
   /** Number of the cut that removed the message; one beyond the last if none did. */
@@ -266,15 +245,16 @@ class PastCuts {
   }
 
   /** The rule by which a message that is not in the window left it. */
-  left(seq: number, row: MessageRow): { rule: MessageRule; atVersion: number; summarised: boolean } {
+  left(seq: number, row: MessageRow): Verdict {
+    const state = isCovered(this.#view, seq) ? 'summarised' : 'dropped';
     const number = this.#removal(seq);
     const cut = number > this.#last ? null : this.#cuts.at(number);
     // No cut removed it: it never was in the window, because its call had left before.
-    if (cut === null || !inWindow(cut.before, seq)) return { rule: 'late_result', atVersion: row.version, summarised: false };
+    if (cut === null || !inWindow(cut.before, seq)) return { state, rule: 'late_result', at_version: row.version };
     const rule = ruleOf(cut, seq);
     // A recount excludes messages that skip_parts had emptied before. It may drop the run, so only older cuts tell.
     const atVersion = rule === 'skip_parts' ? this.strippedAt(seq, row, number - 1) : cut.version;
-    return { rule, atVersion, summarised: rule === 'compact' && isSummary(cut) };
+    return { state: rule === 'compact' && isSummary(cut) ? 'summarised' : state, rule, at_version: atVersion };
   }
 
   /** The version at which skip_parts first reached a message or a call that it answers; its own version if it came later. */
@@ -318,9 +298,9 @@ function ruleOf(cut: CutRecord, seq: number): MessageRule {
   return cut.kind === 'skip_parts' || cut.kind === 'refill' || cut.kind === 'status' ? 'last_n' : cut.kind;
 }
 
-function arithmeticOf(view: WindowView, { units, budget }: FittingUnits): Arithmetic {
+/** Counted tokens, except `used_tokens`, `fixed_tokens` and the budgets, which are the provider's. */
+function arithmeticOf(view: WindowView, { units, budget }: FittingUnits) {
   const { settings, window, leadingSeq } = view;
-  const { calibration, fixedTokens, tokenBudget } = settings;
   const replacement = { messages: 0, tokens: 0 };
   const pinned = { messages: 0, tokens: 0 };
   const rest = { messages: 0, tokens: 0 };
@@ -331,18 +311,22 @@ function arithmeticOf(view: WindowView, { units, budget }: FittingUnits): Arithm
     sum.tokens += item.tokens;
   }
   return {
-    tokenBudget,
+    token_budget: settings.tokenBudget,
+    // Of this answer.
     budget,
-    calibration,
-    fixedTokens,
-    triggerTokens: triggerTokens(settings, settings),
-    targetTokens: cutTarget(settings, settings).tokens,
+    calibration: settings.calibration / CALIBRATION_ONE,
+    fixed_tokens: settings.fixedTokens,
+    // Compaction is due above it, and cuts to the target.
+    trigger_tokens: triggerTokens(settings, settings),
+    target_tokens: cutTarget(settings, settings).tokens,
+    // The stored window, and the part of it that this answer leaves out.
     stored: { messages: window.count, tokens: window.tokens },
-    leftOut: { messages: window.count - units.count, tokens: window.tokens - units.tokens },
+    left_out: { messages: window.count - units.count, tokens: window.tokens - units.tokens },
+    // The answer: the replacement, pinned system messages, everything else; their sum, and its cost.
     replacement,
     pinned,
     rest,
     sum: { messages: units.count, tokens: units.tokens },
-    used: usedTokens(units.tokens, settings),
+    used_tokens: usedTokens(units.tokens, settings),
   };
 }

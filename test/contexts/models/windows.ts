@@ -299,13 +299,13 @@ export function explainedBothWays(rows: MemoryRows, view: WindowView, query: { r
   const messages: ExplainedMessage[] = [];
   const leftOut: LeftOut[] = [];
   for (const message of told.messages) {
-    const { seq, state, rule, atVersion } = message;
+    const { seq, state, rule, at_version } = message;
     const last = leftOut.at(-1);
     if (state === 'in' || state === 'stripped') messages.push(message);
-    else if (last !== undefined && last.toSeq > (messages.at(-1)?.seq ?? 0) && last.state === state && last.rule === rule) leftOut[leftOut.length - 1] = { ...last, toSeq: seq, messages: last.messages + 1, atVersion };
-    else leftOut.push({ fromSeq: seq, toSeq: seq, messages: 1, state, rule, atVersion });
+    else if (last !== undefined && last.to_seq > (messages.at(-1)?.seq ?? 0) && last.state === state && last.rule === rule) leftOut[leftOut.length - 1] = { ...last, to_seq: seq, messages: last.messages + 1, at_version };
+    else leftOut.push({ from_seq: seq, to_seq: seq, messages: 1, state, rule, at_version });
   }
-  assert.deepEqual(explain(rows, 'c', view, { ...query, fromSeq: 1, limit: 1, fold: true }), { ...told, messages, leftOut });
+  assert.deepEqual(explain(rows, 'c', view, { ...query, fromSeq: 1, limit: 1, fold: true }), { ...told, messages, left_out: leftOut });
   return told;
 }
 
@@ -318,10 +318,10 @@ function checkExplained(rows: MemoryRows, lived: ReadonlyMap<number, Lived>, at:
   assert.equal(told.messages.length, view.lastSeq);
   const versions = [...lived.keys()].filter((version) => version <= at.version);
   for (const m of told.messages) {
-    const why = `message ${m.seq} at ${at.version}: ${m.state} ${m.rule}@${m.atVersion}`;
+    const why = `message ${m.seq} at ${at.version}: ${m.state} ${m.rule}@${m.at_version}`;
     const element = shown.get(m.seq);
     assert.equal(m.state === 'in' || m.state === 'stripped', element !== undefined, why);
-    assert.equal(m.tokensShown, element?.tokens ?? 0, why);
+    assert.equal(m.tokens_shown, element?.tokens ?? 0, why);
     assert.equal(m.state === 'stripped', element !== undefined && (element.kept !== null || element.shrunk?.length !== 0), why);
     if (m.state === 'in' || m.rule === 'budget' || m.rule === 'steps' || m.rule === 'mask' || m.rule === 'max_result_tokens') continue;
     const known = versions.filter((version) => (lived.get(version)?.lastSeq ?? 0) >= m.seq);
@@ -334,11 +334,11 @@ function checkExplained(rows: MemoryRows, lived: ReadonlyMap<number, Lived>, at:
     const gone = known.find((version) => version > back);
     if (m.rule === 'skip_parts' && known.some((version) => version > back && lived.get(version)?.hasReturns)) continue;
     assert.ok(gone !== undefined, why);
-    assert.ok(m.atVersion <= gone, `${why}, but it was gone at ${gone}`);
+    assert.ok(m.at_version !== null && m.at_version <= gone, `${why}, but it was gone at ${gone}`);
     const before = Math.max(-1, ...versions.filter((version) => version < gone));
-    if (m.rule !== 'skip_parts') assert.ok(m.atVersion > before, `${why}, but it was there at ${before}`);
+    if (m.rule !== 'skip_parts') assert.ok(m.at_version > before, `${why}, but it was there at ${before}`);
   }
-  const { sum, stored, leftOut, replacement, pinned, rest } = told.arithmetic;
-  assert.deepEqual([stored.tokens - leftOut.tokens, stored.messages - leftOut.messages], [sum.tokens, sum.messages]);
+  const { sum, stored, left_out, replacement, pinned, rest } = told.arithmetic;
+  assert.deepEqual([stored.tokens - left_out.tokens, stored.messages - left_out.messages], [sum.tokens, sum.messages]);
   assert.deepEqual([replacement.tokens + pinned.tokens + rest.tokens, replacement.messages + pinned.messages + rest.messages], [sum.tokens, sum.messages]);
 }
