@@ -160,7 +160,7 @@ export class ArchiveReader {
     });
   }
 
-  /** Takes erased words out of the index of words, as far as IndexCleaner does. Never rejects. */
+  /** Takes erased words out of the index of words, as far as IndexCleaner does. Ends within seconds, and never rejects. */
   cleanIndex(): Promise<void> {
     return this.indexCleaner.clean();
   }

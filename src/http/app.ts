@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream';
 import fastify, { type FastifyInstance, type FastifyReply, type FastifyRequest } from 'fastify';
 import type { AuditLog } from '../access/index.ts';
 import type { Ingest } from '../ingest/index.ts';
+import type { StreamServer } from '../streams/index.ts';
 import type { NodeTls } from '../transport/index.ts';
 import { PEER_PROTOCOL } from '../base/constants.ts';
 import type { OtlpTraces, RequestSpan } from '../telemetry/tracing.ts';
@@ -11,7 +12,7 @@ import { mountAccessRoutes } from './routes/access-routes.ts';
 import { checking, checkToken, PageGuard, requireCertificates } from './hooks/guards.ts';
 import { limitRate, MinuteCounter } from './hooks/rate-limit.ts';
 import { mountAttachmentRoutes } from './routes/attachment-routes.ts';
-import { auditCalls, type Recorder } from './hooks/audit-hook.ts';
+import { auditCalls } from './hooks/audit-hook.ts';
 import { authorizeCallers, clientOf, identifyCallers } from './hooks/callers.ts';
 import { Connections } from './connections.ts';
 import { mountConsole } from './routes/console-routes.ts';
@@ -37,7 +38,7 @@ import { shareTime } from './hooks/tenant-shares.ts';
 import { mountWindowRoutes } from './routes/window-routes.ts';
 
 export interface AppDeps extends RouteDeps {
-  readonly streams?: Streams;
+  readonly streams?: Pick<StreamServer, 'max' | 'mount' | 'revoke'>;
   readonly audit?: AuditLog | null;
   /** Outlines bodies for the audit trail. */
   readonly ingest?: Pick<Ingest, 'outline'>;
@@ -48,15 +49,6 @@ export interface AppDeps extends RouteDeps {
   /** Default: unbounded. */
   readonly connections?: Connections;
   readonly timeouts?: ReceiveTimeouts;
-}
-
-interface Streams {
-  /** Open ones on this node. */
-  readonly max: number;
-  /** Mounts their routes under /v1. Calls `onOpen` before the first frame of each stream. */
-  mount(api: FastifyInstance, onOpen?: Recorder): void;
-  /** Closes the stream on a socket; false if there is none. */
-  revoke(socket: Duplex): boolean;
 }
 
 /** Time for a client to send, and the interval of the checks. */

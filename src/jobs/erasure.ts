@@ -4,10 +4,11 @@
  * proposes `purge_done` or `erase_done`. The contexts are listed in replicated state, so a new leader continues. Groups take turns.
  */
 import { Job, reasonOf, type JobReport } from '../base/job.ts';
+import type { Archive } from '../../archiver/index.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { ERASED_TABLES, LIFE_FORMAT, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table, type MessageRow } from '../contexts/index.ts';
+import { ERASED_TABLES, LIFE_FORMAT, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
@@ -42,19 +43,11 @@ export interface ErasureOptions {
   /** Nodes whose disks may have traces of former replicas. */
   readonly mayHaveHosted: (group: GroupId) => readonly NodeId[];
   /** null where no archive is configured. */
-  readonly archive: ErasedArchive | null;
+  readonly archive: Pick<Archive['reader'], 'erase' | 'eraseMessages' | 'eraseCalls' | 'cleanIndex'> | null;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
   /** For tests. */
   readonly retryMs?: number;
   readonly heldUpMs?: number;
-}
-
-interface ErasedArchive {
-  erase(context: string, purgedAt: number): Promise<{ readonly ok: boolean }>;
-  eraseMessages(context: string, range: { readonly from: number; readonly to: number; readonly incarnation: number }, render: (seq: number, row: MessageRow) => Uint8Array): Promise<{ readonly ok: boolean }>;
-  eraseCalls(context: string, beforeVersion: number, incarnation: number): Promise<{ readonly ok: boolean }>;
-  /** Ends within seconds, and never rejects. */
-  cleanIndex(): Promise<void>;
 }
 
 /** By context: the life that the erasure belongs to, and the ranges of one that goes on; none for a purged one. */

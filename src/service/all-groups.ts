@@ -1,13 +1,10 @@
 /** Reads that cover all groups, each on a node that has a replica of it. */
+import type { Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 
-export interface GroupRouter {
-  hosts(group: number): boolean;
-  hostsOf(group: number): readonly string[];
-  barrier(group: number, waitMs: number): Promise<boolean>;
-}
+export type GroupRouter = Pick<Router, 'hosts' | 'hostsOf' | 'barrier'>;
 
 type Groups = readonly number[];
 

@@ -3,8 +3,9 @@
  * run out. By time it reads the headers of all contexts that the metadata index names, so their number is bounded. Without a filter, see
  * recent-contexts.ts. Contexts outside the prefix may be another user's: they are neither read nor counted.
  */
-import { decodeListedHeader, decodeTerm, lastMessageAt, plainId, type ListedHeader, type RowKey, type Table, type TermRow } from '../contexts/index.ts';
+import { decodeListedHeader, decodeTerm, lastMessageAt, plainId, type ListedHeader, type TermRow } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
+import type { IdRange, Storage } from '../storage/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { compareIds, comparePositions, type Position } from './cursor.ts';
 import type { ListSelection } from './queries.ts';
@@ -24,19 +25,8 @@ const HEADERS_AT_ONCE = 500;
 /** Synchronous reads by metadata in one turn of the event loop. An append needs several turns. */
 const SLICE_MS = 0.5;
 
-interface IdRange {
-  readonly after?: string;
-  readonly prefix: string;
-  readonly descending: boolean;
-  readonly limit: number;
-}
-
 /** Rows of the groups on this node, current to the last applied entry. */
-export interface ListedRows {
-  contexts(group: number, range: IdRange): Promise<readonly { readonly context: string; readonly header: Uint8Array }[]>;
-  contextsOfTerm(group: number, term: string, range: IdRange): Promise<readonly string[]>;
-  get(group: number, table: Table, context: string, key: RowKey): Uint8Array | undefined;
-}
+export type ListedRows = Pick<Storage, 'contexts' | 'contextsOfTerm' | 'get'>;
 
 export interface ScanQuery extends ListSelection {
   readonly after: Position | null;
@@ -185,7 +175,7 @@ export class GroupTerms {
   }
 
   /** Those in a range of ids, in order. */
-  async contexts({ after, prefix, descending, limit }: IdRange): Promise<readonly string[]> {
+  async contexts({ after, prefix, descending = false, limit }: IdRange & { readonly prefix: string }): Promise<readonly string[]> {
     const { contexts, term } = this.rarest;
     if (contexts === null) return this.rows.contextsOfTerm(this.group, term, { ...(after === undefined ? {} : { after }), prefix, descending, limit });
     const compare = (a: string, b: string): number => (descending ? compareIds(b, a) : compareIds(a, b));

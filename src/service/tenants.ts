@@ -10,6 +10,7 @@ import {
   tenantOf,
   tenantTerm,
 } from '../contexts/index.ts';
+import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { decoded } from '../base/codec.ts';
 import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
@@ -25,13 +26,7 @@ const GROUPS_AT_ONCE = 8;
 /** Rows of one read of one group. */
 const READ_ROWS = 128;
 
-type Rows = ListedRows & {
-  listed(
-    group: number,
-    table: 'purging',
-    range: { after: string; limit: number },
-  ): Promise<string[]>;
-};
+type Rows = ListedRows & Pick<Storage, 'listed'>;
 
 interface TenantsOptions {
   readonly rows: Rows;

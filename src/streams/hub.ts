@@ -13,6 +13,7 @@ import { DraftFeed } from './draft-feed.ts';
 import { renderMessage } from '../service/index.ts';
 import { Batch, compactionFrame, contextFrame, messageFrame, removedFrame, rewoundFrame, versionFrame, type Frame } from './frames.ts';
 import { LogReplay, type Chunk } from './replay.ts';
+import type { StreamRequest } from './request.ts';
 import { BUFFERED_BYTES_MAX, CloseCode, type Sink } from './sinks.ts';
 
 /** One turn of the event loop sends and reads for about this long. */
@@ -50,13 +51,8 @@ export interface HubSource {
   readonly readFailed: (context: string, error: unknown) => void;
 }
 
-interface Subscription {
-  readonly context: string;
+interface Subscription extends Omit<StreamRequest, 'draft'> {
   readonly group: number;
-  /** Last version that the client has; null: only new changes. */
-  readonly cursor: number | null;
-  readonly withMessages: boolean;
-  readonly withDrafts: boolean;
   readonly sink: Sink;
 }
 

@@ -93,6 +93,7 @@ export class StreamServer {
     return this.clients.size;
   }
 
+  /** Bound of the open streams on this node. */
   get max(): number {
     return this.options.connectionsMax;
   }
@@ -142,7 +143,7 @@ export class StreamServer {
     this.route(request, responseTo(request));
   }
 
-  /** Mounts the route of both transports. */
+  /** Mounts the route of both transports. Calls `onOpen` before the first frame of each stream. */
   mount(api: FastifyInstance, onOpen?: OnOpen): void {
     this.onOpen = onOpen;
     this.route = (request, response) => api.routing(request, response);
