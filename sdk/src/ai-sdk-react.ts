@@ -54,7 +54,7 @@ export function useStoredChat<M extends UIMessage = UIMessage>(
     },
   });
   useEffect(() => {
-    host.current = { chat, fetch, onRefused } as unknown as TabHost;
+    host.current = { chat, conversation, fetch, onRefused } as unknown as TabHost;
   });
 
   const isIdle = chat.status === 'ready' || chat.status === 'error';

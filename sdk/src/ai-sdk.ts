@@ -1,9 +1,10 @@
 /** Chats of the AI SDK: answered, saved by message ids, and resumed after a reload. Loads `ai` only to build an answer. */
-import type { ToolSet, UIMessage } from 'ai';
+import type { ToolSet, UIMessage, UIMessageChunk } from 'ai';
 import { answer, type AnswerOptions } from './adapters/ai-sdk/answer.ts';
-import { AnswerDrafts, withShortChunks } from './adapters/ai-sdk/drafts.ts';
-import { isOwn, toChat, withFailedCalls } from './adapters/ai-sdk/messages.ts';
-import { respond } from './adapters/ai-sdk/response.ts';
+import { AnswerDrafts, startWriter, type Writer } from './adapters/ai-sdk/drafts.ts';
+import { readLog } from './adapters/ai-sdk/log.ts';
+import { isOwn, NO_WINDOW, toShown } from './adapters/ai-sdk/messages.ts';
+import { placementOf } from './adapters/ai-sdk/save-answer.ts';
 import { saveList } from './adapters/ai-sdk/save-list.ts';
 import { createClient, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
@@ -12,6 +13,9 @@ import type { DraftOptions, Settings } from './client/types.ts';
 
 export type { AnswerOptions, AnswerSettings } from './adapters/ai-sdk/answer.ts';
 export type { ChatRequest } from './adapters/ai-sdk/question.ts';
+
+/** Anchor of an answer in an empty chat. No stored message has its id. */
+const NO_QUESTION: UIMessage = { id: 'seq-0', role: 'user', parts: [] };
 
 export interface ChatStream {
   /** Aborted by `stop`. Pass it to `streamText` as `abortSignal`. */
@@ -32,7 +36,7 @@ export interface ChatStore<M extends UIMessage = UIMessage> {
   loadChat(id: string, options?: { readonly pendingCalls?: boolean | undefined }): Promise<M[]>;
   /** Saves new, edited and regenerated messages, and keeps turns of other writers. `seen`: ids of the messages that the list was made from; only these can be removed. `tools`: for their `toModelOutput`. */
   saveChat(chat: { readonly chatId: string; readonly messages: readonly M[]; readonly seen?: readonly string[] | undefined; readonly tools?: ToolSet | undefined }): Promise<void>;
-  /** Stores the answer that is being written, so that `resume` finds it. */
+  /** Stores an answer that you stream yourself, for `resume` and `stop`. Save its question first, so that the text outlives this server. */
   streamFor(id: string, options?: DraftOptions): ChatStream;
   /** The answer of the endpoint from which `useChat({ resume: true })` resumes. */
   resume(id: string): Promise<Response>;
@@ -61,8 +65,7 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
 
     async loadChat(id, { pendingCalls = false } = {}) {
       await draftsOf(id).recoverAbandoned();
-      const entries = toChat(await readHistory(client.context(id), isOwn));
-      const messages = entries.map(({ message }, i) => (pendingCalls && i === entries.length - 1 ? message : withFailedCalls(message)));
+      const messages = toShown(await readHistory(client.context(id), isOwn), pendingCalls);
       const load = { id, seen: messages.map((message) => message.id) };
       for (const message of messages) loads.set(message, load);
       return messages as M[];
@@ -77,26 +80,36 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
 
     streamFor(id, options) {
       const chat = client.context(id);
-      const draft = withShortChunks(chat.draft(undefined, options));
-      const write = async (stream: ReadableStream<string>): Promise<void> => {
+      const stop = new AbortController();
+      const open = async (): Promise<Writer> => {
+        const last = (await readLog(chat, [])).entries.at(-1)?.message;
         // A draft needs its context, and this may be the first message.
-        if ((await ifExists(() => chat.info(), null)) === null) await chat.update((await settingsOf(id)) ?? {});
-        await draft.open();
-        for await (const chunk of chunksOf(stream)) await draft.add(chunk);
-        // The AI SDK ends the stream after `onEnd`, which has saved the message.
-        await draft.delete();
+        if (last === undefined && (await ifExists(() => chat.info(), null)) === null) await chat.update((await settingsOf(id)) ?? {});
+        const placement = await placementOf(last ?? NO_QUESTION, { version: NO_WINDOW });
+        return startWriter(await draftsOf(id).open(placement, undefined, options));
+      };
+      const write = async (stream: ReadableStream<string>): Promise<void> => {
+        const writer = await open();
+        writer.stop.addEventListener('abort', () => stop.abort());
+        try {
+          for await (const chunk of chunksOf(stream)) await writer.add(chunk);
+          // The AI SDK ends the stream after `onEnd`, which has saved the message. An application's stream may lack a last chunk.
+          await writer.end({ type: 'finish' });
+        } finally {
+          writer.leave();
+        }
       };
       return {
-        signal: draft.signal,
+        signal: stop.signal,
         // The AI SDK does not wait for it. Without a draft the answer goes on; it only cannot be resumed.
-        consumeSseStream: ({ stream }) => write(stream).catch(async () => void (await Promise.allSettled([stream.cancel(), draft.delete()]))),
+        consumeSseStream: ({ stream }) => write(stream).catch(() => stream.cancel().catch(() => undefined)),
       };
     },
 
     async resume(id) {
       const drafts = draftsOf(id);
       const latest = (await drafts.list()).at(-1);
-      return latest === undefined ? new Response(null, { status: 204 }) : respond((send, signal) => drafts.follow(latest, send, signal));
+      return latest === undefined ? new Response(null, { status: 204 }) : drafts.follow(latest.draft, latest.metadata.fastpaca_answer);
     },
 
     stop: (id) => draftsOf(id).stop(),
@@ -104,7 +117,7 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
 }
 
 /** The JSON of server-sent events, which come one by one or in pieces. */
-async function* chunksOf(stream: ReadableStream<string>): AsyncGenerator<unknown, void> {
+async function* chunksOf(stream: ReadableStream<string>): AsyncGenerator<UIMessageChunk, void> {
   const reader = stream.getReader();
   for (let rest = ''; ; ) {
     const { done, value } = await reader.read();

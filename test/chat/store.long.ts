@@ -629,26 +629,83 @@ describe('answer', { concurrency: true }, () => {
     }
     await assert.rejects(client.context('bad').info(), { code: 'context_not_found' });
   });
+});
 
-  test('of streamFor outlives its ttl in silence and hears a stop, unless its server is dead', async () => {
+describe('streamFor', { concurrency: true }, () => {
+  const hasty = createChatStore(client, { writerTimeoutMs: 2000 });
+  const start = (messageId: string) => ({ type: 'start', messageId });
+  const INTERRUPTED = { unfinished: 'interrupted' };
+
+  /** An application's stream that has sent `chunks`, and stays open. */
+  async function begin(id: string, chunks: Script, server = store) {
+    const { signal, consumeSseStream } = server.streamFor(id, { ttl_seconds: 1 });
+    const { readable, writable } = new TransformStream<string, string>();
+    const [consumed, writer] = [consumeSseStream({ stream: readable }), writable.getWriter()];
+    await writer.write(chunks.map((each) => `data: ${JSON.stringify(each)}\n\n`).join(''));
+    await until('the chunks', async () => ((await draftsOf(id))[0]?.offset ?? 0) >= chunks.length);
+    return { signal, writer, consumed };
+  }
+
+  /** Resumes an answer whose server died after `chunks`. */
+  async function resumeDead(id: string, messages: UIMessage[], chunks: Script) {
     const { death, server } = mortal();
-    const data = [{ type: 'start', messageId: 'a1' }, ...says('half')].map(
-      (each) => `data: ${JSON.stringify(each)}\n\n`,
-    );
-    await store.saveChat({ chatId: 'silent', messages: [ui('q1')] });
-    const writers = [store, server].map((each) => each.streamFor('silent', { ttl_seconds: 3 }));
-    for (const [i, writer] of writers.entries()) {
-      void writer.consumeSseStream({
-        stream: new ReadableStream({ start: (to) => to.enqueue(data.join('')) }),
-      });
-      await until('the chunks', async () => (await draftsOf('silent'))[i]?.offset === data.length);
-    }
-    const resumed = await store.resume('silent');
+    await store.saveChat({ chatId: id, messages });
+    const { writer } = await begin(id, chunks, server);
     death.abort();
-    assert.match(await resumed.text(), /half[^]*broke off/);
-    assert.deepEqual([await texts('silent'), (await draftsOf('silent')).length], ['q1 half', 1]);
+    await writer.close();
+    const page = await open(id, {}, hasty);
+    await page.resumeStream();
+    assert.deepEqual([page.error?.message, await draftsOf(id)], ['The answer broke off.', []]);
+    return page;
+  }
+
+  test('outlives a silence, hears a stop, and needs no last chunk', async () => {
+    await store.saveChat({ chatId: 'silent', messages: [ui('q1')] });
+    const { signal, writer } = await begin('silent', [start('a1'), ...says('half')]);
+    const page = await open('silent', {}, hasty);
+    const resumed = page.resumeStream();
+    await until('four heartbeats', async () => ((await draftsOf('silent'))[0]?.offset ?? 0) >= 8);
     await store.stop('silent');
-    await until('the stop', () => writers[0]?.signal.aborted === true);
+    await until('the stop', () => signal.aborted);
+    await Promise.all([writer.close(), resumed]);
+    assert.deepEqual([page.error, page.messages.map(textOf)], [undefined, ['q1', 'half']]);
+    assert.deepEqual([await texts('silent'), await draftsOf('silent')], ['q1', []]);
+  });
+
+  test('keeps the merged streams and lasting data parts of a dead server', async () => {
+    const data = [
+      { type: 'data-kept', data: 1 },
+      { type: 'data-note', data: 2, transient: true },
+    ];
+    const chunks = [start('a1'), ...data, ...says('one'), { type: 'finish' }, ...says('half')];
+    const page = await resumeDead('own-dead', [ui('q1')], chunks);
+    const stored = await store.loadChat('own-dead');
+    assert.deepEqual(plain(page.messages), stored);
+    assert.deepEqual(
+      [stored[1]?.id, stored[1]?.parts.map(({ type }) => type), stored[1]?.metadata],
+      ['a1', ['data-kept', 'text', 'text'], INTERRUPTED],
+    );
+  });
+
+  test('adds the text of a dead server to the answer that it continued', async () => {
+    const page = await resumeDead('own-on', [ui('q1'), ui('a1')], [start('a1'), ...says('half')]);
+    assert.deepEqual(page.messages.map(textOf), ['q1', 'a1half']);
+    assert.equal(await texts('own-on'), 'q1 a1half');
+  });
+
+  test('changes no earlier answer if the question was not saved', async () => {
+    const page = await resumeDead('own-new', [ui('q1'), ui('a1')], [start('a2'), ...says('half')]);
+    assert.deepEqual(page.messages.map(textOf), ['q1', 'a1', 'half']);
+    assert.equal(await texts('own-new'), 'q1 a1');
+  });
+
+  test('keeps the text of a stream that fails, before a later question', async () => {
+    await store.saveChat({ chatId: 'own-fails', messages: [ui('q1')] });
+    const { writer, consumed } = await begin('own-fails', [start('a1'), ...says('half')]);
+    await Promise.all([writer.abort(new Error('onEnd failed')), consumed]);
+    await client.context('own-fails').append(ui('q2'));
+    await (await hasty.resume('own-fails')).text();
+    assert.equal(await texts('own-fails'), 'q1 half q2');
   });
 });
 

@@ -1,14 +1,13 @@
 /** One turn of a chat: save the request, read the window, stream the answer into a draft, save it. */
 import type { streamText, ToolSet, UIMessage, UIMessageChunk, UIMessageStreamOptions } from 'ai';
 import type { Context } from '../../client/context.ts';
-import type { Draft } from '../../client/draft.ts';
-import { FastpacaError } from '../../client/errors.ts';
+import { hasCode } from '../../client/errors.ts';
 import type { ProviderWindow, Settings } from '../../client/types.ts';
 import { tierOf } from '../provider-packages.ts';
 import { Reports } from '../usage.ts';
 import { withMarks, type Prompt } from './cache-marks.ts';
-import { BROKE_OFF, HEARTBEAT, HEARTBEAT_MS, idOf, unfinished } from './drafts.ts';
-import type { AnswerDrafts, OpenDraft } from './drafts.ts';
+import { BROKE_OFF, isEnd, startWriter, unfinished } from './drafts.ts';
+import type { AnswerDrafts, Writer } from './drafts.ts';
 import { conflict } from './log.ts';
 import { callsOf, type WindowName } from './messages.ts';
 import { saveRequest, type ChatRequest, type Turn } from './question.ts';
@@ -49,7 +48,7 @@ export type AnswerOptions<
 
 interface Writing {
   readonly chat: Context;
-  readonly draft: Draft;
+  readonly writer: Writer;
   readonly turn: Turn;
   readonly window: ProviderWindow;
   readonly placement: Placement;
@@ -63,15 +62,6 @@ interface Output {
   readonly emit: (chunk: UIMessageChunk) => Promise<void>;
   readonly checkpoint: () => Promise<ProviderWindow | null>;
 }
-
-/** Errors of a draft after which nobody wants the answer. After others it only cannot be resumed. */
-const FENCED = [
-  'draft_ended',
-  'draft_not_found',
-  'context_tombstoned',
-  'context_purged',
-  'context_not_found',
-];
 
 export async function answer(
   chat: Context,
@@ -87,40 +77,37 @@ export async function answer(
   await drafts.recoverAbandoned();
   const turn = await saveRequest(chat, options.messages ?? [options.message], options);
   const { anchor, version, answer: stored } = turn;
-  if (stored !== undefined && turn.isPartial !== true) {
-    if (anchor.role === 'assistant')
-      throw conflict(`The answer ${anchor.id} was continued already.`);
-    return respond(async (send) => toChunks(stored).forEach(send));
-  }
-  const join = (open: OpenDraft): Response => {
-    if (anchor.role === 'assistant')
-      throw conflict(`The answer ${anchor.id} is being continued already.`);
-    return respond((send, signal) => drafts.follow(open, send, signal));
+  const repeat = (response: () => Response): Response => {
+    if (anchor.role === 'user') return response();
+    throw conflict(`The answer ${anchor.id} was continued already.`);
   };
-  for (const open of turn.kind === 'new' ? [] : await drafts.list()) {
-    const other = open.metadata.fastpaca_answer;
+  for (const { draft, metadata } of turn.kind === 'new' ? [] : await drafts.list()) {
+    const other = metadata.fastpaca_answer;
     if (other === undefined) continue;
     if (turn.outdated?.includes(other.anchor) && other.version < version)
-      await chat.draft(open.draft).delete();
-    if (turn.kind === 'repeated' && other.anchor === anchor.id) return join(open);
+      await chat.draft(draft).delete();
+    if (turn.kind === 'repeated' && other.anchor === anchor.id)
+      return repeat(() => drafts.follow(draft, other));
   }
-  if (stored !== undefined) return respond(async (send) => toChunks(stored).forEach(send));
+  if (stored !== undefined)
+    return repeat(() => respond(async (send) => toChunks(stored).forEach(send)));
   // Only the request that stored an approval runs its tool.
-  if (
-    turn.kind === 'repeated' &&
-    callsOf(anchor).some(({ state }) => state === 'approval-responded')
-  ) {
+  if (turn.kind === 'repeated' && hasApproval(anchor))
     throw conflict(`The approval in ${anchor.id} was sent before, and its tool may have run.`);
-  }
   const window = await readWindow(chat, turn, options);
   const placement = await placementOf(anchor, windowName(version, window));
-  const draft = await drafts.open(placement);
-  if (draft === null)
-    return join({ draft: idOf(placement), offset: 0, metadata: { fastpaca_answer: placement } });
+  const id = `fastpaca-answer-${version}`;
+  const draft = await drafts.open(placement, id).catch((error: unknown) => {
+    if (!hasCode(error, 'conflict')) throw error;
+  });
+  // Another request is answering the same window.
+  if (draft === undefined) return repeat(() => drafts.follow(id, placement));
   return respond(async (send) => {
     const { reportUsage } = options;
     const reports = new Reports({ reportUsage, onError: (error) => report(options, error) });
-    const saving = write({ chat, draft, turn, window, placement, reports, options }, send);
+    const writer = startWriter(draft);
+    const writing = { chat, writer, turn, window, placement, reports, options };
+    const saving = write(writing, send).finally(writer.leave);
     const work = saving
       .then((saved) => saved && options.onSaved?.(saved))
       .catch((error: unknown) => report(options, error))
@@ -130,35 +117,30 @@ export async function answer(
   });
 }
 
+function hasApproval(anchor: UIMessage): boolean {
+  return callsOf(anchor).some(({ state }) => state === 'approval-responded');
+}
+
 function windowName(version: number, window: ProviderWindow): WindowName {
   return { version, ...(window['ui_steps'] === true && { ui_steps: true }) };
 }
 
 /** Runs to the end whether or not the page reads. If saving fails, the draft stays for recovery. */
 async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
-  const { chat, draft, placement, options } = writing;
-  const fence = new AbortController();
-  const signal = AbortSignal.any([draft.signal, fence.signal, options.abortSignal ?? []].flat());
-  const store = (...added: UIMessageChunk[]): Promise<void> =>
-    draft.add(...added).catch((error: unknown) => {
-      if (error instanceof FastpacaError && FENCED.includes(error.code)) fence.abort();
-    });
-  // Pages get it too, so that proxies keep the connection.
-  const heartbeat = setInterval(() => {
-    send(HEARTBEAT);
-    void store(HEARTBEAT);
-  }, HEARTBEAT_MS);
+  const { chat, writer, placement, options } = writing;
+  const { fence } = writer;
+  const signal = AbortSignal.any([writer.stop, fence.signal, options.abortSignal ?? []].flat());
   const chunks: UIMessageChunk[] = [];
   const emit = (chunk: UIMessageChunk): Promise<void> => {
     chunks.push(chunk);
     send(chunk);
-    return store(chunk);
+    return writer.add(chunk);
   };
   const { tools } = options;
   let sent: WindowName | undefined;
   const checkpoint = async (): Promise<ProviderWindow | null> => {
     // A regeneration has ended the draft, which shows when its chunks are stored.
-    await draft.open().catch(() => store());
+    await writer.flush();
     if (signal.aborted) return null;
     // The last save reports what was too large.
     const how = { tools, window: sent, isCheckpoint: true, report: () => undefined };
@@ -169,35 +151,21 @@ async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
     sent = windowName(saved.version, window);
     return window;
   };
-  try {
-    const end = await generate(writing, { chunks, emit, checkpoint }, signal).catch(
-      async (error: unknown) => {
-        await report(options, error);
-        return BROKE_OFF;
-      },
-    );
-    // A stream that closes before the provider's last event finishes too.
-    const isWhole = end.type === 'finish' && !/^(interrupted|error)$/.test(end.finishReason ?? '');
-    if (!isWhole) await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
-    const saved = fence.signal.aborted
-      ? null
-      : await saveAnswer(chat, placement, [...chunks, end], {
-          tools,
-          window: sent,
-          report: (error) => report(options, error),
-        });
-    // The end comes after the save: a page that has seen it finds the answer in the chat.
-    const last = saved === null ? BROKE_OFF : end;
-    clearInterval(heartbeat);
-    await store(last);
-    // `open` waits for the chunks. A draft that cannot be deleted is left to the next reader.
-    await draft.open().catch(() => undefined);
-    await draft.delete().catch(() => undefined);
-    send(last);
-    return saved?.answer ?? null;
-  } finally {
-    clearInterval(heartbeat);
-  }
+  const end = await generate(writing, { chunks, emit, checkpoint }, signal).catch((error) =>
+    report(options, error).then(() => BROKE_OFF),
+  );
+  // A stream that closes before the provider's last event finishes too.
+  const isWhole = end.type === 'finish' && !/^(interrupted|error)$/.test(end.finishReason ?? '');
+  if (!isWhole) await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
+  const how = { tools, window: sent, report: (error: Error) => report(options, error) };
+  const saved = fence.signal.aborted
+    ? null
+    : await saveAnswer(chat, placement, [...chunks, end], how);
+  // The end comes after the save: a page that has seen it finds the answer in the chat.
+  const last = saved === null ? BROKE_OFF : end;
+  await writer.end(last);
+  send(last);
+  return saved?.answer ?? null;
 }
 
 /** Emits the model's chunks, and returns the one that ends the answer. */
@@ -207,21 +175,8 @@ async function generate(
   abortSignal: AbortSignal,
 ): Promise<UIMessageChunk> {
   const ai = await import('ai');
-  const {
-    id,
-    message,
-    messages,
-    trigger,
-    messageId,
-    seen,
-    settings,
-    cache,
-    reportUsage,
-    ui,
-    onSaved,
-    waitUntil,
-    ...call
-  } = options;
+  // `streamText` ignores the options that only `answer` has.
+  const { ui, ...call } = options;
   const loop = watchLoop({
     window,
     chunks,
@@ -231,7 +186,7 @@ async function generate(
     prepareStep: call.prepareStep,
   });
   // An approved tool runs first, and the first call is sent its result too.
-  const isWindow = !callsOf(turn.anchor).some(({ state }) => state === 'approval-responded');
+  const isWindow = !hasApproval(turn.anchor);
   const { version } = turn;
   const calls = watchCalls((each) => reports.send(chat, { ...each, version }), isWindow);
   const { stream } = ai.streamText({
@@ -269,7 +224,7 @@ async function generate(
   let end: UIMessageChunk | null = null;
   try {
     for (let read = await reader.read(); !read.done; read = await reader.read()) {
-      if (['finish', 'abort', 'error'].includes(read.value.type)) end ??= read.value;
+      if (isEnd(read.value)) end ??= read.value;
       else await emit(read.value);
       loop.onChunk();
     }

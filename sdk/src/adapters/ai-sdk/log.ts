@@ -29,6 +29,13 @@ export async function readLog(chat: Context, ids?: readonly string[]): Promise<C
   return { version, stored, entries: toChat(stored) };
 }
 
+/** The entry with this id and the later ones; none if the chat lacks it. */
+export async function readFrom(chat: Context, id: string): Promise<readonly ChatEntry[]> {
+  const log = await readLog(chat, [id]);
+  const at = indexOf(log, id);
+  return at === -1 ? [] : log.entries.slice(at);
+}
+
 export function indexOf({ entries }: ChatLog, id: string | undefined): number {
   return entries.findIndex(({ message }) => message.id === id);
 }

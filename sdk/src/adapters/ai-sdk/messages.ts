@@ -62,99 +62,75 @@ export interface ChatEntry {
   readonly checkpoint: Checkpoint | undefined;
 }
 
-export function toChat(stored: readonly HistoryMessage[]): readonly ChatEntry[] {
-  const chat = new Chat();
-  for (const message of stored) chat.add(message);
-  return chat.entries;
+/** The messages for a page. `pendingCalls`: calls of the last message stay open. */
+export function toShown(stored: readonly HistoryMessage[], pendingCalls: boolean): UIMessage[] {
+  return toChat(stored).map(({ message }, i, all) =>
+    pendingCalls && i === all.length - 1 ? message : withFailedCalls(message),
+  );
 }
 
 /** Stored messages as those of a chat. Answers, calls and results in other layouts are one message, as the AI SDK has them. */
-class Chat {
-  readonly entries: ChatEntry[] = [];
-  readonly #calls = new Map<
-    string,
-    { readonly entry: ChatEntry; readonly part: DynamicToolUIPart }
-  >();
+export function toChat(stored: readonly HistoryMessage[]): readonly ChatEntry[] {
+  const entries: ChatEntry[] = [];
+  const calls = new Map<string, { readonly entry: ChatEntry; readonly part: DynamicToolUIPart }>();
   /** The last entry, if more can join it. */
-  #answer: ChatEntry | null = null;
-  #isAnswered = false;
+  let answer: ChatEntry | null = null;
+  let isAnswered = false;
 
-  add(message: HistoryMessage): void {
-    const { role, items } = message;
-    const { [WINDOW]: _, [UNSEEN]: __, [OUTPUTS]: outputs, ...metadata } = message.metadata;
-    delete metadata[CHECKPOINT];
-    const parts = joinOutputs(message.parts as UIMessage['parts'], outputs);
-    if (items === undefined)
-      this.#begin(message, {
-        role,
-        parts,
-        ...(Object.keys(metadata).length === 0 ? {} : { metadata }),
-      } as UIMessage);
-    for (const item of items ?? []) this.#addItem(message, item);
-  }
-
-  #begin(
-    { id, seq, metadata }: Message,
-    { role, parts, ...rest }: Omit<UIMessage, 'id'>,
-  ): ChatEntry {
-    const entry = {
-      message: { id: id ?? `seq-${seq}`, role, parts, ...rest },
-      seq,
-      isJoined: false,
-      checkpoint: metadata[CHECKPOINT] as Checkpoint | undefined,
-    };
-    this.entries.push(entry);
-    for (const part of parts)
-      if ('toolCallId' in part)
-        this.#calls.set(part.toolCallId, { entry, part: part as DynamicToolUIPart });
-    this.#answer = null;
-    this.#isAnswered = false;
+  function begin({ id, seq, metadata }: Message, content: Omit<UIMessage, 'id'>): ChatEntry {
+    const message = { id: id ?? `seq-${seq}`, ...content };
+    const checkpoint = metadata[CHECKPOINT] as Checkpoint | undefined;
+    const entry = { message, seq, isJoined: false, checkpoint };
+    entries.push(entry);
+    for (const part of callsOf(message)) calls.set(part.toolCallId, { entry, part });
+    [answer, isAnswered] = [null, false];
     return entry;
   }
 
-  #addItem(message: Message, item: Item): void {
-    if (item.type === 'function_call_output') this.#addOutput(message, item);
-    else if (item.type === 'function_call') {
-      const part: DynamicToolUIPart = {
-        type: 'dynamic-tool',
+  function addAnswer(message: Message, parts: UIMessage['parts']): ChatEntry {
+    answer ??= begin(message, { role: 'assistant', parts: [] });
+    // A result ends its step.
+    if (isAnswered) answer.message.parts.push({ type: 'step-start' });
+    answer.message.parts.push(...parts);
+    answer.isJoined ||= answer.seq !== message.seq;
+    isAnswered = false;
+    return answer;
+  }
+
+  function addItem(message: Message, item: Item): void {
+    if (item.type === 'function_call') {
+      const call = {
         toolName: item.name,
         toolCallId: item.call_id,
-        state: 'input-available',
         input: JSON.parse(item.arguments),
       };
-      this.#calls.set(item.call_id, { entry: this.#addAnswer(message, [part]), part });
-    } else if (item.role === 'assistant') this.#addAnswer(message, item.content.map(toPart));
-    else this.#begin(message, { role: item.role, parts: item.content.map(toPart) });
+      const part: DynamicToolUIPart = { type: 'dynamic-tool', state: 'input-available', ...call };
+      calls.set(item.call_id, { entry: addAnswer(message, [part]), part });
+    } else if (item.type === 'function_call_output') {
+      const { part, entry } = calls.get(item.call_id) ?? {};
+      if (entry === undefined || part?.state !== 'input-available') return;
+      const text = textOf(item.output);
+      if (item.status === 'completed')
+        Object.assign(part, { state: 'output-available', output: text });
+      else Object.assign(part, { state: 'output-error', errorText: text });
+      entry.isJoined ||= entry.seq !== message.seq;
+      isAnswered = entry === answer;
+    } else if (item.role === 'assistant') addAnswer(message, item.content.map(toPart));
+    else begin(message, { role: item.role, parts: item.content.map(toPart) });
   }
 
-  #addAnswer(message: Message, parts: UIMessage['parts']): ChatEntry {
-    const entry = this.#answer ?? this.#begin(message, { role: 'assistant', parts: [] });
-    this.#answer = entry;
-    // A result ends its step.
-    entry.message.parts.push(
-      ...(this.#isAnswered ? [{ type: 'step-start' } as const] : []),
-      ...parts,
-    );
-    entry.isJoined ||= entry.seq !== message.seq;
-    this.#isAnswered = false;
-    return entry;
+  for (const message of stored) {
+    if (message.items === undefined) begin(message, toUi(message));
+    for (const item of message.items ?? []) addItem(message, item);
   }
+  return entries;
+}
 
-  #addOutput(
-    { seq }: Message,
-    { call_id, output, status }: Extract<Item, { type: 'function_call_output' }>,
-  ): void {
-    const { part, entry } = this.#calls.get(call_id) ?? {};
-    if (entry === undefined || part?.state !== 'input-available') return;
-    Object.assign(
-      part,
-      status === 'completed'
-        ? { state: 'output-available', output: textOf(output) }
-        : { state: 'output-error', errorText: textOf(output) },
-    );
-    entry.isJoined ||= entry.seq !== seq;
-    this.#isAnswered = entry === this.#answer;
-  }
+/** Reverses `fromUi`. */
+function toUi({ role, parts, metadata: stored }: Message): Omit<UIMessage, 'id'> {
+  const { [WINDOW]: _, [UNSEEN]: __, [CHECKPOINT]: ___, [OUTPUTS]: outputs, ...metadata } = stored;
+  const content = { role, parts: joinOutputs(parts as UIMessage['parts'], outputs) } as UIMessage;
+  return Object.keys(metadata).length === 0 ? content : { ...content, metadata };
 }
 
 function toPart(part: ItemPart): UIMessage['parts'][number] {

@@ -36,10 +36,8 @@ export interface Turn {
   readonly version: number;
   /** `repeated`: the request was saved before. `rewound`: messages were taken back. */
   readonly kind: 'new' | 'repeated' | 'rewound';
-  /** The stored answer to a repeated request. */
+  /** The stored answer to a repeated request. Its writer may still be at work. */
   readonly answer?: UIMessage | undefined;
-  /** `answer` is a checkpoint: its writer may still be at work. */
-  readonly isPartial?: boolean;
   /** Ids of the questions whose unfinished answers are no longer wanted. */
   readonly outdated?: readonly string[];
   /** The window of `version`, if the write returned it. */
@@ -139,8 +137,7 @@ async function saveQuestion(chat: Context, log: ChatLog, request: Request): Prom
   const next = log.entries[at + 1]?.message;
   const stored = next === undefined ? log : log.stored.find(({ seq }) => seq === entry.seq);
   const answer = next?.role === 'assistant' ? next : undefined;
-  const [{ version }, isPartial] = [stored ?? log, log.entries[at + 1]?.checkpoint !== undefined];
-  return { kind: 'repeated', anchor: entry.message, version, answer, isPartial };
+  return { kind: 'repeated', anchor: entry.message, version: (stored ?? log).version, answer };
 }
 
 /** Appends the question, with results and questions whose own requests never arrived. */

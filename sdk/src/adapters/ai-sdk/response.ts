@@ -9,6 +9,8 @@ const HEADERS = {
   'x-vercel-ai-ui-message-stream': 'v1',
 };
 
+export const HEARTBEAT_MS = 1000;
+
 export type Send = (chunk: UIMessageChunk) => void;
 
 /** `write` never waits for the reader: at most one answer is buffered. The signal says that it left. */
@@ -17,11 +19,15 @@ export function respond(write: (send: Send, signal: AbortSignal) => Promise<void
   const encoder = new TextEncoder();
   const body = new ReadableStream<Uint8Array>({
     async start(controller) {
-      const event = (data: string): void => {
-        if (!left.signal.aborted) controller.enqueue(encoder.encode(`data: ${data}\n\n`));
+      const event = (line: string): void => {
+        if (!left.signal.aborted) controller.enqueue(encoder.encode(`${line}\n\n`));
       };
-      await write((chunk) => event(JSON.stringify(chunk)), left.signal);
-      event('[DONE]');
+      // Proxies keep the connection, and the first comment tells a page to expect more.
+      event(': ping');
+      const heartbeat = setInterval(event, HEARTBEAT_MS, ': ping');
+      const send: Send = (chunk) => event(`data: ${JSON.stringify(chunk)}`);
+      await write(send, left.signal).finally(() => clearInterval(heartbeat));
+      event('data: [DONE]');
       if (!left.signal.aborted) controller.close();
     },
     cancel: () => left.abort(),

@@ -20,7 +20,7 @@ export async function placementOf(anchor: UIMessage, window: WindowName): Promis
   return { anchor: anchor.id, digest: await digestOf(anchor), ...window };
 }
 
-export async function digestOf({ id, role, parts }: UIMessage): Promise<string> {
+async function digestOf({ id, role, parts }: UIMessage): Promise<string> {
   const bytes = new TextEncoder().encode(jsonOf({ id, role, parts }));
   return btoa(String.fromCharCode(...new Uint8Array(await crypto.subtle.digest('SHA-256', bytes))));
 }
@@ -64,6 +64,8 @@ export function saveAnswer(
     const base = await anchorOf(entry, placement);
     if (entry === undefined || base === undefined) return null;
     const answer = await toMessage(chunks, base);
+    // The question of this answer was never saved.
+    if (base.role === 'assistant' && answer.id !== base.id) return null;
     const if_version = log.version;
     if (answer.parts.every(({ type }) => type === 'step-start')) return { answer, version };
     const saved = log.entries.slice(at).find((each) => each.checkpoint?.version === version);

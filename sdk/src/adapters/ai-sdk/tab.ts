@@ -3,11 +3,12 @@
  * replace those of the tab. A question stays in the outbox until a server has taken or refused it.
  */
 import type { AbstractChat, ChatRequestOptions, UIMessage } from 'ai';
-import type { LiveConversation } from '../browser/live-conversation.ts';
+import type { ConversationState, LiveConversation } from '../browser/live-conversation.ts';
 import { Outbox } from '../browser/outbox.ts';
 import { withItems } from '../history.ts';
 import { pause } from '../../client/transport.ts';
-import { callsOf, isOwn, toChat, withFailedCalls } from './messages.ts';
+import { callsOf, isOwn, toShown } from './messages.ts';
+import { fetchWatched } from './silence.ts';
 
 /** Least time between two requests that the user did not make. */
 const RETRY_MS = 1000;
@@ -26,6 +27,7 @@ export interface TabHost {
   readonly chat: Pick<AbstractChat<UIMessage>, 'sendMessage' | 'resumeStream' | 'stop'> & {
     readonly setMessages: (change: (messages: UIMessage[]) => UIMessage[]) => void;
   };
+  readonly conversation: ConversationState & { readonly retry: () => void };
   readonly fetch: typeof fetch;
   readonly onRefused: ((error: Error, question: UIMessage | undefined) => void) | undefined;
 }
@@ -74,13 +76,21 @@ export class ChatTab {
   }
 
   /** The `fetch` of the chat's transport. */
-  readonly fetch: typeof fetch = async (url, request) => {
-    const { fetch } = this.#host();
-    if (request?.method !== 'POST') return fetch(url, request);
+  readonly fetch: typeof fetch = async (url, request = {}) => {
+    const { fetch, conversation: before } = this.#host();
+    const isAnswered = (): boolean => {
+      const { version, drafts, messages } = this.#host().conversation;
+      const isNew = version > before.version || request.method !== 'POST';
+      return isNew && drafts.length === 0 && messages.at(-1)?.role === 'assistant';
+    };
+    // The connection to the store has probably been lost too.
+    const watch = { attempt: this.#resends + 1, isAnswered, onLost: before.retry };
+    const send = () => fetchWatched((watched) => fetch(url, watched), request, watch);
+    if (request.method !== 'POST') return send();
     const question = this.outbox.value;
     this.#isSending = true;
     this.#interrupt();
-    const response = await fetch(url, request);
+    const response = await send();
     if (response.status === 408 || response.status >= 429) return response;
     if (!response.ok) {
       this.#host().onRefused?.(new Error(await response.clone().text()), question?.message);
@@ -169,9 +179,7 @@ async function messagesOf({ context, snapshot }: LiveConversation): Promise<UIMe
   // toChat writes results of other layouts into the parts of their calls.
   const { messages } = snapshot;
   const stored = messages.every(isOwn) ? messages : structuredClone(messages);
-  return toChat(await withItems(context, stored, isOwn)).map(({ message }, i, all) =>
-    i === all.length - 1 ? message : withFailedCalls(message),
-  );
+  return toShown(await withItems(context, stored, isOwn), true);
 }
 
 /** Keeps the tool results and approvals that the tab has not sent yet. */

@@ -4,31 +4,34 @@
  */
 import type { Frame } from '../../client/types.ts';
 
-/** A node sends a ping every 30 s. */
-const SILENCE_MS = 75_000;
-const CONNECT_MS = 10_000;
+/** Time for the handshake, of silence before a ping, and for its answer. */
+const SILENCE_MS = 12_000;
+
+type Event = Frame | { readonly type: 'open' };
 
 /** Yields `open`, then the frames. Ends with the connection, for whatever reason, or on the signal. */
-export async function* framesOf(
-  url: string,
-  signal: AbortSignal,
-): AsyncGenerator<Frame | { readonly type: 'open' }, void> {
+export async function* framesOf(url: string, signal: AbortSignal): AsyncGenerator<Event, void> {
   if (signal.aborted) return;
   const socket = new WebSocket(url.replace(/^http/i, 'ws'));
-  const queue: (Frame | { readonly type: 'open' })[] = [];
+  const queue: Event[] = [];
   let isClosed = false;
   let wake = (): void => undefined;
   const end = (): void => {
     isClosed = true;
     wake();
   };
-  let silence = setTimeout(end, CONNECT_MS);
-  const receive = (frame: (typeof queue)[number] | { readonly type: 'ping' }): void => {
+  let silence = setTimeout(end, SILENCE_MS);
+  // The wait begins with the ping, so the late timers of a background tab end nothing.
+  const ping = (): void => {
+    socket.send('{"type":"ping"}');
+    silence = setTimeout(end, SILENCE_MS);
+  };
+  const receive = (frame: Event | { readonly type: 'ping' } | { readonly type: 'pong' }): void => {
     if (isClosed) return;
     clearTimeout(silence);
-    silence = setTimeout(end, SILENCE_MS);
-    if (frame.type === 'ping') return socket.send('{"type":"pong"}');
-    queue.push(frame);
+    silence = setTimeout(ping, SILENCE_MS);
+    if (frame.type === 'ping') socket.send('{"type":"pong"}');
+    else if (frame.type !== 'pong') queue.push(frame);
     wake();
   };
   socket.addEventListener('open', () => receive({ type: 'open' }));
