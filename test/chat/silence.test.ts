@@ -30,7 +30,7 @@ function silentAfter(text: string, signal?: AbortSignal | null): Response {
 }
 
 function openPage(t: TestContext, fetch: () => Promise<unknown>, options = {}) {
-  const conversation = { version: 1, drafts: [{}], messages: [{}], retry: t.mock.fn() };
+  const conversation = { drafts: [{}], messages: [{ role: 'user', seq: 1 }], retry: t.mock.fn() };
   const host = { fetch, conversation };
   const tab = new ChatTab(
     'key',
@@ -41,9 +41,8 @@ function openPage(t: TestContext, fetch: () => Promise<unknown>, options = {}) {
   const saveAnswer = (drafts: object[] = []) =>
     (host.conversation = {
       ...conversation,
-      version: 2,
       drafts,
-      messages: [{ role: 'assistant' }],
+      messages: [{ role: 'assistant', seq: 2 }],
     });
   const state = () => [chat.status, conversation.retry.mock.callCount()];
   return { chat, saveAnswer, state };

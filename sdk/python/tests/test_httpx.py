@@ -77,6 +77,19 @@ class HttpxTest(unittest.TestCase):
             next(stream)
         self.assertEqual(len(answers), 1)
 
+    def test_a_stream_continues_on_a_new_connection_after_a_silence(self) -> None:
+        chat, requests = Client().context(new_id()), []
+        chat.append(HI)
+
+        def count(request: httpx.Request) -> None:
+            requests.append(request)
+            if len(requests) == 2:
+                chat.append(HI)
+
+        client = Client(http_client=httpx.Client(event_hooks={"request": [count]}))
+        with mock.patch("fastpaca._transport.SILENCE_MAX", 0.2), client.context(chat.id).stream(cursor=1) as stream:
+            self.assertEqual(next(frame["seq"] for frame in stream if frame["type"] == "message"), 2)
+
     def test_each_node_of_the_environment_is_asked_again_20_times_for_30_seconds_each(self) -> None:
         for status in (429, 503):
             seen = mock.Mock(side_effect=lambda _, status=status: httpx.Response(status, json={"error": "busy"}))

@@ -72,6 +72,7 @@ export interface Window extends Schema<'Window'> {
 }
 /** `messages` and `system` have the types of the provider's package. For Bedrock, files are bytes. */
 export interface ProviderWindow extends Omit<Window, 'messages'> {
+  readonly version: number;
   readonly messages: any[];
   readonly system?: any;
   /** With `cache`, for OpenAI's parameter of this name. */

@@ -2,20 +2,18 @@
 import type { streamText, ToolSet, UIMessage, UIMessageChunk, UIMessageStreamOptions } from 'ai';
 import type { Context } from '../../client/context.ts';
 import { hasCode } from '../../client/errors.ts';
-import type { ProviderWindow, Settings } from '../../client/types.ts';
+import type { Settings } from '../../client/types.ts';
 import { tierOf } from '../provider-packages.ts';
 import { Reports } from '../usage.ts';
-import { withMarks, type Prompt } from './cache-marks.ts';
-import { BROKE_OFF, isEnd, startWriter, unfinished } from './drafts.ts';
-import type { AnswerDrafts, Writer } from './drafts.ts';
+import { BROKE_OFF, isEnd, startWriter, unfinished, type AnswerDrafts } from './drafts.ts';
 import { conflict } from './log.ts';
-import { callsOf, type WindowName } from './messages.ts';
+import { callsOf } from './messages.ts';
 import { saveRequest, type ChatRequest, type Turn } from './question.ts';
 import { respond, toChunks, type Send } from './response.ts';
-import { placementOf, saveAnswer, type Placement } from './save-answer.ts';
+import { placementOf } from './save-answer.ts';
 import { watchCalls } from './step-usage.ts';
-import { watchLoop } from './tool-loop.ts';
-import { messagesOf, nameOf, readWindow } from './window.ts';
+import { watchLoop, type Loop } from './tool-loop.ts';
+import { promptOf, readWindow, windowName } from './window.ts';
 
 export interface AnswerSettings<M extends UIMessage = UIMessage> extends ChatRequest {
   /** Id of the chat. */
@@ -46,21 +44,12 @@ export type AnswerOptions<
   T extends ToolSet = ToolSet,
 > = AnswerSettings<M> & Omit<Parameters<typeof streamText<T>>[0], 'messages' | 'prompt' | 'system'>;
 
-interface Writing {
-  readonly chat: Context;
-  readonly writer: Writer;
+interface Writing extends Loop {
   readonly turn: Turn;
-  readonly window: ProviderWindow;
-  readonly placement: Placement;
   readonly reports: Reports;
   readonly options: AnswerOptions;
-}
-
-/** The answer so far, and the ways to store it. */
-interface Output {
-  readonly chunks: readonly UIMessageChunk[];
+  /** Sends a chunk to the page and the draft, and adds it to `chunks`. */
   readonly emit: (chunk: UIMessageChunk) => Promise<void>;
-  readonly checkpoint: () => Promise<ProviderWindow | null>;
 }
 
 export async function answer(
@@ -103,14 +92,16 @@ export async function answer(
   // Another request is answering the same window.
   if (draft === undefined) return repeat(() => drafts.follow(id, placement));
   return respond(async (send) => {
-    const { reportUsage } = options;
-    const reports = new Reports({ reportUsage, onError: (error) => report(options, error) });
-    const writer = startWriter(draft);
-    const writing = { chat, writer, turn, window, placement, reports, options };
-    const saving = write(writing, send).finally(writer.leave);
+    const report = (error: unknown) => reportTo(options, error);
+    const reports = new Reports({ reportUsage: options.reportUsage, onError: report });
+    const writer = startWriter(draft, options.abortSignal);
+    const chunks: UIMessageChunk[] = [];
+    const emit = (chunk: UIMessageChunk) => (chunks.push(chunk), send(chunk), writer.add(chunk));
+    const loop = { chat, writer, window, placement, chunks, report, options };
+    const saving = write({ ...loop, turn, reports, emit }, send).finally(writer.leave);
     const work = saving
       .then((saved) => saved && options.onSaved?.(saved))
-      .catch((error: unknown) => report(options, error))
+      .catch(report)
       .then(() => reports.settled(chat));
     options.waitUntil?.(work);
     await saving.catch(() => send({ type: 'error', errorText: 'The answer could not be saved.' }));
@@ -121,70 +112,29 @@ function hasApproval(anchor: UIMessage): boolean {
   return callsOf(anchor).some(({ state }) => state === 'approval-responded');
 }
 
-function windowName(version: number, window: ProviderWindow): WindowName {
-  return { version, ...(window['ui_steps'] === true && { ui_steps: true }) };
-}
-
 /** Runs to the end whether or not the page reads. If saving fails, the draft stays for recovery. */
-async function write(writing: Writing, send: Send): Promise<UIMessage | null> {
-  const { chat, writer, placement, options } = writing;
-  const { fence } = writer;
-  const signal = AbortSignal.any([writer.stop, fence.signal, options.abortSignal ?? []].flat());
-  const chunks: UIMessageChunk[] = [];
-  const emit = (chunk: UIMessageChunk): Promise<void> => {
-    chunks.push(chunk);
-    send(chunk);
-    return writer.add(chunk);
-  };
-  const { tools } = options;
-  let sent: WindowName | undefined;
-  const checkpoint = async (): Promise<ProviderWindow | null> => {
-    // A regeneration has ended the draft, which shows when its chunks are stored.
-    await writer.flush();
-    if (signal.aborted) return null;
-    // The last save reports what was too large.
-    const how = { tools, window: sent, isCheckpoint: true, report: () => undefined };
-    const saved = await saveAnswer(chat, placement, chunks, how);
-    if (saved === null) fence.abort();
-    if (saved === null) return null;
-    const window = await readWindow(chat, saved, options);
-    sent = windowName(saved.version, window);
-    return window;
-  };
-  const end = await generate(writing, { chunks, emit, checkpoint }, signal).catch((error) =>
-    report(options, error).then(() => BROKE_OFF),
-  );
+async function write(writing: Writing, send: Send): Promise<UIMessage | undefined> {
+  const { writer, chunks, emit, report } = writing;
+  const loop = watchLoop(writing);
+  const end = await generate(writing, loop).catch((error) => report(error).then(() => BROKE_OFF));
   // A stream that closes before the provider's last event finishes too.
   const isWhole = end.type === 'finish' && !/^(interrupted|error)$/.test(end.finishReason ?? '');
   if (!isWhole) await emit(unfinished(end.type === 'abort' ? 'stopped' : 'failed'));
-  const how = { tools, window: sent, report: (error: Error) => report(options, error) };
-  const saved = fence.signal.aborted
-    ? null
-    : await saveAnswer(chat, placement, [...chunks, end], how);
+  const saved = writer.fence.signal.aborted ? null : await loop.save([...chunks, end], { report });
   // The end comes after the save: a page that has seen it finds the answer in the chat.
   const last = saved === null ? BROKE_OFF : end;
   await writer.end(last);
   send(last);
-  return saved?.answer ?? null;
+  return saved?.answer;
 }
 
 /** Emits the model's chunks, and returns the one that ends the answer. */
-async function generate(
-  { chat, turn, window, reports, options }: Writing,
-  { chunks, emit, checkpoint }: Output,
-  abortSignal: AbortSignal,
-): Promise<UIMessageChunk> {
+async function generate(writing: Writing, loop: ReturnType<typeof watchLoop>) {
+  const { chat, turn, window, reports, options, emit } = writing;
+  const abortSignal = writing.writer.signal;
   const ai = await import('ai');
   // `streamText` ignores the options that only `answer` has.
   const { ui, ...call } = options;
-  const loop = watchLoop({
-    window,
-    chunks,
-    // The answer outlives a store that is away.
-    checkpoint: () => checkpoint().catch((error) => report(options, error).then(() => null)),
-    promptOf: (next) => promptOf(chat, next, options),
-    prepareStep: call.prepareStep,
-  });
   // An approved tool runs first, and the first call is sent its result too.
   const isWindow = !hasApproval(turn.anchor);
   const { version } = turn;
@@ -235,20 +185,8 @@ async function generate(
   return end ?? (abortSignal.aborted ? { type: 'abort' } : BROKE_OFF);
 }
 
-async function promptOf(chat: Context, window: ProviderWindow, options: AnswerOptions) {
-  const { cache = 'off', model, tools, providerOptions } = options;
-  // With `cache`, the store's system text is a message with its own marks.
-  const instructions = [options.instructions ?? [], window.system?.content ?? window.system ?? []]
-    .flat()
-    .map((content) => (typeof content === 'string' ? { role: 'system', content } : content));
-  const messages = await messagesOf(chat, window, tools);
-  const plain: Prompt = { instructions, messages, ...(providerOptions && { providerOptions }) };
-  const key = window.prompt_cache_key;
-  return cache === 'off' ? plain : withMarks(plain, { model: nameOf(model), ttl: cache, key });
-}
-
 /** As `streamText` reports its errors. Never throws. */
-async function report({ onError }: AnswerOptions, error: unknown): Promise<void> {
+async function reportTo({ onError }: AnswerOptions, error: unknown): Promise<void> {
   try {
     await (onError === undefined ? console.error(error) : onError({ error }));
   } catch (thrown) {

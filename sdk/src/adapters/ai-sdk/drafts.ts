@@ -42,8 +42,9 @@ export function unfinished(reason: 'stopped' | 'failed' | 'interrupted'): UIMess
 export type Writer = ReturnType<typeof startWriter>;
 
 /** Adds heartbeats until `end`, or until `leave` gives the draft up to recovery. Never throws. */
-export function startWriter(draft: Draft) {
+export function startWriter(draft: Draft, caller?: AbortSignal) {
   const fence = new AbortController();
+  const signal = AbortSignal.any([draft.signal, fence.signal, caller ?? []].flat());
   const check = ({ code = '' }) => void (FENCED.test(code) && fence.abort());
   const add = (chunk: UIMessageChunk) => draft.add(chunk).catch(check);
   const flush = () => draft.open().catch(check);
@@ -57,7 +58,7 @@ export function startWriter(draft: Draft) {
     await add(last).then(flush);
     await draft.delete().catch(() => undefined);
   }
-  return { stop: draft.signal, fence, add, flush, leave, end };
+  return { stop: draft.signal, signal, fence, add, flush, leave, end };
 }
 
 /**

@@ -37,7 +37,7 @@ export async function anchorOf(
   return (await digestOf(message)) === digest ? message : undefined;
 }
 
-interface SaveOptions {
+export interface SaveOptions {
   readonly tools?: ToolSet | undefined;
   readonly report?: Report;
   /** The answer goes on, and a later save replaces it. */

@@ -46,7 +46,7 @@ export async function fetchWatched(
   }).catch((error: unknown) => (end(), Promise.reject(error)));
   [silentMs, limitMs] = [0, SILENCE_MS_MAX];
   if (!response.ok || !response.body) return (end(), response);
-  const transform: TransformerTransformCallback<Uint8Array, Uint8Array> = (bytes, page) => {
+  const transform = (bytes: Uint8Array, page: TransformStreamDefaultController): void => {
     [silentMs, hasHeartbeats] = [0, hasHeartbeats ?? bytes[0] === COLON];
     page.enqueue(bytes);
   };

@@ -79,9 +79,10 @@ export class ChatTab {
   readonly fetch: typeof fetch = async (url, request = {}) => {
     const { fetch, conversation: before } = this.#host();
     const isAnswered = (): boolean => {
-      const { version, drafts, messages } = this.#host().conversation;
-      const isNew = version > before.version || request.method !== 'POST';
-      return isNew && drafts.length === 0 && messages.at(-1)?.role === 'assistant';
+      const { drafts, messages } = this.#host().conversation;
+      const [last, old] = [messages.at(-1), request.body ? before.messages.at(-1) : undefined];
+      const isNew = last?.seq !== old?.seq || last?.edited_at !== old?.edited_at;
+      return isNew && drafts.length === 0 && last?.role === 'assistant';
     };
     // The connection to the store has probably been lost too.
     const watch = { attempt: this.#resends + 1, isAnswered, onLost: before.retry };
@@ -110,13 +111,12 @@ export class ChatTab {
     const step = (this.#step = new AbortController());
     const attempt = async (): Promise<void> => {
       while (this.#requests === 0 && !this.#isSending && !step.signal.aborted) {
-        // The conversation's own status reports a store that cannot be read.
-        const isDone = await this.#sync(conversation, step.signal).then(
-          () => true,
-          () => false,
-        );
-        if (isDone) return;
-        await pause(RETRY_MS, step.signal).catch(() => undefined);
+        try {
+          return await this.#sync(conversation, step.signal);
+        } catch {
+          // The conversation's own status reports a store that cannot be read.
+          await pause(RETRY_MS, step.signal).catch(() => undefined);
+        }
       }
     };
     void attempt();

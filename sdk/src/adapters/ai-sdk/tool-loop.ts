@@ -3,26 +3,31 @@
  * far is saved as a checkpoint, and the step gets the store's window. Other steps cost no request.
  */
 import type { ModelMessage, PrepareStepFunction, ToolSet, UIMessageChunk } from 'ai';
+import type { Context } from '../../client/context.ts';
 import type { ProviderWindow } from '../../client/types.ts';
 import { sortedJson } from '../history.ts';
-import type { Prompt } from './cache-marks.ts';
+import type { Writer } from './drafts.ts';
+import type { WindowName } from './messages.ts';
+import { saveAnswer, type Placement, type SaveOptions } from './save-answer.ts';
+import { promptOf, readWindow, windowName, type ModelCall } from './window.ts';
 
 type Prepare = PrepareStepFunction<ToolSet>;
 type Step = Parameters<Prepare>[0];
 
-interface Loop {
+export interface Loop {
+  readonly chat: Context;
+  readonly writer: Writer;
+  readonly placement: Placement;
   /** The window of the first step. */
   readonly window: ProviderWindow;
   /** The answer so far. Call `onChunk` when it has grown. */
   readonly chunks: readonly UIMessageChunk[];
-  /** Saves `chunks`. Null: there is no new window, and the step keeps its messages. */
-  readonly checkpoint: () => Promise<ProviderWindow | null>;
-  readonly promptOf: (window: ProviderWindow) => Promise<Prompt>;
-  /** The application's own. */
-  readonly prepareStep: Prepare | undefined;
+  readonly options: ModelCall;
+  readonly report: (error: unknown) => Promise<void>;
 }
 
-export function watchLoop({ window, chunks, checkpoint, promptOf, prepareStep: own }: Loop) {
+export function watchLoop({ chat, writer, placement, window, chunks, options, report }: Loop) {
+  let sent: WindowName | undefined;
   /** Response messages that `window` accounts for. */
   let savedCount = 0;
   /** The messages of `window`, after a checkpoint. */
@@ -30,13 +35,30 @@ export function watchLoop({ window, chunks, checkpoint, promptOf, prepareStep: o
   let hasOwnMessages = false;
   let wake = (): void => undefined;
 
+  const save = (all: readonly UIMessageChunk[], how: SaveOptions) =>
+    saveAnswer(chat, placement, all, { ...how, tools: options.tools, window: sent });
+
+  /** Null: there is no new window, and the step keeps its messages. */
+  async function checkpoint(): Promise<ProviderWindow | null> {
+    // A regeneration has ended the draft, which shows when its chunks are stored.
+    await writer.flush();
+    if (writer.signal.aborted) return null;
+    // The last save reports what was too large.
+    const written = await save(chunks, { isCheckpoint: true, report: () => undefined });
+    if (written === null) return (writer.fence.abort(), null);
+    const next = await readWindow(chat, written, options);
+    sent = windowName(written.version, next);
+    return next;
+  }
+
   async function refit(step: Step): Promise<Partial<Pick<Step, 'messages' | 'instructions'>>> {
     const added = step.responseMessages.slice(savedCount);
     if (surelyFits(window, added)) return {};
     while (!hasAllBefore(step, chunks)) await new Promise<void>((resolve) => (wake = resolve));
-    const next = await checkpoint();
+    // The answer outlives a store that is away.
+    const next = await checkpoint().catch((error) => report(error).then(() => null));
     if (next === null) return {};
-    const { messages, instructions } = await promptOf(next);
+    const { messages, instructions } = await promptOf(chat, next, options);
     // Instructions that the application's prepareStep has set stay as long as they can.
     const isSame = JSON.stringify(next.system) === JSON.stringify(window.system);
     // So do its messages.
@@ -53,13 +75,13 @@ export function watchLoop({ window, chunks, checkpoint, promptOf, prepareStep: o
 
   const prepareStep: Prepare = async (step) => {
     const fitted = await refit(step);
-    const given = await own?.({ ...step, ...fitted });
+    const given = await options.prepareStep?.({ ...step, ...fitted });
     const instructions = given?.instructions ?? given?.system ?? fitted.instructions;
     hasOwnMessages ||= given?.messages !== undefined;
     const messages = given?.messages ?? fitted.messages;
     return { ...given, ...(messages && { messages }), ...(instructions && { instructions }) };
   };
-  return { prepareStep, onChunk: () => wake() };
+  return { prepareStep, save, onChunk: () => wake() };
 }
 
 /** Without options, which have the cache marks. */

@@ -1,10 +1,11 @@
 /** Reads the window of an answer, and makes the messages of it that the AI SDK's own route sends. */
-import type { LanguageModel, ModelMessage, ToolResultPart, ToolSet, UIMessage } from 'ai';
+import type { ModelMessage, streamText, ToolResultPart, ToolSet, UIMessage } from 'ai';
 import type { Context } from '../../client/context.ts';
 import { hasCode } from '../../client/errors.ts';
 import type { ProviderWindow, WindowOptions } from '../../client/types.ts';
 import { collect } from '../history.ts';
-import { callsOf } from './messages.ts';
+import { withMarks, type Prompt } from './cache-marks.ts';
+import { callsOf, type WindowName } from './messages.ts';
 import { isResult, modelOutputOf, storedOutput, toolNameOf } from './model-outputs.ts';
 import type { ModelOutput, ResultPart } from './model-outputs.ts';
 
@@ -19,13 +20,16 @@ interface Format extends Pick<WindowOptions, 'cache'> {
   readonly ui_steps?: true;
 }
 
+export type ModelCall = Pick<Format, 'cache'> &
+  Omit<Parameters<typeof streamText<ToolSet>>[0], 'messages' | 'prompt' | 'system'>;
+
 /** A step of a stored answer, in a window with `ui_steps`. */
 interface Step extends UIMessage {
   readonly inserted_at: string;
 }
 
 /** Provider and id of a model, such as `anthropic.messages/claude-sonnet-4-5`. */
-export function nameOf(model: LanguageModel): string {
+function nameOf(model: ModelCall['model']): string {
   return (typeof model === 'string' ? model : `${model.provider}/${model.modelId}`).toLowerCase();
 }
 
@@ -33,16 +37,20 @@ export function formatOf(cache: Format['cache']): Format {
   return { for: 'ai-sdk', cache, ui_steps: true };
 }
 
+export function windowName(version: number, window: ProviderWindow): WindowName {
+  return { version, ...(window['ui_steps'] === true && { ui_steps: true }) };
+}
+
 /** The window of `version`. `turn.window`: what the write returned. */
 export async function readWindow(
   chat: Context,
   turn: { readonly version: number; readonly window?: ProviderWindow },
-  { cache, model }: Pick<Format, 'cache'> & { readonly model: LanguageModel },
+  { cache, model }: ModelCall,
 ): Promise<ProviderWindow> {
   const read = async (format: Format, given?: ProviderWindow): Promise<ProviderWindow> => {
     const window = given ?? (await chat.window(format));
     // Another tab's question may have come since.
-    return window['version'] === turn.version ? window : lastWindowAt(chat, turn.version, format);
+    return window.version === turn.version ? window : lastWindowAt(chat, turn.version, format);
   };
   const window = await read(formatOf(cache), turn.window);
   const fits = window.messages.every((each) => !isStep(each) || isValidFor(nameOf(model), each));
@@ -85,11 +93,19 @@ function isValidFor(model: string, step: Step): boolean {
   });
 }
 
-export async function messagesOf(
-  chat: Context,
-  window: ProviderWindow,
-  tools: ToolSet = {},
-): Promise<ModelMessage[]> {
+export async function promptOf(chat: Context, window: ProviderWindow, options: ModelCall) {
+  const { cache = 'off', model, tools, providerOptions } = options;
+  // With `cache`, the store's system text is a message with its own marks.
+  const instructions = [options.instructions ?? [], window.system?.content ?? window.system ?? []]
+    .flat()
+    .map((content) => (typeof content === 'string' ? { role: 'system', content } : content));
+  const messages = await messagesOf(chat, window, tools);
+  const plain: Prompt = { instructions, messages, ...(providerOptions && { providerOptions }) };
+  const key = window.prompt_cache_key;
+  return cache === 'off' ? plain : withMarks(plain, { model: nameOf(model), ttl: cache, key });
+}
+
+async function messagesOf(chat: Context, window: ProviderWindow, tools: ToolSet = {}) {
   const { convertToModelMessages } = await import('ai');
   // A stored output may be converted already, or shortened.
   const bare = Object.entries(tools).map(([name, { inputSchema }]) => [name, { inputSchema }]);

@@ -7,7 +7,7 @@ import { contextPath, type Context } from '../../client/context.ts';
 import { FastpacaError, hasCode } from '../../client/errors.ts';
 import { pause } from '../../client/transport.ts';
 import type { ContextInfo, Frame, Message } from '../../client/types.ts';
-import { collect } from '../history.ts';
+import { collect, ifExists } from '../history.ts';
 import { framesOf } from './socket.ts';
 import type { TokenCache } from './token-client.ts';
 
@@ -196,12 +196,8 @@ export class LiveConversation {
   /** Frames have links in place of large files, and reads have the files. */
   async #withFiles(frame: Frame, signal: AbortSignal): Promise<Frame> {
     if (!('message' in frame) || !FILE_LINK.test(JSON.stringify(frame.message))) return frame;
-    try {
-      return { ...frame, message: await this.context.get(frame.seq, { signal }) };
-    } catch (error) {
-      if (hasCode(error, 'message_not_found')) return frame;
-      throw error;
-    }
+    const message = await ifExists(() => this.context.get(frame.seq, { signal }), frame.message);
+    return { ...frame, message };
   }
 
   /** Returns false if the copy needs a read before more frames. */

@@ -18,9 +18,7 @@ export function createLiveStore(options: LiveStoreOptions): LiveStore {
 }
 
 export class LiveStore {
-  readonly #urls: readonly string[];
-  readonly #token: LiveStoreOptions['token'];
-  readonly #pageSize: number;
+  readonly #create: (id: string) => LiveConversation;
   readonly #open = new Map<string, LiveConversation>();
 
   constructor({ baseUrl, token, pageSize = 100 }: LiveStoreOptions) {
@@ -28,9 +26,9 @@ export class LiveStore {
     if (!Number.isInteger(pageSize) || pageSize < 1) {
       throw new RangeError(`pageSize is ${pageSize}. Pass a whole number of at least 1.`);
     }
-    this.#urls = new Transport({ baseUrl }).urls;
-    this.#token = token;
-    this.#pageSize = pageSize;
+    const { urls } = new Transport({ baseUrl });
+    this.#create = (id) =>
+      new LiveConversation({ id, urls, pageSize, tokens: new TokenCache(() => token(id)) });
   }
 
   /** The copy of a conversation, while it has subscribers. */
@@ -54,9 +52,7 @@ export class LiveStore {
   }
 
   #start(id: string): LiveConversation {
-    const tokens = new TokenCache(() => this.#token(id));
-    const options = { id, tokens, urls: this.#urls, pageSize: this.#pageSize };
-    const conversation = new LiveConversation(options);
+    const conversation = this.#create(id);
     this.#open.set(id, conversation);
     void conversation.run();
     return conversation;
