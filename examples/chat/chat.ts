@@ -1,7 +1,6 @@
 /** The chat's calls, as docs/frameworks/ai-sdk.md shows them. */
 import { client, model } from './setup.ts';
-import { createChatStore, type ChatRequest } from '@fastpaca/client/ai-sdk';
-import type { Settings } from '@fastpaca/client';
+import { createChatStore, type AnswerSettings, type ChatRequest } from '@fastpaca/client/ai-sdk';
 import type { UIMessage } from 'ai';
 
 const store = createChatStore(client);
@@ -13,8 +12,8 @@ export function answerChat(
   id: string,
   messages: UIMessage[],
   body: ChatRequest = {},
-  settings?: Settings,
+  options: Pick<AnswerSettings, 'settings' | 'onSaved'> = {},
 ) {
   const { trigger, messageId, seen } = body;
-  return store.answer({ id, messages, trigger, messageId, seen, settings, model });
+  return store.answer({ ...options, id, messages, trigger, messageId, seen, model });
 }

@@ -5,8 +5,11 @@ export const mockModel = new MockLanguageModelV4({
   doStream: async ({ prompt }) => {
     const last = prompt.at(-1);
     const question = typeof last?.content === 'string' ? last.content : (last?.content ?? []).map((part) => (part.type === 'text' ? part.text : `[${part.type}]`)).join(' ');
-    const words = `You said: “${question.slice(0, 200)}”. I was sent ${prompt.length} messages. This is a mock: it writes slowly, so that you can reload the page, stop me, or open another tab while I write. Set MODEL to talk to a real one.`.split(/(?<= )/);
-    const usage = { inputTokens: { total: prompt.length, noCache: undefined, cacheRead: undefined, cacheWrite: undefined }, outputTokens: { total: words.length, text: undefined, reasoning: undefined } };
+    // Only the request for a summary has instructions. The mock repeats the quotes of its answers.
+    const words = prompt[0]?.role === 'system'
+      ? [`The user said ${question.match(/“.*?”/g)?.filter((quote, i, all) => all.indexOf(quote) === i).map((quote) => quote.replace(/^(.{30}).+”/, '$1”')).join(', ')}.`]
+      : `You said: “${question.slice(0, 200)}”. I was sent ${prompt.length} messages. This is a mock: it writes slowly, so that you can reload the page, stop me, or open another tab while I write. Set OPENAI_BASE_URL to talk to a real one.`.split(/(?<= )/);
+    const usage = { inputTokens: { total: undefined, noCache: undefined, cacheRead: undefined, cacheWrite: undefined }, outputTokens: { total: undefined, text: undefined, reasoning: undefined } };
     return {
       stream: simulateReadableStream({
         chunks: [

@@ -1,6 +1,6 @@
 /** The page of the chat, in React. The server bundles it. */
 import { useStoredChat } from '@fastpaca/client/ai-sdk-react';
-import { createBrowserClient, createLiveStore } from '@fastpaca/client/react';
+import { createBrowserClient, createLiveStore, useConversation } from '@fastpaca/client/react';
 import { generateId } from 'ai';
 import htm from 'htm';
 import { createElement, Fragment, useEffect, useState } from 'react';
@@ -21,39 +21,59 @@ const html = htm.bind(createElement);
 const textOf = ({ parts }) => parts.map((part) => (part.type === 'text' ? part.text : '')).join('');
 const UNFINISHED = { stopped: 'Stopped.', failed: 'The model failed.', interrupted: 'The answer broke off.' };
 
-/** The result of `read`, read again when `revision` changes; null until then. */
-function useRead(read, revision) {
-  const [value, setValue] = useState(null);
-  useEffect(() => void (revision !== undefined && read().then(setValue, () => undefined)), [revision]);
-  return value;
-}
+const SIDEBAR = { metadata: { user_id: 'demo' }, order: 'last_message_at', limit: 20 };
+const routeOf = (id, action) => `/api/chat/${encodeURIComponent(id)}/${action}`;
+const newChat = () => (location.hash = `chat-${generateId()}`);
+const unique = (chats) => [...new Map(chats.map((chat) => [chat.id, chat])).values()];
 
-function Chats({ id, revision }) {
-  const newest = { metadata: { user_id: 'demo' }, order: 'updated_at', limit: 30, include: 'last_message' };
+function Sidebar({ id }) {
+  const [{ chats, cursor }, setList] = useState({ chats: [] });
+  // A new message moves its chat to the first page. Later pages stay.
+  const newest = useConversation(store, id).messages.at(-1)?.id;
+  useEffect(() => void client.contextsPage(SIDEBAR).then(({ contexts, next_cursor }) => setList((old) => (
+    { chats: unique([...contexts, ...old.chats]), cursor: old.cursor === undefined ? next_cursor : old.cursor }
+  )), console.error), [newest]);
+  const more = async () => {
+    const { contexts, next_cursor } = await client.contextsPage({ ...SIDEBAR, cursor });
+    setList((old) => ({ chats: unique([...old.chats, ...contexts]), cursor: next_cursor }));
+  };
+  const remove = async (chat) => {
+    await post(routeOf(chat.id, 'delete'));
+    setList((old) => ({ ...old, chats: old.chats.filter((each) => each.id !== chat.id) }));
+    if (chat.id === id) newChat();
+  };
   return html`<nav aria-label="Chats">
-    <button id="new" onClick=${() => (location.hash = `chat-${generateId()}`)}>New chat</button>
-    ${useRead(() => Array.fromAsync(client.contexts(newest)), revision)?.map((chat) => html`
-      <a key=${chat.id} href="#${chat.id}" aria-current=${chat.id === id ? 'page' : undefined}>
-        ${chat.last_message ? textOf(chat.last_message) : 'New chat'}
-      </a>`)}
+    <button id="new" onClick=${newChat}>New chat</button>
+    ${chats.map((chat) => html`<div key=${chat.id}>
+      <a href="#${chat.id}" aria-current=${chat.id === id ? 'page' : undefined}>${chat.metadata.title ?? chat.id}</a>
+      <button aria-label="Delete" onClick=${() => remove(chat)}>×</button>
+    </div>`)}
+    <button id="more" hidden=${!cursor} onClick=${more}>More</button>
   </nav>`;
 }
 
 /** The part of the conversation that the model is sent. */
-function Window({ id, count, revision }) {
-  const sent = useRead(() => client.context(id).window(), revision);
-  if (sent === null) return html`<p id="window" />`;
-  const recent = sent.messages.filter(({ seq }) => seq !== undefined).length;
-  const share = `${recent < sent.messages.length ? 'a summary and ' : ''}${recent}${count === undefined ? '' : ` of ${count}`} messages`;
-  return html`<p id="window">Next, the model is sent ${share}: ${sent.used_tokens} of ${sent.token_budget} tokens.</p>`;
+function Window({ id, version }) {
+  const [sent, setSent] = useState(null);
+  useEffect(() => void (version > 0 && client.context(id).window().then(setSent, console.error)), [version]);
+  if (sent === null) return html`<footer />`;
+  const summary = sent.messages.find(({ seq }) => seq === undefined);
+  const share = summary ? `a summary and ${sent.messages.length - 1}` : sent.messages.length;
+  return html`<footer>
+    The model gets ${share} messages: ${sent.used_tokens} of ${sent.token_budget} tokens.
+    ${summary && html`<details><summary>Show the summary</summary><p>${textOf(summary)}</p></details>`}
+  </footer>`;
 }
 
-function Message({ message, actions, disabled }) {
+function Message({ message, actions, onVote, disabled }) {
+  const { vote, unfinished } = message.metadata ?? {};
   return html`<article data-role=${message.role} data-id=${message.id}>
     <p>${textOf(message) || '…'}</p>
+    ${message.role === 'assistant' && Object.entries({ up: 'Good', down: 'Bad' }).map(([value, name]) => html`
+      <button key=${name} disabled=${disabled} aria-pressed=${vote === value} onClick=${() => onVote(message, vote === value ? null : value)}>${name}</button>`)}
     ${Object.entries(actions).map(([name, run]) => html`
       <button key=${name} disabled=${disabled} onClick=${() => run(message)}>${name}</button>`)}
-    <small>${UNFINISHED[message.metadata?.unfinished]}</small>
+    <small>${UNFINISHED[unfinished]}</small>
   </article>`;
 }
 
@@ -72,8 +92,8 @@ function Chat({ id }) {
     if (text) chat.sendMessage({ text, messageId: message.id }).catch(fail);
   };
   const Regenerate = (message) => chat.regenerate({ messageId: message.id }).catch(fail);
-  const Branch = (message) => post(`/api/chat/${encodeURIComponent(id)}/branch`, message.id)
-    .then((branch) => (location.hash = branch), fail);
+  const Branch = (message) => post(routeOf(id, 'branch'), message.id).then((branch) => (location.hash = branch), fail);
+  const onVote = (message, vote) => post(routeOf(id, 'vote'), { messageId: message.id, vote }).catch(fail);
   const actionsOf = ({ role }, i) => {
     if (role !== 'user') return { Regenerate, Branch };
     return messages[i + 1]?.role === 'assistant' ? { Edit, Branch } : { Edit, Answer: Regenerate, Branch };
@@ -85,30 +105,27 @@ function Chat({ id }) {
     text.value = '';
     setProblem('');
   };
-  const revision = isReady ? messages.at(-1)?.id : undefined;
-  return html`<${Fragment}>
-    <${Chats} id=${id} revision=${messages.length > 1} />
-    <main>
-      <div id="messages" aria-live="polite"><div>
-        <button id="older" hidden=${!conversation.hasOlder} onClick=${conversation.loadOlder}>Earlier messages</button>
-        ${messages.map((message, i) => html`
-          <${Message} key=${message.id} message=${message} actions=${actionsOf(message, i)} disabled=${!isReady} />`)}
-      </div></div>
-      <p id="problem" role="alert">${problem || conversation.error?.message}</p>
-      <form onSubmit=${submit}>
-        <input name="text" placeholder="Say something" aria-label="Message" autoComplete="off" autoFocus />
-        <button id="send" disabled=${!isReady}>Send</button>
-        <button id="stop" type="button" hidden=${chat.status !== 'streaming'} onClick=${() => chat.stop().catch(fail)}>Stop</button>
-      </form>
-      <${Window} id=${id} count=${conversation.hasOlder ? undefined : messages.length} revision=${revision} />
-    </main>
-  <//>`;
+  return html`<main>
+    <div id="messages" aria-live="polite"><div>
+      <button id="older" hidden=${!conversation.hasOlder} onClick=${conversation.loadOlder}>Earlier messages</button>
+      ${messages.map((message, i) => html`
+        <${Message} key=${message.id} message=${message} actions=${actionsOf(message, i)} onVote=${onVote} disabled=${!isReady} />`)}
+    </div></div>
+    <p id="problem" role="alert">${problem || conversation.error?.message}</p>
+    <form onSubmit=${submit}>
+      <input name="text" placeholder="Say something" aria-label="Message" autoComplete="off" autoFocus />
+      <button id="send" disabled=${!isReady}>Send</button>
+      <button id="stop" type="button" hidden=${!['submitted', 'streaming'].includes(chat.status)} onClick=${() => chat.stop().catch(fail)}>Stop</button>
+    </form>
+    <${Window} id=${id} version=${conversation.version} />
+  </main>`;
 }
 
 const root = createRoot(document.querySelector('#app'));
 function open() {
   if (location.hash === '') location.replace(`#chat-${generateId()}`);
-  root.render(html`<${Chat} key=${location.hash} id=${location.hash.slice(1)} />`);
+  const id = location.hash.slice(1);
+  root.render(html`<${Fragment}><${Sidebar} id=${id} /><${Chat} key=${id} id=${id} /><//>`);
 }
 addEventListener('hashchange', open);
 open();

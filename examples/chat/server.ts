@@ -2,7 +2,8 @@
  * A chat: `npm run example:chat`, then open the address that it prints. The store keeps the conversations, the answers while they are
  * written, and their branches. This server keeps nothing: start as many as you like.
  *
- * MODEL names a model of any provider, such as openai/gpt-5-mini (with AI_GATEWAY_API_KEY). Without it, a mock answers.
+ * A mock answers, unless you set OPENAI_BASE_URL, such as http://localhost:8080/v1 for llama.cpp, with MODEL and OPENAI_API_KEY if
+ * that server needs them. MODEL alone names a model of Vercel's gateway, such as openai/gpt-5-mini, with AI_GATEWAY_API_KEY.
  */
 import { createReadStream } from 'node:fs';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
@@ -11,17 +12,15 @@ import { json } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { streamText, generateId, type UIMessage } from 'ai';
 import { build } from 'rolldown';
-import { FastpacaError, type Summarise } from '@fastpaca/client';
+import { FastpacaError, type SummarisePiece } from '@fastpaca/client';
 import type { ChatRequest } from '@fastpaca/client/ai-sdk';
 import { answerChat, resume, stop } from './chat.ts';
-import { client, model, urls } from './setup.ts';
+import { budget, client, model, urls } from './setup.ts';
 
 /** An application takes it from the user's session. It also checks that each chat is the user's: anybody can read all chats here. */
 const USER = 'demo';
 /** The ids of the user's chats begin with it. In an application each user has one, such as `user-17/`. */
 const PREFIX = 'chat-';
-/** A small window, so that summaries come soon. `manual`: this server writes them. */
-const SETTINGS = { budget: 1000, policy: { strategy: 'manual' }, metadata: { user_id: USER } } as const;
 
 type Handler = (id: string, body: unknown) => Promise<Response>;
 
@@ -31,17 +30,23 @@ const routes: Readonly<Record<string, Handler>> = {
   /** The request of useChat: a question, an edit or a regeneration. */
   'POST /api/chat': async (_, body) => {
     const { id, messages, ...request } = body as ChatRequest & { id: string; messages: UIMessage[] };
-    const response = await answerChat(id, messages, request, SETTINGS);
-    // Runs beside the answer. If it fails, the next question tries again.
-    client.context(id).compactWith(summarise, { shorten: true }).catch(console.error);
-    return response;
+    const title = textOf(messages[0]?.parts ?? []).slice(0, 80);
+    return answerChat(id, messages, request, {
+      settings: { budget, policy: { strategy: 'summary' }, metadata: { user_id: USER, title } },
+      // A store with an upstream writes the summaries itself, and needs no such call.
+      onSaved: () => client.context(id).compactWith(summarise, { shorten: true }),
+    });
   },
   /** The rest of an answer that is being written; 204 if there is none. */
   'GET /api/chat/:id/stream': (id) => resume(id),
-  'POST /api/chat/:id/stop': async (id) => {
-    await stop(id);
-    return new Response(null, { status: 204 });
+  'POST /api/chat/:id/stop': (id) => stop(id).then(() => new Response(null, { status: 204 })),
+  /** Every tab gets the vote through its stream. `null` takes it back. */
+  'POST /api/chat/:id/vote': async (id, body) => {
+    const { messageId, vote } = body as { messageId: string; vote: string | null };
+    if (!['up', 'down', null].includes(vote)) return new Response('vote must be up, down or null.', { status: 400 });
+    return Response.json(await client.context(id).patchMessageMetadata(messageId, { vote }));
   },
+  'POST /api/chat/:id/delete': async (id) => Response.json(await client.deleteContext(id)),
   /** A new chat with the same beginning. */
   'POST /api/chat/:id/branch': async (id, body) => {
     const branch = await client.context(id).fork(`${PREFIX}${generateId()}`, { at_seq: (await client.context(id).get(String(body))).seq });
@@ -49,9 +54,11 @@ const routes: Readonly<Record<string, Handler>> = {
   },
 };
 
-const summarise: Summarise = (messages, abortSignal) => {
-  const prompt = messages.map(({ role, parts }) => `${role}: ${parts.map((part) => part['text'] ?? '').join('')}`).join('\n');
-  return streamText({ model, instructions: 'Summarise this conversation in one paragraph.', prompt, abortSignal }).text;
+const textOf = (parts: readonly object[]): string => parts.map((part) => ('text' in part ? part.text : '')).join('');
+
+const summarise: SummarisePiece = (messages, abortSignal) => {
+  const prompt = messages.map(({ role, parts }) => `${role}: ${textOf(parts)}`).join('\n');
+  return streamText({ model, instructions: messages.instructions, prompt, abortSignal }).text;
 };
 
 let script: Promise<string> | undefined;

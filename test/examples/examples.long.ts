@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import type { Browser, Page } from 'playwright-core';
+import { createClient } from '../../sdk/src/index.ts';
 import { launchChromium } from '../support/chromium.ts';
 import { freePort } from '../support/ports.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
@@ -20,7 +21,7 @@ describe('the example chat', () => {
   let page: Page;
   before(async () => {
     const port = await freePort();
-    app = spawn('npm', ['run', '--silent', 'example:chat'], { cwd: ROOT, detached: true, env: { ...process.env, CHAT_PORT: String(port), FASTPACA_URL: cluster.node(0).url }, stdio: ['ignore', 'pipe', 'inherit'] });
+    app = spawn('npm', ['run', '--silent', 'example:chat'], { cwd: ROOT, detached: true, env: { ...process.env, CHAT_PORT: String(port), FASTPACA_URL: cluster.node(0).url, MOCK_WORD_MS: '50', OPENAI_BASE_URL: undefined, MODEL: undefined }, stdio: ['ignore', 'pipe', 'inherit'] });
     const [greeting] = await once(app.stdout ?? assert.fail(), 'data');
     browser = await launchChromium();
     page = await browser.newPage({ viewport: { width: 1000, height: 700 } });
@@ -41,7 +42,7 @@ describe('the example chat', () => {
     await page.click('#send');
   };
   /** Waits for the end of an answer that contains the words. */
-  const answered = (words: string): Promise<void> => until(`an answer with ${words}`, async () => new RegExp(`${words}.*to a real one`).test((await texts()).at(-1) ?? '') && (await page.locator('#window').textContent()) !== '' && !(await page.locator('#stop').isVisible()), 60_000);
+  const answered = (words: string): Promise<void> => until(`an answer with ${words}`, async () => new RegExp(`${words}.*to a real one`).test((await texts()).at(-1) ?? '') && (await page.locator('footer').textContent()) !== '' && !(await page.locator('#stop').isVisible()), 60_000);
 
   test('goes on after a reload in the middle of an answer, and in a second tab', async () => {
     await ask('first question');
@@ -56,10 +57,11 @@ describe('the example chat', () => {
   });
 
   test('stops, regenerates, edits and branches', async () => {
-    await ask('second question');
+    // Many words, so that the answer is still running at the click.
+    await ask(`second question ${'. '.repeat(90)}`);
     await until('the answer', async () => (await texts()).at(-1)?.includes('second question') === true);
     await page.click('#stop');
-    await until('its end', async () => !(await page.locator('#stop').isVisible()));
+    await page.getByText('Stopped.').waitFor();
     await page.locator('article').last().getByText('Regenerate').click();
     await answered('');
     assert.equal((await texts()).length, 4);
@@ -73,18 +75,39 @@ describe('the example chat', () => {
     await until('the branch', async () => (await texts()).length === 2 && (await page.locator('nav a').count()) === 2);
   });
 
+  test('lists chats by their last message, which a vote is not, in pages and without deleted ones', async () => {
+    const client = createClient({ baseUrl: cluster.node(0).url });
+    const titles = (): Promise<string[]> => page.locator('nav a').allTextContents();
+    const lists = (first: string, count: number): Promise<void> => until(`${count} chats from ${first}`, async () => (await titles())[0] === first && (await titles()).length === count);
+    for (let i = 0; i < 20; i++) await client.context(`chat-${i + 10}`, { metadata: { user_id: 'demo', title: `Chat ${i}` } }).append({ role: 'user', content: 'Hi' });
+    for (const vote of ['Bad', 'Good']) {
+      await page.getByRole('button', { name: vote }).click();
+      await page.getByRole('button', { name: vote, pressed: true }).waitFor();
+    }
+    await page.reload();
+    await page.getByRole('button', { name: 'Good', pressed: true }).click();
+    await page.getByRole('button', { name: 'Good', pressed: false }).waitFor();
+    await lists('Chat 19', 20);
+    await page.click('#more');
+    await lists('Chat 19', 22);
+    await page.getByLabel('Delete').first().click();
+    await lists('Chat 18', 21);
+    await ask('back on top');
+    await lists('first question', 21);
+    await answered('back on top');
+  });
+
   test('sends the model a summary of what is long ago, and fits a phone', async () => {
     await page.setViewportSize({ width: 390, height: 700 });
-    for (let i = 0; i < 4; i++) {
+    for (let i = 0; i < 3; i++) {
       // One word, since the mock pauses after each.
-      await ask(`${i}: ${'a-long-story-'.repeat(150)}`);
+      await ask(`${i}: ${'a-long-story-'.repeat(20)}`);
       await answered(`${i}: `);
     }
-    await until('a summary', async () => {
-      await page.reload();
-      await answered('3: ');
-      return /a summary and \d of 10 messages/.test((await page.locator('#window').textContent()) ?? '');
-    });
+    await page.getByText('Show the summary').click();
+    assert.match((await page.locator('footer p').textContent()) ?? '', /The user said “first question”/);
+    assert.match((await page.locator('footer').textContent()) ?? '', /a summary and \d messages/);
+    assert.equal((await texts()).length, 10);
     assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
     assert.deepEqual(problems, []);
   });

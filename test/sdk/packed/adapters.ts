@@ -137,7 +137,11 @@ describe('the adapter', () => {
       import { simulateReadableStream } from 'ai';
       import { MockLanguageModelV4 } from 'ai/test';
       const client = createClient({ baseUrl: '${url}' });
-      const model = new MockLanguageModelV4({ doStream: async () => ({ stream: simulateReadableStream({ chunks: ${JSON.stringify(ANSWER)} }) }) });
+      const model = new MockLanguageModelV4({ doStream: async ({ prompt, abortSignal }) => ({
+        stream: JSON.stringify(prompt.at(-1)).includes('Endless')
+          ? new ReadableStream({ start(to) { ${JSON.stringify(ANSWER.slice(0, 2))}.forEach((chunk) => to.enqueue(chunk as never)); abortSignal?.addEventListener('abort', () => to.error(abortSignal.reason)); } })
+          : simulateReadableStream({ chunks: ${JSON.stringify(ANSWER)} }),
+      }) });
     `;
     const use = `
       await history.addUserMessage('one');
@@ -145,11 +149,30 @@ describe('the adapter', () => {
       await (await answerChat('docs', [{ id: '1', role: 'user', parts: [{ type: 'text', text: 'Hi' }] }])).text();
       await stop('docs');
       console.log((await store.loadChat('docs')).length, (await resume('none')).status, (await history.getMessages()).length, (await session.getItems()).length, await checkpointer.getTuple({ configurable: { thread_id: 'none' } }));
+
+      const ask = (id: string, body?: ChatRequest) => streamChat('docs-own', { id, role: 'user', parts: [{ type: 'text', text: id }] }, body);
+      await client.context('docs-own').update({ metadata: { user_id: 'docs' } });
+      for (const id of ['First', 'First']) await (await ask(id)).text();
+      await (await ask('Endless')).body?.getReader().read();
+      let resumed = await resume('docs-own');
+      while (resumed.status === 204) resumed = await resume('docs-own');
+      await stop('docs-own');
+      const replay = await resumed.text();
+      await rename('docs-own', 'Own');
+      await vote('docs-own', 'First', 'up');
+      const shown = (await store.loadChat('docs-own')).map(({ parts, metadata }) => [parts.map((part) => ('text' in part ? part.text : part.type)).join(), metadata ?? null]);
+      const { calls } = await client.context('docs-own').costs();
+      console.log(JSON.stringify({ shown, replay, prompt: model.doStreamCalls.at(-1)?.prompt, calls: calls.length, titles: (await sidebar('docs')).contexts.map(({ metadata }) => metadata['title']) }));
     `;
     const [options = ''] = documentedCode('docs/frameworks/README.md');
     await compile(app, 'docs', setup + options + documentedCode('docs/frameworks/ai-sdk.md').join('') + use, ['--skipLibCheck']);
     const { stdout } = await run(process.execPath, ['docs.mjs'], { cwd: app });
     assert.match(stdout, /^2 204 1 1 undefined$/m);
+    const { shown, replay, prompt, calls, titles } = JSON.parse(stdout.trim().split('\n').at(-1) ?? '');
+    assert.deepEqual(shown, [['First', { vote: 'up' }], ['data-sources,step-start,Once upon a time', null], ['Endless', null], ['data-sources,step-start,Once ', { unfinished: 'stopped' }]]);
+    assert.match(replay, /Searching[^]*handbook[^]*Once [^]*"abort"/);
+    assert.match(JSON.stringify(prompt), /^(?!.*(handbook|Searching)).*First.*Once upon a time.*Endless/);
+    assert.deepEqual([calls, titles], [2, ['Own']]);
   });
 
   test('for the AI SDK is documented with the code of the example chat', async () => {
