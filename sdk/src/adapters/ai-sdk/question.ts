@@ -1,8 +1,8 @@
 /** Saves a request of `useChat`: a question, an edit, a regeneration, or results and approvals. */
-import type { DynamicToolUIPart, UIMessage } from 'ai';
+import type { DynamicToolUIPart, ToolSet, UIMessage } from 'ai';
 import type { Context } from '../../client/context.ts';
 import { FastpacaError } from '../../client/errors.ts';
-import type { NewMessage, ProviderWindow } from '../../client/types.ts';
+import type { NewMessage, ProviderWindow, WindowOptions } from '../../client/types.ts';
 import {
   checkSeen,
   conflict,
@@ -15,7 +15,7 @@ import {
 import { retryRaces } from '../history.ts';
 import { callsOf, fromUi, jsonOf, type ChatEntry } from './messages.ts';
 import { withStoredFields } from './save-list.ts';
-import { formatOf, type ModelCall } from './window.ts';
+import { formatOf } from './window.ts';
 
 /** Messages before the last one that a request can add. Older ones are ignored. */
 const EARLIER_MAX = 16;
@@ -44,7 +44,8 @@ export interface Turn {
   readonly window?: ProviderWindow;
 }
 
-type RequestFields = ChatRequest & Pick<ModelCall, 'cache' | 'tools'>;
+type RequestFields = ChatRequest &
+  Pick<WindowOptions, 'cache'> & { readonly tools?: ToolSet | undefined };
 
 interface Request extends RequestFields {
   readonly message: UIMessage;
