@@ -1,5 +1,6 @@
 /** The answer of GET …/costs, and its cursor. */
 import {
+  CostRows,
   hourTokensOf,
   isMeasured,
   listCosts,
@@ -31,8 +32,9 @@ export function parseCostsCursor(cursor: string): CostPosition {
 
 export function costsAnswer(rows: Rows, id: string, query: CostsQuery): Buffer {
   const { calls, next, total, byCause, unmeasured } = listCosts(rows, id, query);
+  const stored = new CostRows(rows, id);
   const answer = {
-    calls: calls.map(({ call: { usage, stampMs }, miss }) => ({
+    calls: calls.map(({ call, call: { usage, stampMs }, miss }) => ({
       version: usage.version,
       at: timestamp(stampMs),
       input_tokens: usage.inputTokens,
@@ -49,6 +51,7 @@ export function costsAnswer(rows: Rows, id: string, query: CostsQuery): Buffer {
       provider: usage.details?.billing?.provider || undefined,
       service_tier: usage.details?.billing?.tier || undefined,
       unmeasured: !isMeasured(usage) || undefined,
+      usd: query.isPriced ? { call, model: stored.modelOf(call) } : undefined,
     })),
     total: { ...renderSum(total), unmeasured_calls: unmeasured || undefined },
     by_cause: Object.fromEntries(byCause.map((sum, i) => [MISS_CAUSES[i], renderSum(sum)])),

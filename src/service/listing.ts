@@ -2,7 +2,7 @@
  * GET /v1/contexts: pages of contexts over all groups, wherever their replicas are. A page continues after the last position of
  * the one before, so nothing that stays in its place is skipped or repeated. Groups are not read at one moment.
  */
-import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextConfig, type ContextHeader, type ContextStatus, type Rows } from '../contexts/index.ts';
+import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextHeader, type Rows } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
@@ -11,6 +11,7 @@ import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.
 import { findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';
 import { withTextsAndLinks } from './attachments.ts';
+import { previewOf } from './previews.ts';
 import type { RecentContexts } from './recent-contexts.ts';
 import { messageRow, renderContext, renderMessage, timestamp, withField } from './render.ts';
 import { joined } from './replica-reads.ts';
@@ -35,8 +36,7 @@ export interface ListingOptions {
   readonly timeoutMs: number;
 }
 
-interface PageQuery extends ScanQuery {
-  readonly lastMessage: boolean;
+interface PageQuery extends ScanQuery, Pick<ListQuery, 'lastMessage' | 'preview'> {
   readonly consistency: Consistency;
   /** The client of the node that first received the request (see ClientName). */
   readonly client: string;
@@ -77,9 +77,9 @@ export class Listing {
   }
 
   /** The answer's body. Throws ApiError invalid_request for a wrong cursor, overloaded, and raft_unavailable if a group cannot be read. */
-  async page({ cursor, limit, lastMessage, ...selection }: ListQuery, consistency: Consistency, client: ClientName = () => ''): Promise<Buffer> {
+  async page({ cursor, limit, lastMessage, preview = false, ...selection }: ListQuery, consistency: Consistency, client: ClientName = () => ''): Promise<Buffer> {
     const after = cursor === null ? null : readCursor(cursor, queryOf(selection), isPosition);
-    const query: PageQuery = { ...selection, after, limit, lastMessage, consistency, client: client() };
+    const query: PageQuery = { ...selection, after, limit, lastMessage, preview, consistency, client: client() };
     const deadline = performance.now() + this.options.timeoutMs;
     const pages = await readAllGroups(this.options.router, deadline, {
       here: (groups) => this.pageHere(groups, query, deadline),
@@ -118,7 +118,7 @@ export class Listing {
   }
 
   /** Null if the context has changed and no longer matches. */
-  private render(id: string, { status, lastMessage }: { readonly status: ContextStatus | null; readonly lastMessage: boolean }): Buffer | null {
+  private render(id: string, { status, lastMessage, preview }: PageQuery): Buffer | null {
     const group = groupOf(id);
     const headerRow = this.options.rows.get(group, 'header', id, '');
     const configRow = this.options.rows.get(group, 'config', id, '');
@@ -127,13 +127,13 @@ export class Listing {
     const config = decoded(decodeConfig(configRow));
     if (status !== null && header.status !== status) return null;
     const context = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
-    return lastMessage ? withField(context, 'last_message', this.newestMessage(id, config, header)) : context;
+    const rows: Rows = { header: () => header, config: () => config, get: (table, owner, key) => this.options.rows.get(group, table, owner, key) };
+    if (preview) return withField(context, 'preview', JSON.stringify(previewOf(rows, id, header.lastSeq)));
+    return lastMessage ? withField(context, 'last_message', this.newestMessage(rows, id, header)) : context;
   }
 
   /** The newest current message in hot storage. */
-  private newestMessage(id: string, config: ContextConfig, header: ContextHeader): Buffer | 'null' {
-    const group = groupOf(id);
-    const rows: Rows = { header: () => header, config: () => config, get: (table, context, key) => this.options.rows.get(group, table, context, key) };
+  private newestMessage(rows: Rows, id: string, header: ContextHeader): Buffer | 'null' {
     const [seq = 0] = new Removals(rows, id).lastCurrent(header.lastSeq + 1, 1);
     const row = seq === 0 ? undefined : rows.get('message', id, seq);
     return row === undefined ? 'null' : withTextsAndLinks(rows, id, renderMessage(seq, messageRow(row)));

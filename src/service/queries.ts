@@ -102,6 +102,7 @@ export interface ListQuery extends ListSelection {
   readonly cursor: string | null;
   /** Show the newest message of each context. */
   readonly lastMessage: boolean;
+  readonly preview?: boolean;
 }
 
 /** A range of messages, one JSON object a line. */

@@ -477,6 +477,9 @@ table(
   ${LIST}&metadata.vip=true&order=updated_at&cursor=$next_cursor => 400 path: cursor
   POST ~-b/rewind {to_seq: 1} => 200
   ${LIST}&include=last_message => 200 contexts.0.last_message: null, contexts.1.last_message.seq: 1
+  POST ~-c/messages {messages: [{role: system, content: Be}, {role: user, content: Gone}, {role: human, content: ${x(1501)}}, {role: ai, content: ${x(2e6)}}]} => 201
+  DELETE ~-c/messages/2 => 200
+  ${LIST}&include=preview => 200 contexts.0.preview: {first: null, last: null}, contexts.2.preview.first: {role: human, parts: [{type: text, text: ${x(1500)}}]}, contexts.2.preview.last.parts.0.text: "…"
   ${LIST}&metadata.n=1.5 => 200 contexts.id: [list-b]
   ${LIST}&metadata.n=1.50 => 200 contexts: []
   ${LIST}&metadata.a=1 => 200 contexts: []

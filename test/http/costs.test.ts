@@ -68,6 +68,9 @@ table(
   GET /costs?prefix=days&by=model => 200 rows.key: [two, one, ours, null], unpriced_models: [ours], total.usd: null, total.priced_usd: 3
   GET /costs?prefix=days&since=2026-01-05&until=2026-01-06 => 200 total.priced_usd: 1, total.unpriced_calls: 1, unpriced_models: []
   GET /costs?prefix=days&since=2026-01-06T09:30:00Z => 200 total.usd: 2
+  POST ~/usage {id: stopped, model: one} => 200
+  GET ~/costs?include=usd => 200 calls.usd: [null, 1, null, 2, null]
+  GET ~/costs => 200 calls.1.usd: absent
   GET /costs?prefix=days&until=2026-01-06T09:30:00Z => 200 total.calls: 3
   ${call('version: 2, step: 1, at: "2026-01-01T23:30:00-01:00", model: ours')}
   ${call('version: 2, step: 1, at: "2026-01-02T09:00:00Z", model: ours')}

@@ -185,7 +185,7 @@ test('ids arrive as they were meant, whatever characters they hold', async () =>
 
 const WINDOW = { budgetTokens: null, full: false, ifVersion: null, atVersion: null };
 
-const LISTING = { limit: 100, cursor: null, prefix: '', status: null, terms: [], order: 'id', descending: false, lastMessage: false };
+const LISTING = { limit: 100, cursor: null, prefix: '', status: null, terms: [], order: 'id', descending: false, lastMessage: false, preview: false };
 
 test('a search arrives with its words, filters and page', async () => {
   assert.equal((await started.app.inject('/v1/search?q=bike%20%22new%20brakes%22&metadata.user_id=u-1&limit=7&cursor=abc')).statusCode, 200);

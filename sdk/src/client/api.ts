@@ -416,8 +416,8 @@ export interface components {
                 order?: "id" | "created_at" | "updated_at" | "last_message_at";
                 /** Absent: asc by id, desc by time. */
                 direction?: "asc" | "desc";
-                /** Adds the newest message of each context, or null. */
-                include?: "last_message";
+                /** Adds the newest message of each context, or the beginnings of its first question and its newest message. */
+                include?: "last_message" | "preview";
             } & components["schemas"]["Limit"] & components["schemas"]["Cursor"] & components["schemas"]["Consistency"];
             searchMessages: {
                 /** Only contexts whose id starts with it. */
@@ -516,6 +516,8 @@ export interface components {
             listCosts: {
                 /** Lowest version of the first page; absent: 0. */
                 from_version?: number;
+                /** Adds the cost of each call. */
+                include?: "usd";
             } & components["schemas"]["Limit"] & components["schemas"]["Cursor"] & components["schemas"]["Consistency"];
         };
         Bodies: {
@@ -716,6 +718,8 @@ export interface components {
                     cache_write_1h_tokens?: number;
                     /** Present if the size of the call is unknown. */
                     unmeasured?: boolean;
+                    /** With include=usd; null if it is unknown. */
+                    usd?: number | null;
                 }[];
                 total: {
                     unmeasured_calls?: number;

@@ -57,7 +57,14 @@ export interface AppendedList {
   readonly version: number;
 }
 export interface ContextInfo extends Schema<'Context'> {}
-export type ContextEntry = ContextInfo & { /** With `include: 'last_message'`. */ readonly last_message?: Message | null; /** With `order: 'last_message_at'`. */ readonly last_message_at?: string };
+export interface ContextEntry extends ContextInfo {
+  /** With `include: 'last_message'`. */
+  readonly last_message?: Message | null;
+  /** With `include: 'preview'`: the first question and the newest message, cut short. */
+  readonly preview?: Readonly<Record<'first' | 'last', Pick<Message, 'role' | 'parts'> | null>>;
+  /** With `order: 'last_message_at'`. */
+  readonly last_message_at?: string;
+}
 export interface ContextsPage {
   readonly contexts: readonly ContextEntry[];
   /** `null` on the last page. */

@@ -189,6 +189,8 @@ export interface CostPosition {
 
 export interface CostsQuery extends CostPosition {
   readonly limit: number;
+  /** Each call gets the member `usd`, with what its price depends on. `Bill.priced` replaces it. */
+  readonly isPriced?: boolean;
 }
 
 interface CostsPage {

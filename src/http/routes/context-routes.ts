@@ -32,7 +32,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
       order: { type: 'string', enum: LIST_ORDERS, default: 'id', description: 'Without a metadata filter, an order by time shows the contexts that changed last, at least 10,000.' },
       direction: { type: 'string', enum: ['asc', 'desc'], description: 'Absent: asc by id, desc by time.' },
-      include: { type: 'string', enum: ['last_message'], description: 'Adds the newest message of each context, or null.' },
+      include: { type: 'string', enum: ['last_message', 'preview'], description: 'Adds the newest message of each context, or the beginnings of its first question and its newest message.' },
       ...CONSISTENCY,
     },
     success: { 200: pageOf('contexts', LISTED_CONTEXT) },
@@ -43,7 +43,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const status = request.query.status ?? (order === 'last_message_at' ? 'active' : null);
     const terms = storedTerms(grant, request.query['metadata.KEY']);
     const descending = direction === null ? order !== 'id' : direction === 'desc';
-    const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include !== null };
+    const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include === 'last_message', preview: include === 'preview' };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
   });
 

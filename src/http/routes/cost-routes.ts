@@ -48,6 +48,7 @@ const REPORTED = {
   cache_write_tokens: count,
   cache_write_1h_tokens: count,
   unmeasured: { type: 'boolean', description: 'Present if the size of the call is unknown.' },
+  usd: { type: ['number', 'null'], description: 'With include=usd; null if it is unknown.' },
 } as const;
 const COSTS = closed({
   calls: listOf(withOptional(CALL_FIELDS, REPORTED)),
@@ -135,6 +136,7 @@ export function mountCostRoutes(
     params: CONTEXT,
     query: {
       from_version: { ...count, description: 'Lowest version of the first page; absent: 0.' },
+      include: { type: 'string', enum: ['usd'], description: 'Adds the cost of each call.' },
       ...LIMIT,
       ...CURSOR,
       ...CONSISTENCY,
@@ -143,10 +145,14 @@ export function mountCostRoutes(
     errors: READ_ERRORS,
   });
   api.get('/contexts/:id/costs', { schema: listCosts }, async (request, reply) => {
-    const { from_version: version, limit, cursor, consistency } = request.query;
+    const { from_version: version, include, limit, cursor, consistency } = request.query;
     const from = cursor === null ? { version: version ?? 0, skip: 0 } : parseCostsCursor(cursor);
-    const query = { ...from, limit: pageSize(limit) };
-    const read = () => store.costs(request.params.id, query, consistency, () => clientOf(request));
+    const query = { ...from, limit: pageSize(limit), isPriced: include !== null };
+    const { id } = request.params;
+    const read = async () => {
+      const answer = await store.costs(id, query, consistency, () => clientOf(request));
+      return query.isPriced ? { ...answer, body: await bill.priced(answer.body) } : answer;
+    };
     return sender.sendRead(reply, await answers.hold(request, reply, read));
   });
 }

@@ -69,7 +69,9 @@ export function pageOf(name: string, items: object): object {
   return { type: 'object', additionalProperties: false, properties: { [name]: listOf(items), next_cursor: { type: ['string', 'null'] } }, required: [name, 'next_cursor'] };
 }
 
-export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' }, last_message_at: { ...instant, description: 'With order=last_message_at.' } } }] };
+const EXCERPT = { ...closed({ role: { type: 'string' }, parts: { type: 'array', items: { type: 'object', additionalProperties: true } } }), type: ['object', 'null'] } as const;
+const PREVIEW = { ...closed({ first: EXCERPT, last: EXCERPT }), description: 'With include=preview: the first question and the newest message, cut short.' } as const;
+export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { preview: PREVIEW, last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' }, last_message_at: { ...instant, description: 'With order=last_message_at.' } } }] };
 
 export const RECENT_PAGE = closed({
   results: listOf(closed({

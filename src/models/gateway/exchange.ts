@@ -406,7 +406,8 @@ export class Exchange {
 
   #bill(response: JsonObject, version?: number, isAside = false): void {
     const { context, fields } = this.#call;
-    const call = { by: 'gateway', context, model: String(fields['model'] ?? ''), version, isAside };
+    const by = isAside ? 'gateway-aside' : 'gateway';
+    const call = { by, context, model: String(fields['model'] ?? ''), version, isAside };
     this.#parts.later(billCall(this.#parts, call, response));
   }
 

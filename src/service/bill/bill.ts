@@ -4,7 +4,7 @@ import { ApiError } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { DAY_MS } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
-import { FLOOR_FORMAT, indexedFields, plainId } from '../../contexts/index.ts';
+import { FLOOR_FORMAT, indexedFields, isMeasured, plainId } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
@@ -49,6 +49,7 @@ export class Bill {
   readonly #options: BillOptions;
   readonly #requests: PeerRequests<PartQuery, Part>;
   readonly #queue = new FairQueue({ ...QUEUE, ...WAITING });
+  #prices: Promise<Prices> | null = null;
   #calls: Promise<GroupCalls> | null = null;
 
   constructor(options: BillOptions) {
@@ -100,9 +101,24 @@ export class Bill {
     }
   }
 
+  /** Prices the calls in the answer to a CostsQuery with `isPriced`. Replicas have no prices at hand. */
+  async priced(body: Buffer): Promise<Buffer> {
+    const prices = await this.#loadPrices();
+    const usdOf = ({ call, model }: { call: Report['call']; model: string }): number | null => {
+      const nanos = isMeasured(call.usage) ? prices.nanosOf(model, call) : null;
+      return nanos === null ? null : nanos / NANOS_PER_USD;
+    };
+    const answer = JSON.parse(String(body));
+    for (const call of answer.calls) call.usd &&= usdOf(call.usd);
+    return Buffer.from(`${JSON.stringify(answer)}\n`);
+  }
+
+  #loadPrices(): Promise<Prices> {
+    return (this.#prices ??= Prices.load(this.#options.prices));
+  }
+
   #loadCalls(): Promise<GroupCalls> {
-    const options = this.#options;
-    return (this.#calls ??= Prices.load(options.prices).then((of) => new GroupCalls(options, of)));
+    return (this.#calls ??= this.#loadPrices().then((of) => new GroupCalls(this.#options, of)));
   }
 
   #partHere(query: PartQuery, deadline: number): Promise<Part> {

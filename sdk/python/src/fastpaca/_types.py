@@ -128,6 +128,8 @@ class ContextInfo(_Context, total=False):
     erasing: bool
     last_message: Message | None
     """With ``include="last_message"``."""
+    preview: dict[str, Any]
+    """With ``include="preview"``: the ``first`` question and the ``last`` message, cut short."""
     last_message_at: str
     """With ``order="last_message_at"``."""
 
