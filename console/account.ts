@@ -42,9 +42,7 @@ export function AccessPage(): Html | null {
     Conversations: contexts.includes('*') ? 'all' : contexts.join(', '),
     Expires: expiry === null ? 'never' : new Date(expiry).toLocaleString(),
   };
-  const pairs = Object.entries(facts).map(
-    ([term, text]) => html`<dt class="quiet">${term}</dt><dd>${text}</dd>`,
-  );
+  const pairs = Object.entries(facts).map(([term, text]) => html`<dt>${term}</dt><dd>${text}</dd>`);
   return html`<div class="access">
     <h1>Access</h1>
     <dl class="pairs">${pairs}</dl>

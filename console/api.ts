@@ -1,5 +1,6 @@
 /** Calls of the API with the key of this tab. */
 import { computed, signal } from '@preact/signals';
+import { fromBase64 } from 'client/blobs.ts';
 import { createClient } from 'client/client.ts';
 import { FastpacaError } from 'client/errors.ts';
 import { Transport, type Call } from 'client/transport.ts';
@@ -34,6 +35,16 @@ export async function get(url: string, signal: AbortSignal | null = null): Promi
   // /metrics has a token of its own, so the check of the key decides.
   if (answer.status === 401 || answer.status === 403) refusals.value += 1;
   return answer;
+}
+
+/** The content of a stored file, or of a data URL, which the security policy does not let `fetch` read. */
+export async function blobOf(url: string, signal: AbortSignal | null = null): Promise<Blob> {
+  const [head, type = '', base64] = /^data:([^;,]*)[^,]*?(;base64)?,/.exec(url) ?? [];
+  const text = url.slice(head?.length);
+  if (head !== undefined) return new Blob([base64 ? (fromBase64(text) as BlobPart) : decodeURIComponent(text)], { type });
+  const answer = await get(new URL(`..${url}`, document.baseURI).href, signal);
+  if (!answer.ok) throw new Error(`the node answered ${answer.status}`);
+  return answer.blob();
 }
 
 const NO_MAJORITY = 'Too few nodes of the cluster are reachable, so conversations cannot be read or written right now. Start the missing nodes, or check the network.';

@@ -28,7 +28,7 @@ const PAGES = {
 
 /** The sections that the key may see. The console starts on the first. */
 function allowedSections(): readonly Section[] {
-  return [...(isOperator() ? (['cluster'] as const) : []), ...(may('read') ? (['conversations', 'costs'] as const) : []), 'access', 'api', ...(may('read') ? (['search'] as const) : [])];
+  return [...(may('read') ? (['conversations', 'costs', 'search'] as const) : []), ...(isOperator() ? (['cluster'] as const) : []), 'access', 'api'];
 }
 
 function Page({ section }: { readonly section: Section }): Html {

@@ -1,35 +1,72 @@
-/** The frame of all charts: size, colours and axes. It does not load the library. */
-import type uPlot from 'uplot';
+/** The frame of all charts: caption, size, colours and axes. */
+import { html } from 'htm/preact';
+import type { ComponentChildren } from 'preact';
+import { useEffect, useRef } from 'preact/hooks';
+import Plot from 'uplot';
+import type { Html } from './ui.ts';
 
-/** A canvas cannot resolve CSS variables, so the element does, in the colours of the moment. */
-export const resolved = (element: HTMLElement, color: string) => (): string => {
-  element.style.color = color;
-  return getComputedStyle(element).color;
-};
+export const COMPACT = new Intl.NumberFormat('en', {
+  notation: 'compact',
+  maximumSignificantDigits: 3,
+});
 
-/** Options that all charts share, with those of their two axes. */
-export function frameOf(element: HTMLElement, height: number, x: uPlot.Axis, y: uPlot.Axis) {
-  const stroke = resolved(element, 'var(--quiet)');
-  const axis = { font: '11px system-ui, sans-serif', stroke, ticks: { show: false } };
-  const axes = [
-    { ...axis, size: 24, grid: { show: false }, ...x },
-    { ...axis, space: 30, grid: { stroke: resolved(element, 'var(--line)'), width: 1 }, ...y },
-  ];
-  const padding: uPlot.Padding = [8, 16, 0, 0];
-  return { width: element.clientWidth, height, padding, legend: { show: false }, axes };
+/** A canvas cannot resolve CSS variables, so its element does, in the colours of the moment. */
+export function resolved(color: string): (plot: Plot) => string {
+  return ({ root }) => {
+    root.style.color = color;
+    return getComputedStyle(root).color;
+  };
 }
 
-/** Fits the chart to its element and to the colour scheme. Returns a function that removes it. */
-export function keepFitted(plot: uPlot, element: HTMLElement): () => void {
-  const { height } = plot;
-  const sizes = new ResizeObserver(() => plot.setSize({ width: element.clientWidth, height }));
-  sizes.observe(element);
-  const scheme = matchMedia('(prefers-color-scheme: dark)');
-  const recolor = (): void => plot.redraw();
-  scheme.addEventListener('change', recolor);
-  return () => {
-    sizes.disconnect();
-    scheme.removeEventListener('change', recolor);
-    plot.destroy();
-  };
+/** Tells nodes apart. The sixth to tenth have the colours of the first ones, only paler. */
+export function colorOf(index: number): string {
+  const token = `var(--${['one', 'two', 'three', 'four', 'five'][index % 5]})`;
+  return index % 10 < 5 ? token : `color-mix(in srgb, ${token} 50%, var(--back))`;
+}
+
+/** Marks a name or a value with the colour of its series. */
+export const chip = (background: string): Html =>
+  html`<span class="chip" style=${{ background }}></span>`;
+
+interface FigureProps {
+  readonly title: ComponentChildren;
+  /** The values under the pointer. */
+  readonly children: ComponentChildren;
+  readonly data: Plot.AlignedData;
+  /** The chart is drawn again when this or `data` changes, not when the pointer moves. */
+  readonly revision?: string;
+  readonly options: Omit<Plot.Options, 'width'>;
+}
+
+export function Figure({ title, children, data, revision, options }: FigureProps): Html {
+  const frame = useRef<HTMLDivElement>(null);
+  useEffect(() => {
+    const element = frame.current as HTMLDivElement;
+    const size = () => ({ width: element.clientWidth, height: options.height });
+    const stroke = resolved('var(--quiet)');
+    const axis = { font: '11px system-ui, sans-serif', stroke, ticks: { show: false } };
+    const [x, y] = options.axes ?? [];
+    const axes = [
+      { ...axis, size: 24, grid: { show: false }, ...x },
+      { ...axis, space: 30, grid: { stroke: resolved('var(--line)'), width: 1 }, ...y },
+    ];
+    const cursor = { y: false, drag: { x: false, y: false }, ...options.cursor };
+    const own = { ...size(), legend: { show: false }, axes, cursor };
+    const plot = new Plot({ ...options, ...own, padding: [8, 16, 0, 0] }, data, element);
+    const sizes = new ResizeObserver(() => plot.setSize(size()));
+    sizes.observe(element);
+    const scheme = matchMedia('(prefers-color-scheme: dark)');
+    const recolor = (): void => plot.redraw();
+    scheme.addEventListener('change', recolor);
+    return () => {
+      sizes.disconnect();
+      scheme.removeEventListener('change', recolor);
+      plot.destroy();
+    };
+  }, [JSON.stringify(data), revision]);
+  return html`<figure>
+    <figcaption>${title}</figcaption>
+    <p class="values">${children}</p>
+    <div ref=${frame} aria-hidden="true"></div>
+  </figure>`;
 }

@@ -42,8 +42,10 @@ export function poll(step: (signal: AbortSignal) => Promise<number | null>, firs
 export function useLoaded<T>(load: (signal: AbortSignal) => Promise<T>, keys: readonly unknown[], everyMs: number | null = null): Loaded<T> {
   const [state, setState] = useState<{ data: T | null; error: string | null }>({ data: null, error: null });
   const [round, setRound] = useState(0);
+  let isRepeated = false;
   const step = async (signal: AbortSignal): Promise<number | null> => {
-    if (document.visibilityState !== 'visible' && everyMs !== null) return everyMs;
+    if (isRepeated && document.visibilityState !== 'visible') return everyMs;
+    isRepeated = true;
     try {
       const data = await load(signal);
       if (!signal.aborted) setState({ data, error: null });
@@ -67,25 +69,53 @@ export function useAction(): { readonly run: (work: () => Promise<unknown>) => P
   return { ...state, run };
 }
 
+export function problem(error: string | null): Html | null {
+  return error === null ? null : html`<p class="notice bad" role="alert">${error}</p>`;
+}
+
+/** Button that loads the next page. `isAuto`: also when it comes near the view. */
+export function More({ load, isAuto, children }: { readonly load: () => Promise<unknown>; readonly isAuto?: boolean; readonly children?: ComponentChildren }): Html {
+  const { run, isBusy, error } = useAction();
+  const button = useRef<HTMLButtonElement>(null);
+  useEffect(() => {
+    const observer = new IntersectionObserver((seen) => seen.at(-1)?.isIntersecting && button.current?.click(), { rootMargin: '400px' });
+    if (isAuto && button.current !== null) observer.observe(button.current);
+    return () => observer.disconnect();
+  }, []);
+  return html`${problem(error)}<p class="actions"><button ref=${button} disabled=${isBusy} onClick=${() => run(load)}>${children ?? 'Show more'}</button></p>`;
+}
+
+/** The URL follows a field or a slider when it has rested so long: browsers limit its changes. */
+const REST_MS = 300;
+
+/** State of a control whose `value` is in the URL. `send` changes the URL; without it, the control is free. */
+export function useFollowed<T>(value: T, send: ((edited: T) => void) | null): [T, (edited: T) => void] {
+  const [edited, edit] = useState(value);
+  const plain = typeof edited === 'string' ? (edited.trim() as T) : edited;
+  // The URL has changed otherwise, such as by the back button.
+  useLayoutEffect(() => void (plain !== value && edit(value)), [value]);
+  useEffect(() => {
+    const timer = setTimeout(() => plain !== value && send?.(plain), REST_MS);
+    return () => clearTimeout(timer);
+  }, [plain, value, send === null]);
+  return [edited, edit];
+}
+
+/** The text of the control that an event comes from. */
+export const valueOf = ({ target }: Event): string => (target as HTMLInputElement).value;
+
 /** The error of a page, or that it is loading. Null once there is something to show. */
 export function Waiting({ data, error }: Loaded<unknown>): Html | null {
-  if (error !== null) return html`<p class="notice bad" role="alert">${error}</p>`;
-  return data === null ? html`<${Loading} />` : null;
+  return problem(error) ?? (data === null ? html`<${Loading} />` : null);
 }
 
 /** Calls are retried for many seconds before they fail, so a slow one makes the page ask the node this often. */
 const SLOW_MS = 1000;
 
 function Loading(): Html {
-  const [slow, setSlow] = useState<{ readonly reason: string | null } | null>(null);
-  const ask = async (signal: AbortSignal): Promise<number> => {
-    const reason = await whyUnready(signal);
-    if (!signal.aborted) setSlow({ reason });
-    return SLOW_MS;
-  };
-  useEffect(() => poll(ask, SLOW_MS), []);
-  if (slow?.reason != null) return html`<p class="notice bad" role="alert">${slow.reason}</p>`;
-  return html`<p class="quiet" role="status">Loading …${slow === null ? '' : ' The cluster has not answered yet.'}</p>`;
+  const [reason, setReason] = useState<string | null>();
+  useEffect(() => poll((signal) => whyUnready(signal).then(setReason).then(() => SLOW_MS), SLOW_MS), []);
+  return problem(reason ?? null) ?? html`<p class="quiet" role="status">Loading …${reason === undefined ? '' : ' The cluster has not answered yet.'}</p>`;
 }
 
 /** A question before something that cannot be undone with one click. `run` may throw; the dialog then shows why. */
@@ -101,7 +131,7 @@ export function Confirm({ title, children, action, run, close }: { readonly titl
     <form onSubmit=${submit}>
       <h2 id="question">${title}</h2>
       ${children}
-      ${error === null ? null : html`<p class="notice bad" role="alert">${error}</p>`}
+      ${problem(error)}
       <p class="actions"><button type="button" onClick=${close}>Cancel</button><button class="primary" disabled=${isBusy}>${action}</button></p>
     </form>
   </dialog>`;

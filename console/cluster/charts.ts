@@ -1,13 +1,11 @@
-/** Load of the nodes over the last hour. The library for charts is loaded here only. */
+/** Load of the nodes over the last hour. */
 import { signal } from '@preact/signals';
 import type { components } from 'client/api.ts';
 import { html } from 'htm/preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
 import type uPlot from 'uplot';
 import { EVENT_LEVELS, type StoryEvent } from './events.ts';
 import type { ClusterNode } from './health.ts';
-import { Chip, colorOf } from './node-color.ts';
-import { frameOf, keepFitted, resolved } from '../plot.ts';
+import { chip, colorOf, COMPACT as NUMBER, Figure, resolved } from '../plot.ts';
 import { Waiting, type Html, type Loaded } from '../ui.ts';
 import { bytesOf } from '../../src/base/amounts.ts';
 
@@ -25,7 +23,6 @@ interface Metric {
   readonly steps?: number[];
 }
 
-const NUMBER = new Intl.NumberFormat('en', { notation: 'compact', maximumSignificantDigits: 3 });
 const PERCENT = new Intl.NumberFormat('en', { style: 'percent', maximumFractionDigits: 0 });
 const durationOf = (ms: number): string => (ms < 1000 ? `${NUMBER.format(ms)} ms` : `${NUMBER.format(ms / 1000)} s`);
 const MEBIBYTE = 2 ** 20;
@@ -48,72 +45,40 @@ const EXACT = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
 const pointed = signal<number | null>(null);
 
 export function Charts({ nodes, events, loaded }: { readonly nodes: readonly ClusterNode[]; readonly events: readonly StoryEvent[]; readonly loaded: Loaded<History> }): Html {
-  const [Plot, setPlot] = useState<typeof uPlot | null>(null);
-  useEffect(() => void import('uplot').then(({ default: loadedPlot }) => setPlot(() => loadedPlot)), []);
   const { data } = loaded;
-  if (data === null || Plot === null) return html`<section><h2>Load</h2><${Waiting} ...${loaded} /></section>`;
+  if (data === null) return html`<section><h2>Load</h2><${Waiting} ...${loaded} /></section>`;
   const length = data.nodes[0]?.storage_bytes.length ?? 0;
   const times = Array.from({ length }, (_, i) => Date.parse(data.from) / 1000 + i * data.interval_seconds);
   const at = times[pointed.value ?? -1];
   const shown = METRICS.filter(({ name }) => name !== 'archive_lag' || data.nodes.some(({ archive_lag }) => archive_lag.some((value) => value !== null)));
   const marks = events.filter(({ until }) => until === null || Date.parse(until) / 1000 >= (times.at(-1) ?? 0) - Math.max(SECONDS_MIN, length * data.interval_seconds));
+  const colors = data.nodes.map((node) => colorOf(nodes.findIndex(({ id }) => id === node.id)));
+  const chart = (metric: Metric): Html => {
+    const lines = data.nodes.map((node) => node[metric.name]);
+    const values = lines.map((line) => line[pointed.value ?? length - 1]).map((value) => (value == null ? '–' : metric.format(value)));
+    const title = html`<strong>${metric.title}</strong> <span class="quiet">${metric.unit}</span>`;
+    return html`<${Figure} key=${metric.name} title=${title} data=${[times, ...lines]} revision=${JSON.stringify([colors, marks.map(({ at, until }) => [at, until])])} options=${optionsOf(metric, colors, marks)}>
+      ${data.nodes.map(({ id }, i) => html`<span title=${id}>${chip(colors[i] ?? '')}<span class="unseen">${id}: </span>${values[i]}</span>`)}
+    <//>`;
+  };
   return html`<section>
     <h2>Load <span class="quiet">${at === undefined ? `since ${CLOCK.format(Date.parse(data.from))}` : `at ${EXACT.format(at * 1000)}`}</span></h2>
     ${length < 2 || marks.length === 0 ? null : html`<p class="quiet">Bands mark events: <span class="bad">outages</span>, <span class="warn">absent nodes</span>, and in grey elections and moves.</p>`}
-    ${length < 2 ? html`<p class="quiet">The first figures come in ${data.interval_seconds} seconds.</p>` : html`<div class=${shown.length > 6 ? 'charts small' : 'charts'}>${shown.map((metric) => html`<${Chart} key=${metric.name} Plot=${Plot} metric=${metric} history=${data} marks=${marks} times=${times} lines=${data.nodes.map((node) => ({ id: node.id, index: nodes.findIndex(({ id }) => id === node.id), values: node[metric.name] }))} />`)}</div>`}
+    ${length < 2 ? html`<p class="quiet">The first figures come in ${data.interval_seconds} seconds.</p>` : html`<div class=${shown.length > 6 ? 'charts small' : 'charts'}>${shown.map(chart)}</div>`}
   </section>`;
 }
 
-interface Line {
-  readonly id: string;
-  /** Of the node's colour. */
-  readonly index: number;
-  readonly values: History['nodes'][number][MetricName];
-}
-
-interface ChartProps {
-  readonly Plot: typeof uPlot;
-  readonly metric: Metric;
-  /** Source of `times` and `lines`: the chart is drawn again when it changes, not when the pointer moves. */
-  readonly history: History;
-  readonly marks: readonly StoryEvent[];
-  readonly times: readonly number[];
-  readonly lines: readonly Line[];
-}
-
-function Chart({ Plot, metric, history, marks, times, lines }: ChartProps): Html {
-  const { title, unit, format } = metric;
-  const frame = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot | null>(null);
-  const marked = useRef(marks);
-  marked.current = marks;
-  const data = [[...times], ...lines.map(({ values }) => [...values])] as uPlot.AlignedData;
-  useEffect(() => {
-    const element = frame.current;
-    if (element === null) return;
-    plot.current = new Plot(optionsOf(element, metric, lines, () => marked.current), data, element);
-    return keepFitted(plot.current, element);
-  }, [Plot, lines.map(({ id, index }) => `${id} ${index}`).join()]);
-  useEffect(() => plot.current?.setData(data), [history, marks.map(({ at, until }) => `${at} ${until}`).join()]);
-  const at = pointed.value ?? times.length - 1;
-  return html`<figure>
-    <figcaption><strong>${title}</strong> <span class="quiet">${unit}</span></figcaption>
-    <p class="values">${lines.map(({ id, index, values }) => html`<span key=${id} title=${id}><${Chip} index=${index} /><span class="unseen">${id}: </span>${values[at] == null ? '–' : format(values[at])}</span>`)}</p>
-    <div ref=${frame} aria-hidden="true"></div>
-  </figure>`;
-}
-
-function optionsOf(element: HTMLElement, { format, least, steps }: Metric, lines: readonly Line[], marks: () => readonly StoryEvent[]): uPlot.Options {
+function optionsOf({ format, least, steps }: Metric, colors: readonly string[], marks: readonly StoryEvent[]): Omit<uPlot.Options, 'width'> {
   const drawMarks = (plot: uPlot): void => {
     const { ctx, bbox: { left, top, width, height } } = plot;
     const xOf = (time: string): number => plot.valToPos(Date.parse(time) / 1000, 'x', true);
     ctx.save();
-    for (const { kind, at, until } of marks()) {
+    for (const { kind, at, until } of marks) {
       const from = Math.max(left, xOf(at));
       const to = Math.min(left + width, until === null ? Infinity : xOf(until));
       if (to < from) continue;
       ctx.globalAlpha = kind === 'outage' ? 0.45 : 0.18;
-      ctx.fillStyle = resolved(element, `var(--${EVENT_LEVELS[kind]})`)();
+      ctx.fillStyle = resolved(`var(--${EVENT_LEVELS[kind]})`)(plot);
       ctx.fillRect(from, top, Math.max(to - from, 2 * devicePixelRatio), height);
     }
     ctx.restore();
@@ -121,13 +86,14 @@ function optionsOf(element: HTMLElement, { format, least, steps }: Metric, lines
   const x: uPlot.Axis = { values: (_plot, times) => times.map((time) => CLOCK.format(time * 1000)), space: 60 };
   const y: uPlot.Axis = { size: 52, values: (_plot, values) => values.map(format), ...(steps === undefined ? {} : { incrs: steps }) };
   return {
-    ...frameOf(element, HEIGHT, x, y),
-    cursor: { sync: { key: 'cluster' }, y: false, drag: { x: false, y: false } },
+    height: HEIGHT,
+    axes: [x, y],
+    cursor: { sync: { key: 'cluster' } },
     scales: {
       x: { range: (_plot, from, to) => [Math.min(from, to - SECONDS_MIN), to] },
       y: { range: (_plot, _low, high) => [0, Math.max(least, high * 1.1)] },
     },
-    series: [{}, ...lines.map(({ id, index }) => ({ label: id, stroke: resolved(element, colorOf(index)), width: 1.5, points: { show: false } }))],
+    series: [{}, ...colors.map((color) => ({ stroke: resolved(color), width: 1.5, points: { show: false } }))],
     hooks: { drawAxes: [drawMarks], setCursor: [({ cursor }) => void (pointed.value = cursor.idx ?? null)] },
   };
 }

@@ -1,6 +1,7 @@
 /** Timeline of the cluster with clock times, and the advice on restarts and disks. */
 import type { components } from 'client/api.ts';
 import { html } from 'htm/preact';
+import { counted } from '../../src/base/amounts.ts';
 import { Waiting, type Html, type Loaded } from '../ui.ts';
 import type { Finding } from './health.ts';
 
@@ -13,7 +14,7 @@ const DISK_WARN_DAYS = 30;
 /** An outage that ended this recently is named beside the health. */
 const RECENT_MS = 3_600_000;
 const CLOCK = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
-const DAY = new Intl.DateTimeFormat('en-GB', { day: 'numeric', month: 'short' });
+export const SPAN = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
 const ZONE = CLOCK.resolvedOptions().timeZone;
 const ALL = new Intl.ListFormat('en');
 const ANY = new Intl.ListFormat('en', { type: 'disjunction' });
@@ -31,9 +32,8 @@ export const EVENT_LEVELS = {
 
 /** Nodes with the same advice share a sentence. */
 export function adviceOf({ nodes }: Story): Finding[] {
-  const rests = nodes.map(({ id, restart }) => restart.text.slice(id.length));
-  const restarts = [...new Set(rests)].flatMap((rest): Finding[] => {
-    const alike = nodes.filter((_, i) => rests[i] === rest);
+  const byAdvice = Map.groupBy(nodes, ({ id, restart }) => restart.text.slice(id.length));
+  const restarts = [...byAdvice].flatMap(([rest, alike]): Finding[] => {
     const isSafe = alike[0]?.restart.safe === true;
     const text = (isSafe ? ANY : ALL).format(alike.map(({ id }) => id)) + rest;
     // The health of the cluster names the nodes that do not answer.
@@ -67,31 +67,24 @@ export function recentOutage({ events }: Story): Finding[] {
   return [{ level: 'quiet', text, remedy: cause + effect }];
 }
 
-function Row({ event: { kind, at, until, text } }: { readonly event: StoryEvent }): Html {
-  const start = new Date(at);
-  const end = until === null ? null : new Date(until);
-  const endDay =
-    end === null || DAY.format(end) === DAY.format(start) ? '' : `${DAY.format(end)}, `;
-  const to = end === null ? 'now' : endDay + CLOCK.format(end);
-  const from = CLOCK.format(start);
-  const time = `${DAY.format(start)}, ${from}${to === from ? '' : ` – ${to}`}`;
-  return html`<li class=${EVENT_LEVELS[kind]}>
-    <time datetime=${at}>${time}</time>
-    ${kind === 'outage' ? html`<strong>${text}</strong>` : html`<span>${text}</span>`}
-  </li>`;
-}
-
 function listOf(events: readonly StoryEvent[]): Html {
-  return html`<ol class="timeline-events">
-    ${events.map((event) => html`<${Row} event=${event} />`)}
-  </ol>`;
+  const row = ({ kind, at, until, text }: StoryEvent): Html => {
+    const from = new Date(at);
+    const time =
+      until === null ? `${SPAN.format(from)} – now` : SPAN.formatRange(from, new Date(until));
+    return html`<li class=${EVENT_LEVELS[kind]}>
+      <time datetime=${at}>${time}</time>
+      ${kind === 'outage' ? html`<strong>${text}</strong>` : html`<span>${text}</span>`}
+    </li>`;
+  };
+  return html`<ol class="health events">${events.map(row)}</ol>`;
 }
 
 export function Events({ loaded }: { readonly loaded: Loaded<Story> }): Html {
   const events = loaded.data?.events ?? [];
   const earlier = events.slice(EVENTS_SHOWN);
   const outages = earlier.filter(({ kind }) => kind === 'outage').length;
-  const among = outages === 0 ? '' : `, with ${outages} ${outages === 1 ? 'outage' : 'outages'}`;
+  const among = outages === 0 ? '' : `, with ${counted(outages, 'outage')}`;
   const none = html`<p class="quiet">No outage, restart, election or move is on record.</p>`;
   const more = html`<details>
     <summary>${earlier.length} earlier${among}</summary>

@@ -3,7 +3,7 @@ import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { call } from '../api.ts';
 import { liveReplicas, REPLICAS, type Cluster, type Group } from './health.ts';
-import { Chip, colorOf } from './node-color.ts';
+import { chip, colorOf } from '../plot.ts';
 import { Confirm, type Html } from '../ui.ts';
 
 /** Holds the members of the cluster; the others hold conversations. */
@@ -42,7 +42,7 @@ function Replicas({ cluster: { nodes }, group: { id, leader, replicas }, reload 
   return html`<div class="replicas" role="status">
     <strong>${nameOf(id)}</strong>
     <ul>${replicas.map((name) => html`<li key=${name}>
-      <${Chip} index=${nodes.findIndex((node) => node.id === name)} /> ${name}
+      ${chip(colorOf(nodes.findIndex((node) => node.id === name)))} ${name}
       ${name === leader ? html`<span class="quiet">leader</span>` : nodes.find((node) => node.id === name)?.state === 'active' ? html`<button class="link" aria-label=${`Make leader: ${name}`} onClick=${() => setTarget(name)}>Make leader</button>` : html`<span class="bad">${nodes.find((node) => node.id === name)?.state}</span>`}
     </li>`)}</ul>
     ${target === null ? null : html`<${Confirm} title=${`Make ${target} the leader of group ${id}?`} action="Transfer" run=${run} close=${() => setTarget(null)}><p>Writes to the group wait for a few milliseconds. ${target} then stays its leader while it is up.</p><//>`}

@@ -38,8 +38,8 @@ export function liveReplicas({ nodes }: Pick<Cluster, 'nodes'>, { replicas }: Gr
 function sound({ nodes, groups }: Cluster): Finding {
   const least = Math.min(...groups.map(({ replicas }) => replicas.length));
   const copies = `${WORDS[least] ?? least} ${least === 1 ? 'replica' : 'replicas'}`;
-  if (nodes.length < REPLICAS) return { level: 'good', text: `All ${groups.length} groups have a leader and ${copies}.`, remedy: 'A lost disk would lose conversations: add nodes until there are three.' };
-  return { level: 'good', text: `All ${groups.length} groups have a leader and ${copies}.`, remedy: 'Each conversation is kept in one group.' };
+  const remedy = nodes.length < REPLICAS ? 'A lost disk would lose conversations: add nodes until there are three.' : 'Each conversation is kept in one group.';
+  return { level: 'good', text: `All ${groups.length} groups have a leader and ${copies}.`, remedy };
 }
 
 function leaderless({ nodes, groups }: Cluster): Finding[] {

@@ -2,11 +2,10 @@
 import { html } from 'htm/preact';
 import { missingLines, summariesOf, type Jobs, type JobSummary } from 'diagnostics/jobs.ts';
 import { table, Waiting, type Column, type Html, type Loaded } from '../ui.ts';
+import { SPAN } from './events.ts';
 
 const LEVELS = { ok: 'good', behind: 'warn', failing: 'bad', off: 'quiet' } as const;
-const TIME = new Intl.DateTimeFormat('en-GB', { dateStyle: 'medium', timeStyle: 'medium' });
-
-const timeOf = (at: string): string => TIME.format(new Date(at));
+const timeOf = (at: string): string => SPAN.format(new Date(at));
 
 const COLUMNS: readonly Column<JobSummary>[] = [
   { title: 'Job', cell: ({ name }) => html`<strong>${name}</strong>` },
@@ -22,7 +21,7 @@ const COLUMNS: readonly Column<JobSummary>[] = [
 
 export function JobTable({ loaded }: { readonly loaded: Loaded<Jobs> }): Html {
   const answer = loaded.data ?? { jobs: [], missing: [] };
-  return html`<section class="jobs">
+  return html`<section>
     <h2>Jobs</h2>
     ${loaded.data === null ? html`<${Waiting} ...${loaded} />` : null}
     ${table(COLUMNS, summariesOf(answer))}

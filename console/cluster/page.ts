@@ -7,8 +7,8 @@ import { adviceOf, Events, recentOutage, type Story } from './events.ts';
 import { Groups } from './groups.ts';
 import { healthOf, isUp, type Cluster, type ClusterNode, type Finding } from './health.ts';
 import { JobTable } from './jobs.ts';
-import { Chip } from './node-color.ts';
-import { Confirm, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { chip, colorOf } from '../plot.ts';
+import { Confirm, numberColumn, numberOf, table, useLoaded, Waiting, type Column, type Html } from '../ui.ts';
 import type { Jobs } from 'diagnostics/jobs.ts';
 import { bytesOf } from '../../src/base/amounts.ts';
 
@@ -42,9 +42,7 @@ export function ClusterPage(): Html {
       <${JobTable} loaded=${jobs} />
       <${Events} loaded=${story} />
       <${Charts} nodes=${data.nodes} events=${story.data?.events ?? []} loaded=${history} />
-      ${data.nodes.length === 1 ? null : html`<div class="cluster-groups">
-        <${Groups} cluster=${data} reload=${reload} />
-      </div>`}`}`;
+      ${data.nodes.length === 1 ? null : html`<${Groups} cluster=${data} reload=${reload} />`}`}`;
 }
 
 /** A node that belongs to no cluster yet says why. */
@@ -112,22 +110,21 @@ function Nodes({ cluster: { nodes, groups, coordinator }, story, reload }: { rea
     await call(path, { method });
     reload();
   };
-  return html`<section class="nodes">
+  const columns: Column<ClusterNode>[] = [
+    { title: 'Node', cell: (node) => html`<span>${chip(colorOf(nodes.indexOf(node)))} <strong>${node.id}</strong> <span class="quiet">${node.address}${node.id === coordinator ? ', coordinator' : ''}</span></span>` },
+    { title: 'Zone', cell: ({ zone }) => zone ?? '–' },
+    { title: 'Version', cell: ({ version }) => version ?? '–' },
+    { title: 'State', cell: ({ state, reason }) => html`<span class=${STATE_LEVELS[state]} title=${reason}>${state}</span>` },
+    numberColumn('Leads', (node) => node.leaders),
+    numberColumn('Replicas', (node) => node.groups),
+    { title: 'Data', kind: 'number', cell: ({ disk }) => (disk === null ? '–' : bytesOf(disk.used_bytes)) },
+    { title: 'Free disk', kind: 'number', cell: ({ disk }) => (disk === null ? '–' : bytesOf(disk.free_bytes)) },
+    { title: 'Actions', kind: 'number', cell: (node) => html`<span class="row-actions">${actionsOf(node, isSpare(node.id)).map((action) => html`<button class="link" aria-label=${`${action.name} ${node.id}`} onClick=${() => setAsked(action)}>${action.name}</button>`)}</span>` },
+  ];
+  const isShown = ({ title }: Column<ClusterNode>): boolean => (title === 'Zone' ? hasZones : title !== 'Actions' || nodes.some((node) => nodes.length > 1 && actionsOf(node, isSpare(node.id)).length > 0));
+  return html`<section>
     <h2>Nodes</h2>
-    <table>
-      <thead><tr><th>Node</th>${hasZones ? html`<th>Zone</th>` : null}<th>Version</th><th>State</th><th class="number">Leads</th><th class="number">Replicas</th><th class="number">Data</th><th class="number">Free disk</th><th><span class="unseen">Actions</span></th></tr></thead>
-      <tbody>${nodes.map((node, i) => html`<tr key=${node.id}>
-        <td data-name="Node"><span><${Chip} index=${i} /> <strong>${node.id}</strong> <span class="quiet">${node.address}${node.id === coordinator ? ', coordinator' : ''}</span></span></td>
-        ${hasZones ? html`<td data-name="Zone">${node.zone ?? '–'}</td>` : null}
-        <td data-name="Version">${node.version ?? '–'}</td>
-        <td data-name="State"><span class=${STATE_LEVELS[node.state]} title=${node.reason}>${node.state}</span></td>
-        <td data-name="Leads" class="number">${numberOf(node.leaders)}</td>
-        <td data-name="Replicas" class="number">${numberOf(node.groups)}</td>
-        <td data-name="Data" class="number">${node.disk === null ? '–' : bytesOf(node.disk.used_bytes)}</td>
-        <td data-name="Free disk" class="number">${node.disk === null ? '–' : bytesOf(node.disk.free_bytes)}</td>
-        <td class="row-actions">${(nodes.length === 1 ? [] : actionsOf(node, isSpare(node.id))).map((action) => html`<button key=${action.name} class="link" aria-label=${`${action.name} ${node.id}`} onClick=${() => setAsked(action)}>${action.name}</button>`)}</td>
-      </tr>`)}</tbody>
-    </table>
+    ${table(columns.filter(isShown), nodes)}
     ${isTight ? html`<p class="quiet">To drain or remove a node, first add another that can take its replicas. A restart needs no drain.</p>` : null}
     ${asked === null ? null : html`<${Confirm} title=${asked.title} action=${asked.name} run=${() => run(asked)} close=${() => setAsked(null)}><p>${asked.effect}</p><//>`}
   </section>`;

@@ -1,13 +1,12 @@
 /** Settings, counters and metadata of a conversation, and what can be done with it. */
 import type { ContextInfo } from 'client/types.ts';
 import { html } from 'htm/preact';
-import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
 import { covers, may, scopeOf } from '../access.ts';
 import { client, contextPath } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
-import { linkTo } from '../route.ts';
-import { Confirm, numberOf, Time, useAction, type Html } from '../ui.ts';
+import { go, linkTo, linkWith } from '../route.ts';
+import { Confirm, numberOf, problem, Time, useAction, type Html } from '../ui.ts';
 
 /** Characters of a filter, with its field. */
 const FILTER_MAX = 256;
@@ -17,15 +16,10 @@ const SHOWN_MAX = 200;
 const WIDE = '(min-width: 901px)';
 const POLICIES: Readonly<Record<string, string>> = { last_n: 'newest messages', skip_parts: 'old tool parts go first', summary: 'a summary, and the newest messages', manual: 'no cuts' };
 
-interface FactsProps {
-  readonly info: ContextInfo;
-  readonly reload: () => void;
-  /** Shows or hides removed messages. */
-  readonly toggleRemoved: Html | null;
-}
-
-export function ContextFacts({ info, reload, toggleRemoved }: FactsProps): Html {
+/** `isAll`: the page shows removed messages. */
+export function ContextFacts({ info, reload, isAll }: { readonly info: ContextInfo; readonly reload: () => void; readonly isAll: boolean }): Html {
   const { id, status, metadata, policy, model, forked_from: source } = info;
+  const removed = info.last_seq - info.message_count;
   const [isAsked, ask] = useState(false);
   const [isOpen] = useState(() => matchMedia(WIDE).matches);
   const { run, error } = useAction();
@@ -33,37 +27,39 @@ export function ContextFacts({ info, reload, toggleRemoved }: FactsProps): Html 
   const url = new URL(`../v1${contextPath(id)}/messages?limit=1000`, document.baseURI).href;
   return html`<aside aria-label="Facts"><details open=${isOpen}>
     <summary>${numberOf(info.message_count)} messages, changed <${Time} at=${info.updated_at} /></summary>
-    <dl>
-      ${status === 'tombstoned' ? html`<${Fact} name="Status"><span class="warn">deleted</span><//>` : null}
-      <${Fact} name="Messages">${numberOf(info.message_count)}<//>
-      ${toggleRemoved === null ? null : html`<${Fact} name="Removed">${toggleRemoved}<//>`}
-      <${Fact} name="Window">${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${info.needs_compaction ? html` <span class="warn">${policy.strategy === 'summary' ? 'a summary is still owed' : 'needs compaction'}</span>` : null}<//>
-      <${Fact} name="Policy">${POLICIES[policy.strategy]} <span class="quiet">(${policy.strategy})</span><//>
-      ${model === null ? null : html`<${Fact} name="Model">${model}<//>`}
-      ${info.calibration === 1 && info.fixed_tokens === 0 ? null : html`<${Fact} name="Calibration">× ${Number(info.calibration.toFixed(2))}, + ${numberOf(info.fixed_tokens)} tokens<//>`}
-      ${info.ttl_seconds === null ? null : html`<${Fact} name="Kept for">${numberOf(info.ttl_seconds)} s<//>`}
-      <${Fact} name="Changed"><${Time} at=${info.updated_at} /><//>
-      <${Fact} name="Created"><${Time} at=${info.created_at} /><//>
-      <${Fact} name="Version">${numberOf(info.version)}<//>
-      ${info.archived_seq === 0 ? null : html`<${Fact} name="Archived">up to #${info.archived_seq}<//>`}
-      ${source === undefined ? null : html`<${Fact} name="Copied from"><a href=${covers(source.id) ? linkTo(['conversations', source.id], { seq: source.seq }) : undefined}>${source.id}</a><//>`}
+    <dl class="pairs">
+      ${titleOf(info) && html`<dt>Id</dt><dd>${id}</dd>`}
+      ${status === 'tombstoned' ? html`<dt>Status</dt><dd><span class="warn">deleted</span></dd>` : null}
+      <dt>Messages</dt><dd>${numberOf(info.message_count)}</dd>
+      ${removed === 0 ? null : html`<dt>Removed</dt><dd>${numberOf(removed)} <button class="link" onClick=${() => go(linkWith({ all: isAll ? undefined : 1 }), true)}>${isAll ? 'Hide' : 'Show'}</button></dd>`}
+      <dt>Window</dt><dd>${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${info.needs_compaction ? html` <span class="warn">${policy.strategy === 'summary' ? 'a summary is still owed' : 'needs compaction'}</span>` : null}</dd>
+      <dt>Policy</dt><dd>${POLICIES[policy.strategy]} <span class="quiet">(${policy.strategy})</span></dd>
+      ${model === null ? null : html`<dt>Model</dt><dd>${model}</dd>`}
+      ${info.calibration === 1 && info.fixed_tokens === 0 ? null : html`<dt>Calibration</dt><dd>× ${Number(info.calibration.toFixed(2))}, + ${numberOf(info.fixed_tokens)} tokens</dd>`}
+      ${info.ttl_seconds === null ? null : html`<dt>Kept for</dt><dd>${numberOf(info.ttl_seconds)} s</dd>`}
+      <dt>Changed</dt><dd><${Time} at=${info.updated_at} /></dd>
+      <dt>Created</dt><dd><${Time} at=${info.created_at} /></dd>
+      <dt>Version</dt><dd>${numberOf(info.version)}</dd>
+      ${info.archived_seq === 0 ? null : html`<dt>Archived</dt><dd>up to #${info.archived_seq}</dd>`}
+      ${source === undefined ? null : html`<dt>Copied from</dt><dd><a href=${covers(source.id) ? linkTo(['conversations', source.id], { seq: source.seq }) : undefined}>${source.id}</a></dd>`}
     </dl>
-    ${Object.keys(metadata).length === 0 ? null : html`<h2>Metadata</h2><dl>${Object.entries(metadata).map(([key, value]) => html`<${Fact} key=${key} name=${key}><a href=${linkToMetadata(key, value)}>${metadataText(value)}</a><//>`)}</dl>`}
+    ${Object.keys(metadata).length === 0 ? null : html`<h2>Metadata</h2><dl class="pairs">${Object.entries(metadata).map(([key, value]) => html`<dt>${key}</dt><dd><a href=${linkToMetadata(key, value)}>${metadataText(value)}</a></dd>`)}</dl>`}
     <p class="actions">
       <${Copy} text=${() => id}>Copy id<//>
       <${Copy} text=${() => curlOf(url)}>Copy curl<//>
       ${status === 'active' && may('write') ? html`<button onClick=${() => ask(true)}>Delete …</button>` : null}
       ${status === 'tombstoned' && may('write') ? html`<button onClick=${undelete}>Undelete</button>` : null}
     </p>
-    ${error === null ? null : html`<p class="notice bad" role="alert">${error}</p>`}</details>
+    ${problem(error)}</details>
     ${isAsked ? html`<${Confirm} title="Delete this conversation?" action="Delete" close=${() => ask(false)} run=${async () => { await client.value.deleteContext(id); reload(); }}>
       <p>It can still be read, but takes no more messages until it is undeleted.</p>
     <//>` : null}
   </aside>`;
 }
 
-function Fact({ name, children }: { readonly name: string; readonly children?: ComponentChildren }): Html {
-  return html`<div><dt>${name}</dt><dd>${children}</dd></div>`;
+/** '' if the metadata has none. */
+export function titleOf({ metadata: { title } }: ContextInfo): string {
+  return typeof title === 'string' ? metadataText(title.trim()) : '';
 }
 
 /** The conversations with the same value; undefined if there is no filter for it. */

@@ -2,41 +2,42 @@
 import type { ContextEntry } from 'client/types.ts';
 import { FastpacaError } from 'client/errors.ts';
 import { html } from 'htm/preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useState } from 'preact/hooks';
 import { covers, scopeOf } from '../access.ts';
-import { call, client, explain } from '../api.ts';
-import { linkToMetadata, metadataText } from './context-facts.ts';
+import { call, client } from '../api.ts';
+import { linkToMetadata, metadataText, titleOf } from './context-facts.ts';
+import { FirstSteps } from './first-steps.ts';
 import { previewOf } from './previews.ts';
-import { go, linkTo, METADATA, route } from '../route.ts';
-import { FirstSteps } from '../search/first-steps.ts';
-import { numberOf, Time, type Html } from '../ui.ts';
+import { go, linkTo, linkWith, METADATA } from '../route.ts';
+import { isPacked, questionIn } from './thread.ts';
+import { entered, filterChip, More, numberColumn, table, Time, useFollowed, useLoaded, valueOf, Waiting, type Column, type Html } from '../ui.ts';
 
 const PAGE = 50;
-/** Filters follow the typing after this time. */
-const TYPING_MS = 250;
 const REFRESH_MS = 5000;
 
 type Filters = Readonly<Record<string, string>>;
 
 export function ConversationsPage({ query }: { readonly query: URLSearchParams }): Html {
-  const { q, ...filters }: Filters = Object.fromEntries(query);
+  const { q, ...filters }: Filters = Object.fromEntries([...query].filter(([, value]) => value !== ''));
   // Links with a search text lead to the search.
   useEffect(() => void (q !== undefined && go(linkTo(['search'], { ...filters, q }), true)), [q]);
-  const change = (changes: Readonly<Record<string, string | undefined>>): void => go(linkTo(['conversations'], { ...filters, ...changes }), true);
+  const [typed, type] = useFollowed(filters['prefix'] ?? '', (prefix) => go(linkWith({ prefix }), true));
   if (scopeOf('').prefixes.length === 0) return html`<h1>Conversations</h1><${Ids} ids=${scopeOf('').ids} />`;
   const { prefixes, ids } = scopeOf(filters['prefix'] ?? '');
   const isSplit = prefixes.length + ids.length > 1;
   return html`
     <h1>Conversations</h1>
     <search class="talks-filters">
-      <${Field} label="Id" placeholder="Enter opens it" value=${filters['prefix'] ?? ''} onChange=${(value: string) => change({ prefix: value })} onEnter=${openIfExists} />
-      <${MetadataField} onAdd=${(key: string, value: string) => change({ [METADATA + key]: value })} />
-      <label>Status <select value=${filters['status'] ?? ''} onChange=${(event: Event) => change({ status: (event.target as HTMLSelectElement).value })}>
-        <option value="">All</option><option value="active">Active</option><option value="tombstoned">Deleted</option>
+      <form onSubmit=${(event: SubmitEvent) => openIfExists(entered(event))}>
+        <label>Id <input value=${typed} placeholder="Enter opens it" autocomplete="off" onInput=${(event: Event) => type(valueOf(event))} /></label>
+      </form>
+      <${MetadataField} />
+      <label>Status <select value=${filters['status'] ?? 'active'} onChange=${(event: Event) => go(linkWith({ status: valueOf(event) }), true)}>
+        <option value="active">Active</option><option value="tombstoned">Deleted</option><option value="all">All</option>
       </select></label>
       <a href=${linkTo(['search'], { ...filters, status: '', order: '', when: 'yesterday' })}>Yesterday, or another time</a>
     </search>
-    <${Chosen} filters=${filters} change=${change} />
+    <p class="controls">${Object.entries(filters).filter(([name]) => name === 'order' || name.startsWith(METADATA)).map(filterChip)}</p>
     ${prefixes.map((prefix) => html`<section key=${isSplit ? prefix : ''}>
       ${isSplit ? html`<h2>${prefix}*</h2>` : null}
       <${ContextList} filters=${filters} scope=${prefix} isSplit=${isSplit} />
@@ -50,61 +51,17 @@ function Ids({ ids }: { readonly ids: readonly string[] }): Html {
     <ul class="found">${ids.map((id) => html`<li key=${id}><a href=${linkTo(['conversations', id])}>${id}</a></li>`)}</ul>`;
 }
 
-interface ListProps {
-  readonly filters: Filters;
-  /** Prefix of the call. */
-  readonly scope: string;
-  /** Other lists follow, which an endless one would hide. */
-  readonly isSplit: boolean;
-}
-
-/** Filters in use that have no field. */
-function Chosen({ filters, change }: { readonly filters: Filters; readonly change: (changes: Readonly<Record<string, undefined>>) => void }): Html | null {
-  const names = Object.keys(filters).filter((name) => name === 'order' || name.startsWith(METADATA));
-  if (names.length === 0) return null;
-  return html`<p class="chosen">${names.map((name) => html`<button key=${name} title="Remove this filter" onClick=${() => change({ [name]: undefined })}>${name.replace(METADATA, '')}: ${filters[name]} <span aria-hidden="true">×</span></button>`)}</p>`;
-}
-
-interface FieldProps {
-  readonly label: string;
-  readonly value: string;
-  readonly placeholder?: string;
-  readonly onChange: (value: string) => void;
-  readonly onEnter: (value: string) => void;
-}
-
-/** A text that filters while it is typed. */
-function Field({ label, value, placeholder, onChange, onEnter }: FieldProps): Html {
-  const [text, setText] = useState(value);
-  const sent = useRef(value);
-  // The URL has changed otherwise, such as by the back button.
-  if (value !== sent.current) {
-    sent.current = value;
-    setText(value);
-  }
-  useEffect(() => {
-    const timer = setTimeout(() => {
-      if (text.trim() === sent.current) return;
-      sent.current = text.trim();
-      onChange(sent.current);
-    }, TYPING_MS);
-    return () => clearTimeout(timer);
-  }, [text]);
-  return html`<label>${label} <input value=${text} placeholder=${placeholder} autocomplete="off" onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} onKeyDown=${(event: KeyboardEvent) => void (event.key === 'Enter' && onEnter(text.trim()))} /></label>`;
-}
-
-export function MetadataField({ onAdd }: { readonly onAdd: (key: string, value: string) => void }): Html {
-  const [text, setText] = useState('');
-  const submit = (event: Event): void => {
-    event.preventDefault();
-    const [, key = '', value = ''] = /^\s*([^=:]+?)\s*[=:]\s*(.*?)\s*$/.exec(text) ?? [];
+export function MetadataField(): Html {
+  const submit = (event: SubmitEvent): void => {
+    const text = entered(event);
+    const [, key, value] = /^([^=:]+?)\s*[=:]\s*(.*)$/.exec(text) ?? [];
     // A value without its field.
-    if (key === '' && text.trim() !== '') return go(linkTo(['search'], { q: text.trim() }));
-    if (value === '') return;
-    setText('');
-    onAdd(key, value);
+    if (key === undefined && text !== '') return go(linkTo(['search'], { q: text }));
+    if (!value) return;
+    (event.target as HTMLFormElement).reset();
+    go(linkWith({ [METADATA + key]: value }), true);
   };
-  return html`<form onSubmit=${submit}><label>Metadata <input placeholder="user_id = u-17" autocomplete="off" title="A field and its value, or a part of any value" value=${text} onInput=${(event: InputEvent) => setText((event.target as HTMLInputElement).value)} /></label></form>`;
+  return html`<form onSubmit=${submit}><label>Metadata <input placeholder="user_id = u-17" autocomplete="off" title="A field and its value, or a part of any value" /></label></form>`;
 }
 
 /** Enter goes directly to a conversation. */
@@ -119,83 +76,69 @@ async function openIfExists(id: string): Promise<void> {
   }
 }
 
-interface Pages {
-  /** Query of the entries. */
-  readonly key: string;
-  readonly entries: readonly ContextEntry[];
+interface Row extends ContextEntry {
+  /** Its title, or else its first question; '' if it has neither. */
+  readonly name: string;
+}
+
+interface List {
+  readonly query: Filters;
+  readonly rows: readonly Row[];
   readonly cursor: string | null;
-  readonly error: unknown;
+  /** Why the rest cannot be listed in this order. */
+  readonly end?: string;
 }
 
-/**
- * Pages of a list, the next one when the end comes into view, or on a click if `isSplit`. The entries of the last query stay until those of the next one have
- * come. A list of one page is read again now and then.
- */
-function ContextList({ filters, scope, isSplit }: ListProps): Html {
-  const key = JSON.stringify([filters, scope]);
-  const [pages, setPages] = useState<Pages>({ key: '', entries: [], cursor: null, error: null });
-  const [isSeen, see] = useState(false);
-  const end = useRef<HTMLDivElement>(null);
-  useEffect(() => {
-    const observer = new IntersectionObserver((seen) => see(seen.at(-1)?.isIntersecting === true), { rootMargin: '400px' });
-    if (end.current !== null && !isSplit) observer.observe(end.current);
-    see(false);
-    return () => observer.disconnect();
-  }, [isSplit]);
-  const { entries, cursor, error } = pages;
-  const isFirst = pages.key !== key;
-  useEffect(() => {
-    const isNext = !isFirst && isSeen && cursor !== null && error === null;
-    const isRepeated = !isFirst && !isNext && entries.length <= PAGE;
-    const controller = new AbortController();
-    const run = async (): Promise<void> => {
-      if (isRepeated && document.visibilityState === 'hidden') return setPages({ ...pages });
-      try {
-        // Ids that begin alike are found by their order, however old they are.
-        const query = { ...filters, prefix: scope || null, order: filters['order'] ?? (filters['prefix'] ? 'id' : 'updated_at'), limit: PAGE, include: 'last_message', cursor: isNext ? cursor : null };
-        const page = await call<{ contexts: readonly ContextEntry[]; next_cursor: string | null }>('/contexts', { query, signal: controller.signal });
-        if (controller.signal.aborted) return;
-        if (isSplit) see(false);
-        setPages({ key, entries: isNext ? [...entries, ...page.contexts] : page.contexts, cursor: page.next_cursor, error: null });
-      } catch (reason) {
-        if (!controller.signal.aborted) setPages({ key, entries: isFirst ? [] : entries, cursor, error: reason });
-      }
-    };
-    const timer = isFirst || isNext ? void run() : isRepeated ? setTimeout(run, REFRESH_MS) : undefined;
-    return () => {
-      controller.abort();
-      clearTimeout(timer ?? undefined);
-    };
-  }, [key, pages, isSeen]);
-  const isFiltered = isSplit || Object.keys(filters).some((name) => name !== 'order');
-  const status = (): Html => {
-    if (isSplit && !isFirst && !isSeen && cursor !== null && error === null) return html`<p class="actions"><button onClick=${() => see(true)}>Show more</button></p>`;
-    if (error !== null && !isFirst) return html`<${Failure} error=${error} />`;
-    const isLoading = isFirst || cursor !== null;
-    if (isLoading || entries.length > 0) return html`<p class="quiet" role="status">${isLoading ? 'Loading …' : ''}</p>`;
-    return isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
-  };
+/** The list with its next page. */
+async function extended(list: List, signal?: AbortSignal): Promise<List> {
+  try {
+    const query = { ...list.query, include: 'preview', limit: PAGE, cursor: list.cursor };
+    const page = await call<{ contexts: ContextEntry[]; next_cursor: string | null }>('/contexts', { query, signal });
+    return { ...list, rows: [...list.rows, ...(await Promise.all(page.contexts.map(rowOf)))], cursor: page.next_cursor };
+  } catch (error) {
+    if (!(error instanceof FastpacaError) || error.path !== 'order') throw error;
+    return { ...list, cursor: null, end: error.message };
+  }
+}
+
+async function rowOf(context: ContextEntry): Promise<Row> {
+  const parts = context.preview?.first?.parts ?? [];
+  const question = isPacked(parts) ? await questionIn(parts).catch(() => []) : parts;
+  return { ...context, name: titleOf(context) || previewOf(question) };
+}
+
+/** The first page is read again now and then, until there is a second. `isSplit`: other lists follow, which an endless one would hide. */
+function ContextList({ filters: { status = 'active', ...filters }, scope, isSplit }: { readonly filters: Filters; readonly scope: string; readonly isSplit: boolean }): Html {
+  // Ids that begin alike are found by their order, however old they are.
+  const order = filters['prefix'] ? 'id' : status === 'active' ? 'last_message_at' : 'updated_at';
+  const query = { order, ...filters, ...(scope && { prefix: scope }), ...(status !== 'all' && { status }) };
+  const key = JSON.stringify(query);
+  const [longer, setLonger] = useState<List | null>(null);
+  useEffect(() => setLonger(null), [key]);
+  const isLonger = JSON.stringify(longer?.query) === key;
+  const first = useLoaded((signal) => extended({ query, rows: [], cursor: null }, signal), [key, isLonger], isLonger ? null : REFRESH_MS);
+  const list = isLonger ? longer : first.data;
+  if (list === null || first.error !== null) return html`<${Waiting} ...${first} />`;
+  const { rows, cursor, end } = list;
+  const isFiltered = isSplit || status === 'tombstoned' || Object.keys(filters).some((name) => name !== 'order');
+  const none = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
   return html`
-    ${entries.length === 0 ? null : html`<table class="talks">
-      <thead><tr><th>Conversation</th><th>Metadata</th><th class="number">Messages</th><th class="number">Tokens</th><th class="number">Changed</th></tr></thead>
-      <tbody>${entries.map((one) => html`<${ContextRow} key=${one.id} context=${one} />`)}</tbody>
-    </table>`}
-    <div ref=${end}>${status()}</div>`;
+    ${rows.length > 0 ? table(COLUMNS, rows, { class: 'talks' }) : cursor === null && end === undefined ? none : null}
+    ${cursor === null ? null : html`<${More} key=${cursor} isAuto=${!isSplit} load=${() => extended(list).then(setLonger)} />`}
+    ${end === undefined ? null : html`<p class="notice" role="alert">${end} <a href=${linkWith({ order: 'id' })}>List by id</a></p>`}`;
 }
 
-function ContextRow({ context: { id, status, metadata, message_count: count, used_tokens: tokens, updated_at: at, last_message: last } }: { readonly context: ContextEntry }): Html {
-  return html`<tr>
-    <td class="talks-name"><a href=${linkTo(['conversations', id])}>${id}</a>${status === 'tombstoned' ? html` <span class="warn">deleted</span>` : null}
-      <span class="quiet">${last === null || last === undefined ? 'No messages' : `${last.role}: ${previewOf(last.parts)}`}</span></td>
-    <td data-name="Metadata"><span class="tags">${Object.entries(metadata).slice(0, 4).map(([key, value]) => html`<a key=${key} href=${linkToMetadata(key, value)}><span class="quiet">${key}</span> ${metadataText(value)}</a>`)}</span></td>
-    <td class="number" data-name="Messages">${numberOf(count)}</td>
-    <td class="number" data-name="Tokens">${numberOf(tokens)}</td>
-    <td class="number" data-name="Changed"><${Time} at=${at} /></td>
-  </tr>`;
-}
+const COLUMNS: readonly Column<Row>[] = [
+  { title: 'Conversation', kind: 'name', cell: nameCell },
+  { title: 'Metadata', cell: ({ metadata: { title: _title, ...metadata } }) => html`<span class="tags">${Object.entries(metadata).slice(0, 4).map(([key, value]) => html`<a href=${linkToMetadata(key, value)}><span class="quiet">${key}</span> ${metadataText(value)}</a>`)}</span>` },
+  numberColumn('Messages', (row) => row.message_count),
+  numberColumn('Tokens', (row) => row.used_tokens),
+  { title: 'Last active', kind: 'number', cell: (row) => html`<${Time} at=${row.last_message_at ?? row.updated_at} />` },
+];
 
-/** The end of what can be ordered by time is no failure. */
-function Failure({ error }: { readonly error: unknown }): Html {
-  const isOrder = error instanceof FastpacaError && error.path === 'order';
-  return html`<p class=${isOrder ? 'notice' : 'notice bad'} role="alert">${explain(error)} ${isOrder ? html`<a href=${linkTo(['conversations'], { ...Object.fromEntries(route.value.query), order: 'id' })}>List by id</a>` : null}</p>`;
+function nameCell({ id, name, status, preview, message_count: count }: Row): Html {
+  const { first, last } = preview ?? {};
+  const newest = isPacked(first?.parts) ? 'LangGraph thread' : last ? `${last.role}: ${previewOf(last.parts)}` : count === 0 && 'No messages';
+  return html`<a href=${linkTo(['conversations', id])} dir="auto">${name || id}</a>
+    <p class="quiet">${status === 'tombstoned' ? html`<span class="warn">deleted</span> ` : null}${name && html`<code>${id}</code> `}${newest}</p>`;
 }

@@ -2,7 +2,7 @@
 import type { Frame, Message } from 'client/types.ts';
 import { signal } from '@preact/signals';
 import { CallPairs } from '../../src/base/parts/call-pairs.ts';
-import { call, contextPath, explain } from '../api.ts';
+import { client, explain } from '../api.ts';
 import { blocksOf, textOfChunk, type Block, type CallBlock, type ResultBlock } from './message-parts.ts';
 
 /** Seqs of a page. */
@@ -55,6 +55,12 @@ export class MessageLog {
     return this.#entries.get(seq) ?? null;
   }
 
+  /** All contents of the loaded messages from the start of the page of `first` to the end of that of `last`. */
+  contents(first: number, last: number): Message[] {
+    const near = [...this.#entries].filter(([seq]) => pageOf(seq) >= pageOf(first) && pageOf(seq) <= pageOf(last));
+    return near.sort(([a], [b]) => a - b).flatMap(([, { former, message }]) => [...former, message]);
+  }
+
   /** Loads the pages of these messages, and forgets others that are far away. */
   async show(first: number, last: number): Promise<void> {
     const pages = [];
@@ -82,7 +88,7 @@ export class MessageLog {
         if (frame.type === 'message' && seq % PAGE === 1 && !this.#pages.has(page)) this.#pages.set(page, 'loaded');
         if (this.#pages.get(page) !== 'loaded') break;
         const former = old === undefined ? [] : [...old.former, { ...old.message, replaced_at_version: version }];
-        this.#entries.set(seq, { message, blocks: blocksOf(message.parts, message.role), former, isRemoved: false });
+        this.#entries.set(seq, entryOf([...former, message]));
         break;
       }
       case 'message_removed':
@@ -155,18 +161,9 @@ export class MessageLog {
   async #load(page: number): Promise<void> {
     this.#pages.set(page, 'loading');
     try {
-      const to = (page + 1) * PAGE;
-      const read: Message[] = [];
-      for (let from: number | null = page * PAGE + 1; from !== null && from <= to; ) {
-        const query = { from_seq: from, to_seq: to, limit: 1000, include: 'all', attachments: 'links' };
-        const answer: { readonly messages: readonly Message[]; readonly next_seq: number | null } = await call(`${contextPath(this.#id)}/messages`, { query, signal: this.#closing.signal });
-        read.push(...answer.messages);
-        from = answer.next_seq;
-      }
-      for (const [i, message] of read.entries()) {
-        const isLast = read[i + 1]?.seq !== message.seq;
-        if (isLast) this.#entries.set(message.seq, { message, blocks: blocksOf(message.parts, message.role), former: read.slice(0, i).filter(({ seq }) => seq === message.seq), isRemoved: message.replaced_at_version !== undefined });
-      }
+      const range = { from_seq: page * PAGE + 1, to_seq: (page + 1) * PAGE, signal: this.#closing.signal };
+      const read = await Array.fromAsync(client.value.context(this.#id).messages({ ...range, include: 'all', attachments: 'links' }));
+      for (const [seq, contents] of Map.groupBy(read, (message) => message.seq)) this.#entries.set(seq, entryOf(contents));
       this.#pages.set(page, 'loaded');
       this.error.value = null;
     } catch (error) {
@@ -190,6 +187,12 @@ export class MessageLog {
   get #isLoading(): boolean {
     return [...this.#pages.values()].includes('loading');
   }
+}
+
+/** `contents`: of one message, oldest first. */
+function entryOf(contents: readonly Message[]): Entry {
+  const message = contents.at(-1) as Message;
+  return { message, blocks: blocksOf(message.parts, message.role), former: contents.slice(0, -1), isRemoved: message.replaced_at_version !== undefined };
 }
 
 function pageOf(seq: number): number {

@@ -15,6 +15,8 @@ export interface FileBlock {
   readonly url: string;
   readonly mediaType: string;
   readonly name: string;
+  /** Present if it is a value that a checkpointer of LangGraph has serialised. */
+  readonly packing?: 'plain' | 'gzip';
 }
 export interface CallBlock {
   readonly type: 'call';
@@ -92,7 +94,7 @@ function blocksOfPart(part: Fields, id = ''): readonly Block[] {
   if (type === 'message' || type === 'steering-message') return blocksOf(partsOfRequest({ content: fields['content'] ?? fields['parts'] }));
   if (typeof fields['encrypted_content'] === 'string') return [{ type: 'text', text: `Encrypted ${type}` }];
   if (type === 'document' && isObject(fields['source']) && fields['source']['type'] === 'text') return blocksOfPart({ type: 'text', text: [textIn(fields, 'title'), fields['source']['data']].join('\n\n').trim() });
-  return [(isFileType(type) ? fileOf(type, fields) : null) ?? { type: 'json', value: part }];
+  return [(isFileType(type) ? (packedIn(fields) ?? fileOf(type, fields)) : null) ?? { type: 'json', value: part }];
 }
 
 /** Some layouts have the text only in a further list. */
@@ -160,7 +162,8 @@ function blocksOfValue(value: unknown): readonly Block[] {
 function fileOf(type: string, fields: Fields): FileBlock | null {
   const inner = ['image_url', 'source', 'file', 'image', 'input_audio', 'audio', 'data'].map((name) => fields[name]).find(isObject) ?? {};
   const all = { ...fields, ...inner };
-  const mediaType = textIn(all, 'mediaType', 'media_type', 'mimeType', 'mime_type') || (textIn(all, 'format') && `audio/${textIn(all, 'format')}`);
+  const format = textIn(all, 'format') && `${/audio|image/.exec(type)?.[0] ?? 'application'}/${textIn(all, 'format')}`;
+  const mediaType = textIn(all, 'mediaType', 'media_type', 'mimeType', 'mime_type') || format;
   const at = textIn(all, 'url', 'data', 'file_data', 'image_url', 'file_url', 'image', 'audio');
   const name = textIn(all, 'filename', 'title', 'name') || textIn(all, 'file_id', 'fileId');
   if (at === '' && name === '') return null;
@@ -168,6 +171,12 @@ function fileOf(type: string, fields: Fields): FileBlock | null {
   const kind = /image|screenshot/.test(type) || known.startsWith('image/') ? 'image' : /audio/.test(type) || known.startsWith('audio/') ? 'audio' : 'file';
   const isAddress = at === '' || /^(https?:|data:|\/v1\/)/.test(at);
   return { type: 'file', kind, url: isAddress ? at : `data:${known || (kind === 'image' ? 'image/png' : 'application/octet-stream')};base64,${at}`, mediaType: known, name };
+}
+
+/** Python's checkpointer names the `format` of a value, JavaScript's its `encoding`. */
+export function packedIn({ type, data, encoding, format = encoding, gzip }: Fields): FileBlock | null {
+  const file = type === 'file' && (format === 'msgpack' || format === 'json') ? fileOf(type, { data, format }) : null;
+  return file && { ...file, packing: gzip === true ? 'gzip' : 'plain' };
 }
 
 /** Arguments and results are often JSON in a text. */

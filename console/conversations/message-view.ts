@@ -1,5 +1,6 @@
 /** One message as people read it: calls beside their results, files, and its JSON on demand. */
-import type { Message } from 'client/types.ts';
+import type { ContextInfo, Message } from 'client/types.ts';
+import { isImported } from 'diagnostics/imported.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { counted } from '../../src/base/amounts.ts';
@@ -12,69 +13,62 @@ import { Data, Json, RichText } from './rich-text.ts';
 import { linkTo } from '../route.ts';
 import { type Html } from '../ui.ts';
 
-
-interface MessageProps {
-  readonly context: string;
+export interface MessageProps {
   readonly seq: number;
-  readonly entry: Entry;
+  readonly info: ContextInfo;
   readonly log: MessageLog;
   readonly isSelected: boolean;
-  /** Of the message before, to show only changes of the day. */
-  readonly previousAt: string | null;
-  /** The provider's tokens for one counted token. */
-  readonly calibration: number;
-  readonly isImported: boolean;
+  /** Model, tokens and cost of an answer; '' if no call was reported. */
+  readonly bill: string;
 }
 
-export function MessageView({ context, seq, entry, log, isSelected, previousAt, calibration, isImported }: MessageProps): Html {
+export function MessageView({ seq, entry, info, log, isSelected, bill }: MessageProps & { readonly entry: Entry }): Html {
+  const { id: context, calibration } = info;
   const [opened, open] = useState<'json' | 'former' | null>(null);
   const { message, blocks, former, isRemoved } = entry;
   const { role, version = 0, inserted_at: at } = message;
-  const tokens = Math.round(message.token_count * calibration);
+  const tokensOf = ({ token_count: count }: Message): string => counted(Math.round(count * calibration), 'token');
   const isAnswer = speakerNamed(role) === 'assistant';
-  const shown = speakerNamed(role) === 'system' ? blocks.map((block) => ({ ...block, isSystem: true })) : blocks;
+  const shown: readonly Block[] = speakerNamed(role) === 'system' ? blocks.map((block) => ({ ...block, isSystem: true as const })) : blocks;
   // The model wrote its answer after the window before it.
   const window = linkTo(['conversations', context, 'window'], { version: isAnswer ? version - 1 : version });
   const toggle = (what: typeof opened) => (): void => open(opened === what ? null : what);
   const time = new Date(at);
   const day = time.toDateString();
+  const isSameDay = new Date(log.entry(seq - 1)?.message.inserted_at ?? NaN).toDateString() === day;
+  const result = (answer: Answer): Html => {
+    const { message: own = message, blocks: all } = log.entry(answer.seq) ?? {};
+    const link = html`<a href=${linkTo(['conversations', context], { seq: answer.seq })}>${nameOf(answer.result)} #${answer.seq}</a>`;
+    // Only whole messages have a count.
+    return resultView(answer.result, [link, all?.length === 1 ? `, ${tokensOf(own)}` : '']);
+  };
+  // Calls have their results beside them.
+  const view = (block: Block): Html | null => {
+    if (block.type === 'call') return callView(block, log.answersOf(block).map(result));
+    return block.type === 'result' && !isSelected && log.hasCall(block) ? null : content(block);
+  };
   return html`<article class=${`message ${speakerNamed(role)}${isRemoved ? ' removed' : ''}${isSelected ? ' selected' : ''}`} aria-labelledby=${`m${seq}`}>
     <header>
       <strong id=${`m${seq}`}>${role}</strong>
       <a href=${linkTo(['conversations', context], { seq })} aria-label=${`Message ${seq}`}>#${seq}</a>
-      <time datetime=${at} title=${day}>${previousAt !== null && new Date(previousAt).toDateString() === day ? '' : `${day.slice(4)}, `}${time.toTimeString().slice(0, 8)}</time>
-      <span>${counted(tokens, 'token')}</span>
+      <time datetime=${at} title=${day}>${isSameDay ? '' : `${day.slice(4)}, `}${time.toTimeString().slice(0, 8)}</time>
+      <span>${bill || tokensOf(message)}</span>
       ${isRemoved ? html`<span class="warn">removed</span>` : null}
       ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>edited</button>`}
-      ${isAnswer && !isImported ? html`<a class="saw" href=${window}>What the model saw</a>` : null}
-      ${isAnswer && isImported ? html`<span>imported, window unknown</span>` : null}
+      ${!isAnswer ? null : isImported(seq, info) ? html`<span>imported, window unknown</span>` : html`<a class="saw" href=${window}>What the model saw</a>`}
       <span class="more">
         ${isAnswer ? null : html`<a href=${window}>Window after this</a>`}
         <button class="link" aria-expanded=${opened === 'json'} onClick=${toggle('json')}>JSON</button>
       </span>
     </header>
     ${opened === 'json' ? html`<div class="source"><${Copy} text=${() => JSON.stringify(message, null, 2)}>Copy<//><${Json} value=${message} /></div>` : null}
-    ${opened === 'former' ? former.map((one) => html`<${Former} message=${one} />`) : null}
-    ${opened === 'json' ? null : shown.map((block) => html`<${BlockView} block=${block} context=${context} log=${log} isSelected=${isSelected} calibration=${calibration} />`)}
+    ${opened === 'former' ? former.map(formerView) : null}
+    ${opened === 'json' ? null : shown.map(view)}
   </article>`;
 }
 
-function Former({ message }: { readonly message: Message }): Html {
-  return html`<div class="former"><p class="quiet">Until version ${message.replaced_at_version}</p>${blocksOf(message.parts).map((block) => html`<${Content} block=${block} />`)}</div>`;
-}
-
-/** A block in the log, where calls have their results beside them. */
-function BlockView({ block, context, log, isSelected, calibration }: Pick<MessageProps, 'context' | 'log' | 'isSelected' | 'calibration'> & { readonly block: Block }): Html | null {
-  if (block.type === 'call') {
-    const answers = log.answersOf(block).map((answer) => {
-      // Only whole messages have a count.
-      const { message, blocks } = log.entry(answer.seq) ?? {};
-      return { ...answer, tokens: blocks?.length === 1 && message !== undefined ? Math.round(message.token_count * calibration) : undefined };
-    });
-    return html`<${Call} call=${block} context=${context} answers=${answers} />`;
-  }
-  if (block.type === 'result' && !isSelected && log.hasCall(block)) return null;
-  return html`<${Content} block=${block} />`;
+function formerView(message: Message): Html {
+  return html`<div class="former"><p class="quiet">Until version ${message.replaced_at_version}</p>${blocksOf(message.parts).map(content)}</div>`;
 }
 
 /** Whether the message has nothing but results that are shown beside their calls. */
@@ -82,7 +76,7 @@ export function isShownElsewhere({ blocks }: Entry, log: MessageLog): boolean {
   return blocks.length > 0 && blocks.every((block) => block.type === 'result' && log.hasCall(block));
 }
 
-export function Content({ block }: { readonly block: Block }): Html {
+export function content(block: Block): Html {
   switch (block.type) {
     case 'text':
       return html`<${RichText} text=${block.text} isAside=${block.isSystem} />`;
@@ -93,28 +87,28 @@ export function Content({ block }: { readonly block: Block }): Html {
     case 'file':
       return html`<${Attachment} file=${block} />`;
     case 'call':
-      return html`<${Call} call=${block} context="" answers=${[]} />`;
+      return callView(block, null);
     case 'result':
-      return html`<${Result} result=${block} />`;
+      return resultView(block);
   }
 }
 
-function Call({ call, context, answers }: { readonly call: CallBlock; readonly context: string; readonly answers: readonly (Answer & { readonly tokens?: number | undefined })[] }): Html {
-  const { name, input, output } = call;
+/** `results`: those in later messages; null if they are shown by themselves. */
+function callView({ id, name, input, output }: CallBlock, results: readonly Html[] | null): Html {
   const isEmpty = input === '' || (typeof input === 'object' && input !== null && Object.keys(input).length === 0);
   return html`<div class="call">
     <div><p><code>${name}</code></p>${isEmpty ? null : html`<${Data} value=${input} />`}</div>
-    ${output === null ? null : html`<${Result} result=${output} />`}
-    ${answers.map(({ seq, result, tokens }) => html`<${Result} key=${seq} result=${result} seq=${seq} tokens=${tokens} link=${linkTo(['conversations', context], { seq })} />`)}
-    ${output === null && answers.length === 0 && call.id !== '' && context !== '' ? html`<p class="quiet">No result</p>` : null}
+    ${output === null ? results : resultView(output)}
+    ${output === null && results?.length === 0 && id !== '' ? html`<p class="quiet">No result</p>` : null}
   </div>`;
 }
 
-/** `seq`: of its message, if that is another one. */
-function Result({ result: { blocks, isError }, seq, tokens, link }: { readonly result: ResultBlock; readonly seq?: number; readonly tokens?: number; readonly link?: string }): Html {
-  const name = isError ? 'Error' : 'Result';
+const nameOf = ({ isError }: ResultBlock): string => (isError ? 'Error' : 'Result');
+
+function resultView(result: ResultBlock, heading: unknown = nameOf(result)): Html {
+  const { blocks, isError } = result;
   return html`<div class="result">
-    <p class=${isError ? 'bad' : 'quiet'}>${seq === undefined ? name : html`<a href=${link}>${name} #${seq}</a>`}${tokens === undefined ? '' : `, ${counted(tokens, 'token')}`}</p>
-    ${blocks.length === 0 ? html`<p class="quiet">Empty</p>` : blocks.map((block) => (block.type === 'text' ? html`<${RichText} text=${block.text} isAside />` : html`<${Content} block=${block} />`))}
+    <p class=${isError ? 'bad' : 'quiet'}>${heading}</p>
+    ${blocks.length === 0 ? html`<p class="quiet">Empty</p>` : blocks.map((block) => (block.type === 'text' ? html`<${RichText} text=${block.text} isAside />` : content(block)))}
   </div>`;
 }

@@ -1,31 +1,34 @@
 /** One conversation as people read it, with every change as it happens. */
 import type { ContextInfo, Message } from 'client/types.ts';
 import { loadCompactions, type Compaction } from 'diagnostics/compactions.ts';
-import { isImported } from 'diagnostics/imported.ts';
 import { html } from 'htm/preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
+import { speakerNamed } from '../../src/base/roles.ts';
 import { parseLocalTime } from '../../src/base/time.ts';
+import { callsByAnswer } from './answer-calls.ts';
 import { call, client, contextPath, explain } from '../api.ts';
-import { ContextFacts } from './context-facts.ts';
+import { ContextFacts, titleOf } from './context-facts.ts';
+import { callsText, useCosts } from '../costs/bill.ts';
 import { MessageLog, type Entry } from './message-log.ts';
-import { isShownElsewhere, MessageView } from './message-view.ts';
+import { blocksOf } from './message-parts.ts';
+import { content, isShownElsewhere, MessageView, type MessageProps } from './message-view.ts';
 import { RichText } from './rich-text.ts';
 import { go, linkTo, linkWith } from '../route.ts';
-import { entered, numberOf, useAction, useLoaded, Waiting, windowTokens, type Html, type PageProps } from '../ui.ts';
+import { loadThread, type ThreadMessage } from './thread.ts';
+import { entered, numberOf, problem, useAction, useLoaded, Waiting, windowTokens, type Html, type PageProps } from '../ui.ts';
 import { VirtualList } from './virtual-list.ts';
 import { PhraseForm } from '../window/phrase-form.ts';
-import { firstWhere } from '../../src/base/binary-search.ts';
-
 
 /** Messages of one list: browsers limit the height of a page. */
 const LIST_MAX = 100_000;
 /** Settings and counters are read again at most this often. */
 const REFRESH_MS = 1000;
+const CALLS = { include: 'usd', limit: 1000 } as const;
 
 export function ConversationPage({ id, query }: PageProps): Html {
   const info = useLoaded((signal) => call<ContextInfo>(contextPath(id), { signal }), [id]);
   if (info.data?.id !== id) return html`<h1>${id}</h1><${Waiting} ...${info} />`;
-  return html`${info.error === null ? null : html`<${Waiting} ...${info} />`}<${Conversation} key=${id} info=${info.data} query=${query} reload=${info.reload} />`;
+  return html`${problem(info.error)}<${Conversation} key=${id} info=${info.data} query=${query} reload=${info.reload} />`;
 }
 
 function Conversation({ info, query, reload }: { readonly info: ContextInfo; readonly query: URLSearchParams; readonly reload: () => void }): Html {
@@ -39,20 +42,38 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
     if (isCut) cuts.reload();
   });
   const isAll = query.get('all') === '1';
-  const removedCount = info.last_seq - info.message_count;
-  const removed = removedCount === 0 ? null : html`${numberOf(removedCount)} <button class="link" onClick=${() => go(linkWith({ all: isAll ? undefined : 1 }), true)}>${isAll ? 'Hide' : 'Show'}</button>`;
+  const selected = Math.min(Number(query.get('seq') ?? 0), log.lastSeq);
+  // Checkpointers store threads with this policy.
+  const thread = useLoaded(async (signal) => (info.policy.strategy === 'manual' ? loadThread(client.value.context(id), signal) : []), [info.version]);
+  const isThread = Boolean(thread.data?.length);
+  const messages = html`<${PhraseForm} id=${id} />
+    <${Log} log=${log} info=${info} cuts=${cuts.data ?? []} selected=${selected} isAll=${isAll}>
+      ${info.status === 'active' ? html`<button class=${isLive ? 'live' : ''} onClick=${() => setLive(!isLive)}>${isLive ? 'Pause updates' : 'Resume updates'}</button>` : null}
+    <//>`;
+  const isLog = !isThread || isAll || selected > 0;
+  const other = isThread ? html`<a href=${linkTo(['conversations', id], { all: isLog ? '' : 1 })}>${isLog ? 'Messages' : 'Checkpoints'}</a>` : html`<a href=${linkTo(['conversations', id, 'window'])}>What the model saw</a>`;
   return html`
     <div class="talk">
-      <div class="talk-head"><h1>${id}</h1><span class="steps"><a href=${linkTo(['conversations', id, 'window'])}>What the model saw</a><a href=${linkTo(['conversations', id, 'costs'])}>Costs</a><a href=${linkTo(['search'], { context: id })}>Search</a></span></div>
-      <${ContextFacts} info=${info} reload=${reload} toggleRemoved=${removed} />
+      <div class="talk-head"><h1 dir="auto">${titleOf(info) || id}</h1><span class="steps">${other}<a href=${linkTo(['conversations', id, 'costs'])}>Costs</a><a href=${linkTo(['search'], { context: id })}>Search</a></span></div>
+      <${ContextFacts} info=${info} reload=${reload} isAll=${isAll} />
       <section aria-label="Messages">
-        <${PhraseForm} id=${id} />
-        <${Log} log=${log} info=${info} cuts=${cuts.data ?? []} selected=${Math.min(Number(query.get('seq') ?? 0), log.lastSeq)} isAll=${isAll}>
-          ${info.status === 'active' ? html`<button class=${isLive ? 'live' : ''} onClick=${() => setLive(!isLive)}>${isLive ? 'Pause updates' : 'Resume updates'}</button>` : null}
-        <//>
-        ${streamError === null ? null : html`<p class="notice bad" role="alert">${streamError}</p>`}
+        <${Waiting} ...${thread} />
+        ${(thread.data ?? thread.error) === null ? null : isLog ? messages : html`<${Thread} info=${info} messages=${thread.data} />`}
+        ${problem(streamError)}
       </section>
     </div>`;
+}
+
+function Thread({ info: { id, version }, messages }: { readonly info: ContextInfo; readonly messages: readonly ThreadMessage[] }): Html {
+  // A step makes at least three versions, so these are the newest calls.
+  const calls = useCosts(id, { from_version: Math.max(0, version - 3 * CALLS.limit), ...CALLS }).data?.calls ?? [];
+  // A checkpointer names a call by the id of its answer, and may add its counts.
+  const byAnswer = Map.groupBy(calls, (one): unknown => one.id?.split(' ')[0]);
+  const row = (index: number): Html => {
+    const { id: answer, role, parts } = messages[index] as ThreadMessage;
+    return html`<article class="message ${speakerNamed(role)}"><header><strong>${role}</strong>${callsText(byAnswer.get(answer ?? null))}</header>${blocksOf(parts, role).map(content)}</article>`;
+  };
+  return html`<${VirtualList} count=${messages.length} row=${row} tail=${messages.length} />`;
 }
 
 interface LogProps {
@@ -79,7 +100,11 @@ function Log({ log, info, cuts, selected, isAll, children }: LogProps): Html {
   useEffect(() => {
     if (log.error.value === null && count > 0) void log.show(...shown);
   }, [shown, revision]);
-  const row = (index: number): Html => html`<${Row} seq=${start + index + 1} revision=${revision} info=${info} log=${log} cuts=${cuts} isSelected=${start + index + 1 === selected} isAll=${isAll} />`;
+  const contents = useMemo(() => log.contents(...shown), [shown, revision]);
+  const from = contents[0] === undefined || contents[0].seq === 1 ? 0 : contents[0].version - 1;
+  const calls = useCosts(id, { from_version: from, ...CALLS }, info.version).data?.calls;
+  const byAnswer = useMemo(() => callsByAnswer(calls?.filter(({ version }) => version >= from) ?? [], contents), [calls, contents.length, from]);
+  const row = (index: number, seq = start + index + 1): Html => html`<${Row} seq=${seq} info=${info} log=${log} cuts=${cuts} isSelected=${seq === selected} isAll=${isAll} bill=${callsText(byAnswer.get(seq))} />`;
   return html`
     <div class="bar" ref=${bar}>
       <${GoTo} id=${id} lastSeq=${log.lastSeq} onFound=${(seq: number) => (seq === selected ? setTarget({ row: seq - start - 1 }) : go(linkWith({ seq })))} />
@@ -94,30 +119,20 @@ function Log({ log, info, cuts, selected, isAll, children }: LogProps): Html {
     ${[...log.drafts].map(([draft, text]) => html`<article key=${draft} class="message assistant draft" aria-label="Draft"><header><strong>assistant</strong><span class="live">writing</span></header><${RichText} text=${text} /></article>`)}`;
 }
 
-interface RowProps {
-  readonly seq: number;
-  readonly revision: number;
-  readonly info: ContextInfo;
-  readonly log: MessageLog;
-  readonly cuts: readonly Compaction[];
-  readonly isSelected: boolean;
-  readonly isAll: boolean;
-}
-
-function Row({ seq, revision, info, log, cuts, isSelected, isAll }: RowProps): Html {
-  const { id: context, forked_from: forkedFrom, calibration, fixed_tokens: fixed } = info;
+function Row({ cuts, isAll, ...props }: MessageProps & Pick<LogProps, 'cuts' | 'isAll'>): Html {
+  const { seq, info, log, isSelected, bill } = props;
+  const { id: context, forked_from: forkedFrom } = info;
   return useMemo(() => {
     const entry = log.entry(seq);
     if (entry === null) return html`<p class="pending quiet">#${seq}</p>`;
-    const before = log.entry(seq - 1);
     const isHidden = entry.isRemoved && !isAll && !isSelected;
     const isElsewhere = !isSelected && isShownElsewhere(entry, log);
     return html`
-      ${isHidden && before?.isRemoved !== true ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}
-      ${isHidden || isElsewhere ? null : html`<${MessageView} context=${context} seq=${seq} entry=${entry} log=${log} isSelected=${isSelected} previousAt=${before?.message.inserted_at ?? null} calibration=${calibration} isImported=${isImported(seq, info)} />`}
+      ${isHidden && log.entry(seq - 1)?.isRemoved !== true ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}
+      ${isHidden || isElsewhere ? null : html`<${MessageView} ...${props} entry=${entry} />`}
       ${forkedFrom?.seq === seq ? html`<p class="event">Copied from <a href=${linkTo(['conversations', forkedFrom.id], { seq })}>${forkedFrom.id}</a> up to here</p>` : null}
       ${cutsAfter(log, seq, entry, cuts).map((cut) => html`<p key=${cut.version} class="event"><a href=${linkTo(['conversations', context, 'window'], { version: cut.version })}>${cutText(cut, info)}</a></p>`)}`;
-  }, [revision, seq, cuts, isSelected, isAll, calibration, fixed, info.imported_seq]);
+  }, [log.revision.value, seq, cuts, isSelected, isAll, bill, info.calibration, info.fixed_tokens, info.imported_seq]);
 }
 
 function removedText(log: MessageLog, seq: number): string {
@@ -131,9 +146,7 @@ function cutsAfter(log: MessageLog, seq: number, entry: Entry, cuts: readonly Co
   const next = log.entry(seq + 1);
   const from = appendedAt(entry);
   const to = next !== null ? appendedAt(next) : seq === log.lastSeq ? Infinity : from + 1;
-  const low = firstWhere(0, cuts.length, (i) => (cuts[i]?.version ?? 0) >= from);
-  const after = cuts.findIndex(({ version }, i) => i >= low && version >= to);
-  return low === cuts.length ? [] : cuts.slice(low, after === -1 ? undefined : after);
+  return cuts.filter(({ version }) => from <= version && version < to);
 }
 
 function appendedAt({ message, former }: Entry): number {

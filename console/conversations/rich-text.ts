@@ -12,11 +12,9 @@ interface Fold {
   readonly lines: number;
 }
 const TEXT_FOLD: Fold = { characters: 1500, lines: 30 };
-const JSON_FOLD: Fold = { characters: 1500, lines: 12 };
 const SHORT_FOLD: Fold = { characters: 300, lines: 6 };
 /** Lines of tool data that a fold shows. */
 const DATA_LINES = 8;
-const JSON_WIDTH = 56;
 /** A run without spaces that is longer than this is data, not text. */
 const RUN = /[\w+/=-]{400,}/g;
 
@@ -26,7 +24,7 @@ const INLINE = /`([^`\n]+)`|\*\*([^*\n]+)\*\*|(https?:\/\/[^\s<>")\]]*[^\s<>")\]
 
 /** A text with the marks that people and models write. `isAside`: it is folded sooner, as results, thinking and system prompts are. */
 export function RichText({ text, isAside = false }: { readonly text: string; readonly isAside?: boolean }): Html {
-  return html`<${Folded} text=${text} fold=${isAside ? SHORT_FOLD : TEXT_FOLD}>${(shown: string) => blocks(shown)}<//>`;
+  return html`<${FoldedText} text=${text} fold=${isAside ? SHORT_FOLD : TEXT_FOLD} view=${blocks} />`;
 }
 
 function blocks(text: string): ComponentChildren {
@@ -66,39 +64,26 @@ function inline(text: string): ComponentChildren[] {
 
 /** Arguments and results of tools. Values are plain text: they may be code. */
 export function Data({ value }: { readonly value: unknown }): Html {
-  const [isOpen, open] = useState(false);
   const lines = useMemo(() => linesOf(value), [value]);
   const short = (lines.length > 2 * DATA_LINES ? lines.slice(0, DATA_LINES) : lines).map((line) => ({ ...line, text: shorten(line.text, SHORT_FOLD) }));
   const isFolded = lines.some(({ text }, i) => text !== short[i]?.text);
   const lineOf = ({ depth, label, text }: DataLine): Html => html`<div style=${{ paddingLeft: `${2 * depth}ch` }}>${label === '' ? null : html`<span class="quiet">${label} </span>`}<bdi>${text}</bdi></div>`;
-  return html`<div class="rich">
-    <div class="data">${(isOpen ? lines : short).map(lineOf)}</div>
-    ${isFolded ? html`<button class="link" aria-expanded=${isOpen} onClick=${() => open(!isOpen)}>${isOpen ? 'Show less' : 'Show all'}</button>` : null}
-  </div>`;
+  return useFold(isFolded ? 'Show all' : null, (isOpen) => html`<div class="data">${(isOpen ? lines : short).map(lineOf)}</div>`);
 }
 
-/** JSON, indented where it does not fit into a line. */
 export function Json({ value }: { readonly value: unknown }): Html {
-  return html`<${Folded} text=${indented(value, '')} fold=${JSON_FOLD}>${(shown: string) => html`<pre>${shown}</pre>`}<//>`;
+  return html`<${FoldedText} text=${JSON.stringify(value, null, 2)} fold=${TEXT_FOLD} view=${(shown: string) => html`<pre>${shown}</pre>`} />`;
 }
 
-function indented(value: unknown, indent: string): string {
-  const short = JSON.stringify(value) ?? '';
-  if (typeof value !== 'object' || value === null || short.length + indent.length <= JSON_WIDTH) return short;
-  const inner = `${indent}  `;
-  const [open, close] = Array.isArray(value) ? '[]' : '{}';
-  const members = Object.entries(value).map(([key, one]) => `${inner}${Array.isArray(value) ? '' : `${JSON.stringify(key)}: `}${indented(one, inner)}`);
-  return `${open}\n${members.join(',\n')}\n${indent}${close}`;
-}
-
-function Folded({ text, fold, children }: { readonly text: string; readonly fold: Fold; readonly children: (text: string) => ComponentChildren }): Html {
-  const [isOpen, open] = useState(false);
+function FoldedText({ text, fold, view }: { readonly text: string; readonly fold: Fold; readonly view: (text: string) => ComponentChildren }): Html {
   const short = useMemo(() => shorten(text, fold), [text]);
-  if (short === text) return html`<div class="rich">${children(text)}</div>`;
-  return html`<div class="rich">
-    ${children(isOpen ? text : short)}
-    <button class="link" aria-expanded=${isOpen} onClick=${() => open(!isOpen)}>${isOpen ? 'Show less' : `Show all ${numberOf(text.length)} characters`}</button>
-  </div>`;
+  return useFold(short === text ? null : `Show all ${numberOf(text.length)} characters`, (isOpen) => view(isOpen ? text : short));
+}
+
+/** `label`: of the button that opens it; null if nothing is hidden. */
+function useFold(label: string | null, view: (isOpen: boolean) => ComponentChildren): Html {
+  const [isOpen, open] = useState(false);
+  return html`<div class="rich">${view(isOpen)}${label && html`<button class="link" aria-expanded=${isOpen} onClick=${() => open(!isOpen)}>${isOpen ? 'Show less' : label}</button>`}</div>`;
 }
 
 function shorten(text: string, { characters, lines: linesMax }: Fold): string {

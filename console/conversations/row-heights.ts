@@ -1,15 +1,18 @@
 /** Heights of many rows, with the place of each. Rows that were never shown count as an estimate. */
-const ESTIMATE = 88;
-
 export class RowHeights {
+  readonly #estimate: number;
   #rows = new Float64Array(0);
+
+  constructor(estimate = 88) {
+    this.#estimate = estimate;
+  }
 
   get count(): number {
     return this.#rows.length;
   }
 
   set count(count: number) {
-    const rows = new Float64Array(count).fill(ESTIMATE);
+    const rows = new Float64Array(count).fill(this.#estimate);
     rows.set(this.#rows.subarray(0, count));
     this.#rows = rows;
   }

@@ -3,7 +3,7 @@
  * they are shown. When rows above the viewport change their height, the page is scrolled by as much, so that nothing seems to move.
  */
 import { html } from 'htm/preact';
-import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useState } from 'preact/hooks';
 import { RowHeights } from './row-heights.ts';
 import type { Html } from '../ui.ts';
 
@@ -19,12 +19,14 @@ export interface ListProps {
   /** Must have one element. Rows have padding in place of margins. */
   readonly row: (index: number) => Html;
   /** Row to scroll to; a new object scrolls again. `count` is the end. */
-  readonly target: { readonly row: number } | null;
+  readonly target?: { readonly row: number } | null;
   /** Changes when something was added to the end, which then stays in view if it was. */
-  readonly tail: number;
+  readonly tail?: number;
   /** Height of what covers the top of the viewport. */
-  readonly covered: () => number;
-  readonly onShow: (first: number, last: number) => void;
+  readonly covered?: () => number;
+  /** Height of rows that were never shown. */
+  readonly estimate?: number;
+  readonly onShow?: (first: number, last: number) => void;
 }
 
 interface Range {
@@ -32,33 +34,25 @@ interface Range {
   readonly last: number;
 }
 
-export function VirtualList({ count, row, target, tail, covered, onShow }: ListProps): Html {
-  const element = useRef<HTMLDivElement>(null);
+export function VirtualList({ count, row, target, tail, covered = () => 0, estimate, onShow }: ListProps): Html {
   const [range, setRange] = useState<Range>({ first: 0, last: -1 });
-  const [list] = useState(() => new ListView(setRange));
+  const [list] = useState(() => new ListView(setRange, new RowHeights(estimate)));
   list.covered = covered;
   list.count = count;
-  useLayoutEffect(() => {
-    if (element.current !== null) list.attach(element.current);
-    return () => list.detach();
-  }, []);
   useLayoutEffect(() => list.rendered());
-  useLayoutEffect(() => {
-    if (target !== null) list.scrollTo(target.row);
-  }, [target]);
+  useLayoutEffect(() => void (target && list.scrollTo(target.row)), [target]);
   useLayoutEffect(() => list.follow(), [tail]);
   useEffect(() => {
-    if (range.last >= range.first) onShow(range.first, range.last);
+    if (range.last >= range.first) onShow?.(range.first, range.last);
   }, [range, count]);
   const rows = Array.from({ length: Math.max(0, Math.min(range.last, count - 1) - range.first + 1) }, (_, i) => range.first + i);
-  return html`<div class="rows" ref=${element}>${rows.map((index) => html`<div key=${index} data-row=${index}>${row(index)}</div>`)}</div>`;
+  return html`<div class="rows" ref=${list.attach}>${rows.map((index) => html`<div key=${index} ref=${list.observe} data-row=${index}>${row(index)}</div>`)}</div>`;
 }
 
 class ListView {
-  readonly #heights = new RowHeights();
+  readonly #heights: RowHeights;
   readonly #setRange: (range: Range) => void;
   readonly #resized = new ResizeObserver((entries) => this.#measure(entries));
-  readonly #observed = new Set<Element>();
   #range: Range = { first: 0, last: -1 };
   #element: HTMLElement | null = null;
   #isAtEnd = false;
@@ -68,7 +62,8 @@ class ListView {
   #isOther = true;
   covered = (): number => 0;
 
-  constructor(setRange: (range: Range) => void) {
+  constructor(setRange: (range: Range) => void, heights: RowHeights) {
+    this.#heights = heights;
     this.#setRange = setRange;
   }
 
@@ -78,34 +73,22 @@ class ListView {
     this.#isOther = true;
   }
 
-  attach(element: HTMLElement): void {
+  readonly attach = (element: HTMLElement): (() => void) => {
     this.#element = element;
-    addEventListener('scroll', this.#scrolled, { passive: true });
-    addEventListener('resize', this.#scrolled);
-    for (const type of INPUTS) addEventListener(type, this.#stay, { capture: true, passive: true });
-  }
+    const listening = new AbortController();
+    const options = { passive: true, signal: listening.signal };
+    for (const type of ['scroll', 'resize']) addEventListener(type, this.#scrolled, options);
+    for (const type of INPUTS) addEventListener(type, () => (this.#isFollowing = false), { ...options, capture: true });
+    return () => listening.abort();
+  };
 
-  detach(): void {
-    removeEventListener('scroll', this.#scrolled);
-    removeEventListener('resize', this.#scrolled);
-    for (const type of INPUTS) removeEventListener(type, this.#stay, { capture: true });
-    this.#resized.disconnect();
-    this.#observed.clear();
-  }
+  readonly observe = (row: HTMLElement): (() => void) => {
+    this.#resized.observe(row);
+    return () => this.#resized.unobserve(row);
+  };
 
-  /** After each rendering: measures new rows, and makes room for those that do not exist. */
+  /** After each rendering: makes room for the rows that do not exist. */
   rendered(): void {
-    const rows = new Set(this.#element?.children);
-    for (const row of this.#observed) {
-      if (rows.has(row)) continue;
-      this.#resized.unobserve(row);
-      this.#observed.delete(row);
-    }
-    for (const row of rows) {
-      if (this.#observed.has(row)) continue;
-      this.#observed.add(row);
-      this.#resized.observe(row);
-    }
     this.#makeRoom();
     // New rows are measured soon; asking for positions now would cost a layout more.
     if (this.#isOther) this.#update();
@@ -127,10 +110,6 @@ class ListView {
   get #top(): number {
     return (this.#element?.getBoundingClientRect().top ?? 0) + scrollY;
   }
-
-  readonly #stay = (): void => {
-    this.#isFollowing = false;
-  };
 
   readonly #scrolled = (): void => {
     this.#noteEnd();

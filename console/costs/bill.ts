@@ -1,7 +1,8 @@
 /** Reads sums of model calls from the server, and writes their amounts as text. */
-import type { Bill } from 'client/types.ts';
-import { counted } from '../../src/base/amounts.ts';
-import { call } from '../api.ts';
+import type { Bill, Costs } from 'client/types.ts';
+import { counted, numberOf } from '../../src/base/amounts.ts';
+import { call, contextPath } from '../api.ts';
+import { useLoaded } from '../ui.ts';
 
 export type Sum = Bill['total'];
 export type Row = Bill['rows'][number];
@@ -9,9 +10,16 @@ export type Query = Readonly<Record<string, string | number | null>>;
 
 /** Of one request. */
 export const ROWS_MAX = 10_000;
+const RELOAD_MS = 5000;
 
 export function loadBill(query: Query, signal: AbortSignal): Promise<Bill> {
   return call('/costs', { query, signal });
+}
+
+/** A page of a conversation's calls. A report makes no version, so they are also read now and then. */
+export function useCosts(id: string, query: Query, version = 0) {
+  const load = (signal: AbortSignal) => call<Costs>(`${contextPath(id)}/costs`, { query, signal });
+  return useLoaded(load, [id, JSON.stringify(query), version], RELOAD_MS);
 }
 
 /** Null if it has no calls. The prefix may match other conversations too. */
@@ -38,6 +46,22 @@ export function costText(sum: Sum): string {
   if (sum.usd !== null) return moneyText(sum.usd);
   if (hasPricedCalls(sum)) return `at least ${moneyText(sum.priced_usd)}`;
   return sum.unpriced_calls > 0 ? 'no price' : 'unmeasured';
+}
+
+/** Model, tokens and cost of an answer's calls; '' without any. */
+export function callsText(calls: Costs['calls'] = []): string {
+  const sum = (field: 'input_tokens' | 'output_tokens' | 'usd'): number =>
+    calls.reduce((total, one) => total + (one[field] ?? 0), 0);
+  const priced = calls.filter(({ usd }) => usd != null).length;
+  const money = `${priced < calls.length ? 'at least ' : ''}${moneyText(sum('usd'))}`;
+  const tokens = `${numberOf(sum('input_tokens'))} tokens in, ${numberOf(sum('output_tokens'))} out`;
+  const measured = [tokens, priced === 0 ? 'no price' : money];
+  const facts = [
+    ...new Set(calls.map(({ model }) => model)),
+    calls.length > 1 && counted(calls.length, 'call'),
+    ...(calls.every(({ unmeasured }) => unmeasured) ? [calls.length && 'unmeasured'] : measured),
+  ];
+  return facts.filter(Boolean).join(' · ');
 }
 
 export function hasPricedCalls({ calls, unpriced_calls, unmeasured_calls }: Sum): boolean {

@@ -7,7 +7,7 @@ import { scopeOf } from '../access.ts';
 import { call } from '../api.ts';
 import { metadataText } from '../conversations/context-facts.ts';
 import { go, linkTo, linkWith, METADATA, route } from '../route.ts';
-import { numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { entered, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
 import { loadBill, ROWS_MAX, type Query, type Row } from './bill.ts';
 import { sumTable } from './tables.ts';
 
@@ -18,46 +18,27 @@ const ROWS_GROWTH = 5;
 /** Conversations whose metadata fields are suggested. */
 const SAMPLE = 50;
 
-interface BreakdownProps {
-  readonly filter: Query;
-  readonly days: readonly Row[];
-}
-
-export function Breakdown(props: BreakdownProps): Html {
+export function Breakdown({ filter, days }: { filter: Query; days: readonly Row[] }): Html {
   const views = Object.keys(VIEWS) as View[];
   const view = views.find((name) => name === route.value.query.get('by')) ?? 'context';
-  const tabs = views.map((by) => {
-    return html`<a href=${linkWith({ by })} aria-current=${by === view || null}>${VIEWS[by]}</a>`;
-  });
-  return html`<nav class="cost-views" aria-label="Costs by">${tabs}</nav>
-    <div key=${view}>${tableOf(view, props)}</div>`;
-}
-
-function tableOf(view: View, { filter, days }: BreakdownProps): Html {
   const query = { ...filter, by: view };
-  switch (view) {
-    case 'context':
-      return html`<${Costliest} query=${query} name="Conversation" nameOf=${conversationLink} />`;
-    case 'model':
-      return html`<${Costliest} query=${query} name="Model" nameOf=${modelName} />`;
-    case 'day':
-      return sumTable('Day', days.toReversed(), dayLink);
-    case 'metadata':
-      return html`<${ByMetadata} filter=${filter} />`;
-  }
+  const tables: Record<View, () => Html> = {
+    context: () => html`<${Costliest} query=${query} name="Conversation" nameOf=${contextLink} />`,
+    model: () => html`<${Costliest} query=${query} name="Model" nameOf=${modelName} />`,
+    day: () => sumTable('Day', days.toReversed(), dayLink),
+    metadata: () => html`<${ByMetadata} filter=${filter} />`,
+  };
+  const tab = (by: View): Html =>
+    html`<a href=${linkWith({ by })} aria-current=${by === view || null}>${VIEWS[by]}</a>`;
+  return html`<nav class="cost-views" aria-label="Costs by">${views.map(tab)}</nav>
+    <div key=${view}>${tables[view]()}</div>`;
 }
 
-function conversationLink(id: string | null): Html {
-  return html`<a href=${linkTo(['conversations', id ?? '', 'costs'])}>${id}</a>`;
-}
-
-function modelName(model: string | null): ComponentChildren {
-  return model ?? html`<span class="quiet">Not named</span>`;
-}
-
-function dayLink(day: string | null): Html {
-  return html`<a href=${linkWith({ period: day ?? '', by: undefined })}>${day}</a>`;
-}
+const contextLink = (id: string): Html =>
+  html`<a href=${linkTo(['conversations', id, 'costs'])}>${id}</a>`;
+const modelName = (model: string | null) => model ?? html`<span class="quiet">Not named</span>`;
+const dayLink = (day: string | null): Html =>
+  html`<a href=${linkWith({ period: day ?? '', by: undefined })}>${day}</a>`;
 
 interface CostliestProps {
   readonly query: Query;
@@ -75,7 +56,7 @@ function Costliest({ query, name, nameOf }: CostliestProps): Html {
     bill.rows.length < ROWS_MAX
       ? html`<button class="link" onClick=${showMore}>Show more</button>`
       : html`<code>fastpaca costs</code> prints all.`;
-  const more = html`<p class="quiet cost-note">
+  const more = html`<p class="quiet">
     These are the costliest ${numberOf(bill.rows.length)}; the totals above cover all. ${way}
   </p>`;
   return html`${sumTable(name, bill.rows, nameOf)} ${bill.next_cursor === null ? null : more}
@@ -86,18 +67,14 @@ function ByMetadata({ filter }: { readonly filter: Query }): Html {
   const suggested = useLoaded(loadFields, []);
   const fields = suggested.data ?? [];
   const field = route.value.query.get('field') ?? fields[0] ?? '';
-  const choose = (event: Event): void => {
-    event.preventDefault();
-    const form = new FormData(event.currentTarget as HTMLFormElement);
-    go(linkWith({ field: String(form.get('field')) }));
-  };
+  const choose = (event: SubmitEvent): void => go(linkWith({ field: entered(event) }));
   const hint = html`<p class="quiet">
     Enter a field of the conversations' metadata, such as <code>user_id</code>.
   </p>`;
   const table = html`<${Costliest} key=${field} query=${{ ...filter, by: METADATA + field }}
     name="Value" nameOf=${(value: string | null) => valueLink(field, value)} />`;
-  return html`<form class="cost-filters" onSubmit=${choose}>
-      <label>Field <input key=${field} name="field" list="cost-fields" defaultValue=${field} /></label>
+  return html`<form class="controls" onSubmit=${choose}>
+      <label>Field <input key=${field} list="cost-fields" defaultValue=${field} /></label>
       <datalist id="cost-fields">${fields.map((name) => html`<option value=${name} />`)}</datalist>
       <button>Sum</button>
     </form>
@@ -110,11 +87,9 @@ async function loadFields(signal: AbortSignal): Promise<string[]> {
   if (prefix === undefined) return [];
   const query = { prefix, order: 'updated_at', limit: SAMPLE };
   const { contexts } = await call<{ contexts: ContextInfo[] }>('/contexts', { query, signal });
-  const counts = new Map<string, number>();
-  for (const [name, value] of contexts.flatMap(({ metadata }) => Object.entries(metadata))) {
-    if (typeof value !== 'object') counts.set(name, (counts.get(name) ?? 0) + 1);
-  }
-  return [...counts].toSorted(([, a], [, b]) => b - a).map(([name]) => name);
+  const fields = contexts.flatMap(({ metadata }) => Object.entries(metadata));
+  const uses = Map.groupBy(fields, ([name, value]) => typeof value !== 'object' && name);
+  return [...uses].toSorted(([, a], [, b]) => b.length - a.length).flatMap(([name]) => name || []);
 }
 
 function valueLink(field: string, value: string | null): Html {

@@ -3,11 +3,11 @@ import type { Bill } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
 import { go, linkWith, METADATA } from '../route.ts';
-import { filterChip, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
+import { filterChip, numberOf, problem, useLoaded, valueOf, Waiting, type Html } from '../ui.ts';
 import { costText, loadBill, percentOf, ROWS_MAX, unmeasuredText } from './bill.ts';
 import type { Query, Sum } from './bill.ts';
 import { Breakdown } from './breakdown.ts';
-import { DayCharts } from './chart.ts';
+import { dayCharts } from './chart.ts';
 import { offeredPeriods, periodOf } from './periods.ts';
 import { howToReport } from './tables.ts';
 
@@ -16,22 +16,18 @@ export function AllCostsPage({ query }: { readonly query: URLSearchParams }): Ht
   const period = periodOf(name, Date.now());
   const chosen = [...query].filter(([key]) => key.startsWith(METADATA) || key === 'prefix');
   const filter = { ...period, ...Object.fromEntries(chosen) };
-  const problem = html`<p class="notice bad" role="alert">
-    The period "${name}" is not valid. Use a month such as 2026-01 or a day such as 2026-01-31.
-  </p>`;
+  const invalid = `The period "${name}" is not valid. Use a month such as 2026-01 or a day such as 2026-01-31.`;
   // The key discards the sums of other filters.
   const sums = html`<${Sums} key=${JSON.stringify(filter)} filter=${filter} />`;
   return html`<h1>Costs</h1>
-    ${filters(name, chosen)} ${period === null ? problem : sums}`;
+    ${filters(name, chosen)} ${period === null ? problem(invalid) : sums}`;
 }
 
 function filters(period: string, chosen: readonly (readonly [string, string])[]): Html {
   const periods = offeredPeriods(Date.now());
   if (!periods.has(period)) periods.set(period, period);
-  const choose = (event: Event): void => {
-    go(linkWith({ period: (event.target as HTMLSelectElement).value }));
-  };
-  return html`<p class="cost-filters">
+  const choose = (event: Event): void => go(linkWith({ period: valueOf(event) }));
+  return html`<p class="controls">
     <label>Period <select value=${period} onChange=${choose}>
       ${[...periods].map(([value, title]) => html`<option value=${value}>${title}</option>`)}
     </select></label>
@@ -55,8 +51,9 @@ function Sums({ filter }: { readonly filter: Query }): Html {
   }
   const overview =
     bill &&
-    html`${totals(bill.total)} ${unpriced(bill)} ${unmeasured(bill.total)}
-      <${DayCharts} rows=${bill.rows} from=${filter['since'] ?? ''} />`;
+    html`${totals(bill.total)} ${unpriced(bill)}
+      ${bill.total.unmeasured_calls > 0 && html`<p class="notice warn" role="status">${unmeasuredText(bill.total)}</p>`}
+      ${dayCharts(bill.rows, String(filter['since'] ?? ''))}`;
   // The table is mounted from the start, so that both requests run together.
   return html`<div>${overview ?? html`<${Waiting} ...${days} />`}</div>
     <div hidden=${bill === null}><${Breakdown} filter=${filter} days=${bill?.rows ?? []} /></div>`;
@@ -75,11 +72,6 @@ function totals(sum: Sum): Html {
     return html`<div><dt>${name}</dt><dd><strong>${value}</strong> ${note}</dd></div>`;
   });
   return html`<dl class="cost-totals">${tiles}</dl>`;
-}
-
-function unmeasured(total: Sum): Html | null {
-  if (total.unmeasured_calls === 0) return null;
-  return html`<p class="notice warn" role="status">${unmeasuredText(total)}</p>`;
 }
 
 function unpriced({ total, unpriced_models: models }: Bill): Html | null {

@@ -1,10 +1,11 @@
 /** Tables of sums and of tools, for all conversations and for one. */
+import type { WindowMessage } from 'client/types.ts';
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { linkTo } from '../route.ts';
 import { numberColumn, numberOf, table, type Column, type Html } from '../ui.ts';
 import { costText, percentOf, type Row as SumRow } from './bill.ts';
-import type { ToolSum, ToolUse } from './tools.ts';
+import { tokensOf, usesByMessage, type Use } from './tools.ts';
 
 /** Names above a bar. `share`: its length, from 0 to 1. */
 function barColumn<Row>(
@@ -45,29 +46,33 @@ export function sumTable(
   return table(columns, sums, { 'aria-label': `By ${name.toLowerCase()}` });
 }
 
-export function toolTable({ tools, tokens }: ToolUse): Html {
-  const name = (tool: ToolSum): Html => html`<code>${tool.name}</code>`;
-  const share = (tool: ToolSum): Html => html`<strong>${percentOf(tool.tokens, tokens)}</strong>`;
-  const columns: Column<ToolSum>[] = [
-    barColumn('Tool', name, (tool) => tool.tokens / Math.max(1, tokens)),
+/** Null if the window has no tools. `messages`: with the provider's tokens. */
+export function toolTable(context: string, messages: readonly WindowMessage[]): Html | null {
+  const tokens = messages.reduce((sum, message) => sum + message.token_count, 0);
+  const byName = Map.groupBy(usesByMessage(messages).flat(), ({ name }) => name);
+  const tools = [...byName.values()].toSorted((a, b) => tokensOf(b) - tokensOf(a));
+  if (tools.length === 0) return null;
+  const name = (uses: Use[]): Html => html`<code>${uses[0]?.name}</code>`;
+  const share = (uses: Use[]): Html => html`<strong>${percentOf(tokensOf(uses), tokens)}</strong>`;
+  const results = (uses: Use[]): Use[] => uses.filter(({ isResult }) => isResult);
+  const largest = (uses: Use[]): ComponentChildren => {
+    const [one] = results(uses).toSorted((a, b) => b.tokens - a.tokens);
+    const link = linkTo(['conversations', context], { seq: one?.seq });
+    return one === undefined ? '–' : html`<a href=${link}>${numberOf(one.tokens)} tokens</a>`;
+  };
+  const columns: Column<Use[]>[] = [
+    barColumn('Tool', name, (uses) => tokensOf(uses) / Math.max(1, tokens)),
     { title: 'Share', kind: 'number', cell: share },
-    numberColumn('Tokens with calls', (tool) => tool.tokens),
-    numberColumn('Results', (tool) => tool.results),
-    { title: 'Largest result', kind: 'number', cell: largestResult },
+    numberColumn('Tokens with calls', tokensOf),
+    numberColumn('Results', (uses) => results(uses).length),
+    { title: 'Largest result', kind: 'number', cell: largest },
   ];
   return html`${table(columns, tools, { 'aria-label': 'By tool' })}
-    <p class="quiet cost-note">
+    <p class="quiet">
       Calls and results among ${numberOf(tokens)} tokens of messages, as estimated for the provider. Tool
       definitions are not included. The policy's <code>mask</code> and${' '}
       <code>max_result_tokens</code> shrink results.
     </p>`;
-}
-
-function largestResult({ largest }: ToolSum): ComponentChildren {
-  if (largest === null) return '–';
-  const { context, seq, tokens } = largest;
-  const link = linkTo(['conversations', context], { seq });
-  return html`<a href=${link}>${numberOf(tokens)} tokens</a>`;
 }
 
 export function howToReport(): Html {

@@ -7,68 +7,41 @@ import { blocksOf, type Block } from '../conversations/message-parts.ts';
 /** Name of results whose call is not in the window, and that name no tool themselves. */
 const UNNAMED = 'unknown tool';
 
-export interface ToolSum {
+/** A call, a result, or a part with both. */
+export interface Use {
   readonly name: string;
-  readonly results: number;
-  /** Of calls and results. */
-  readonly tokens: number;
-  readonly largest: LargestResult | null;
-}
-
-interface LargestResult {
-  readonly context: string;
   /** Absent in the replacement of a compaction. */
   readonly seq: number | undefined;
   readonly tokens: number;
+  readonly isResult: boolean;
 }
 
-export interface ToolUse {
-  /** Of all messages, with or without tools. */
-  readonly tokens: number;
-  /** The largest first. */
-  readonly tools: readonly ToolSum[];
-}
-
-/** `calibration`: the provider's tokens for one counted token. */
-export function toolUseOf(
-  context: string,
-  counted: readonly WindowMessage[],
-  calibration: number,
-): ToolUse {
-  const messages = counted.map((one) => ({
-    ...one,
-    token_count: Math.round(one.token_count * calibration),
-  }));
-  const tokens = messages.reduce((sum, message) => sum + message.token_count, 0);
-  return { tokens, tools: sumByName(toolsByMessage(context, messages).flat()) };
+export function tokensOf(uses: readonly Use[]): number {
+  return uses.reduce((sum, { tokens }) => sum + tokens, 0);
 }
 
 /** For each message, the tools whose results it has. */
 export function resultNames(messages: readonly WindowMessage[]): string[][] {
-  return toolsByMessage('', messages).map((tools) => [
-    ...new Set(tools.filter(({ results }) => results > 0).map(({ name }) => name)),
+  return usesByMessage(messages).map((uses) => [
+    ...new Set(uses.filter(({ isResult }) => isResult).map(({ name }) => name)),
   ]);
 }
 
-/** For each message, one entry for each of its calls and results. */
-function toolsByMessage(context: string, messages: readonly WindowMessage[]): ToolSum[][] {
+export function usesByMessage(messages: readonly WindowMessage[]): Use[][] {
   const names = new CallPairs<string>();
   return messages.map((message) => {
-    const found: ToolSum[] = [];
     names.beginMessage(message.role);
-    for (const { part, block, tokens } of weighedBlocks(message)) {
-      const result = { results: 1, tokens, largest: { context, seq: message.seq, tokens } };
+    return weighedBlocks(message).flatMap(({ part, block, tokens }) => {
+      const use = { seq: message.seq, tokens, isResult: true };
       if (block.type === 'result') {
         const name = names.addResult(block.id) ?? (toolNameOf('', { ...part }) || UNNAMED);
-        found.push({ ...result, name });
-      } else if (block.type === 'call') {
-        const name = block.name || UNNAMED;
-        if (block.id !== '' && block.output === null) names.addCall(block.id, name, name);
-        const call = block.output === null ? { results: 0, tokens, largest: null } : result;
-        found.push({ ...call, name });
+        return { ...use, name };
       }
-    }
-    return found;
+      if (block.type !== 'call') return [];
+      const name = block.name || UNNAMED;
+      if (block.id !== '' && block.output === null) names.addCall(block.id, name, name);
+      return { ...use, name, isResult: block.output !== null };
+    });
   });
 }
 
@@ -85,19 +58,4 @@ function weighedBlocks(message: WindowMessage): { part: object; block: Block; to
   return blocks.map(({ part, block, length }) => {
     return { part, block, tokens: Math.round((message.token_count * length) / whole) };
   });
-}
-
-function sumByName(tools: readonly ToolSum[]): ToolSum[] {
-  const sums = new Map<string, ToolSum>();
-  for (const tool of tools) {
-    const sum = sums.get(tool.name) ?? { ...tool, results: 0, tokens: 0 };
-    const isLarger = (tool.largest?.tokens ?? -1) > (sum.largest?.tokens ?? -1);
-    sums.set(tool.name, {
-      name: tool.name,
-      results: sum.results + tool.results,
-      tokens: sum.tokens + tool.tokens,
-      largest: isLarger ? tool.largest : sum.largest,
-    });
-  }
-  return [...sums.values()].sort((a, b) => b.tokens - a.tokens);
 }

@@ -1,11 +1,11 @@
 /** One call of the API: its parameters, body and answers, as curl with the values that were entered, and sent if it only reads. */
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
-import { explain, get } from '../api.ts';
+import { get } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
-import { boundsOf, exampleOf, typeOf, type ApiCall, type OpenApi, type Parameter } from './openapi.ts';
+import { describe, exampleOf, type ApiCall, type OpenApi, type Parameter } from './openapi.ts';
 import { Prose, SchemaView } from './schema-view.ts';
-import { numberOf, type Html } from '../ui.ts';
+import { numberOf, problem, useAction, valueOf, type Html } from '../ui.ts';
 
 /** Characters of an answer that are shown. */
 const SHOWN = 100_000;
@@ -29,7 +29,7 @@ export function CallView({ api, call }: { readonly api: OpenApi; readonly call: 
     ${parameters.length === 0 ? null : html`<h2>Parameters</h2>
       <ul class="fields">${PLACES.flatMap((place) => parameters.filter((one) => one.in === place)).map((one) => html`<${ParameterView} key=${one.name} api=${api} parameter=${one} value=${values[one.name] ?? ''} onInput=${(value: string) => setValues({ ...values, [one.name]: value })} />`)}</ul>`}
     ${schema === undefined ? null : html`<h2>Body</h2>
-      <textarea aria-label="Body" spellcheck=${false} rows=${Math.min(16, (body ?? '').split('\n').length)} value=${body} onInput=${(event: InputEvent) => setBody((event.target as HTMLTextAreaElement).value)}></textarea>
+      <textarea aria-label="Body" spellcheck=${false} rows=${Math.min(16, (body ?? '').split('\n').length)} value=${body} onInput=${(event: InputEvent) => setBody(valueOf(event))}></textarea>
       <${SchemaView} api=${api} schema=${schema} />`}
     <h2>Try it</h2>
     <${TryIt} method=${method} url=${url} body=${body} />
@@ -39,7 +39,7 @@ export function CallView({ api, call }: { readonly api: OpenApi; readonly call: 
       ${Object.entries(content).map(([type, { schema: answer }]) => html`${type === JSON_TYPE ? null : html`<p class="quiet">${type}</p>`}${answer === undefined ? null : html`<${SchemaView} api=${api} schema=${answer} />`}`)}
     </section>`)}
     ${errors.length === 0 ? null : html`<h2>Errors</h2>
-      <dl class="errors">${errors.map(([status, { description: codes }]) => html`<dt key=${status}>${status}</dt><dd><${Prose} text=${codes} /></dd>`)}</dl>`}
+      <dl class="pairs">${errors.map(([status, { description: codes }]) => html`<dt key=${status}>${status}</dt><dd><${Prose} text=${codes} /></dd>`)}</dl>`}
   </article>`;
 }
 
@@ -52,11 +52,10 @@ interface ParameterViewProps {
 
 function ParameterView({ api, parameter: { in: place, name, description = '', required, schema }, value, onInput }: ParameterViewProps): Html {
   const options = (schema.enum ?? (schema.type === 'boolean' ? [true, false] : undefined))?.filter((one) => one !== schema.default);
-  const bounds = boundsOf(schema);
-  const input = (event: Event): void => onInput((event.target as HTMLInputElement).value);
+  const input = (event: Event): void => onInput(valueOf(event));
   const hint = isWithKey(name) ? 'user_id=u-17' : schema.default === undefined ? '' : String(schema.default);
   return html`<li class="parameter">
-    <div><code>${name}</code> <span class="quiet">${isWithKey(name) ? 'string' : typeOf(api, schema)}${bounds === '' ? '' : `, ${bounds}`}${place === 'header' ? ', header' : ''}${required === true ? '' : ', optional'}</span><${Prose} text=${description} /></div>
+    <div><code>${name}</code> <span class="quiet">${isWithKey(name) ? 'string' : describe(api, schema)}${place === 'header' ? ', header' : ''}${required === true ? '' : ', optional'}</span><${Prose} text=${description} /></div>
     ${place === 'header' ? null : options === undefined
       ? html`<input aria-label=${name} autocomplete="off" placeholder=${hint} value=${value} onInput=${input} />`
       : html`<select aria-label=${name} value=${value} onChange=${input}><option value="">${hint}</option>${options.map((one) => html`<option key=${one}>${String(one)}</option>`)}</select>`}
@@ -78,23 +77,12 @@ function urlOf({ path, parameters = [] }: ApiCall, values: Values): string {
   return `${new URL('..', document.baseURI).href}${filled.slice(1)}${query.length === 0 ? '' : `?${new URLSearchParams(query)}`}`;
 }
 
-interface TryItProps {
-  readonly method: string;
-  readonly url: string;
-  readonly body: string | undefined;
-}
-
-interface Answer {
-  readonly status: number;
-  readonly ms: number;
-  readonly text: string;
-}
-
-function TryIt({ method, url, body }: TryItProps): Html {
-  const [answer, setAnswer] = useState<Answer | string | null>(null);
+function TryIt({ method, url, body }: { readonly method: string; readonly url: string; readonly body: string | undefined }): Html {
+  const [answer, setAnswer] = useState<Html | null>(null);
+  const { run, error } = useAction();
   const curl = curlOf(url, { method, body });
   const missing = /\{(\w+)\}/.exec(url)?.[1];
-  const send = (): Promise<void> => sent(url).then(setAnswer, (error: unknown) => setAnswer(explain(error)));
+  const send = (): Promise<void> => run(() => answerTo(url).then(setAnswer));
   return html`
     <pre tabindex="0">${curl}</pre>
     <p class="actions">
@@ -102,17 +90,16 @@ function TryIt({ method, url, body }: TryItProps): Html {
       ${method === 'GET' ? html`<button class="primary" disabled=${missing !== undefined} onClick=${send}>Send</button>` : null}
       ${method === 'GET' && missing !== undefined ? html`<span class="quiet">Enter <code>${missing}</code> to send it from here.</span>` : null}
     </p>
-    ${typeof answer === 'string' ? html`<p class="notice bad" role="alert">${answer}</p>` : null}
-    ${answer === null || typeof answer === 'string' ? null : html`<section class="answer" aria-label="Answer">
-      <p role="status"><strong class=${answer.status < 400 ? 'good' : 'bad'}>${answer.status}</strong> <span class="quiet">${numberOf(answer.ms)} ms, ${numberOf(answer.text.length)} characters</span></p>
-      <pre tabindex="0">${answer.text.slice(0, SHOWN)}${answer.text.length > SHOWN ? ' …' : ''}</pre>
-    </section>`}`;
+    ${problem(error) ?? answer}`;
 }
 
-async function sent(url: string): Promise<Answer> {
+async function answerTo(url: string): Promise<Html> {
   const start = performance.now();
   const response = await get(url);
-  const text = await response.text();
-  const isJson = response.headers.get('content-type')?.startsWith(JSON_TYPE) === true;
-  return { status: response.status, ms: Math.round(performance.now() - start), text: isJson ? JSON.stringify(JSON.parse(text), null, 2) : text };
+  const body = await response.text();
+  const text = response.headers.get('content-type')?.startsWith(JSON_TYPE) ? JSON.stringify(JSON.parse(body), null, 2) : body;
+  return html`<section class="answer" aria-label="Answer">
+    <p role="status"><strong class=${response.ok ? 'good' : 'bad'}>${response.status}</strong> <span class="quiet">${numberOf(Math.round(performance.now() - start))} ms, ${numberOf(text.length)} characters</span></p>
+    <pre tabindex="0">${text.slice(0, SHOWN)}${text.length > SHOWN ? ' …' : ''}</pre>
+  </section>`;
 }

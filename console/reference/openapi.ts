@@ -1,4 +1,5 @@
 /** The node's OpenAPI document: its types, its calls in groups, and examples of bodies. */
+import { numberOf } from '../../src/base/amounts.ts';
 import type { CallNeeds } from '../../src/base/rights.ts';
 
 export interface Schema {
@@ -17,7 +18,6 @@ export interface Schema {
   readonly const?: unknown;
   readonly default?: unknown;
   readonly examples?: readonly unknown[];
-  readonly format?: string;
   readonly minimum?: number;
   readonly maximum?: number;
   readonly maxLength?: number;
@@ -59,16 +59,17 @@ export interface ApiCall extends Operation {
 /** The first pattern that fits a path names its group. */
 const GROUPS: readonly (readonly [string, RegExp])[] = [
   ['Costs', /\/(costs|usage)$/],
-  ['Windows', /\{id\}\/(context|compact|compactions)\b/],
+  ['Windows', /\{id\}\/(context|compact|compactions|summary)\b/],
   ['Access', /^\/v1\/(access|tokens|tenants)/],
   ['Drafts', /\/drafts/],
-  ['Messages', /^\/v1\/contexts\/\{id\}\/(messages|tail|rewind|attachments)|search|recall/],
+  ['Messages', /^\/v1\/contexts\/\{id\}\/(messages|tail|rewind|attachments|find)|search|recall|mcp/],
+  ['Gateway', /\/(chat|responses|models|embeddings)\b/],
   ['Contexts', /^\/v1\/contexts/],
   ['OpenAI conversations', /^\/v1\/conversations/],
   ['Cluster', /^\/v1\/cluster/],
   ['Node', /^\//],
 ];
-const ORDER = ['Contexts', 'Messages', 'Windows', 'Drafts', 'Costs', 'OpenAI conversations', 'Access', 'Cluster', 'Node'];
+const ORDER = ['Contexts', 'Messages', 'Windows', 'Drafts', 'Costs', 'Gateway', 'OpenAI conversations', 'Access', 'Cluster', 'Node'];
 
 export function groupsOf({ paths }: OpenApi): (readonly [name: string, calls: readonly ApiCall[]])[] {
   const calls = Object.entries(paths).flatMap(([path, methods]) => Object.entries(methods).map(([method, operation]): ApiCall => ({ ...operation, method: method.toUpperCase(), path })));
@@ -105,12 +106,15 @@ export function typeOf(api: OpenApi, given: Schema): string {
   return types.map((type) => (type === 'array' ? `array of ${schema.items === undefined ? 'any' : typeOf(api, schema.items)}` : type)).join(' | ');
 }
 
-/** The bounds of a value; '' without any. */
-export function boundsOf({ minimum, maximum, maxLength, maxItems }: Schema): string {
-  const number = (value: number): string => value.toLocaleString('en');
-  if (minimum !== undefined && maximum !== undefined) return `${number(minimum)} to ${number(maximum)}`;
-  if (maximum !== undefined) return `at most ${number(maximum)}`;
-  if (minimum !== undefined && minimum > 0) return `at least ${number(minimum)}`;
-  if (maxLength !== undefined) return `at most ${number(maxLength)} characters`;
-  return maxItems === undefined ? '' : `at most ${number(maxItems)}`;
+/** The type with its bounds. */
+export function describe(api: OpenApi, schema: Schema): string {
+  return [typeOf(api, schema), boundsOf(resolve(api, schema))].filter(Boolean).join(', ');
+}
+
+function boundsOf({ minimum, maximum, maxLength, maxItems }: Schema): string {
+  if (minimum !== undefined && maximum !== undefined) return `${numberOf(minimum)} to ${numberOf(maximum)}`;
+  if (maximum !== undefined) return `at most ${numberOf(maximum)}`;
+  if (minimum !== undefined && minimum > 0) return `at least ${numberOf(minimum)}`;
+  if (maxLength !== undefined) return `at most ${numberOf(maxLength)} characters`;
+  return maxItems === undefined ? '' : `at most ${numberOf(maxItems)}`;
 }

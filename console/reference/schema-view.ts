@@ -1,6 +1,6 @@
 /** Fields of a JSON schema, with their types. Deeper fields are folded. */
 import { html } from 'htm/preact';
-import { boundsOf, resolve, typeOf, type OpenApi, type Schema } from './openapi.ts';
+import { describe, resolve, typeOf, type OpenApi, type Schema } from './openapi.ts';
 import type { Html } from '../ui.ts';
 
 export interface SchemaViewProps {
@@ -24,12 +24,10 @@ export function SchemaView({ api, schema }: SchemaViewProps): Html | null {
 }
 
 function Field({ api, name, schema, isRequired }: SchemaViewProps & { readonly name: string; readonly isRequired: boolean }): Html {
-  const { description = '', ...rest } = resolve(api, schema);
-  const bounds = boundsOf(rest);
-  const head = html`<code>${name}</code> <span class="quiet">${typeOf(api, schema)}${bounds === '' ? '' : `, ${bounds}`}${isRequired ? '' : ', optional'}</span>`;
+  const head = html`<code>${name}</code> <span class="quiet">${describe(api, schema)}${isRequired ? '' : ', optional'}</span>`;
   return html`<li>
     ${objectsOf(api, schema).length === 0 ? head : html`<details><summary>${head}</summary><${SchemaView} api=${api} schema=${schema} /></details>`}
-    <${Prose} text=${description} />
+    <${Prose} text=${resolve(api, schema).description ?? ''} />
   </li>`;
 }
 

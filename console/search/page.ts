@@ -10,8 +10,8 @@ import { access, covers } from '../access.ts';
 import { client } from '../api.ts';
 import { MetadataField } from '../conversations/list-page.ts';
 import { marked } from '../marked.ts';
-import { go, linkTo, linkWith, METADATA } from '../route.ts';
-import { filterChip, useAction, useLoaded, Waiting, type Html } from '../ui.ts';
+import { linkTo, METADATA } from '../route.ts';
+import { filterChip, More, useLoaded, Waiting, type Html } from '../ui.ts';
 import { SCOPE } from './box.ts';
 import { rangeOf, TimeRange, type Filters } from './time-range.ts';
 
@@ -48,14 +48,10 @@ export function SearchPage({ query }: { readonly query: URLSearchParams }): Html
       <h2>${title}</h2>
       <${Results} find=${find} search=${search} />
     </section>`;
-  const addField = (key: string, value: string): void => go(linkWith({ [METADATA + key]: value }));
   return html`<div class="search-page">
     <h1>${q === '' ? 'Search' : html`Search for “<bdi>${q}</bdi>”`}</h1>
     <${TimeRange} filters=${filters} />
-    <div class="search-scope">
-      <${MetadataField} onAdd=${addField} />
-      ${chips.length === 0 ? null : html`<p class="chosen">${chips.map(filterChip)}</p>`}
-    </div>
+    <div class="controls"><${MetadataField} />${chips.map(filterChip)}</div>
     <p class="quiet">${isRanked ? 'Ask a question in the search box. Put an exact phrase into "quotes".' : 'All words and "phrases" must occur. With a filter and no quotes, you can ask a question.'}</p>
     ${q !== '' && covers(q) ? html`<${ExactId} key=${q} id=${q} />` : null}
     ${hasConversations ? section(q === '' ? 'Conversations' : 'Ids and metadata', findConversations) : null}
@@ -74,39 +70,25 @@ function ExactId({ id }: { readonly id: string }): Html | null {
   </p>`;
 }
 
-function Results({
-  find,
-  search,
-}: {
-  readonly find: typeof findMessages;
-  readonly search: Search;
-}): Html {
+function Results({ find, search }: { find: typeof findMessages; search: Search }): Html {
   const first = useLoaded((signal) => find({ ...search, signal }), []);
   const [more, setMore] = useState<Found | null>(null);
-  const { run, isBusy, error } = useAction();
   const found = more ?? first.data;
   if (found === null) return html`<${Waiting} ...${first} />`;
-  const next = (): Promise<void> => run(async () => found.more?.().then(setMore));
+  const next = async () => found.more?.().then(setMore);
   const label = found.source === 'recent' ? 'Search further back' : 'Show more';
   return html`
     <p class=${found.searched.complete ? 'quiet' : 'notice'} role="status">
       ${found.results.length === 0 ? 'No match. ' : ''}${reachOf(found, search.since)}
     </p>
     <ol class="found">
-      ${found.results.map((result) => html`<${Row} result=${result} q=${search.q} source=${found.source} />`)}
+      ${found.results.map((result) => rowOf(result, search.q, found.source))}
     </ol>
-    ${error === null ? null : html`<p class="notice bad" role="alert">${error}</p>`}
-    ${found.more === null ? null : html`<p class="actions"><button disabled=${isBusy} onClick=${next}>${label}</button></p>`}
+    ${found.more === null ? null : html`<${More} load=${next}>${label}<//>`}
   `;
 }
 
-interface RowProps {
-  readonly result: Result;
-  readonly q: string;
-  readonly source: Found['source'];
-}
-
-function Row({ result, q, source }: RowProps): Html {
+function rowOf(result: Result, q: string, source: Found['source']): Html {
   const { context, fields, messages, updated_at: changed } = result;
   const phrases = phrasesIn(q);
   const why = (snippet: string, matches: readonly string[]): string =>

@@ -2,7 +2,7 @@
 import { html } from 'htm/preact';
 import { parseTime } from '../../src/base/time.ts';
 import { go, linkTo } from '../route.ts';
-import type { Html } from '../ui.ts';
+import { valueOf, type Html } from '../ui.ts';
 
 export type Filters = Readonly<Record<string, string>>;
 
@@ -39,8 +39,8 @@ export function TimeRange({ filters }: { readonly filters: Filters }): Html {
   const choice = (title: string, changes: Filters): Html =>
     html`<a href=${linkOf(changes)} aria-current=${changes['when'] === chosen}>${title}</a>`;
   const field = (label: string, name: 'since' | 'until'): Html => {
-    const change = ({ target }: Event): void => {
-      const time = new Date((target as HTMLInputElement).value).toJSON() ?? '';
+    const change = (event: Event): void => {
+      const time = new Date(valueOf(event)).toJSON() ?? '';
       // While a year is typed, it passes through 2, 20 and 202.
       if (Date.parse(time) < 0) return;
       go(linkOf({ ...custom, [name]: time }), true);
@@ -50,7 +50,7 @@ export function TimeRange({ filters }: { readonly filters: Filters }): Html {
       ${label} <input type="datetime-local" defaultValue=${value} onChange=${change} />
     </label>`;
   };
-  return html`<div class="search-range" role="group" aria-label="Time range">
+  return html`<div class="controls search-range" role="group" aria-label="Time range">
     ${PRESETS.map(({ when, title }) => choice(title, { when }))} ${choice('From … to …', custom)}
     ${chosen === 'custom' ? [field('From', 'since'), field('Before', 'until')] : null}
   </div>`;

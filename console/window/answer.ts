@@ -3,7 +3,6 @@ import type { ContextInfo, Message, Window } from 'client/types.ts';
 import { isImported } from 'diagnostics/imported.ts';
 import { html } from 'htm/preact';
 import { speakerNamed } from '../../src/base/roles.ts';
-import { keepSpelling as reviver } from '../../src/base/parts/message-texts.ts';
 import { textWith } from '../../src/base/phrases.ts';
 import { call, contextPath } from '../api.ts';
 import { previewOf } from '../conversations/previews.ts';
@@ -13,14 +12,14 @@ import { useLoaded, type Html } from '../ui.ts';
 const QUOTE_MAX = 120;
 
 interface AnswerProps {
-  readonly id: string;
+  readonly info: ContextInfo;
   readonly window: Window;
   /** '': none. */
   readonly phrase: string;
 }
 
-export function AnswerLine(props: AnswerProps & { readonly info: ContextInfo }): Html | null {
-  const { id, info, window, phrase } = props;
+export function AnswerLine({ info, window, phrase }: AnswerProps): Html | null {
+  const { id } = info;
   const { version } = window;
   const query = { after_version: version, limit: 1, include: 'all', attachments: 'links' };
   const { data } = useLoaded(
@@ -30,17 +29,9 @@ export function AnswerLine(props: AnswerProps & { readonly info: ContextInfo }):
   const [next] = data?.messages ?? [];
   const isAnswer = next?.version === version + 1 && speakerNamed(next.role) === 'assistant';
   if (!isAnswer && phrase === '') return null;
-  const found = html`<${Found} key=${`${id} ${version}`} id=${id} window=${window} phrase=${phrase} />`;
+  const has = phrase !== '' && window.messages.some(({ parts }) => textWith(parts, phrase));
+  const found = html`<strong>“<bdi>${phrase}</bdi>” is ${has ? '' : 'not '}in this window.</strong>`;
   return html`<p class="notice written">${isAnswer ? quoted(info, next) : null} ${phrase === '' ? null : found}</p>`;
-}
-
-/** Reads the window again: that of the page has rounded numbers. */
-function Found({ id, window, phrase }: AnswerProps): Html {
-  const query = { at_version: window.version, attachments: 'links' };
-  const path = `${contextPath(id)}/context`;
-  const { data } = useLoaded((signal) => call<Window>(path, { query, signal, reviver }), []);
-  const has = (data ?? window).messages.some(({ parts }) => textWith(parts, phrase) !== undefined);
-  return html`<strong>“<bdi>${phrase}</bdi>” is ${has ? '' : 'not '}in this window.</strong>`;
 }
 
 function quoted(info: ContextInfo, { seq, parts }: Message): Html {

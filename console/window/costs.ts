@@ -2,13 +2,12 @@
 import type { Costs } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
-import { call, contextPath } from '../api.ts';
-import { costText, hasPricedCalls, loadSumOf, unmeasuredText } from '../costs/bill.ts';
-import { loadTools } from '../costs/load.ts';
+import { costText, hasPricedCalls, loadSumOf, unmeasuredText, useCosts } from '../costs/bill.ts';
 import { howToReport, toolTable } from '../costs/tables.ts';
 import { linkTo } from '../route.ts';
-import { numberOf, table, Time, useLoaded, Waiting } from '../ui.ts';
+import { numberColumn, numberOf, table, Time, useLoaded, Waiting } from '../ui.ts';
 import type { Column, Html, PageProps } from '../ui.ts';
+import { loadCalibrated } from './data.ts';
 
 type Cause = keyof Costs['by_cause'];
 
@@ -28,15 +27,9 @@ const COLUMNS = [
   ['extra_tokens', 'Lost from the cache'],
 ] as const;
 type Count = (typeof COLUMNS)[number][0];
-const RELOAD_MS = 5000;
 
 function causeText(cause: Cause | null): string {
   return cause === null ? 'Only new messages' : CAUSES[cause];
-}
-
-function useCosts(id: string, query: Readonly<Record<string, string | number | null>>) {
-  const load = (signal: AbortSignal) => call<Costs>(`${contextPath(id)}/costs`, { query, signal });
-  return useLoaded(load, [id, ...Object.values(query)], RELOAD_MS);
 }
 
 export function CostsPage({ id, query }: PageProps): Html {
@@ -59,13 +52,7 @@ export function CostsPage({ id, query }: PageProps): Html {
 }
 
 /** Absent until a call is reported. Errors are for the page of the costs to show. */
-export function CostsLine({
-  id,
-  version,
-}: {
-  readonly id: string;
-  readonly version: number;
-}): Html | null {
+export function CostsLine({ id, version }: { id: string; version: number }): Html | null {
   const { data } = useCosts(id, { from_version: version, limit: 1 });
   if (data === null || data.total.calls === 0) return null;
   const one = data.calls.find((each) => each.version === version && !each.unmeasured);
@@ -74,7 +61,7 @@ export function CostsLine({
     `For this version the provider reported ${numberOf(one.missed_tokens)} of ` +
       `${numberOf(one.input_tokens)} tokens as not cached: ${causeText(one.cause).toLowerCase()}.`;
   const link = html`<a href=${linkTo(['conversations', id, 'costs'])}>Costs of all calls</a>`;
-  return html`<p class="cost-line">${link}: ${summary(data)} ${reported}</p>`;
+  return html`<p class="ways">${link}: ${summary(data)} ${reported}</p>`;
 }
 
 function summary({ total, by_cause: { cut, compact, edit } }: Costs): string {
@@ -97,7 +84,7 @@ function tables(id: string, costs: Costs): Html {
     .map((cause) => ({ name: CAUSES[cause], ...costs.by_cause[cause] }));
   const sumColumns: Column<(typeof sums)[number]>[] = [
     { title: 'Cause', cell: ({ name }) => name },
-    { title: 'Calls', cell: ({ calls }) => numberOf(calls) },
+    numberColumn('Calls', ({ calls }) => calls),
   ];
   const link = (version: number): string => linkTo(['conversations', id, 'window'], { version });
   const callColumns: Column<Costs['calls'][number]>[] = [
@@ -137,21 +124,13 @@ function Money({ id, calls }: { readonly id: string; readonly calls: number }): 
   </p>`;
 }
 
-function Tools({
-  id,
-  calls,
-}: {
-  readonly id: string;
-  readonly calls: Costs['calls'];
-}): Html | null {
-  const loaded = useLoaded(
-    async (signal) => ({ use: await loadTools(id, calls, signal) }),
-    [calls[0]?.version],
-  );
-  if (loaded.data === null) return html`<${Waiting} ...${loaded} />`;
-  const { use } = loaded.data;
+function Tools({ id, calls }: { id: string; calls: Costs['calls'] }): Html {
+  // The newest window may just have been cut.
+  const at = calls.toSorted((a, b) => a.input_tokens - b.input_tokens).at(-1)?.version;
+  const loaded = useLoaded((signal) => loadCalibrated(id, at, signal), [calls[0]?.version]);
+  const tools = toolTable(id, loaded.data ?? []);
   const title = `Tools in the window${calls.length === 0 ? '' : ' of the largest call below'}`;
-  return use?.tools.length ? html`<h2>${title}</h2>${toolTable(use)}` : null;
+  return html`<${Waiting} ...${loaded} />${tools && html`<h2>${title}</h2>${tools}`}`;
 }
 
 /** The columns of tokens follow the given ones. */

@@ -1,6 +1,7 @@
 /** Calls of the window page: the window at a version, the window before, and the reasons. */
 import { FastpacaError } from 'client/errors.ts';
-import type { GeminiWindow, Message, Provider, ProviderWindow, ResponsesWindow, Window } from 'client/types.ts';
+import type { GeminiWindow, Message, Provider, ProviderWindow, ResponsesWindow, Window, WindowMessage } from 'client/types.ts';
+import { keepSpelling as reviver } from '../../src/base/parts/message-texts.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { call, client, contextPath } from '../api.ts';
 import { calibrated, type Explanation, type Range, type Unsent } from './rows.ts';
@@ -27,7 +28,7 @@ export interface ViewQuery {
 }
 
 export async function loadView(id: string, { version, provider, since: chosen }: ViewQuery, signal: AbortSignal): Promise<View> {
-  const windowOf = async (at: number, format?: Format): Promise<Window> => withMessages(await call(`${contextPath(id)}/context`, { query: { at_version: at, for: format, attachments: 'links' }, signal }));
+  const windowOf = async (at: number, format?: Format): Promise<Window> => withMessages(await call(`${contextPath(id)}/context`, { query: { at_version: at, for: format, attachments: 'links' }, signal, reviver }));
   const [window, request, explanation] = await Promise.all([
     windowOf(version),
     provider === undefined ? null : windowOf(version, provider),
@@ -38,6 +39,13 @@ export async function loadView(id: string, { version, provider, since: chosen }:
   const since = chosen ?? (answer?.version === undefined ? null : answer.version - 1);
   const before = since === null ? null : await windowOf(since, provider).catch(orNone);
   return { version, window, sent: request ?? window, since, before, explanation };
+}
+
+/** The messages of a window, with the provider's tokens; none if its version is not available. */
+export async function loadCalibrated(id: string, version: number | undefined, signal: AbortSignal): Promise<WindowMessage[]> {
+  const read = <T,>(query: object): Promise<T | null> => call<T>(`${contextPath(id)}/context`, { query: { at_version: version, ...query }, signal }).catch(orNone);
+  const [window, explanation] = await Promise.all([read<Window>({ attachments: 'links' }), read<Explanation>({ explain: true, fold: true })]);
+  return window?.messages.map((one) => ({ ...one, token_count: Math.round(one.token_count * (explanation?.arithmetic.calibration ?? 1)) })) ?? [];
 }
 
 /** Gives a request of the Responses API or Gemini the member names of the other formats. */

@@ -3,7 +3,7 @@ import { html } from 'htm/preact';
 import { useEffect } from 'preact/hooks';
 import type { JsonObject } from '../../src/base/json.ts';
 import { blocksOf, partsOfRequest } from '../conversations/message-parts.ts';
-import { Content } from '../conversations/message-view.ts';
+import { content } from '../conversations/message-view.ts';
 import { numberOf, Time, useLoaded, Waiting, type Html } from '../ui.ts';
 import { loadMessages } from './data.ts';
 import { REASONS, reasonOf, ruleOf } from './list.ts';
@@ -63,7 +63,7 @@ function sentenceOf({ state, rule, at_version: version, parts_taken: taken, part
 function Part({ part, taken }: { readonly part: object; readonly taken?: Explained['parts_taken'][number] | undefined }): Html {
   return html`<section class=${taken === undefined ? 'part' : 'part taken'}>
     ${taken === undefined ? null : html`<p class="warn">${taken.type}: not sent, ${numberOf(taken.tokens)} tokens</p>`}
-    ${blocksOf([part]).map((block) => html`<${Content} block=${block} />`)}
+    ${blocksOf([part]).map(content)}
   </section>`;
 }
 

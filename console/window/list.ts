@@ -1,16 +1,14 @@
 /** List of the window page. Only lines near the view are in the document. */
+import { byReason, type Omitted } from 'diagnostics/omissions.ts';
 import { html } from 'htm/preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
 import { counted } from '../../src/base/amounts.ts';
 import { previewOf } from '../conversations/previews.ts';
+import { VirtualList } from '../conversations/virtual-list.ts';
 import { numberOf, type Html } from '../ui.ts';
 import type { Explained, Fold, Row, Sent, Unsent } from './rows.ts';
 
-/** Heights of a line in pixels, on wide and on narrow screens. */
-const HEIGHTS = [32, 54] as const;
-const NARROW = matchMedia('(max-width: 640px)');
-/** Lines beyond the view, for the keyboard and fast scrolling. */
-const BEYOND = 20;
+/** On wide screens (style.css). */
+const LINE_HEIGHT = 32;
 
 type Rule = NonNullable<Explained['rule']>;
 
@@ -50,36 +48,12 @@ export function keyOf(row: Row): string {
   }
 }
 
-export function WindowList({ rows, selected, onSelect, onOpen, edge }: WindowListProps): Html {
-  const list = useRef<HTMLOListElement>(null);
-  const height = HEIGHTS[NARROW.matches ? 1 : 0];
-  const [first, setFirst] = useState(0);
-  useEffect(() => {
-    const measure = (): void => setFirst(Math.max(0, Math.floor(-(list.current?.getBoundingClientRect().top ?? 0) / height) - BEYOND));
-    measure();
-    addEventListener('scroll', measure, { passive: true });
-    addEventListener('resize', measure);
-    return () => {
-      removeEventListener('scroll', measure);
-      removeEventListener('resize', measure);
-    };
-  }, [height]);
-  const from = Math.min(first, Math.max(0, rows.length - BEYOND));
-  const shown = rows.slice(from, from + Math.ceil(innerHeight / height) + 2 * BEYOND);
-  const space = { paddingTop: `${from * height}px`, paddingBottom: `${(rows.length - from - shown.length) * height}px` };
-  return html`<ol ref=${list} class="window" style=${space}>${shown.map((row, index) => {
-    const key = keyOf(row);
-    return html`<li key=${key} style=${{ height: `${height}px` }} aria-posinset=${from + index + 1} aria-setsize=${rows.length}><${Line} row=${row} edge=${edge} isSelected=${key === selected} onSelect=${() => onSelect(key)} onOpen=${onOpen} /></li>`;
-  })}</ol>`;
+export function WindowList({ rows, ...props }: WindowListProps): Html {
+  const row = (index: number): Html => html`<div role="listitem" aria-posinset=${index + 1} aria-setsize=${rows.length}>${lineOf(rows[index] as Row, props)}</div>`;
+  return html`<div class="window" role="list"><${VirtualList} count=${rows.length} row=${row} estimate=${LINE_HEIGHT} /></div>`;
 }
 
-interface LineProps extends Pick<WindowListProps, 'onOpen' | 'edge'> {
-  readonly row: Row;
-  readonly isSelected: boolean;
-  readonly onSelect: () => void;
-}
-
-function Line({ row, edge, isSelected, onSelect, onOpen }: LineProps): Html {
+function lineOf(row: Row, { edge, selected, onSelect, onOpen }: Omit<WindowListProps, 'rows'>): Html {
   if (row.type === 'edge') return html`<p class="edge">${edge}</p>`;
   if (row.type === 'fold') {
     return html`<button class="line fold" onClick=${() => onOpen(row)}>
@@ -88,14 +62,14 @@ function Line({ row, edge, isSelected, onSelect, onOpen }: LineProps): Html {
       <span class="why">${versionOf('by', row)}</span>
     </button>`;
   }
-  return html`<button class="line ${row.type === 'unsent' ? 'unsent' : row.isReused ? 'reused' : 'new'}" aria-pressed=${isSelected} onClick=${onSelect}>${row.type === 'sent' ? sentCells(row) : unsentCells(row)}</button>`;
+  return html`<button class="line ${row.type === 'unsent' ? 'unsent' : row.isReused ? 'reused' : 'new'}" aria-pressed=${keyOf(row) === selected} onClick=${() => onSelect(keyOf(row))}>${row.type === 'sent' ? sentCells(row) : unsentCells(row)}</button>`;
 }
 
 /** How a message that was sent differs from one that simply stayed. */
 function changesOf({ rule, at_version, returned_at_version: returned, parts_taken: { length: taken }, parts_shrunk: shrunk = [] }: Explained): string {
   const version = at_version ?? 0;
   const changes = returned == null ? [] : [`returned at version ${numberOf(returned)}`];
-  if (taken > 0) changes.push(`${taken === 1 ? '1 part' : `${taken} parts`} removed: ${ruleOf({ rule: rule === 'steps' ? rule : 'skip_parts', version })}`);
+  if (taken > 0) changes.push(`${counted(taken, 'part')} removed: ${ruleOf({ rule: rule === 'steps' ? rule : 'skip_parts', version })}`);
   // Beside removed parts, the version is theirs.
   if (shrunk[0] !== undefined) changes.push(`shortened: ${taken > 0 ? shrunk[0].rule : ruleOf({ rule: shrunk[0].rule, version })}`);
   return changes.join('; ');
@@ -127,4 +101,15 @@ function versionOf(word: 'by' | 'since', { rule, at_version: version }: Pick<Exp
 
 export function ruleOf({ rule, version }: { readonly rule: Rule; readonly version: number }): string {
   return rule === 'budget' ? rule : `${rule}, version ${numberOf(version)}`;
+}
+
+/** Parts that a provider's format leaves out: one folded line for each reason. */
+export function OmittedParts({ omitted }: { readonly omitted: readonly Omitted[] }): Html {
+  return html`<section class="omitted" aria-labelledby="omitted-title">
+    <h2 id="omitted-title">Left out of this request</h2>
+    ${byReason(omitted).map(({ reason, places }) => html`<details key=${reason}>
+      <summary><strong>${counted(places.length, 'part')}</strong> ${reason}</summary>
+      <ul tabindex="0">${places.map((place) => html`<li>${place}</li>`)}</ul>
+    </details>`)}
+  </section>`;
 }

@@ -3,25 +3,22 @@ import type { ContextInfo, ProviderWindow } from 'client/types.ts';
 import { loadCompactions, summarySentences, summaryState, type Compaction } from 'diagnostics/compactions.ts';
 import { html } from 'htm/preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { call, client, contextPath, explain } from '../api.ts';
+import { call, client, contextPath } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
 import { go, linkTo, linkWith } from '../route.ts';
 import { Timeline, type Span } from './timeline.ts';
-import { numberOf, useLoaded, Waiting, windowTokens, type Html, type PageProps } from '../ui.ts';
+import { numberOf, problem, useAction, useFollowed, useLoaded, valueOf, Waiting, windowTokens, type Html, type PageProps } from '../ui.ts';
 import { AnswerLine } from './answer.ts';
 import { CostsLine } from './costs.ts';
 import { loadUnsent, loadView, type Format, type View } from './data.ts';
 import { WindowDetail } from './detail.ts';
-import { keyOf, WindowList } from './list.ts';
-import { OmittedParts } from './omitted.ts';
+import { keyOf, OmittedParts, WindowList } from './list.ts';
 import { requestRows, rowsOf, sameBeginning, type Fold, type Unsent } from './rows.ts';
 
 const FORMATS: readonly (readonly [Format | undefined, string])[] = [[undefined, 'As stored'], ['openai', 'OpenAI'], ['openai-responses', 'Responses API'], ['anthropic', 'Anthropic'], ['gemini', 'Gemini'], ['bedrock', 'Bedrock'], ['ai-sdk', 'AI SDK']];
 /** Messages of a fold that one click opens. */
 const OPENED = 100;
 const OPEN_MS = 30_000;
-/** The URL follows when the slider rests: browsers limit its changes. */
-const REST_MS = 300;
 
 export function WindowPage({ id, query }: PageProps): Html {
   const info = useLoaded((signal) => call<ContextInfo>(contextPath(id), { signal }), [id], 2000);
@@ -33,17 +30,8 @@ export function WindowPage({ id, query }: PageProps): Html {
 function Versions({ info, query }: { readonly info: ContextInfo; readonly query: URLSearchParams }): Html {
   const { id, version: latest, config_revision: revision } = info;
   const provider = FORMATS.find(([format]) => format === query.get('for'))?.[0];
-  /** Position of the slider until the URL has it. */
-  const [moved, setMoved] = useState<number | null>(null);
-  const version = moved ?? numberIn(query, 'version') ?? latest;
-  useEffect(() => {
-    if (moved === null) return;
-    const timer = setTimeout(() => {
-      go(linkWith({ version: moved === latest ? undefined : moved }), true);
-      setMoved(null);
-    }, REST_MS);
-    return () => clearTimeout(timer);
-  }, [moved]);
+  const [chosen, move] = useFollowed(numberIn(query, 'version'), (moved) => go(linkWith({ version: moved ?? undefined }), true));
+  const version = chosen ?? latest;
 
   // While the slider moves, the next window is asked for when the last one has come.
   const [asked, ask] = useState(version);
@@ -64,38 +52,28 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
       <nav aria-label="Format">${FORMATS.map(([format, name]) => html`<a key=${name} href=${linkWith({ for: format })} aria-current=${format === provider ? 'true' : null}>${name}</a>`)}</nav>
       <${CopyWindow} path=${contextPath(id)} version=${version} provider=${provider} />
     </div>
-    <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${setMoved} />
+    <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${(moved: number) => move(moved === latest ? null : moved)} />
     ${view.data?.version === latest && view.data.window.config_revision < revision ? html`<p class="quiet">Settings or calibration have changed since this version was made, so a read of now may differ.</p>` : null}
-    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} id=${id} info=${info} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} id=${id} info=${info} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} onSince=${(one: number) => go(linkWith({ since: one }), true)} />`}`;
-}
-
-/** Messages that were not sent and are shown one by one, at one version. */
-interface Opened {
-  readonly version: number;
-  readonly messages: readonly Unsent[];
-  readonly error: string | null;
+    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} info=${info} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} info=${info} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} />`}`;
 }
 
 interface WindowOfProps {
   readonly info: ContextInfo;
-  readonly id: string;
   readonly view: View;
   /** The last one up to this version. */
   readonly cut: Compaction | undefined;
-  readonly onSince: (version: number) => void;
 }
 
-function WindowOf({ id, info, view, cut, onSince }: WindowOfProps): Html {
+function WindowOf({ info, view, cut }: WindowOfProps): Html {
+  const { id } = info;
   const { version, window, sent, since, before, explanation } = view;
   const [selected, setSelected] = useState<string | null>(null);
-  const [opened, setOpened] = useState<Opened>({ version, messages: [], error: null });
+  /** Messages that were not sent and are shown one by one. */
+  const [opened, setOpened] = useState<{ readonly version: number; readonly messages: readonly Unsent[] }>({ version, messages: [] });
+  const opening = useAction();
   const open = async ({ from_seq: from, to_seq: to }: Fold): Promise<void> => {
-    try {
-      const messages = await loadUnsent(id, version, [Math.max(from, to - OPENED + 1), to], AbortSignal.timeout(OPEN_MS));
-      setOpened((last) => ({ version, messages: [...(last.version === version ? last.messages : []), ...messages], error: null }));
-    } catch (error) {
-      setOpened((last) => ({ ...last, error: explain(error) }));
-    }
+    const messages = await loadUnsent(id, version, [Math.max(from, to - OPENED + 1), to], AbortSignal.timeout(OPEN_MS));
+    setOpened((last) => ({ version, messages: [...(last.version === version ? last.messages : []), ...messages] }));
   };
 
   const { fixed_tokens: fixed } = explanation.arithmetic;
@@ -108,25 +86,21 @@ function WindowOf({ id, info, view, cut, onSince }: WindowOfProps): Html {
   const reusedTokens = reused === 0 ? 0 : Math.max(0, window.used_tokens - newTokens);
   const row = rows.find((one) => keyOf(one) === selected);
   return html`
-    <${Figures} view=${view} cut=${cut} reusedTokens=${reusedTokens} onSince=${onSince} />
+    <${Figures} view=${view} cut=${cut} reusedTokens=${reusedTokens} />
     ${fixed === 0 ? null : html`<p class="quiet">${numberOf(fixed)} tokens of the window are in no message: the provider adds them to each call, such as for tool definitions.</p>`}
     ${sent === window ? null : html`<p class="quiet">≈ marks an estimate: the message's share of the tokens by its length. "As stored" has the counts.</p>`}
     ${summarySentences(summaryState(window, info)).map((sentence) => html`<p class="quiet">${sentence}</p>`)}
     <${CostsLine} id=${id} version=${version} />
     ${explanation.omitted?.length ? html`<${OmittedParts} omitted=${explanation.omitted} />` : null}
     ${rows.length === 0 ? html`<p class="quiet">The log has no message at this version.</p>` : null}
-    ${opened.error === null ? null : html`<p class="notice bad" role="alert">${opened.error}</p>`}
+    ${problem(opening.error)}
     <div class="panes">
-      <${WindowList} rows=${rows} selected=${selected} onSelect=${(key: string) => setSelected(key === selected ? null : key)} onOpen=${open} edge=${`Up to here the same as at version ${numberOf(since ?? 0)}`} />
+      <${WindowList} rows=${rows} selected=${selected} onSelect=${(key: string) => setSelected(key === selected ? null : key)} onOpen=${(fold: Fold) => opening.run(() => open(fold))} edge=${`Up to here the same as at version ${numberOf(since ?? 0)}`} />
       ${row?.type === 'sent' || row?.type === 'unsent' ? html`<${WindowDetail} id=${id} version=${version} row=${row} onClose=${() => setSelected(null)} />` : null}
     </div>`;
 }
 
-interface FiguresProps extends Pick<WindowOfProps, 'view' | 'cut' | 'onSince'> {
-  readonly reusedTokens: number;
-}
-
-function Figures({ view: { version, since, before, window, explanation: { messages, left_out: leftOut = [], arithmetic } }, cut, reusedTokens, onSince }: FiguresProps): Html {
+function Figures({ view: { version, since, before, window, explanation: { messages, left_out: leftOut = [], arithmetic } }, cut, reusedTokens }: Omit<WindowOfProps, 'info'> & { readonly reusedTokens: number }): Html {
   const { used_tokens: used } = window;
   const { budget, trigger_tokens: trigger, target_tokens: target } = arithmetic;
   const total = leftOut.reduce((sum, run) => sum + run.messages, messages.length);
@@ -141,7 +115,7 @@ function Figures({ view: { version, since, before, window, explanation: { messag
     <dl class="figures">
       <div><dt>Messages sent</dt><dd><strong>${numberOf(window.messages.length)}</strong> of ${numberOf(total)}</dd></div>
       <div><dt>Tokens</dt><dd><strong>${numberOf(used)}</strong> of ${numberOf(budget)}</dd></div>
-      <div class="reused"><dt>Could come from a prompt cache</dt><dd><strong>${numberOf(reusedTokens)}</strong> ${since === null ? null : html`<label>${before === null ? 'tokens, as version' : 'tokens, unchanged since version'} <input type="number" min="0" max=${version} value=${since} onChange=${(event: Event) => onSince(Number((event.target as HTMLInputElement).value))} />${before === null ? ' is not available' : ''}</label>`}</dd></div>
+      <div class="reused"><dt>Could come from a prompt cache</dt><dd><strong>${numberOf(reusedTokens)}</strong> ${since === null ? null : html`<label>${before === null ? 'tokens, as version' : 'tokens, unchanged since version'} <input type="number" min="0" max=${version} value=${since} onChange=${(event: Event) => go(linkWith({ since: valueOf(event) }), true)} />${before === null ? ' is not available' : ''}</label>`}</dd></div>
       <div class="new"><dt>New</dt><dd><strong>${numberOf(used - reusedTokens)}</strong></dd></div>
     </dl>
     <svg class="gauge" viewBox="0 0 100 10" preserveAspectRatio="none" role="img" aria-label="${numberOf(used)} of ${numberOf(budget)} tokens">

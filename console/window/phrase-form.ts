@@ -3,12 +3,7 @@ import { html } from 'htm/preact';
 import { go, linkTo } from '../route.ts';
 import { entered, type Html } from '../ui.ts';
 
-interface PhraseFormProps {
-  readonly id: string;
-  readonly phrase?: string;
-}
-
-export function PhraseForm({ id, phrase = '' }: PhraseFormProps): Html {
+export function PhraseForm({ id, phrase = '' }: { id: string; phrase?: string }): Html {
   const submit = (event: SubmitEvent): void =>
     go(linkTo(['conversations', id, 'why'], { q: entered(event) }));
   return html`<form class="phrase" role="search" aria-label="This conversation" onSubmit=${submit}>

@@ -44,12 +44,8 @@ export interface Fold extends LeftOut {
   readonly type: 'fold';
 }
 
-/** End of what the prompt cache can have. */
-export interface Edge {
-  readonly type: 'edge';
-}
-
-export type Row = Sent | Unsent | Fold | Edge;
+/** `edge`: the end of what the prompt cache can have. */
+export type Row = Sent | Unsent | Fold | { readonly type: 'edge' };
 
 export interface Log {
   readonly window: Window;

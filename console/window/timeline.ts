@@ -1,6 +1,6 @@
 /** Slider through the versions of a context. Its track shows which messages the window held, and where it was cut. */
 import { html } from 'htm/preact';
-import { numberOf, type Html } from '../ui.ts';
+import { numberOf, valueOf, type Html } from '../ui.ts';
 
 /** Messages that were added at these versions, both included. */
 export interface Span {
@@ -27,13 +27,13 @@ export function Timeline({ version, latest, spans, cuts, onMove }: TimelineProps
   const marks = cuts.length > MARKS_MAX ? [] : cuts.map((one) => `M${at(one)} 20v6`);
   const before = cuts.findLast((one) => one < version);
   const after = cuts.find((one) => one > version);
-  const move = (event: Event): void => onMove(Math.min(latest, Math.max(0, Math.round(Number((event.target as HTMLInputElement).value)))));
+  const move = (event: Event): void => onMove(Math.min(latest, Math.max(0, Math.round(Number(valueOf(event))))));
   return html`<section class="timeline" aria-label="Versions">
     <div class="track">
       <svg viewBox="0 0 ${WIDTH} 26" preserveAspectRatio="none" aria-hidden="true">
         <rect class="log" x="0" y="6" width=${WIDTH} height="12" />
         <rect class="past" x="0" y="6" width=${at(version)} height="12" />
-        ${spans.map(({ from, to }) => html`<rect key=${from} class="held" x=${at(from - 1)} y="6" width=${Math.max(1, at(to) - at(from - 1))} height="12" />`)}
+        ${spans.map(({ from, to }) => html`<rect key=${from} x=${at(from - 1)} y="6" width=${Math.max(1, at(to) - at(from - 1))} height="12" />`)}
         <path class="cut" d=${marks.join('')} />
       </svg>
       <input type="range" min="0" max=${latest} value=${version} aria-label="Version" aria-valuetext="Version ${numberOf(version)} of ${numberOf(latest)}" onInput=${move} />

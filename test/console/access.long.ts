@@ -87,7 +87,7 @@ describe('the console with rights', () => {
   test('lists each prefix and id of a reader once', async () => {
     const flow = async (page: Page): Promise<void> => {
       for (const id of ['t-1', 'u-1']) await page.getByText(`user: ${id} of acme`).waitFor();
-      assert.deepEqual(await page.locator('main section a, main .found a').allTextContents(), [
+      assert.deepEqual(await page.locator('main section code, main .found a').allTextContents(), [
         't-1',
         'u-1',
         'chat',
@@ -138,7 +138,7 @@ describe('the console with rights', () => {
       await enterKey(page, KEY);
       await page.getByLabel('Tenant').fill('acme');
       await click(page, 'button', 'Show its conversations');
-      const link = await page.getByRole('link', { name: 'chat', exact: true }).getAttribute('href');
+      const link = await page.getByRole('link', { name: 'chat of acme' }).getAttribute('href');
       const second = await page.context().newPage();
       await second.goto(new URL(link ?? '', page.url()).href);
       await second.getByText('chat of acme').waitFor();
@@ -160,8 +160,8 @@ describe('the console with rights', () => {
       await page.locator('.caller').click();
       await page.getByLabel('Tenant').fill('acme');
       await click(page, 'button', 'Show its conversations');
-      await click(page, 'link', 'chat');
-      await page.getByText('chat of acme').waitFor();
+      await click(page, 'link', 'chat of acme');
+      await page.getByRole('article').getByText('chat of acme').waitFor();
     });
   });
 

@@ -1,10 +1,15 @@
 /** The list of conversations and the page of one, with real messages in several layouts. */
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { crc32, deflateSync } from 'node:zlib';
 import { after, before, describe, test } from 'node:test';
+import { AIMessage } from '@langchain/core/messages';
+import { MessagesAnnotation, START, StateGraph } from '@langchain/langgraph';
 import type { Page } from 'playwright-core';
+import { FastpacaSaver } from '../../sdk/src/langgraph.ts';
+import { startModel } from '../models/gateway-setup.ts';
 import { until as untilTrue } from '../support/processes.ts';
-import { ConsoleBrowser, PHONE } from './setup.ts';
+import { ConsoleBrowser, KEY, PHONE } from './setup.ts';
 
 const until = (condition: () => Promise<boolean>): Promise<void> => untilTrue(String(condition), condition, 15_000);
 
@@ -14,19 +19,23 @@ const LONG = 1500;
 /** Larger than what stays in a message, so that the page loads it. */
 const PICTURE = { width: 320, height: 180 };
 
+const model = await startModel();
+const linkTo = (page: Page, id: string) => page.locator(`main a[href="#/conversations/${id}"]`);
+
 describe('conversations', () => {
   let browser: ConsoleBrowser;
 
   before(async () => {
-    browser = await ConsoleBrowser.start(1);
+    browser = await ConsoleBrowser.start(1, { FASTPACA_UPSTREAM_URL: model.url });
     await fill(browser);
   });
   after(() => browser?.stop());
 
-  test('the list is newest first, goes on while it is scrolled, and has filters in the URL', async () => {
-    const rows = (page: Page): Promise<string[]> => page.locator('tbody tr td:first-child > a').allTextContents();
-    await browser.inAllViews('conversations', '#/conversations', async (page) => {
-      await page.getByRole('link', { name: 'bicycle', exact: true }).waitFor();
+  test('the console opens on the list, which has titles or questions, is newest first, goes on while it is scrolled, and has filters in the URL', async () => {
+    const rows = (page: Page): Promise<string[]> => page.evaluate('[...document.querySelectorAll("td.name code")].map((id) => id.textContent)');
+    await browser.inAllViews('conversations', '', async (page) => {
+      await linkTo(page, 'bicycle').getByText('Where is my order?').waitFor();
+      await linkTo(page, 'long').getByText('A long <b>talk</b>').waitFor();
       assert.deepEqual((await rows(page)).slice(0, 3), ['bicycle', 'shop', 'long']);
       await page.getByText('user: Hello, this is chat 54.').waitFor();
       await page.evaluate('scrollTo(0, document.body.scrollHeight)');
@@ -41,9 +50,9 @@ describe('conversations', () => {
       await page.goBack();
       await page.getByRole('textbox', { name: 'Id' }).fill('long');
       await page.getByRole('textbox', { name: 'Id' }).press('Enter');
-      await page.getByRole('heading', { name: 'long' }).waitFor();
+      await page.getByRole('heading', { name: 'A long <b>talk</b>' }).waitFor();
       await page.goto(page.url().replace(/#.*/, '#/conversations'));
-      await page.getByRole('link', { name: 'bicycle', exact: true }).waitFor();
+      await linkTo(page, 'bicycle').waitFor();
     });
   });
 
@@ -76,8 +85,8 @@ describe('conversations', () => {
     ]);
     await browser.inAllViews('readable', '#/conversations', async (page) => {
       await page.getByText('tool: parcel: P-17, depot: Depot 1, scanned: true').waitFor();
-      await page.getByRole('link', { name: 'parcel', exact: true }).click();
-      await page.getByText('{"send": "<i>it</i>"}').waitFor();
+      await linkTo(page, 'parcel').click();
+      await page.getByRole('article').getByText('{"send": "<i>it</i>"}').waitFor();
       assert.equal(await page.locator('.reasoning').innerText(), 'Thinking\n\nThe address is known.');
       assert.equal(await page.locator('.call .data').first().innerText(), 'to: <b>Oslo</b>\nnote: Say "hi"\nat the door');
       for (const [button, hidden] of [[/^Show all 1,101/, 'Never promise a date.'], [/^Show all$/, 'Depot 12']] as const) {
@@ -124,6 +133,57 @@ describe('conversations', () => {
     });
   });
 
+  test('an answer of the gateway shows its model, tokens and cost, also when it comes live', async () => {
+    const ask = (content: string) => browser.client.request({ method: 'POST', path: '/contexts/billed/chat/completions', body: { model: 'gpt-4o', messages: [{ role: 'user', content }] } });
+    await ask('Hello');
+    await browser.inOneView('#/conversations/billed', KEY, async (page) => {
+      const bills = page.locator('.message.assistant header', { hasText: /gpt-4o · \d+ tokens in, \d+ out · \$0\.0+[1-9]/ });
+      await bills.waitFor();
+      await ask('And now?');
+      await bills.nth(1).waitFor();
+      await browser.client.context('billed').usage({ version: 3, id: 'stopped', model: 'ours' });
+      await page.getByText(/gpt-4o · ours · 2 calls · .* · at least \$/).waitFor();
+    });
+  });
+
+  test('threads of LangGraph show their question, their messages, and their checkpoints as data', async () => {
+    const usage_metadata = { input_tokens: 1000, output_tokens: 20, total_tokens: 1020 };
+    // Long enough to be compressed.
+    const answer = () => new AIMessage({ id: crypto.randomUUID(), content: `It has been shipped.${' Thanks.'.repeat(200)}`, usage_metadata, response_metadata: { model_name: 'gpt-4o' } } as never);
+    const graph = new StateGraph(MessagesAnnotation).addNode('model', () => ({ messages: answer() })).addEdge(START, 'model').compile({ checkpointer: new FastpacaSaver({ client: browser.client, prefix: '' }) });
+    const ask = (content: string) => graph.invoke({ messages: [{ role: 'user', content }] }, { configurable: { thread_id: 'javascript' } });
+    await ask('Where is my order?');
+    // Written by the checkpointer for Python, for a graph with one tool.
+    const lines = readFileSync(new URL('python-thread.jsonl', import.meta.url), 'utf8').trim().split('\n');
+    await browser.client.context('python', { policy: { strategy: 'manual' } }).append(lines.map((line) => JSON.parse(line)));
+    await browser.inAllViews('thread', '', async (page) => {
+      const roles = async (): Promise<string> => (await page.locator('.message > header strong').allTextContents()).join();
+      await linkTo(page, 'javascript').getByText('Where is my order?').click();
+      await page.getByText('gpt-4o · 1,000 tokens in, 20 out · $0.0027').waitFor();
+      await ask('Thanks');
+      await until(async () => (await roles()) === 'human,ai,human,ai');
+      await page.goBack();
+      await linkTo(page, 'python').getByText('Where is my order?').click();
+      await until(async () => (await roles()) === 'human,ai,tool,ai');
+      await page.locator('.call', { hasText: 'track' }).getByText('order: 17').waitFor();
+      await page.getByRole('link', { name: 'Checkpoints' }).click();
+      await page.locator('.data').getByText('source: input').waitFor();
+      assert.equal(await page.locator('audio').count(), 0);
+    });
+  });
+
+  test('a small recording plays, and what cannot be played or decoded is a file', async () => {
+    const wav = Buffer.concat([Buffer.from('52494646e400000057415645666d74201000000001000100401f0000401f00000100080064617461c0000000', 'hex'), Buffer.alloc(192, 128)]);
+    const audio = (format: string, data: string) => ({ type: 'input_audio', input_audio: { format, data } });
+    await browser.client.context('files').append({ role: 'user', parts: [audio('wav', wav.toString('base64')), audio('pcm16', 'AAAA'), { type: 'file', format: 'msgpack', data: 'wQ==' }, { type: 'file', format: 'pickle', data: btoa('bytes') }] });
+    await browser.inOneView('#/conversations/files', KEY, async (page) => {
+      for (const type of ['audio/pcm16', 'application/msgpack']) await page.getByRole('button', { name: `Download ${type}` }).waitFor();
+      await until(async () => Boolean(await page.evaluate('document.querySelector("audio")?.duration > 0')));
+      const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Download application/pickle' }).click()]);
+      assert.equal(readFileSync(await download.path(), 'utf8'), 'bytes');
+    });
+  });
+
   test('a deleted conversation is undeleted by a button, and its page is live again', async () => {
     await browser.inAllViews('undelete', '#/conversations/shop', async (page) => {
       await page.getByRole('button', { name: 'Delete …' }).click();
@@ -157,6 +217,7 @@ async function fill({ client }: ConsoleBrowser): Promise<void> {
   await bicycle.replace(7, { role: 'assistant', content: 'I am sorry. We send the right one.' });
   await bicycle.remove(8);
   await bicycle.compact([{ role: 'system', content: 'The customer got a wrong part.' }], { keep_from_seq: 6 });
+  await client.context('long').update({ metadata: { title: 'A long <b>talk</b>' } });
 }
 
 /** A picture with noise, which does not compress. */

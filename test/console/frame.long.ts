@@ -22,15 +22,15 @@ describe('the console', () => {
     }, '');
     await browser.inAllViews('key-entered', '', async (page) => {
       await enter(page, KEY);
-      await page.getByRole('heading', { name: 'Cluster' }).waitFor();
+      await page.getByRole('heading', { name: 'Conversations' }).waitFor();
       await page.reload();
-      await page.getByRole('heading', { name: 'Cluster' }).waitFor();
+      await page.getByRole('heading', { name: 'Conversations' }).waitFor();
     }, '');
   });
 
   test('the start page takes at most 150 KB', async () => {
     await browser.inOneView('', KEY, async (page) => {
-      await page.getByRole('heading', { name: /^Load since/ }).waitFor();
+      await page.getByText('No conversations yet').waitFor();
       const sizes = await page.evaluate<number[]>(`performance.getEntries().filter(({ name }) => name.includes('/console/')).map((entry) => entry.encodedBodySize)`);
       const bytes = sizes.reduce((sum, size) => sum + size, 0);
       assert.ok(bytes > 50_000 && bytes <= 150_000, `${bytes} bytes`);

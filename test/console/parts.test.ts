@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
+import { callsByAnswer } from '../../console/conversations/answer-calls.ts';
 import { linesOf } from '../../console/conversations/data-lines.ts';
 import { blocksOf, partsOfRequest, textOfChunk, type Block } from '../../console/conversations/message-parts.ts';
 import { previewOf } from '../../console/conversations/previews.ts';
@@ -81,6 +82,10 @@ describe('messages', () => {
     ['LangChain', { type: 'reasoning_content', reasoning_content: { text: 'Hm', signature: 's' } }, 'reasoning Hm'],
     ['Google ADK', { type: 'reasoning', text: 'Hm', thought: true, thoughtSignature: 's' }, 'reasoning Hm'],
     ['Google ADK', { type: 'executableCode', executableCode: { code: 'f()', language: 'PYTHON' } }, 'text ```\nf()\n```'],
+    ['LangGraph for Python', { type: 'file', format: 'msgpack', data: 'gA==' }, 'file data:application/msgpack;base64,gA== application/msgpack'],
+    ['LangGraph for Python', { type: 'file', format: 'msgpack+aes', data: 'gA==' }, 'file data:application/msgpack+aes;base64,gA== application/msgpack+aes'],
+    ['LangGraph for JavaScript', { type: 'file', encoding: 'json', gzip: false, data: 'e30=' }, 'file data:application/json;base64,e30= application/json'],
+    ['OpenAI chat', { type: 'input_audio', input_audio: { format: 'wav', data: 'UklG' } }, 'audio data:audio/wav;base64,UklG audio/wav'],
     ['another', { type: 'score', value: 3 }, 'json {"type":"score","value":3}'],
   ];
   for (const [layout, part, expected] of cases) test(`${layout}: ${JSON.stringify(part).slice(0, 60)}`, () => assert.deepEqual(blocksOf([part]).map(line), expected === '' ? [] : [expected]));
@@ -126,6 +131,23 @@ describe('messages', () => {
     const events = [{ type: 'response.output_text.delta', delta: 'Hi' }, { type: 'response.output_text.done', text: 'Hi' }, { type: 'response.audio.delta', delta: 'UklGRg==' }];
     assert.deepEqual(events.map(textOfChunk), ['Hi', null, null]);
   });
+});
+
+test('a model call belongs to the answer that it has led to', () => {
+  const at = (seconds: number): string => new Date(seconds * 1000).toISOString();
+  const message = (seq: number, version: number, seconds: number) => ({ seq, version, id: `m${seq}`, role: seq % 2 === 0 ? 'assistant' : 'user', parts: [], token_count: 0, metadata: {}, inserted_at: at(seconds) });
+  // The last answer is continued in place.
+  const contents = [message(1, 1, 0), message(2, 2, 10), message(3, 3, 60), message(4, 4, 60), { ...message(4, 5, 60), edited_at: at(90) }];
+  const cases = [
+    ['sent the question', { version: 1, at: at(10) }, 2],
+    ['reported without a version after its answer', { version: 2, at: at(10.1) }, 2],
+    ['of a run that stores its question at its end', { version: 2, at: at(55) }, 4],
+    ['continued an answer', { version: 4, at: at(90) }, 4],
+    ['named after its answer', { version: 3, at: at(59), id: 'm2' }, 2],
+    ['wrote a summary', { version: 2, at: at(10.1), id: 'summary-1' }, undefined],
+    ['has no answer yet', { version: 5, at: at(120) }, undefined],
+  ] as const;
+  for (const [name, call, seq] of cases) assert.deepEqual([...callsByAnswer([call as never], contents).keys()], [seq], name);
 });
 
 test('rows are found by their place, whatever their heights', () => {

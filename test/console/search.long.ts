@@ -42,11 +42,20 @@ async function searchYesterday(page: Page): Promise<void> {
 test('an empty store says how to begin; the box then finds without Postgres', async (t) => {
   const browser = await ConsoleBrowser.start(1, { FASTPACA_REQUEST_TIMEOUT_MS: '60000' });
   t.after(() => browser.stop());
-  let command = '';
-  await browser.inAllViews('first-steps', '#/conversations', async (page) => {
-    command = await page.locator('.first-steps pre').innerText();
-  });
-  execSync(command, { env: { PATH: process.env['PATH'], FASTPACA_API_KEY: KEY }, stdio: 'pipe' });
+  const run = async (page: Page, commands: readonly string[]): Promise<void> => {
+    const env = { PATH: process.env['PATH'], HOME: process.env['HOME'], FASTPACA_API_KEY: KEY };
+    for (const command of commands) execSync(command, { env, stdio: 'pipe' });
+    await page.getByRole('link', { name: 'My name is Ada.' }).waitFor();
+  };
+  await browser.inAllViews('first-steps', '', (page) => page.locator('pre').first().waitFor());
+  for (const link of ['#/?tenant=acme', '']) {
+    await browser.inOneView(link, KEY, async (page) => {
+      await page.getByText('set FASTPACA_API_KEY to your key').waitFor();
+      // The samples go only to the tenant, where the searches below do not see them.
+      await run(page, (await page.locator('pre').allInnerTexts()).slice(0, link ? 2 : 1));
+      if (link) await page.getByText('bike-shop-1').waitFor();
+    });
+  }
   assert.equal((await browser.client.context('demo').info()).message_count, 1);
 
   await fill(browser);

@@ -74,7 +74,7 @@ describe('the pages of windows and calls', () => {
     await chat.compactWith(() => 'Her number is B-204.');
     await browser.inAllViews('window-summary', '#/conversations/summed/window', async (page) => {
       await page.getByText('The summary covers the messages up to #2.').waitFor();
-      assert.match((await page.locator('ol.window').innerText()).replace(/\s+/g, ' '), /Be brief.*2 1 replaced by a summary.*Her number is B-204.*Noted.*Thanks/);
+      assert.match((await page.locator('.window').innerText()).replace(/\s+/g, ' '), /Be brief.*2 1 replaced by a summary.*Her number is B-204.*Noted.*Thanks/);
     });
   });
 

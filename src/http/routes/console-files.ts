@@ -16,6 +16,8 @@ export const LIBRARIES: Readonly<Record<string, string>> = {
   'lib/signals.mjs': '@preact/signals',
   'lib/uplot.mjs': 'uplot/dist/uPlot.esm.js',
   'lib/uplot.css': 'uplot/dist/uPlot.min.css',
+  // No module: the page of a LangGraph thread loads it as a script.
+  'lib/msgpack.mjs': '@msgpack/msgpack/dist.umd/msgpack.min.js',
 };
 /** Served under their paths in the checkout, so that their imports of each other resolve. */
 const SHARED_FOLDERS = ['sdk/src/client/', 'cli/src/diagnostics/', 'src/base/', 'src/base/parts/'];
@@ -31,7 +33,8 @@ export function consoleFiles(): ReadonlyMap<string, () => string> {
     for (const name of readdirSync(new URL(folder, ROOT)))
       if (PAGE.test(name)) add(folder + name, folder + name);
   }
-  for (const [path, name] of Object.entries(LIBRARIES)) add(path, import.meta.resolve(name));
+  for (const [path, name] of Object.entries(LIBRARIES))
+    files.set(path, () => read(import.meta.resolve(name)));
   return files;
 }
 

@@ -1,0 +1,32 @@
+/** Finds the answer that each reported model call has led to. Has no IO. */
+import type { Costs, Message } from '../../sdk/src/client/types.ts';
+import { speakerNamed } from '../../src/base/roles.ts';
+
+type Call = Costs['calls'][number];
+
+/** Ids of the server's own calls that write no answer (src/models). */
+const ASIDE = /^(summary|gateway-aside)-/;
+/** A report without a version may follow its answer by so much, and then counts for a later one. */
+const LATE_MS = 1000;
+
+/** By seq. `contents`: of consecutive messages, with those before edits. */
+export function callsByAnswer(calls: readonly Call[], contents: readonly Message[]) {
+  const ordered = contents.toSorted((a, b) => a.version - b.version);
+  const answers = ordered.filter(isAnswer);
+  const seqOf = ({ id = '', version, at }: Call): number | undefined => {
+    const distance = (message?: Message): number =>
+      message
+        ? Math.abs(Date.parse(message.edited_at ?? message.inserted_at) - Date.parse(at))
+        : Infinity;
+    const next = answers.find((answer) => answer.version > version);
+    const last = ordered.findLast((message) => message.version <= version);
+    const isLate = last && isAnswer(last) && distance(last) < Math.min(LATE_MS, distance(next));
+    if (ASIDE.test(id)) return undefined;
+    return (answers.find((answer) => answer.id === id) ?? (isLate ? last : next))?.seq;
+  };
+  return Map.groupBy(calls, seqOf);
+}
+
+function isAnswer({ role }: Message): boolean {
+  return speakerNamed(role) === 'assistant';
+}
