@@ -10,7 +10,7 @@ import { FirstSteps } from './first-steps.ts';
 import { previewOf } from './previews.ts';
 import { go, linkTo, linkWith, METADATA } from '../route.ts';
 import { isPacked, questionIn } from './thread.ts';
-import { entered, filterChip, More, numberColumn, table, Time, useFollowed, useLoaded, valueOf, Waiting, type Column, type Html } from '../ui.ts';
+import { entered, filterChip, More, numberColumn, problem, table, Time, useFollowed, useLoaded, valueOf, Waiting, type Column, type Html } from '../ui.ts';
 
 const PAGE = 50;
 const REFRESH_MS = 5000;
@@ -118,11 +118,12 @@ function ContextList({ filters: { status = 'active', ...filters }, scope, isSpli
   const isLonger = JSON.stringify(longer?.query) === key;
   const first = useLoaded((signal) => extended({ query, rows: [], cursor: null }, signal), [key, isLonger], isLonger ? null : REFRESH_MS);
   const list = isLonger ? longer : first.data;
-  if (list === null || first.error !== null) return html`<${Waiting} ...${first} />`;
+  // The rows of the last query stay until those of this one have come.
+  if (list === null || (first.error !== null && JSON.stringify(list.query) !== key)) return html`<${Waiting} ...${first} />`;
   const { rows, cursor, end } = list;
   const isFiltered = isSplit || status === 'tombstoned' || Object.keys(filters).some((name) => name !== 'order');
   const none = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
-  return html`
+  return html`${problem(first.error)}
     ${rows.length > 0 ? table(COLUMNS, rows, { class: 'talks' }) : cursor === null && end === undefined ? none : null}
     ${cursor === null ? null : html`<${More} key=${cursor} isAuto=${!isSplit} load=${() => extended(list).then(setLonger)} />`}
     ${end === undefined ? null : html`<p class="notice" role="alert">${end} <a href=${linkWith({ order: 'id' })}>List by id</a></p>`}`;

@@ -3,9 +3,11 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { crc32, deflateSync } from 'node:zlib';
 import { after, before, describe, test } from 'node:test';
+import { createOpenAI } from '@ai-sdk/openai';
 import { AIMessage } from '@langchain/core/messages';
 import { MessagesAnnotation, START, StateGraph } from '@langchain/langgraph';
 import type { Page } from 'playwright-core';
+import { createChatStore } from '../../sdk/src/ai-sdk.ts';
 import { FastpacaSaver } from '../../sdk/src/langgraph.ts';
 import { startModel } from '../models/gateway-setup.ts';
 import { until as untilTrue } from '../support/processes.ts';
@@ -133,7 +135,7 @@ describe('conversations', () => {
     });
   });
 
-  test('an answer of the gateway shows its model, tokens and cost, also when it comes live', async () => {
+  test('an answer of the gateway or an adapter shows its model, tokens and cost, also when it comes live', async () => {
     const ask = (content: string) => browser.client.request({ method: 'POST', path: '/contexts/billed/chat/completions', body: { model: 'gpt-4o', messages: [{ role: 'user', content }] } });
     await ask('Hello');
     await browser.inOneView('#/conversations/billed', KEY, async (page) => {
@@ -143,6 +145,12 @@ describe('conversations', () => {
       await bills.nth(1).waitFor();
       await browser.client.context('billed').usage({ version: 3, id: 'stopped', model: 'ours' });
       await page.getByText(/gpt-4o · ours · 2 calls · .* · at least \$/).waitFor();
+      const gpt = createOpenAI({ baseURL: model.url, apiKey: 'none' }).chat('gpt-4o');
+      const answer = await createChatStore(browser.client).answer({ id: 'adapted', messages: [{ id: 'q', role: 'user', parts: [{ type: 'text', text: 'Hi' }] }], model: gpt });
+      await answer.text();
+      await page.goto(page.url().replace('billed', 'adapted'));
+      await page.getByRole('heading', { name: 'adapted' }).waitFor();
+      await bills.waitFor();
     });
   });
 
