@@ -22,6 +22,6 @@ export function FirstSteps({ prefix }: { readonly prefix: string }): Html {
     <p>${none} ${apiKey.value && html`For these commands, set <code>FASTPACA_API_KEY</code> to your key.`}</p>
     ${step('Store a first message:', curlOf(url, { method: 'POST', body: BODY }))}
     ${prefix ? null : step('Or import the samples of a checkout. Your own chats load in the same way:', `npx fastpaca import samples/conversations.jsonl ${flags}`)}
-    <p class="ways"><a href=${linkTo(['api'])}>Try the other calls</a>.</p>
+    <p class="ways"><a href=${linkTo(['api'])}>Try the other calls</a>, or list <a href=${linkTo(['conversations'], { status: 'tombstoned' })}>deleted conversations</a>.</p>
   </div>`;
 }
