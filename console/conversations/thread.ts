@@ -9,7 +9,8 @@ import { ROLES } from '../../src/base/roles.ts';
 import { blobOf } from '../api.ts';
 import { packedIn, partsOfRequest, type FileBlock } from './message-parts.ts';
 
-declare const MessagePack: typeof import('@msgpack/msgpack');
+/** Of the package @msgpack/msgpack, once `loadLibrary` has run. */
+declare const MessagePack: { decode(bytes: ArrayBuffer | Uint8Array, options: object): unknown };
 
 /** A finished run has its messages in the first page. A `DeltaChannel` has them only in writes. */
 const PAGES = [16, 200, 800];
@@ -126,7 +127,7 @@ function fromJson(text: string): unknown {
 function fromMsgpack(bytes: ArrayBuffer | Uint8Array): unknown {
   const decode = (data: Uint8Array, type: number): unknown =>
     type > LAST_OBJECT_TYPE ? fromMsgpack(data) : Object(fromMsgpack(data))[2];
-  return MessagePack.decode(bytes, { extensionCodec: { decode, tryToEncode: () => null } });
+  return MessagePack.decode(bytes, { extensionCodec: { decode } });
 }
 
 let library: Promise<unknown> | undefined;

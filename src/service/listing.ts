@@ -128,7 +128,7 @@ export class Listing {
     if (status !== null && header.status !== status) return null;
     const context = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
     const rows: Rows = { header: () => header, config: () => config, get: (table, owner, key) => this.options.rows.get(group, table, owner, key) };
-    if (preview) return withField(context, 'preview', JSON.stringify(previewOf(rows, id, header.lastSeq)));
+    if (preview) return withField(context, 'preview', Buffer.from(JSON.stringify(previewOf(rows, id, header.lastSeq))));
     return lastMessage ? withField(context, 'last_message', this.newestMessage(rows, id, header)) : context;
   }
 
