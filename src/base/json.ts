@@ -188,14 +188,15 @@ export function parseOr(text: string, fallback: unknown): unknown {
   }
 }
 
-/** Applies a JSON merge patch (RFC 7396). All keys and values keep their spelling. */
-export function mergePatch(target: string, patch: string): string {
+/** Applies a JSON merge patch (RFC 7396), and keeps all spellings. `visit` gets each value that it merges into. */
+export function mergePatch(target: string, patch: string, visit?: (value: string) => void): string {
   if (!patch.startsWith('{')) return patch;
+  visit?.(target);
   const merged = new Map(memberTexts(target).map((member) => [parseOr(member[0], ''), member]));
   for (const [key, value] of memberTexts(patch)) {
     const name = parseOr(key, '');
     if (value === 'null') merged.delete(name);
-    else merged.set(name, [key, mergePatch(merged.get(name)?.[1] ?? '', value)]);
+    else merged.set(name, [key, mergePatch(merged.get(name)?.[1] ?? '', value, visit)]);
   }
   return `{${[...merged.values()].map((member) => member.join(':')).join()}}`;
 }

@@ -276,6 +276,19 @@ test('concurrent patches of a message all survive, and its other metadata keeps 
   assert.deepEqual(answer.json().metadata, Object.assign(JSON.parse(`{${stored}}`), ...patches));
 });
 
+test('a patch loses nothing of metadata that is stored apart from its message', async () => {
+  const url = '/v1/contexts/patched-large/messages';
+  const scores = Object.fromEntries(Array.from({ length: 9000 }, (_, i) => [i, 'x'.repeat(120)]));
+  const message = { role: 'user', content: 'a', metadata: { scores } };
+  await app.inject({ method: 'POST', url, payload: { create: true, message } });
+  const patch = async (metadata: object) =>
+    (await app.inject({ method: 'PATCH', url: `${url}/1/metadata`, payload: { metadata } }))
+      .statusCode;
+  assert.deepEqual([await patch({ scores: { a: 1 } }), await patch({ vote: 'up' })], [413, 200]);
+  assert.deepEqual((await app.inject(`${url}/1`)).json().metadata, { scores, vote: 'up' });
+  assert.equal(await patch({ scores: null }), 200);
+});
+
 for (const filter of ['prefix=side-0', 'metadata.user=side-1']) {
   const id = filter.split('=')[1];
   const create = `create: {metadata: {user: ${id}}}`;

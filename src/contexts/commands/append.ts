@@ -16,6 +16,7 @@ import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
 import { isOfModel } from '../window/floor.ts';
 import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
+import { findLargeTexts } from '../records/large-texts.ts';
 import { encodeMessageRow, messageOf, RoleKind, validMessages } from '../records/message.ts';
 import type { Link, NewMessage, Place } from '../records/message.ts';
 import { idsOf, indexedSeq, seqOfId } from '../records/message-ids.ts';
@@ -164,10 +165,12 @@ export function patchMessage(target: Target, command: CommandOf<'patch_message'>
   const missing = { ok: false, code: 'message_not_found', lastSeq: header.lastSeq } as const;
   if (row === undefined) return hot.refusal(header.window) ?? answer(missing);
   const message = messageOf(row);
-  const metadataText = Uint8Array.from(encodeUtf8(mergePatch(textOf(message.metadataText), patch)));
+  // The stand-in of a large object has none of its keys, and the object does not fit the message.
+  let meetsStandIn = false;
+  const merged = mergePatch(textOf(message.metadataText), patch, (value) => (meetsStandIn ||= value.startsWith('"') && findLargeTexts(encodeUtf8(value)).length > 0));
+  const metadataText = encodeUtf8(merged);
   const growth = metadataText.length - message.metadataText.length;
-  if (growth > 0 && row.metadataEnd - row.roleStart + growth > bytesMax)
-    return answer({ ok: false, code: 'message_full', bytesMax });
+  if (meetsStandIn || (growth > 0 && row.metadataEnd - row.roleStart + growth > bytesMax)) return answer({ ok: false, code: 'message_full', bytesMax });
   const fields = { seq, idText, ifVersion: -1, model: config.model, erase: false };
   return edit(target, { type: 'edit', context, ...fields, message: { ...message, metadataText } });
 }
