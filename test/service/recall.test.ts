@@ -317,6 +317,9 @@ describe("the window of a tool's caller", () => {
     assert.deepEqual(await userWith([FACT], [note]).asTool('gate'), [FACT, note]);
     const both = userWith([FACT], ...asked.map((one) => [one]));
     assert.deepEqual(await both.asTool('gate'), [FACT, ...asked]);
+    // The user has left a question without an answer, and begun another conversation.
+    const left = userWith([FACT, NOTED, 'Is it far?'], [note]);
+    assert.ok((await left.asTool('gate')).includes(FACT));
   });
 
   test('is not that of an answered or an abandoned conversation', async (t) => {

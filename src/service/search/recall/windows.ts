@@ -22,8 +22,11 @@ type Read = (id: string, verb: ReadVerb) => Promise<string | null>;
 export async function windowsOf(ids: readonly string[], current: string | null, read: Read) {
   const candidates = current === null ? ids.slice(0, CANDIDATES_MAX) : [];
   const states = await Promise.all(candidates.map((id) => stateOf(id, read)));
-  const answering = ids.filter((id, i) => id === current || states[i] === 'answering');
-  const likely = answering.length === 0 && states[0] === 'waiting' ? ids.slice(0, 1) : answering;
+  // An older question may have been left without an answer.
+  const isNewestLikely = states[0] === 'waiting' && !states.includes('answering');
+  const isLikely = (i: number): boolean =>
+    states[i] === 'answering' || states[i] === 'asked' || (i === 0 && isNewestLikely);
+  const likely = ids.filter((id, i) => id === current || isLikely(i));
   const windows = new Map<string, SeqRanges>();
   for (const id of likely) {
     const { messages = [] } = JSON.parse((await read(id, EXPLAIN)) ?? '{}') as {
@@ -32,14 +35,14 @@ export async function windowsOf(ids: readonly string[], current: string | null, 
     // The model lacks a part of a message that is stripped.
     windows.set(id, rangesOf(messages.flatMap(({ seq, state }) => (state === 'in' ? seq : []))));
   }
-  return { windows, isCertain: answering.length === 1 };
+  return { windows, isCertain: likely.length === 1 && !isNewestLikely };
 }
 
-async function stateOf(id: string, read: Read): Promise<'answering' | 'waiting' | 'idle'> {
+async function stateOf(id: string, read: Read) {
   const [drafts, line] = await Promise.all([read(id, { verb: 'drafts' }), read(id, LAST)]);
   if (drafts?.includes('"draft":')) return 'answering';
   if (line === null || !(Date.now() - Date.parse(timeOf(line)) < WAITING_MS_MAX)) return 'idle';
   const [speaker, parts] = [speakerOf(line), partsOf(line)];
   if (speaker === 'assistant') return isRecallCall(parts) ? 'answering' : 'idle';
-  return speaker === 'user' && QUESTION_MARK.test(parts) ? 'answering' : 'waiting';
+  return speaker === 'user' && QUESTION_MARK.test(parts) ? 'asked' : 'waiting';
 }
