@@ -56,6 +56,7 @@ describe('words', () => {
     ['istanbul bilet', 'İstanbul için biletleri aldım.', 'İstanbul biletleri'],
     ['kitap dolap kızlar', 'Kitabını dolabında unuttu, kızı buldu.', 'Kitabını dolabında kızı'],
     ['beli membayar', 'Saya membeli sepeda, sudah dibayar.', 'membeli dibayar'],
+    ['lari', 'Saya suka lari pagi, dan berlari lagi.', 'lari berlari'],
     ['2500 1,250,000', 'It was $2,500, not 1250000.', '1250000 2,500'],
     ['りんご メガネ', 'リンゴとめがねを買った。', 'リンゴ めがね'],
     ['ごみの日はいつですか', 'ゴミは火曜に出します。', 'ゴミ'],

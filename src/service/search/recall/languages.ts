@@ -96,7 +96,9 @@ export function basesOf(word: string): string[] {
   const stems = [turkish(word), turkish(word.replaceAll('i', 'ı')).replaceAll('ı', 'i')];
   const roots = forms.flatMap((form) => [form, form.replace(/an$/, ''), indonesian(form)]);
   const bare = stems.map((stem) => stem.replace(TURKISH_REST, ''));
-  return [word, ...stems, ...bare, ...roots.filter(({ length }) => length > 3)];
+  // The stemmer takes "lari" for a suffix and leaves nothing, which every text would have.
+  const whole = [...stems, ...bare].filter(({ length }) => length > 1);
+  return [word, ...whole, ...roots.filter(({ length }) => length > 3)];
 }
 
 /** Languages that their script tells from English. */
