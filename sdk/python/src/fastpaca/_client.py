@@ -123,7 +123,12 @@ class AsyncClient:
         return self._pages("/contexts", "contexts", **arguments(locals()))
 
     async def contexts_page(
-        self, *, cursor: str | None = None, metadata: Mapping[str, str | int | float | bool] | None = None, **query: Any
+        self,
+        /,
+        *,
+        cursor: str | None = None,
+        metadata: Mapping[str, str | int | float | bool] | None = None,
+        **query: Any,
     ) -> ContextsPage:
         """One page of ``contexts``, with its arguments. Pass its ``next_cursor`` as ``cursor`` for the next one, also
         in a later request."""
