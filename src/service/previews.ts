@@ -9,7 +9,7 @@ const SEARCHED = 16;
 const TEXT_MAX = 1500;
 /** Of an array or an object. */
 const MEMBERS_MAX = 12;
-/** Parts whose JSON is still longer are left out. */
+/** Of the JSON of a message's parts. Later parts are left out. */
 const CHARS_MAX = 8192;
 /** Stands for a file or a large text, which is not read. */
 // oxlint-disable-next-line no-control-regex
@@ -27,7 +27,8 @@ export function previewOf(rows: Rows, id: string, lastSeq: number): object {
     const role = String(parse(row.roleStart, row.roleEnd));
     if (!isWanted(role)) return null;
     const parts = cut(parse(row.partsStart, row.partsEnd)) as unknown[];
-    return { role, parts: JSON.stringify(parts).length > CHARS_MAX ? [] : parts };
+    let room = CHARS_MAX;
+    return { role, parts: parts.filter((part) => (room -= JSON.stringify(part).length) >= 0) };
   };
   let first = null;
   for (let seq = 1; seq <= Math.min(SEARCHED, lastSeq) && !first?.parts.length; seq++)

@@ -493,6 +493,9 @@ table(
   POST ~-c/messages {messages: [{role: system, content: Be}, {role: user, content: Gone}, {role: human, content: ${x(1501)}}, {role: ai, content: ${x(2e6)}}]} => 201
   DELETE ~-c/messages/2 => 200
   ${LIST}&include=preview => 200 contexts.0.preview: {first: null, last: null}, contexts.2.preview.first: {role: human, parts: [{type: text, text: ${x(1500)}}]}, contexts.2.preview.last.parts.0.text: "…"
+  DELETE ~-c/messages/3?erase=true => 200
+  POST ~-c/messages {messages: [{role: user, parts: [${`{type: text, text: ${x(1500)}}, `.repeat(6)}{type: text, text: Why}]}, {role: user, content: Later}]} => 201
+  ${LIST}&include=preview => 200 contexts.2.preview.first.parts.type: [text, text, text, text, text]
   ${LIST}&metadata.n=1.5 => 200 contexts.id: [list-b]
   ${LIST}&metadata.n=1.50 => 200 contexts: []
   ${LIST}&metadata.a=1 => 200 contexts: []
