@@ -89,6 +89,13 @@ for (const [name, request] of Object.entries(REQUESTS)) {
   });
 }
 
+test('a resumption without a running answer ends, also if the browser gives 204 a body', async (t) => {
+  const none = Object.defineProperty(silentAfter(''), 'status', { value: 204 });
+  const page = openPage(t, async () => none);
+  await page.chat.resumeStream();
+  assert.deepEqual(page.state(), ['ready', 0]);
+});
+
 test('a slow model, a slow tool of the page and a long upload are no silence', async (t) => {
   const pass = clockOf(t);
   const call = { type: 'tool-input-available', toolCallId: 'c', toolName: 'n', input: 1 } as const;

@@ -45,7 +45,8 @@ export async function fetchWatched(
     send({ ...request, signal }).then(resolve, reject);
   }).catch((error: unknown) => (end(), Promise.reject(error)));
   [silentMs, limitMs] = [0, SILENCE_MS_MAX];
-  if (!response.ok || !response.body) return (end(), response);
+  // Some browsers give a 204 a body, which a new response must not have.
+  if (!response.ok || response.status === 204 || !response.body) return (end(), response);
   const transform = (bytes: Uint8Array, page: TransformStreamDefaultController): void => {
     [silentMs, hasHeartbeats] = [0, hasHeartbeats ?? bytes[0] === COLON];
     page.enqueue(bytes);
