@@ -91,11 +91,15 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
       const write = async (stream: ReadableStream<string>): Promise<void> => {
         const writer = await open();
         writer.stop.addEventListener('abort', () => stop.abort());
+        // This signal ends the heartbeats too, and a draft without them would pass for a dead writer's.
+        const end = () => writer.end({ type: 'finish' });
+        options?.signal?.addEventListener('abort', end);
         try {
           for await (const chunk of chunksOf(stream)) await writer.add(chunk);
           // The AI SDK ends the stream after `onEnd`, which has saved the message. An application's stream may lack a last chunk.
-          await writer.end({ type: 'finish' });
+          await end();
         } finally {
+          options?.signal?.removeEventListener('abort', end);
           writer.leave();
         }
       };

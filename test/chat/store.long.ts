@@ -60,7 +60,8 @@ async function open(id: string, options = {}, server = store): Promise<Chat<UIMe
 function mortal() {
   const death = new AbortController();
   const send: typeof fetch = (url, init) => fetch(url, { ...init, signal: death.signal });
-  return { death, server: createChatStore(createClient({ baseUrl, retries: 0, fetch: send })) };
+  const own = createClient({ baseUrl, retries: 0, fetch: send });
+  return { death, own, server: createChatStore(own) };
 }
 
 async function crashInAnswer(id: string): Promise<void> {
@@ -637,8 +638,8 @@ describe('streamFor', { concurrency: true }, () => {
   const INTERRUPTED = { unfinished: 'interrupted' };
 
   /** An application's stream that has sent `chunks`, and stays open. */
-  async function begin(id: string, chunks: Script, server = store) {
-    const { signal, consumeSseStream } = server.streamFor(id, { ttl_seconds: 1 });
+  async function begin(id: string, chunks: Script, server = store, options = {}) {
+    const { signal, consumeSseStream } = server.streamFor(id, { ttl_seconds: 1, ...options });
     const { readable, writable } = new TransformStream<string, string>();
     const [consumed, writer] = [consumeSseStream({ stream: readable }), writable.getWriter()];
     await writer.write(chunks.map((each) => `data: ${JSON.stringify(each)}\n\n`).join(''));
@@ -697,6 +698,45 @@ describe('streamFor', { concurrency: true }, () => {
     const page = await resumeDead('own-new', [ui('q1'), ui('a1')], [start('a2'), ...says('half')]);
     assert.deepEqual(page.messages.map(textOf), ['q1', 'a1', 'half']);
     assert.equal(await texts('own-new'), 'q1 a1');
+  });
+
+  test('of an earlier release, without heartbeats, is saved only when it has expired', async () => {
+    const { death, own } = mortal();
+    await store.saveChat({ chatId: 'earlier', messages: [ui('q1')] });
+    const draft = own.context('earlier').draft(undefined, { ttl_seconds: 3 });
+    await draft.add(start('a1'), ...says('half'));
+    await draft.open();
+    await (await hasty.resume('earlier')).body?.cancel();
+    const page = await open('earlier', {}, hasty);
+    const resumed = page.resumeStream();
+    await shows(page, 'half');
+    assert.deepEqual([await texts('earlier'), draft.signal.aborted], ['q1', false]);
+    death.abort();
+    await resumed;
+    const [, answer] = await store.loadChat('earlier');
+    assert.deepEqual([await texts('earlier'), answer?.metadata], ['q1 half', INTERRUPTED]);
+    assert.equal(page.error?.message, 'The answer broke off.');
+  });
+
+  test('does not repeat an answer without an id that was saved before its server froze', async () => {
+    const { death, server } = mortal();
+    await store.saveChat({ chatId: 'frozen', messages: [ui('q1')] });
+    const { writer } = await begin('frozen', [{ type: 'start' }, ...says('whole')], server);
+    await store.saveChat({ chatId: 'frozen', messages: [ui('q1'), ui('', 'whole')] });
+    death.abort();
+    await writer.close();
+    await (await hasty.resume('frozen')).text();
+    assert.deepEqual([await texts('frozen'), await draftsOf('frozen')], ['q1 whole', []]);
+  });
+
+  test("keeps the caller's metadata, and leaves no draft after the caller's signal", async () => {
+    const caller = new AbortController();
+    const options = { signal: caller.signal, metadata: { writer: 'bot' } };
+    const { writer } = await begin('options', [start('a1')], store, options);
+    assert.match(JSON.stringify(await draftsOf('options')), /"writer":"bot"/);
+    caller.abort();
+    await until('the end of the draft', async () => (await draftsOf('options')).length === 0);
+    await writer.close();
   });
 
   test('keeps the text of a stream that fails, before a later question', async () => {

@@ -6,14 +6,15 @@ import type { UIMessageChunk } from 'ai';
 import type { Client } from '../../client/client.ts';
 import { contextPath, randomId, type Context } from '../../client/context.ts';
 import type { Draft } from '../../client/draft.ts';
-import { hasCode } from '../../client/errors.ts';
+import { FastpacaError, hasCode } from '../../client/errors.ts';
 import { ifExists } from '../history.ts';
 import { isTooLarge, REQUEST_CHARS_MAX, withNote } from '../oversize.ts';
 import { pause } from '../../client/transport.ts';
 import type { DraftOptions } from '../../client/types.ts';
-import { readFrom } from './log.ts';
+import { readFrom, readLog } from './log.ts';
+import { NO_WINDOW } from './messages.ts';
 import { HEARTBEAT_MS, respond, toChunks, type Send } from './response.ts';
-import { anchorOf, saveAnswer, type Placement } from './save-answer.ts';
+import { anchorOf, placementOf, saveAnswer, type Placement } from './save-answer.ts';
 
 /** Changes nothing in a page, so any reader may pass it on. */
 const HEARTBEAT = { type: 'message-metadata', messageMetadata: null } as const;
@@ -31,7 +32,7 @@ export interface OpenDraft {
   readonly draft: string;
   readonly offset: number;
   readonly updated_at: string;
-  /** A draft that was written without the chat store has no placement, and no heartbeats. */
+  /** Drafts of other writers, such as the `streamFor` of earlier releases, have no placement. */
   readonly metadata: { readonly fastpaca_answer?: Placement };
 }
 
@@ -99,7 +100,7 @@ export class AnswerDrafts {
   /** Throws `conflict` if another writer has the id. */
   open(placement: Placement, id?: string, options: DraftOptions = {}): Promise<Draft> {
     // An open draft refuses other metadata, so only one writer gets an id.
-    const metadata = { ...options.metadata, fastpaca_answer: placement, writer: randomId() };
+    const metadata = { writer: randomId(), ...options.metadata, fastpaca_answer: placement };
     // The chunks of a dead writer must last until a reader has missed its heartbeats.
     const ttl_seconds = Math.max(TTL_SECONDS_MIN, options.ttl_seconds ?? TTL_SECONDS);
     const draft = this.#chat.draft(id, { ...options, ttl_seconds, metadata });
@@ -131,10 +132,29 @@ export class AnswerDrafts {
   /** A response with the answer from its beginning, until it ends or breaks off. */
   follow(id: string, placement: Placement | undefined): Response {
     const draft = this.#chat.draft(id);
-    return respond(async (send, signal) => {
-      if (placement !== undefined) return this.#relay(draft, placement, send, signal);
-      for await (const chunk of draft.stream({ signal })) send(chunk as UIMessageChunk);
-    });
+    return respond((send, left) =>
+      placement ? this.#relay(draft, placement, send, left) : this.#relayPlain(draft, send, left),
+    );
+  }
+
+  /** A draft without a placement has no heartbeats either. It expires when its writer dies. */
+  async #relayPlain(draft: Draft, send: Send, signal: AbortSignal): Promise<void> {
+    const question = (await readLog(this.#chat, [])).entries.at(-1)?.message;
+    const chunks: UIMessageChunk[] = [];
+    for await (const chunk of draft.stream({ signal }) as AsyncIterable<UIMessageChunk>) {
+      chunks.push(chunk);
+      send(chunk);
+    }
+    if (isWhole(chunks)) return;
+    // Only a refused call tells why a draft has ended.
+    const path = `${contextPath(this.#chat.id)}/drafts/${draft.id}/stop`;
+    const refusal = await this.#client.request({ method: 'POST', path }).catch((error) => error);
+    if (!(refusal instanceof FastpacaError) || refusal.details['reason'] !== 'expired') return;
+    const mark = unfinished('interrupted');
+    const placement =
+      question?.role === 'user' && (await placementOf(question, { version: NO_WINDOW }));
+    if (placement) await saveAnswer(this.#chat, placement, [...chunks, mark]);
+    [mark, BROKE_OFF].forEach(send);
   }
 
   async #relay(draft: Draft, placement: Placement, send: Send, left: AbortSignal): Promise<void> {

@@ -76,9 +76,11 @@ export function saveAnswer(
       own?.seq ??
       log.entries.slice(at + 1).find((each) => each.message.role === 'user')?.seq ??
       Infinity;
-    // Messages without an id are notes of the application, not answers of this store.
+    // Messages without an id are notes of the application, unless it saves its answers itself.
+    const isAnswer = ({ role, id }: Message) =>
+      role === 'assistant' && (id != null || version === NO_WINDOW);
     const between = log.stored.filter(({ seq }) => seq > entry.seq && seq < next);
-    if (between.some(({ role, id }) => role === 'assistant' && id != null)) return null;
+    if (between.some(isAnswer)) return null;
     // Only a move gives a version whose window ends with this answer.
     const isInPlace = own !== undefined && (!isCheckpoint || own.isJoined);
     const later = log.stored.filter(({ seq }) => !isInPlace && seq >= next && seq !== own?.seq);
