@@ -97,7 +97,8 @@ export function parseMetadataPatch(body: Buffer, limits: { readonly depthMax: nu
 
 /** The same for a message. Its patch stays text, so numbers keep all digits. */
 export function parseMessagePatch(body: Buffer, limits: { readonly depthMax: number }): Buffer {
-  const { texts } = parseFields(body, PATCH_BODY, limits.depthMax);
+  // In a list of messages the metadata lies two levels deeper, and an export must import again.
+  const { texts } = parseFields(body, PATCH_BODY, limits.depthMax - 2);
   return escapeReferences(Buffer.from(String(texts.get('metadata')).trim()));
 }
 

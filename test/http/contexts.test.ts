@@ -239,6 +239,7 @@ for (const name of ['', 'by-id/m']) {
     wait 1000
     PATCH ${message}/metadata {metadata: {vote: up}} => 200
     GET ${message} => 200 metadata: {vote: up}, edited_at: ${at(1)}
+    ${[61, 62].map((n) => `PATCH ${message}/metadata {metadata: ${'{a: '.repeat(n)}1${'}'.repeat(n)}} => ${n === 61 ? 200 : 413}`).join('\n')}
     PATCH ${message}/metadata {vote: up} => 400
     PATCH ${message}/metadata {metadata: []} => 400 path: metadata
     ${list(4, (n) => `\nPATCH ${message}/metadata {metadata: {k${n}: ${x(250_000)}}} => 200`).replaceAll(',\n', '\n')}
