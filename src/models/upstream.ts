@@ -154,7 +154,7 @@ export function failureOf(error: unknown, signal: AbortSignal): ApiError {
     'upstream_failed',
     isEndless
       ? `The upstream's answer has more than ${ANSWER_BYTES_MAX} bytes.`
-      : `The connection to the upstream failed (${cause}).`,
+      : `The connection to the upstream failed (${cause}). Check that the model server runs at the URL of --upstream or FASTPACA_UPSTREAM_URL.`,
   );
 }
 

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
+import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
 import {
   delta,
@@ -329,6 +330,14 @@ test('calls without a context are passed on', async () => {
   model.next.push((seen) => json(seen, { data: [{ embedding: [1] }] }));
   await client(null).embeddings.create({ model: 'e', input: 'x', encoding_format: 'float' });
   assert.equal(last().path, '/v1/embeddings');
+});
+
+test('an upstream that does not run gets an error with the remedy', async () => {
+  const alone = await startGateway({ upstream: `http://127.0.0.1:${await freePort()}/v1` });
+  await assert.rejects(alone.client('c').chat.completions.create(ask('Q')), {
+    status: 502,
+    message: /ECONNREFUSED.*model server runs.*--upstream/,
+  });
 });
 
 test('a silent upstream, an endless one and too many calls end with an error', async () => {

@@ -102,9 +102,14 @@ export async function storedTexts(url: string, id: string): Promise<string[]> {
   );
 }
 
-export async function startGateway({ env = {}, timeoutMs = 60_000, callsMax = 100 } = {}) {
+export async function startGateway({
+  env = {},
+  timeoutMs = 60_000,
+  callsMax = 100,
+  upstream = '',
+} = {}) {
   const model = await startModel();
-  const config = { url: model.url, key: UPSTREAM_KEY, timeoutMs, callsMax };
+  const config = { url: upstream || model.url, key: UPSTREAM_KEY, timeoutMs, callsMax };
   const logger = { warn() {}, info() {}, error() {} };
   const { app, node } = await startApi({
     env,
