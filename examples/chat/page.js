@@ -111,7 +111,7 @@ function Chat({ id }) {
       ${messages.map((message, i) => html`
         <${Message} key=${message.id} message=${message} actions=${actionsOf(message, i)} onVote=${onVote} disabled=${!isReady} />`)}
     </div></div>
-    <p id="problem" role="alert">${problem || conversation.error?.message}</p>
+    <p id="problem" role="alert">${conversation.status === 'deleted' ? 'This chat was deleted.' : problem || conversation.error?.message}</p>
     <form onSubmit=${submit}>
       <input name="text" placeholder="Say something" aria-label="Message" autoComplete="off" autoFocus />
       <button id="send" disabled=${!isReady}>Send</button>

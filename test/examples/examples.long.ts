@@ -95,6 +95,10 @@ describe('the example chat', () => {
     await ask('back on top');
     await lists('first question', 21);
     await answered('back on top');
+    const other = await browser.newPage();
+    await other.goto(new URL('#chat-29', page.url()).href);
+    await other.getByText('This chat was deleted.').waitFor({ timeout: 20_000 });
+    await other.close();
   });
 
   test('sends the model a summary of what is long ago, and fits a phone', async () => {
