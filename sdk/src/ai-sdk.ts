@@ -56,6 +56,9 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
   const draftsOf = (id: string): AnswerDrafts => new AnswerDrafts(client, id, writerTimeoutMs);
   /** For each message that `loadChat` returned, its chat and the ids that came with it. */
   const loads = new WeakMap<UIMessage, { readonly id: string; readonly seen: string[] }>();
+  /** For each such message, its `stateOf` when it was last loaded or saved. */
+  const states = new WeakMap<UIMessage, string>();
+  const stateOf = (id: string, { metadata }: UIMessage): string => JSON.stringify([id, Object.entries(metadata ?? {})]);
 
   return {
     async answer(options) {
@@ -68,13 +71,17 @@ export function createChatStore<M extends UIMessage = UIMessage>(client: Client 
       const messages = toShown(await readHistory(client.context(id), isOwn), pendingCalls);
       const load = { id, seen: messages.map((message) => message.id) };
       for (const message of messages) loads.set(message, load);
+      for (const message of messages) states.set(message, stateOf(id, message));
       return messages as M[];
     },
 
     async saveChat({ chatId, messages, seen, tools }) {
       const load = messages.map((message) => loads.get(message)).findLast((each) => each?.id === chatId);
-      await saveList(await contextOf(chatId), messages, { seen: seen ?? load?.seen, tools });
+      const loaded = messages.filter((each) => states.has(each)).map((each) => [each, stateOf(chatId, each)] as const);
+      const untouched = new Set(loaded.filter(([each, state]) => states.get(each) === state).map(([{ id }]) => id));
+      await saveList(await contextOf(chatId), messages, { seen: seen ?? load?.seen, tools, untouched });
       // The caller may change the same list again.
+      for (const [each, state] of loaded) states.set(each, state);
       load?.seen.push(...messages.map(({ id }) => id).filter((id) => !load.seen.includes(id)));
     },
 

@@ -851,6 +851,27 @@ describe('saveChat', () => {
     );
   });
 
+  test('keeps votes that changed since the list was loaded or saved', async () => {
+    const chatId = 'revoted';
+    const chat = client.context(chatId);
+    await store.saveChat({ chatId, messages: list('q1 a1') });
+    for (const id of ['q1', 'a1']) await chat.patchMessageMetadata(id, { vote: 'up' });
+    const messages = await store.loadChat(chatId);
+    const save = async () => {
+      await store.saveChat({ chatId, messages });
+      return (await chat.getTail()).map(({ metadata }) => metadata['vote']);
+    };
+    await chat.patchMessageMetadata('q1', { vote: null });
+    await chat.patchMessageMetadata('a1', { vote: 'down' });
+    assert.deepEqual(await save(), [undefined, 'down']);
+    for (const vote of ['mine', 'up']) {
+      Object.assign(messages[1]!.metadata as object, { vote });
+      assert.deepEqual(await save(), [undefined, vote]);
+    }
+    await chat.patchMessageMetadata('a1', { vote: 'down' });
+    assert.deepEqual(await save(), [undefined, 'down']);
+  });
+
   test('keeps all of eight saves at once', async () => {
     await Promise.all(
       [...'12345678'].map((n) =>

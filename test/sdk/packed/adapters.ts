@@ -140,7 +140,7 @@ describe('the adapter', () => {
       const model = new MockLanguageModelV4({ doStream: async ({ prompt, abortSignal }) => ({
         stream: JSON.stringify(prompt.at(-1)).includes('Endless')
           ? new ReadableStream({ start(to) { ${JSON.stringify(ANSWER.slice(0, 2))}.forEach((chunk) => to.enqueue(chunk as never)); abortSignal?.addEventListener('abort', () => to.error(abortSignal.reason)); } })
-          : simulateReadableStream({ chunks: ${JSON.stringify(ANSWER)} }),
+          : simulateReadableStream({ chunks: JSON.stringify(prompt).includes('Broken') ? [...${JSON.stringify(ANSWER.slice(0, 2))}, { type: 'error', error: 'Overloaded' }] as never : ${JSON.stringify(ANSWER)} }),
       }) });
     `;
     const use = `
@@ -162,17 +162,20 @@ describe('the adapter', () => {
       await vote('docs-own', 'First', 'up');
       const shown = (await store.loadChat('docs-own')).map(({ parts, metadata }) => [parts.map((part) => ('text' in part ? part.text : part.type)).join(), metadata ?? null]);
       const { calls } = await client.context('docs-own').costs();
-      console.log(JSON.stringify({ shown, replay, prompt: model.doStreamCalls.at(-1)?.prompt, calls: calls.length, titles: (await sidebar('docs')).contexts.map(({ metadata }) => metadata['title']) }));
+      const prompt = model.doStreamCalls.at(-1)?.prompt;
+      await (await ask('Broken')).text();
+      const broken = (await store.loadChat('docs-own')).at(-1)?.metadata;
+      console.log(JSON.stringify({ shown, replay, prompt, broken, calls: calls.length, titles: (await sidebar('docs')).contexts.map(({ metadata }) => metadata['title']) }));
     `;
     const [options = ''] = documentedCode('docs/frameworks/README.md');
     await compile(app, 'docs', setup + options + documentedCode('docs/frameworks/ai-sdk.md').join('') + use, ['--skipLibCheck']);
     const { stdout } = await run(process.execPath, ['docs.mjs'], { cwd: app });
     assert.match(stdout, /^2 204 1 1 undefined$/m);
-    const { shown, replay, prompt, calls, titles } = JSON.parse(stdout.trim().split('\n').at(-1) ?? '');
+    const { shown, replay, prompt, broken, calls, titles } = JSON.parse(stdout.trim().split('\n').at(-1) ?? '');
     assert.deepEqual(shown, [['First', { vote: 'up' }], ['data-sources,step-start,Once upon a time', null], ['Endless', null], ['data-sources,step-start,Once ', { unfinished: 'stopped' }]]);
     assert.match(replay, /Searching[^]*handbook[^]*Once [^]*"abort"/);
     assert.match(JSON.stringify(prompt), /^(?!.*(handbook|Searching)).*First.*Once upon a time.*Endless/);
-    assert.deepEqual([calls, titles], [2, ['Own']]);
+    assert.deepEqual([calls, titles, broken], [2, ['Own'], { unfinished: 'failed' }]);
   });
 
   test('for the AI SDK is documented with the code of the example chat', async () => {

@@ -15,12 +15,14 @@ const NO_ID = '\0';
 export interface ListOptions {
   readonly seen?: readonly string[] | undefined;
   readonly tools?: ToolSet | undefined;
+  /** Ids of messages whose metadata the caller has not changed, so the stored one is newer. */
+  readonly untouched?: ReadonlySet<string>;
 }
 
 export async function saveList(
   chat: Context,
   messages: List,
-  { seen, tools }: ListOptions,
+  { seen, tools, untouched }: ListOptions,
 ): Promise<void> {
   checkSeen(seen);
   const given = messages.map((each, i) => (each.id ? each : { ...each, id: NO_ID + i }));
@@ -35,7 +37,7 @@ export async function saveList(
       log.entries.map(({ message }) => message),
     );
     const known = byId(stored);
-    const list = named.map((each) => withStoredFields(each, known.get(each.id)));
+    const list = named.map((each) => withStoredFields(each, known.get(each.id), untouched));
     // Decided once: messages that arrive during the save are never removed.
     removable ??= idsOf((guessed = leftOutBy(list, stored, log) ?? removedBy(list, stored)));
     await write(chat, log, { list, merged: merge(list, stored, new Set(removable)), tools });
@@ -188,8 +190,14 @@ async function write(
 }
 
 /** A page's copy lacks the metadata that was patched since it loaded the message, such as a vote. */
-export function withStoredFields(given: UIMessage, stored: UIMessage | undefined): UIMessage {
-  if (!stored?.metadata || !isSame(stored, { ...given, metadata: stored.metadata })) return given;
+export function withStoredFields(
+  given: UIMessage,
+  stored: UIMessage | undefined,
+  untouched?: ReadonlySet<string>,
+): UIMessage {
+  if (!stored || !isSame(stored, { ...given, metadata: stored.metadata })) return given;
+  if (untouched?.has(given.id)) return stored;
+  if (!stored.metadata) return given;
   return { ...stored, metadata: { ...stored.metadata, ...(given.metadata as object) } };
 }
 
