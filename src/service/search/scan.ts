@@ -78,8 +78,8 @@ export class Scanner {
       what: 'searches',
       running: 1,
       runningPerClient: 1,
-      waiting: 512 * MIB,
-      waitingPerClient: 256 * MIB,
+      waiting: 192 * MIB,
+      waitingPerClient: 128 * MIB,
     }),
   }));
 
