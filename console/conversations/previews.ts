@@ -4,10 +4,12 @@ import { blocksOf, type Block } from './message-parts.ts';
 
 const LENGTH_MAX = 300;
 
-/** Thinking and system prompts are left out unless the message has nothing else. */
+/** Thinking, data and system prompts are left out unless the message has nothing else. */
 export function previewOf(parts: readonly object[]): string {
   const blocks = blocksOf(parts);
-  const said = blocks.filter((block) => block.type !== 'reasoning' && !('isSystem' in block));
+  const said = blocks.filter(
+    (block) => !/reasoning|json/.test(block.type) && !('isSystem' in block),
+  );
   const line = lineOf(said.length > 0 ? said : blocks).slice(0, 2 * LENGTH_MAX);
   return line
     .replace(/\s+/g, ' ')

@@ -99,6 +99,9 @@ describe('messages', () => {
   test('previews show thinking only where nothing is said, and leave a text as it is', () => {
     const thinking = { type: 'thinking', thinking: 'I add.', signature: 'x' };
     assert.equal(previewOf([thinking]), 'Thinking: I add.');
+    const sources = { type: 'data-sources', data: ['handbook.pdf'] };
+    assert.equal(previewOf([sources, { type: 'text', text: 'On page 3.' }]), 'On page 3.');
+    assert.match(previewOf([sources]), /handbook\.pdf/);
     assert.equal(previewOf([thinking, { type: 'text', text: '{"a": "<b>"}' }]), '{"a": "<b>"}');
     assert.equal(previewOf([{ type: 'text', text: `a${'😀'.repeat(200)}` }]), `a${'😀'.repeat(149)}`);
   });
