@@ -82,7 +82,7 @@ test('the code of the README', async (t) => {
 
     let counts: number[] = [];
     await until('the bill has each call', async () => {
-      const { calls } = await post(`${node.url}/v1/contexts/ada/costs`);
+      const { calls } = await post(`${node.url}/v1/contexts/chat-1/costs`);
       counts = calls.map((one: Json) => one.input_tokens);
       return counts.length === 4;
     });
