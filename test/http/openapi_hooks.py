@@ -32,7 +32,10 @@ WINDOWS = ["openai", "openai-responses", "anthropic", "ai-sdk", "gemini", "bedro
 QUERIES = {
     "eraseContexts": [{"prefix": "none", "purge": "true"}],
     "deleteContext": [{}, {"purge": "true"}],
-    "listContexts": [{"include": "last_message", "metadata.user": "u-17"}],
+    "listContexts": [
+        {"include": "last_message", "metadata.user": "u-17"},
+        {"include": "preview", "order": "last_message_at"},
+    ],
     "searchRecent": [{"q": "order"}, {"q": "", "in": "metadata"}],
     "findMessages": [{"q": "order"}],
     "recall": [{"q": "order", "prefix": "real-", "include": "matches"}, {"day": "today", "prefix": "real-"}],
@@ -121,8 +124,9 @@ def before_load_schema(_context, document):
     for schema in document["components"]["schemas"].values():
         if "properties" in schema:
             schema["additionalProperties"] = False
-    # A listing adds it, with a schema of its own.
-    document["components"]["schemas"]["Context"]["properties"]["last_message"] = {}
+    # A listing adds them, with schemas of its own.
+    for name in ("last_message", "last_message_at", "preview"):
+        document["components"]["schemas"]["Context"]["properties"][name] = {}
 
 
 @schemathesis.hook
