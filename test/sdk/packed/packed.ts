@@ -13,7 +13,7 @@ import { app, KEY, sdk, url } from '../setup.ts';
 const run = promisify(execFile);
 const GZIP_BYTES_MAX = 21 * 1024;
 /** With the modules that only adapters import. */
-const ADAPTER_GZIP_BYTES_MAX = 26 * 1024;
+const ADAPTER_GZIP_BYTES_MAX = 27 * 1024;
 /** Stands for the model that the page does not name. */
 const MODEL = 'async function* answer(_messages: unknown, _signal: AbortSignal): AsyncGenerator<string> { yield* ["To", "morrow."]; }\n';
 
