@@ -1,10 +1,10 @@
 /** The gateway: OpenAI's calls for models, with the conversation in the store. It bounds and ends them. */
 import { pipeline } from 'node:stream/promises';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { MODEL_ANSWERS_MS } from '../../base/constants.ts';
 import { ApiError, stopping, type ErrorCode } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { reasonOf, type JobLog } from '../../base/job.ts';
+import { within } from '../../base/pause.ts';
 import { failureOf } from '../upstream.ts';
 import { Budgets } from './budgets.ts';
 import type { Call, ModelCall } from './call.ts';
@@ -49,9 +49,9 @@ export class Gateway {
     const settled = async (): Promise<void> => {
       while (this.#work.size > 0) await Promise.allSettled(this.#work);
     };
-    await Promise.race([settled(), sleep(MODEL_ANSWERS_MS - LAST_WRITES_MS, null, { ref: false })]);
+    await within(MODEL_ANSWERS_MS - LAST_WRITES_MS, settled(), undefined);
     for (const abort of this.#calls) abort.abort(stopping());
-    await Promise.race([settled(), sleep(LAST_WRITES_MS, null, { ref: false })]);
+    await within(LAST_WRITES_MS, settled(), undefined);
     await this.#parts.upstream.close();
   }
 
