@@ -8,7 +8,7 @@ const LENGTH_MAX = 300;
 export function previewOf(parts: readonly object[]): string {
   const blocks = blocksOf(parts);
   const said = blocks.filter(
-    (block) => !/reasoning|json/.test(block.type) && !('isSystem' in block),
+    (block) => block.type !== 'reasoning' && block.type !== 'json' && !('isSystem' in block),
   );
   const line = lineOf(said.length > 0 ? said : blocks).slice(0, 2 * LENGTH_MAX);
   return line

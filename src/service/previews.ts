@@ -1,4 +1,5 @@
 /** Previews in listings: the first question and the newest message of a context, cut short. */
+import { textOf } from '../base/codec.ts';
 import { isObject } from '../base/json.ts';
 import { speakerNamed } from '../base/roles.ts';
 import { Removals, type Rows } from '../contexts/index.ts';
@@ -23,7 +24,7 @@ export function previewOf(rows: Rows, id: string, lastSeq: number): object {
     if (stored === undefined) return null;
     const row = messageRow(stored);
     const parse = (start: number, end: number): unknown =>
-      JSON.parse(new TextDecoder().decode(row.bytes.subarray(start, end)));
+      JSON.parse(textOf(row.bytes.subarray(start, end)));
     const role = String(parse(row.roleStart, row.roleEnd));
     if (!isWanted(role)) return null;
     const parts = cut(parse(row.partsStart, row.partsEnd)) as unknown[];
