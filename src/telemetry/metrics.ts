@@ -6,8 +6,11 @@ import { createHistogram } from 'node:perf_hooks';
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client';
 import { ERROR_STATUS } from '../base/errors.ts';
 import { createJobMetrics } from './job-metrics.ts';
+import { createModelMetrics } from './model-metrics.ts';
 import { addScraped } from './scraped.ts';
 import { createTenantMetrics } from './tenant-metrics.ts';
+
+export type { CountedCall } from './model-metrics.ts';
 
 /** Values of the label `reason` of fastpaca_peer_refused_total. */
 export const PEER_REFUSALS = [
@@ -70,6 +73,8 @@ export function createMetrics() {
     requestAnswered: answered,
     peerRefused: createRefusalCounter(registry),
     ofTenant: createTenantMetrics(registry),
+    /** Called once per call of the upstream, when it has ended. */
+    modelCalled: createModelMetrics(registry),
     auditLost: new Counter({ name: 'fastpaca_audit_lost_total', help: 'Audit lines that could not be written. Alert on any.', registers }),
     /** Sets the source of the sampled metrics. */
     sampleFrom: sampled,
