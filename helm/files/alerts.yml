@@ -38,6 +38,18 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of requests are answered 429 or 503"
           description: No quorum, a full disk, or too much load.
+      - alert: FastpacaModelCallsFailing
+        # At least three errors, and more than 5% of the calls.
+        # The error counter has no model label, so it exists before the first error.
+        expr: |-
+          round(sum by (job, cluster, namespace, service) (increase(fastpaca_model_errors_total{job="fastpaca"}[10m]))) >= 3
+          and sum by (job, cluster, namespace, service) (increase(fastpaca_model_errors_total{job="fastpaca"}[10m]))
+            > 0.05 * sum by (job, cluster, namespace, service) (increase(fastpaca_model_calls_total{job="fastpaca"}[10m]))
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} model calls failed or were lost in ten minutes"
+          description: The upstream is down, or refuses the key, a model or the rate. fastpaca_model_calls_total has the models and statuses.
       - alert: FastpacaSlowAppends
         expr: histogram_quantile(0.99, sum by (job, cluster, namespace, service, instance, le) (rate(fastpaca_append_duration_ms_bucket{job="fastpaca"}[5m]))) > 500
         for: 10m

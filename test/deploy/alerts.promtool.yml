@@ -193,3 +193,54 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 15m
         exp_samples: []
+
+  - name: the first failed model calls are reported, until they are ten minutes old
+    interval: 30s
+    input_series:
+      - {series: 'fastpaca_model_errors_total{job="fastpaca",instance="a:4000"}', values: '0x20 2x40'}
+      - {series: 'fastpaca_model_errors_total{job="fastpaca",instance="b:4000"}', values: '0x20 1x40'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",instance="a:4000",model="other",status="failed"}', values: '0x20 2x40'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",instance="b:4000",model="other",status="lost"}', values: '0x20 1x40'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: FastpacaModelCallsFailing}
+      - eval_time: 15m
+        alertname: FastpacaModelCallsFailing
+        exp_alerts: [{exp_labels: {job: fastpaca, severity: critical}, exp_annotations: {summary: '3 model calls failed or were lost in ten minutes', description: 'The upstream is down, or refuses the key, a model or the rate. fastpaca_model_calls_total has the models and statuses.'}}]
+      - {eval_time: 22m, alertname: FastpacaModelCallsFailing}
+
+  - name: failed calls are reported also if the series of their model begins with them
+    interval: 30s
+    input_series:
+      - {series: 'fastpaca_model_errors_total{job="fastpaca",instance="a:4000"}', values: '0x20 5x20'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",instance="a:4000",model="other",status="failed"}', values: '0x41'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",instance="a:4000",model="new",status="completed"}', values: '_x21 1x20'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",instance="a:4000",model="new",status="failed"}', values: '_x21 5x20'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="FastpacaModelCallsFailing"}', value: 1}]
+
+  - name: no model calls, two failed calls, and 4% of many calls fire nothing
+    interval: 30s
+    input_series:
+      - {series: 'fastpaca_model_errors_total{job="fastpaca",cluster="idle",instance="a:4000"}', values: '0x60'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",cluster="idle",instance="a:4000",model="other",status="failed"}', values: '0x60'}
+      - {series: 'fastpaca_model_errors_total{job="fastpaca",cluster="quiet",instance="a:4000"}', values: '0x20 2x39'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",cluster="quiet",instance="a:4000",model="other",status="failed"}', values: '0x20 2x39'}
+      - {series: 'fastpaca_model_errors_total{job="fastpaca",cluster="busy",instance="a:4000"}', values: '0+4x60'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",cluster="busy",instance="a:4000",model="gpt-4o",status="failed"}', values: '0+4x60'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",cluster="busy",instance="a:4000",model="gpt-4o",status="completed"}', values: '0+46x60'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",cluster="busy",instance="a:4000",model="gpt-4o",status="stopped"}', values: '0+50x60'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m, exp_samples: []}
+
+  - name: 6% of many model calls are reported
+    interval: 30s
+    input_series:
+      - {series: 'fastpaca_model_errors_total{job="fastpaca",instance="a:4000"}', values: '0+6x40'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",instance="a:4000",model="gpt-4o",status="failed"}', values: '0+6x40'}
+      - {series: 'fastpaca_model_calls_total{job="fastpaca",instance="a:4000",model="gpt-4o",status="completed"}', values: '0+94x40'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="FastpacaModelCallsFailing"}', value: 1}]
