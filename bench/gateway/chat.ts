@@ -10,6 +10,15 @@ export interface Asking {
   readonly isWhole: boolean;
   readonly stream: boolean;
   readonly onFirstToken?: () => void;
+  /** Length of the expected answer, if it is not that of a message. */
+  readonly answerBytes?: number;
+}
+
+interface ChatOptions {
+  /** Messages that the program already has. */
+  readonly length?: number;
+  /** Sent with each call. */
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 /** All conversations have the same messages. */
@@ -19,23 +28,29 @@ export class Chat {
   /** Messages so far. */
   length: number;
   readonly #baseUrls: readonly string[];
+  readonly #headers: Readonly<Record<string, string>>;
   #calls = 0;
 
   /** The calls go to each URL in turn, as behind a load balancer. */
-  constructor(baseUrls: readonly string[], length = 0) {
+  constructor(baseUrls: readonly string[], { length = 0, headers = {} }: ChatOptions = {}) {
+    this.#headers = {
+      'content-type': 'application/json',
+      authorization: `Bearer ${KEY}`,
+      ...headers,
+    };
     this.#baseUrls = baseUrls;
     this.length = length;
   }
 
   /** Resolves to the milliseconds until the first token and until the end. */
-  async ask({ isWhole, stream, onFirstToken }: Asking): Promise<{ first: number; end: number }> {
+  async ask(asking: Asking): Promise<{ first: number; end: number }> {
+    const { isWhole, stream, onFirstToken, answerBytes = MESSAGE_BYTES } = asking;
     while (texts.length <= this.length) texts.push(messageAt(texts.length));
     const messages = texts.slice(isWhole ? 0 : this.length, this.length + 1).join();
     const body = Buffer.from(`{"model":"${MODEL}","messages":[${messages}],"stream":${stream}}`);
     const url = `${this.#baseUrls[this.#calls++ % this.#baseUrls.length]}/chat/completions`;
-    const headers = { 'content-type': 'application/json', authorization: `Bearer ${KEY}` };
     const start = performance.now();
-    const answer = await request(url, { method: 'POST', headers, body });
+    const answer = await request(url, { method: 'POST', headers: this.#headers, body });
     let [text, first] = ['', NaN];
     for await (const bytes of answer.body) {
       text += bytes;
@@ -45,7 +60,7 @@ export class Chat {
     }
     const end = performance.now() - start;
     const said = [...text.matchAll(/"content":"([^"]*)"/g)].map(([, piece]) => piece).join('');
-    if (said !== textOf(this.length + 1, MESSAGE_BYTES) || (stream && !text.includes('[DONE]')))
+    if (said !== textOf(this.length + 1, answerBytes) || (stream && !text.includes('[DONE]')))
       throw new Error(`${url} answered ${answer.statusCode}: ${text.slice(-300)}`);
     this.length += 2;
     return { first, end };

@@ -1,13 +1,17 @@
-/** A stand-in for a model server. It answers at once, and does not parse its requests. */
+/** A stand-in for a model server. It answers at once or at a pace, and parses no request. */
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { textOf } from '../load/text.ts';
 
 export const MODEL = 'gpt-4o';
 export const MESSAGE_BYTES = 440;
-/** Of a streamed answer, each a twentieth of its text. */
-const CHUNKS = 20;
+/** Of an answer that is streamed at once: a twentieth of its text. */
+const CHUNK_BYTES = MESSAGE_BYTES / 20;
+/** A paced answer has one token in each chunk, and 50 chunks a second. */
+export const PACED_TOKEN_BYTES = 5;
+const PACED_TOKEN_MS = 20;
 /** As the model's tokenizer counts these requests. */
 const BYTES_PER_TOKEN = 5.5;
 /** A request ends with its question, whose number decides the answer, and with these members. */
@@ -19,9 +23,14 @@ export function messageAt(number: number): string {
   return JSON.stringify({ role, content: textOf(number, MESSAGE_BYTES) });
 }
 
-function eventsOf(head: object, content: string, usage: object): string[] {
-  const size = MESSAGE_BYTES / CHUNKS;
-  const deltas = Array.from({ length: CHUNKS }, (_, i) => ({
+interface Answer {
+  readonly head: object;
+  readonly content: string;
+  readonly usage: object;
+}
+
+function eventsOf({ head, content, usage }: Answer, size: number): string[] {
+  const deltas = Array.from({ length: content.length / size }, (_, i) => ({
     ...(i === 0 && { role: 'assistant' }),
     content: content.slice(i * size, (i + 1) * size),
   }));
@@ -33,6 +42,15 @@ function eventsOf(head: object, content: string, usage: object): string[] {
   return [...chunks, '[DONE]'].map((data) => `data: ${data}\n\n`);
 }
 
+async function streamAtPace(response: ServerResponse, answer: Answer): Promise<void> {
+  response.writeHead(200, { 'content-type': 'text/event-stream' });
+  for (const event of eventsOf(answer, PACED_TOKEN_BYTES)) {
+    response.write(event);
+    await sleep(PACED_TOKEN_MS);
+  }
+  response.end();
+}
+
 export async function startModel() {
   const server = createServer(async (request, response) => {
     const pieces: Buffer[] = await request.toArray();
@@ -40,12 +58,17 @@ export async function startModel() {
     model.requestBytes = pieces.reduce((sum, { length }) => sum + length, 0);
     const end = Buffer.concat(pieces.slice(-2)).subarray(-END_BYTES).toString();
     const number = Number([...end.matchAll(/Message (\d+):/g)].at(-1)?.[1]);
-    const content = textOf(number + 1, MESSAGE_BYTES);
+    const { pacedTokens } = model;
+    const bytes = pacedTokens === null ? MESSAGE_BYTES : pacedTokens * PACED_TOKEN_BYTES;
+    const content = textOf(number + 1, bytes);
     const prompt_tokens = Math.ceil(model.requestBytes / BYTES_PER_TOKEN);
-    const usage = { prompt_tokens, completion_tokens: 80, total_tokens: prompt_tokens + 80 };
+    const completion_tokens = pacedTokens ?? MESSAGE_BYTES / BYTES_PER_TOKEN;
+    const total_tokens = prompt_tokens + completion_tokens;
+    const usage = { prompt_tokens, completion_tokens, total_tokens };
     const head = { id: `chatcmpl-${++model.calls}`, created: 1, model: MODEL };
+    if (pacedTokens !== null) return streamAtPace(response, { head, content, usage });
     if (/"stream": ?true/.test(end)) {
-      const [first, ...others] = eventsOf(head, content, usage);
+      const [first, ...others] = eventsOf({ head, content, usage }, CHUNK_BYTES);
       response.writeHead(200, { 'content-type': 'text/event-stream' }).write(first);
       // The rest would delay the first token, because its reader shares this thread.
       await model.afterFirstToken;
@@ -64,6 +87,8 @@ export async function startModel() {
     requestBytes: 0,
     /** A stream goes on when this has resolved. */
     afterFirstToken: Promise.resolve(),
+    /** While this is set, each answer has so many tokens, and is streamed at a model's pace. */
+    pacedTokens: null as number | null,
     close: () => server.close().closeAllConnections(),
   };
   return model;

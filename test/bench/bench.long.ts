@@ -96,8 +96,10 @@ test('appends are timed without and beside summaries, until each context has one
 });
 
 test('the gateway is measured, and stores each call once', async () => {
-  const args = ['--nodes', '1', '--calls', '2', '--clients', '2', '--run-ms', '100', '--warmup-ms', '1', '--runs', '1'];
+  const args = ['--nodes', '1', '--calls', '2', '--clients', '2', '--run-ms', '100', '--warmup-ms', '1', '--runs', '1', '--answers', '2', '--tokens', '10'];
   // The exit code tells of the goals, which a busy machine decides.
   const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'gateway', ...args]).catch((error: { stdout: string; stderr: string }) => error);
-  assert.match(stdout, /^\| Streamed \| [\d.]+ \| – [^]*^\| 2000 \| [\d.]+ \| – [^]*^\| Times \| [\d.]+ [^]*^Goals: /m, stderr);
+  const rows = ['Streamed calls a second', 'CPU ms a whole call', 'Added ms, 2,000 stored messages', 'CPU ms a paced answer', 'Times'];
+  for (const row of rows) assert.match(stdout, new RegExp(`^\\| ${row} \\| -?[\\d.]+ \\|`, 'm'), stderr);
+  assert.match(stdout, /^Goals: /m, stderr);
 });
