@@ -8,7 +8,7 @@ import type { Archive } from '../../archiver/index.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { ERASED_TABLES, LIFE_FORMAT, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
+import { CALL_FORMAT, ERASED_TABLES, LIFE_FORMAT, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
@@ -240,7 +240,7 @@ export class Erasure {
 
   private async propose(group: GroupId, command: Command): Promise<void> {
     const { router } = this.options;
-    await router.propose(group, encodeCommand(command, router.hasFormat(LIFE_FORMAT) ? LIFE_FORMAT : undefined), 'essential');
+    await router.propose(group, encodeCommand(command, [CALL_FORMAT, LIFE_FORMAT].find((format) => router.hasFormat(format))), 'essential');
   }
 
   /** Takes the contexts that are done out of `erasures`, and returns whether all are. */

@@ -29,6 +29,8 @@ const WITH_CONTENT = new Set<string | undefined>([
   'draft_open',
   'draft_add',
   'draft_finish',
+  'call_begin',
+  'call_end',
   'restore_messages',
 ] satisfies Command['type'][]);
 

@@ -84,6 +84,10 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
       return new ApiError('overloaded', reply.open === 0
         ? 'Too many drafts of this context ended within the last minute. Nothing was applied. Retry later.'
         : `This context has ${reply.open} open drafts, the limit of FASTPACA_MAX_DRAFTS. Nothing was applied. Finish or delete one.`);
+    case 'call_answered':
+      return new ApiError('idempotency_conflict', 'The call with this Idempotency-Key was answered, and its answer has been removed since. Nothing was applied. Use a new key for a new call.');
+    case 'call_erased':
+      return new ApiError('idempotency_conflict', 'Messages of this conversation were erased since the first call with this Idempotency-Key. Nothing was applied. Use a new key for a new call.');
     case 'model_mismatch':
       return new ApiError('raft_unavailable', 'The model of this context changed repeatedly while the tokens were counted. Nothing was applied. Retry.', { outcome: 'not_applied' });
     case 'invalid_command':

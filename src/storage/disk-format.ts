@@ -124,6 +124,8 @@ const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean 
   cost: { code: 23, isNumeric: true },
   callId: { code: 24, isNumeric: false },
   summary: { code: 25, isNumeric: false },
+  copies: { code: 26, isNumeric: false },
+  ledger: { code: 27, isNumeric: true },
 };
 
 export const TABLES: readonly Table[] = Object.keys(TABLE).filter((name): name is Table => name in TABLE);

@@ -5,11 +5,15 @@
 import { append, edit, patchMessage } from './append.ts';
 import { ackArchived, isPending } from '../records/archive-marks.ts';
 import { attach, referenceWrites } from '../records/attachments.ts';
+import { beginCall, endCall } from './calls.ts';
+import { mayHaveEffects, withEffects } from './effects.ts';
+import { addToLedger } from '../records/ledger.ts';
+import { Transaction, type StepCommand } from './transaction.ts';
 import { heldByOther, newClaim } from '../records/claims.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';
-import { encodeHeader, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
+import { CALL_FORMAT, encodeHeader, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
@@ -39,14 +43,27 @@ const CONTEXT_UNITS_MAX = 256;
 export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
+  const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, CALL_FORMAT) });
+  if (command.type === 'call_begin') return beginCall(begin(), command);
+  if (command.type === 'call_end') return endCall(begin(), command);
+  if (command.type === 'ledger_add') return addToLedger(stored, command);
+  const outcome = applyStep(stored, stampMs, command, format);
+  return mayHaveEffects(command, outcome) ? withEffects(begin(), { command, outcome, format }) : outcome;
+}
+
+function validStamp(stampMs: number): number {
+  return Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
+}
+
+function applyStep(stored: Rows, stampMs: number, command: StepCommand, format: number): Outcome {
+  const { context } = command;
   const before = stored.header(context);
   if (command.incarnation !== undefined && command.incarnation !== (before === undefined ? 0 : incarnationOf(before))) return refuse('context_purged');
   // An ack is for many contexts, and changes none of their windows.
   const isUpgrade = format >= FLOOR_FORMAT && command.type !== 'ack_archived' && isVisible(before) && before.rules === undefined;
   const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
   const rows = isUpgrade ? withHeader(stored, context, header) : stored;
-  const stamp = Number.isSafeInteger(stampMs) && stampMs <= STAMP_MAX ? stampMs : 0;
-  const decided = decideInLife(rows, Math.max(stamp, header === undefined ? 0 : writtenAt(header)), command, { header, format });
+  const decided = decideInLife(rows, Math.max(validStamp(stampMs), header === undefined ? 0 : writtenAt(header)), command, { header, format });
   const outcome = withSummaryState({ rows, context }, format >= LIFE_FORMAT ? keepingPlace(decided, before) : decided);
   const writes = [...outcome.writes];
   if (outcome.header !== null && (outcome.header.mayHaveAttachments || format >= LIFE_FORMAT)) {
@@ -84,7 +101,7 @@ interface Situation {
 }
 
 /** Only a command that makes a version skips those of an earlier life, so it is decided twice. */
-function decideInLife(rows: Rows, stampMs: number, command: Command, { header, format }: Situation): Outcome {
+function decideInLife(rows: Rows, stampMs: number, command: StepCommand, { header, format }: Situation): Outcome {
   if (header?.status !== 'active' || (header.skipTo ?? 0) <= header.version) return decide(rows, stampMs, command, { header, format });
   const { context } = command;
   const trial = decide(withHeader(rows, context, header), stampMs, command, { header, format });
@@ -95,7 +112,7 @@ function decideInLife(rows: Rows, stampMs: number, command: Command, { header, f
   return outcome.reply.ok ? { ...outcome, writes: [skipped.write, ...outcome.writes] } : outcome;
 }
 
-function decide(rows: Rows, stampMs: number, command: Command, { header, format }: Situation): Outcome {
+function decide(rows: Rows, stampMs: number, command: StepCommand, { header, format }: Situation): Outcome {
   const { context } = command;
   if (command.type === 'ack_archived') return ackArchived(rows, command, stampMs);
   if (command.type === 'expire') return expire(rows, context, header, { stampMs, format });

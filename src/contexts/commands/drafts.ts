@@ -26,7 +26,7 @@ const LF = 0x0a;
 
 export function openDraft(target: Target, command: CommandOf<'draft_open'>): Outcome {
   const { rows, context, stampMs, format } = target;
-  const { draft: id, ttlSeconds, metadataText, bytesMax, openMax } = command;
+  const { draft: id, ttlSeconds, metadataText, openMax } = command;
   if (!isDraftId(id) || metadataText.length > DRAFT_METADATA_BYTES_MAX || ttlSeconds < 1 || ttlSeconds > DRAFT_TTL_SECONDS_MAX) return refuse('invalid_command');
   const drafts = listDrafts(rows, context);
   const existing = drafts.open.includes(id) || drafts.ended.includes(id) ? readDraft(rows, context, id) : null;
@@ -40,15 +40,20 @@ export function openDraft(target: Target, command: CommandOf<'draft_open'>): Out
   const oldest = drafts.ended.length < ENDED_MAX ? null : readDraft(rows, context, oldestId);
   if (oldest !== null && (format < LIFE_FORMAT || oldest.rowCount > DRAFT_STEP_ROWS_MAX)) return answer({ ok: false, code: 'too_many_drafts', open: 0 });
   const evicted = oldest === null ? [] : deleteRows(target, oldestId, oldest).writes.slice(0, -1);
-  const draft: Draft = { state: 'open', offset: 0, rowCount: 0, bytes: 0, bytesMax, ttlSeconds, metadataText, updatedAt: stampMs, isStopped: false, seq: 0, version: 0 };
+  const draft = newDraft(command, stampMs);
   const writes = [...evicted, draftWrite(context, id, draft), draftsWrite(context, { open: [...drafts.open, id], ended: oldest === null ? drafts.ended : newer })];
   return { ...answer(accepted(draft, 0)), writes };
+}
+
+export function newDraft({ bytesMax, ttlSeconds, metadataText }: Pick<Draft, 'bytesMax' | 'ttlSeconds' | 'metadataText'>, stampMs: number): Draft {
+  return { state: 'open', offset: 0, rowCount: 0, bytes: 0, bytesMax, ttlSeconds, metadataText, updatedAt: stampMs, isStopped: false, seq: 0, version: 0 };
 }
 
 export function addToDraft({ rows, context, stampMs }: Target, { draft: id, offset, lines }: CommandOf<'draft_add'>): Outcome {
   const draft = readDraft(rows, context, id);
   if (draft?.state !== 'open') return refuseEnded(draft);
-  if (lines.length === 0) return refuse('invalid_command');
+  if (lines.length === 0 && draft.call === undefined) return refuse('invalid_command');
+  if (lines.length === 0) return { ...answer(accepted(draft, draft.offset)), writes: [draftWrite(context, id, { ...draft, updatedAt: Math.max(stampMs, draft.updatedAt) })] };
   const next = offset + countLines(lines);
   if (offset !== draft.offset) {
     const isRepeated = offset < draft.offset && isStored(rows, context, { id, draft, offset, lines });
@@ -121,16 +126,16 @@ function accepted({ isStopped }: Draft, offset: number): Outcome['reply'] {
   return { ok: true, type: 'draft', offset, isStopped };
 }
 
-function refuseEnded(draft: Draft | null): Outcome {
+export function refuseEnded(draft: Draft | null): Outcome {
   if (draft === null || draft.state === 'open') return refuse('draft_not_found');
   return answer({ ok: false, code: 'draft_ended', reason: draft.state, seq: draft.seq });
 }
 
-function draftWrite(context: string, id: string, draft: Draft): Write {
+export function draftWrite(context: string, id: string, draft: Draft): Write {
   return { table: 'draft', context, key: id, value: encodeDraft(draft) };
 }
 
-function draftsWrite(context: string, drafts: Drafts): Write {
+export function draftsWrite(context: string, drafts: Drafts): Write {
   const isEmpty = drafts.open.length + drafts.ended.length === 0;
   return { table: 'draft', context, key: '', value: isEmpty ? null : encodeDrafts(drafts) };
 }

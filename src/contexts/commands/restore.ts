@@ -64,6 +64,7 @@ export const RESTORED_TABLES: Readonly<Partial<Record<Table, TableRule>>> = {
   callId: { keys: 'string' },
   summary: { keys: 'string', decode: NEXT_SUMMARY_ROW.decode },
   openCall: { keys: 'string' },
+  copies: { keys: 'string' },
   attachment: { keys: 'string' },
   attachmentPiece: { keys: 'string' },
 };

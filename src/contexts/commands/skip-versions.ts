@@ -9,11 +9,11 @@
  * Clients take the version before a message for the one that it answers. That is why the last
  * skipped version is one that no earlier life had.
  */
-import type { Command } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import type { Write } from '../records/tables.ts';
 import { encodeCut } from '../records/window-history.ts';
 import { statusCut } from './tombstone.ts';
+import type { StepCommand } from './transaction.ts';
 
 /** The header of a restored context whose id has had all versions up to `usedVersion`. */
 export function withUsedVersions(header: ContextHeader, usedVersion: number): ContextHeader {
@@ -25,11 +25,15 @@ interface Skipped {
   readonly header: ContextHeader;
   readonly write: Write;
   /** Without `if_version`, which was checked against the version before. */
-  readonly command: Command;
+  readonly command: StepCommand;
 }
 
 /** The state in which to apply a command that makes the first new version. */
-export function skipVersions(before: ContextHeader, command: Command, stampMs: number): Skipped {
+export function skipVersions(
+  before: ContextHeader,
+  command: StepCommand,
+  stampMs: number,
+): Skipped {
   const { skipTo: version = before.version, ...rest } = before;
   const cutCount = before.cutCount + 1;
   const cut = { ...statusCut(before, version, stampMs), firstSkipped: before.version + 1 };

@@ -2,7 +2,7 @@
  * Token budget of a window: what it costs at the provider, when compaction is due, and the size it is cut to. The few
  * operations on ratios are those of IEEE 754, so every replica computes the same.
  */
-import { BOOL, DOUBLE, list, nullable, oneOf, record, STRING, UINT, withOptional } from '../../base/codec.ts';
+import { BOOL, DOUBLE, list, nullable, oneOf, record, STRING, UINT, UINT_OR_NONE, withOptional } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
 import { KIND_UNITS_MAX } from './message.ts';
 import { SUMMARY_SETTINGS } from './summary.ts';
@@ -55,10 +55,22 @@ const CALL_DETAILS = record({
   refused: BOOL,
 });
 /** One pass of a model over a prompt, with its counts by the names of genai-prices. `model`: '' for that of the call. */
-const PASS = record({ model: STRING, units: list(record({ name: STRING, count: DOUBLE })) });
+export const PASS = record({ model: STRING, units: list(record({ name: STRING, count: DOUBLE })) });
 export interface Pass extends ValueOf<typeof PASS> {}
+/** The end of a call that a node made. Needs CALL_FORMAT. */
+const CALL_RESULT = record({
+  status: oneOf('completed', 'stopped', 'failed', 'lost'),
+  /** The upstream did not take the call. It cost nothing, and is in no sum. */
+  isRefused: BOOL,
+  /** `status`: of the upstream's answer, 0 if none came. `code`: '' if it named none. */
+  error: nullable(record({ status: UINT, code: STRING })),
+  /** -1: not measured. */
+  firstTokenMs: UINT_OR_NONE,
+  durationMs: UINT_OR_NONE,
+});
+export interface CallResult extends ValueOf<typeof CALL_RESULT> {}
 /** Needs LIFE_FORMAT. Texts are '' where the client does not say. */
-const BILLING = record({
+const BASE_BILLING = record({
   id: STRING,
   provider: STRING,
   tier: STRING,
@@ -69,6 +81,7 @@ const BILLING = record({
   /** Empty if the price depends on no counts beyond those of the report. */
   passes: list(PASS),
 });
+const BILLING = withOptional(BASE_BILLING, 'result', CALL_RESULT);
 /** `atMs`: time of the call, if the client gives it. */
 export const USAGE = withOptional(BASE_USAGE, 'details', withOptional(withOptional(CALL_DETAILS, 'atMs', UINT), 'billing', BILLING, 1));
 export interface Usage extends ValueOf<typeof USAGE> {}

@@ -59,12 +59,15 @@ const BASE_PLAN = record({
 const FORK_PLAN = withOptional(withOptional(withOptional(BASE_PLAN, 'rules', RULES), 'importedSeq', UINT, 1), 'summary', nullable(record({ end: POSITION, message: NEW_MESSAGE })), 2);
 export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}
 
+/** `digest`: 16 bytes over the request body. */
+const IDEMPOTENCY = record({ key: STRING, digest: BYTES });
+
 const BASE_APPEND = record({
   messages: NEW_MESSAGES,
   /** -1: unconditional. From format 5, 0 without `mustExist` only creates. */
   ifVersion: UINT_OR_NONE,
-  /** null without an Idempotency-Key. `digest`: 16 bytes over the request body. */
-  idempotency: nullable(record({ key: STRING, digest: BYTES })),
+  /** null without an Idempotency-Key. */
+  idempotency: nullable(IDEMPOTENCY),
   /** The model that tokens were counted for: must equal the context's, else the reply is `model_mismatch`. */
   model: STRING,
   /** First takes back all messages after this one; -1: none. `messages` may then be empty. */
@@ -82,16 +85,48 @@ export interface OriginalTimes extends ValueOf<typeof ORIGINAL_TIMES> {}
 /** `imported`: the messages were not written from windows of this store. Needs FLOOR_FORMAT. */
 const APPEND = withOptional(BASE_APPEND, 'imported', ORIGINAL_TIMES);
 
+const PUT = record({
+  /** Present fields replace, absent ones stay (or get their default on creation). */
+  settings: SETTINGS,
+  /** Compare-and-set on config_revision; -1: unconditional. */
+  ifConfigRevision: UINT_OR_NONE,
+  /** Fail with context_not_found instead of creating. */
+  mustExist: BOOL,
+});
+
+const EDIT = record({
+  /** 0: the message with the id of `idText`. */
+  seq: UINT,
+  /** JSON string literal of the client's id, or empty. */
+  idText: BYTES,
+  /** null removes the message. */
+  message: nullable(NEW_MESSAGE),
+  /** -1: unconditional. */
+  ifVersion: UINT_OR_NONE,
+  /** As for `append`; not compared for a removal. */
+  model: STRING,
+  /** Also erases the content of the removed message, which may have been removed before. */
+  erase: BOOL,
+});
+
+/** The changes with which a turn of a conversation begins, in the order in which they are applied. */
+const TURN = record({
+  /** The version for which they were planned. A missing context has version 0. */
+  ifVersion: UINT,
+  /** An open draft that gives way: the first attempt of a retry. '': none. */
+  replaces: STRING,
+  idempotency: nullable(IDEMPOTENCY),
+  put: nullable(PUT),
+  edits: list(EDIT),
+  append: nullable(APPEND),
+  /** The new message at `index` repeats the message `seq`. */
+  copies: list(record({ index: UINT, seq: UINT })),
+});
+export interface TurnChanges extends ValueOf<typeof TURN> {}
+
 /** In the order of their type codes, from 1. Logs hold the codes: append only. */
 const COMMANDS = {
-  put: record({
-    /** Present fields replace, absent ones stay (or get their default on creation). */
-    settings: SETTINGS,
-    /** Compare-and-set on config_revision; -1: unconditional. */
-    ifConfigRevision: UINT_OR_NONE,
-    /** Fail with context_not_found instead of creating. */
-    mustExist: BOOL,
-  }),
+  put: PUT,
   append: APPEND,
   compact: record({
     replacement: NEW_MESSAGES,
@@ -122,20 +157,7 @@ const COMMANDS = {
   /** Purges the context if its ttl has passed since its last write. */
   expire: record({}),
   /** Replaces or removes one current message. */
-  edit: record({
-    /** 0: the message with the id of `idText`. */
-    seq: UINT,
-    /** JSON string literal of the client's id, or empty. */
-    idText: BYTES,
-    /** null removes the message. */
-    message: nullable(NEW_MESSAGE),
-    /** -1: unconditional. */
-    ifVersion: UINT_OR_NONE,
-    /** As for `append`; not compared for a removal. */
-    model: STRING,
-    /** Also erases the content of the removed message, which may have been removed before. */
-    erase: BOOL,
-  }),
+  edit: EDIT,
   /** Erases all messages; the context goes on with its settings. */
   clear: record({}),
   /** Replaces or deletes rows of erased messages that the proposer has found; at most PURGE_STEP_ROWS_MAX. */
@@ -156,7 +178,7 @@ const COMMANDS = {
   restore_messages: record({ messages: list(record({ seq: UINT, /** As it was stored. */ row: BYTES })), /** Of the header when the messages were asked for. */ erasedVersion: UINT }),
   /** The limits are those of the node that received the call. */
   draft_open: record({ draft: STRING, ttlSeconds: UINT, metadataText: BYTES, bytesMax: UINT, openMax: UINT }),
-  /** Adds chunks at `offset`. `lines`: their JSON texts without line breaks, separated by them. */
+  /** Adds chunks at `offset`. `lines`: their JSON texts without line breaks, separated by them. Without any, it renews the draft of a call. */
   draft_add: record({ draft: STRING, offset: UINT, lines: BYTES }),
   draft_stop: record({ draft: STRING }),
   draft_end: record({ draft: STRING, reason: oneOf('deleted', 'expired') }),
@@ -184,6 +206,34 @@ const COMMANDS = {
   summarise: SUMMARISE_COMMAND,
   /** Merges `patchText` into the metadata of a message, named as in `edit`, which may grow to `bytesMax`. Needs LIFE_FORMAT. */
   patch_message: record({ seq: UINT, idText: BYTES, patchText: BYTES, bytesMax: UINT }),
+  /** Opens a call of a model, as a draft with the call's id (calls.ts). Needs CALL_FORMAT. */
+  call_begin: record({
+    call: STRING,
+    /** Becomes the call's record if no `call_end` comes. */
+    report: USAGE,
+    ttlSeconds: UINT,
+    metadataText: BYTES,
+    bytesMax: UINT,
+    /** Settings to create the context with if there is none. */
+    create: nullable(SETTINGS),
+    /** null: a call aside, such as for a title or a summary. It stores no message and waits for no draft. */
+    turn: nullable(TURN),
+  }),
+  /** Ends a call, with its answer and its record. Needs CALL_FORMAT. */
+  call_end: record({
+    call: STRING,
+    /** null: the model was not called. */
+    report: nullable(USAGE),
+    /** The last writes to the draft, as in `draft_add`. */
+    chunks: list(record({ offset: UINT, lines: BYTES })),
+    answer: nullable(APPEND),
+    /** Of a whole answer: a retry with this key begins no further call. */
+    idempotency: nullable(IDEMPOTENCY),
+    /** Messages of the call's question to take back, both included. */
+    takeBack: nullable(record({ fromSeq: UINT, toSeq: UINT })),
+  }),
+  /** Adds a call without a context to the ledger of the tenant of `context`. `tag`: random, the same in a repetition. Needs CALL_FORMAT. */
+  ledger_add: record({ report: USAGE, atMs: UINT, tag: UINT }),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;
@@ -195,7 +245,7 @@ const TYPES = Object.keys(COMMANDS);
 const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
 
 /** The formats of commands that this version writes and reads. */
-export const COMMAND_FORMAT = 6;
+export const COMMAND_FORMAT = 7;
 const COMMAND_FORMAT_MIN = 1;
 /** Type of a compressed command (src/ingest/ingest.ts), which is unpacked before it is decoded. */
 export const PACKED_COMMAND = 255;
@@ -258,7 +308,24 @@ export function commandHead(bytes: Uint8Array): { readonly type: string | undefi
 function sizeHint(command: Command): number {
   if (command.type === 'draft_add') return 128 + command.context.length + command.draft.length + command.lines.length;
   if (command.type === 'attach') return 256 + command.context.length + command.content.length;
-  const messages = command.type === 'append' ? command.messages : command.type === 'compact' ? command.replacement : command.type === 'draft_finish' ? command.append.messages : [];
   const sizeOf = ({ partsText, metadataText, parts }: NewMessage): number => 64 + partsText.length + metadataText.length + parts.length * 48;
-  return messages.reduce((size, message) => size + sizeOf(message), 128 + command.context.length);
+  const hasReport = command.type === 'call_begin' || command.type === 'call_end';
+  return messagesIn(command).reduce((size, message) => size + sizeOf(message), (hasReport ? 512 : 128) + command.context.length);
+}
+
+function messagesIn(command: Command): readonly NewMessage[] {
+  switch (command.type) {
+    case 'append':
+      return command.messages;
+    case 'compact':
+      return command.replacement;
+    case 'draft_finish':
+      return command.append.messages;
+    case 'call_begin':
+      return command.turn?.append?.messages ?? [];
+    case 'call_end':
+      return command.answer?.messages ?? [];
+    default:
+      return [];
+  }
 }

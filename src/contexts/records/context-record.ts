@@ -153,6 +153,8 @@ export interface Restoring extends ValueOf<typeof RESTORING> {}
 
 /** The command format that keeps the lives of an id apart, and that judges a write before its files are stored. */
 export const LIFE_FORMAT = 6;
+/** The command format that brings calls of a model (calls.ts) and the ledger (ledger.ts). */
+export const CALL_FORMAT = 7;
 
 const RESTORED = record({
   /** A time after all earlier purges of the id, and not after the next. It fences late work on what the id held before. */

@@ -3,11 +3,13 @@
  *
  *   table draft, key ''            the context's drafts by state
  *   table draft, key ID            one draft
+ *   table draft, key /aside        the open drafts of calls aside, which readers do not see (calls.ts)
  *   table draftChunk, key ID/ROW   the chunks of one add; rows are numbered from 0
  */
 import { firstWhere } from '../../base/binary-search.ts';
-import { BOOL, BYTES, list, oneOf, record, row, STRING, UINT } from '../../base/codec.ts';
+import { BOOL, BYTES, list, oneOf, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
+import { USAGE } from './budget.ts';
 import type { DraftEnd, Outcome } from './outcome.ts';
 import type { RowKey, Rows, Write } from './tables.ts';
 
@@ -16,7 +18,7 @@ const KEPT_MS = 60_000;
 /** No slash, which separates the id from the row number in keys, and no `.` or `..`, which clients remove from paths. */
 const ID = /^(?!\.{1,2}$)[A-Za-z0-9._:-]{1,128}$/;
 
-const DRAFT = record({
+const BASE_DRAFT = record({
   state: oneOf<'open' | DraftEnd>('open', 'finished', 'deleted', 'expired', 'stopped'),
   /** Chunks so far: the offset of the next one. */
   offset: UINT,
@@ -34,12 +36,17 @@ const DRAFT = record({
   seq: UINT,
   version: UINT,
 });
+/** `call`: the draft belongs to a call of a model, which gets this record if it does not end by itself. */
+const DRAFT = withOptional(BASE_DRAFT, 'call', USAGE);
 export interface Draft extends ValueOf<typeof DRAFT> {}
 export const { encode: encodeDraft, decode: decodeDraft } = row(DRAFT);
 
 const DRAFTS = record({ open: list(STRING), ended: list(STRING) });
 export interface Drafts extends ValueOf<typeof DRAFTS> {}
 export const { encode: encodeDrafts, decode: decodeDrafts } = row(DRAFTS);
+
+const ASIDE_KEY = '/aside';
+const ASIDE_ROW = row(list(STRING));
 
 const CHUNKS = record({
   /** Offset of the first chunk. */
@@ -57,6 +64,14 @@ export function isDraftId(id: string): boolean {
 /** Ids of the context's drafts, in the order of opening and of ending. */
 export function listDrafts(rows: Pick<Rows, 'get'>, context: string): Drafts {
   return decodeDrafts(rows.get('draft', context, '')) ?? { open: [], ended: [] };
+}
+
+export function listAside(rows: Pick<Rows, 'get'>, context: string): readonly string[] {
+  return ASIDE_ROW.decode(rows.get('draft', context, ASIDE_KEY)) ?? [];
+}
+
+export function asideWrite(context: string, ids: readonly string[]): Write {
+  return { table: 'draft', context, key: ASIDE_KEY, value: ids.length === 0 ? null : ASIDE_ROW.encode(ids) };
 }
 
 export function readDraft(rows: Pick<Rows, 'get'>, context: string, id: string): Draft | null {

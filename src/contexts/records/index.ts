@@ -10,6 +10,7 @@ export {
 export * from './attachments.ts';
 export * from './embedded-files.ts';
 export * from './large-texts.ts';
+export * from './ledger.ts';
 export * from './budget.ts';
 export { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX } from './claims.ts';
 export * from './commands.ts';

@@ -8,7 +8,7 @@
 import { firstWhere } from '../../base/binary-search.ts';
 import { BOOL, list, oneOf, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
-import { USAGE, type Usage } from './budget.ts';
+import { USAGE, type CallResult, type Usage } from './budget.ts';
 import type { ContextHeader } from './context-record.ts';
 import type { Rows } from './tables.ts';
 import { revisionAt } from './window-history.ts';
@@ -63,6 +63,22 @@ export function tokensOf({ inputTokens, outputTokens }: Usage): number {
 /** False for a call of unknown size. */
 export function isMeasured(usage: Usage): boolean {
   return tokensOf(usage) > 0 || (usage.details?.billing?.passes.length ?? 0) > 0;
+}
+
+/** Undefined unless a node made the call. */
+export function resultOf({ details }: Usage): CallResult | undefined {
+  return details?.billing?.result;
+}
+
+export function withResult(usage: Usage, result: CallResult): Usage {
+  const { details } = usage;
+  if (details?.billing === undefined) return usage;
+  return { ...usage, details: { ...details, billing: { ...details.billing, result } } };
+}
+
+/** A call that the upstream did not take has a row, and is in no sum. */
+export function isRefused(usage: Usage): boolean {
+  return resultOf(usage)?.isRefused === true;
 }
 
 /** Whether the call's counts tell of the application's prompt, and so of its cache. */
@@ -130,6 +146,16 @@ export class CostRows {
     const found =
       id === '' ? null : CALL_ID_ROW.decode(this.#rows.get('callId', this.#context, id));
     return found !== null && found.key >= this.first ? found.tokens : undefined;
+  }
+
+  /** The stored call with this id, unless more than LATER_CALLS_MAX calls follow it. */
+  find(id: string): ModelCall | undefined {
+    if (this.tokensOf(id) === undefined) return undefined;
+    for (let key = this.end - 1; key >= this.end - 1 - LATER_CALLS_MAX; key--) {
+      const call = this.at(key)?.call;
+      if (call === undefined || call.usage.details?.billing?.id === id) return call;
+    }
+    return undefined;
   }
 
   /** The model of the report, else that of the context at the time; '' if neither had one. */

@@ -7,7 +7,7 @@ import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
 /** Refusals without further fields. */
-type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'erasures_pending' | 'invalid_command' | 'draft_not_found';
+type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased';
 
 /** Why a draft ended. `stopped`: without messages, after somebody asked for the end. */
 export type DraftEnd = 'finished' | 'deleted' | 'expired' | 'stopped';
@@ -19,7 +19,7 @@ export type Reply =
   | { readonly ok: true; readonly type: 'edit'; readonly seq: number; readonly version: number; readonly tokens: number }
   | { readonly ok: true; readonly type: 'copy'; readonly forkedFrom: ForkedFrom; /** Messages copied so far. */ readonly lastSeq: number; /** Readers see the fork. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'compact'; readonly version: number }
-  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' }
+  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'call_end' | 'ledger_add' }
   | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'restore'; /** `purging`: nothing was written; repeat the command. */ readonly status: 'copying' | 'purging' | 'restored' }
   | { readonly ok: true; readonly type: 'summarise'; /** False: the piece is out of date. */ readonly isStored: boolean }
@@ -29,7 +29,10 @@ export type Reply =
   | { readonly ok: true; readonly type: 'draft'; /** After the chunks of the command. */ readonly offset: number; readonly isStopped: boolean }
   | { readonly ok: true; readonly type: 'draft_end'; /** More rows are due to be deleted: repeat the command. */ readonly isLeft: boolean }
   | { readonly ok: true; readonly type: 'attach'; /** Number of the piece to send next. */ readonly next: number; readonly isWhole: boolean }
+  | { readonly ok: true; readonly type: 'call_begin'; readonly version: number; readonly lastSeq: number; /** The window has every current message, unchanged and within the budget. */ readonly isWindowWhole: boolean }
   | { readonly ok: false; readonly code: Refusal }
+  /** A call with this Idempotency-Key has ended. `seq`: the last message of its answer. */
+  | { readonly ok: false; readonly code: 'call_answered'; readonly seq: number }
   | { readonly ok: false; readonly code: 'conflict' | 'revision_conflict'; readonly expected: number; readonly found: number }
   | { readonly ok: false; readonly code: 'invalid_keep_from_seq'; readonly firstSeq: number; readonly lastSeq: number }
   | { readonly ok: false; readonly code: 'model_mismatch'; readonly model: string }
@@ -62,7 +65,7 @@ export type ContextEvent =
   | { readonly type: 'tombstoned'; readonly context: string; readonly version: number }
   /** Removed messages are to be erased. Not for streams. */
   | { readonly type: 'erasing'; readonly context: string; readonly version: number }
-  /** A draft has new chunks, or has ended: its rows tell. */
+  /** A draft has new chunks, has ended, or was opened by a model call: its rows tell. */
   | { readonly type: 'draft'; readonly context: string; readonly draft: string }
   /** The context no longer exists: caches drop it. */
   | { readonly type: 'purged'; readonly context: string; readonly version: number };

@@ -31,11 +31,13 @@ export type Table =
   | 'cost' // key within the header's costKeys. Reported model calls and their sums (model-calls.ts)
   | 'callId' // key id of a model call. The tokens of its report (model-calls.ts)
   | 'summary' // key ''. The text of a summary that is not in the window yet (summary.ts)
+  | 'copies' // key ''. Messages that a model call stored a second time (copies.ts)
+  | 'ledger' // the context names a tenant, the key is a day. Sums of calls without a context (ledger.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)
 export type RowKey = number | string;
 
 /** Tables whose rows a purge deletes step by step. Log entries store positions in this list: append only. */
-export const ERASED_TABLES: readonly Table[] = ['message', 'replacement', 'compaction', 'openCall', 'keyed', 'keyedRing', 'cut', 'revision', 'answers', 'removal', 'former', 'messageId', 'draft', 'draftChunk', 'attachment', 'attachmentPiece', 'cost', 'callId', 'summary'];
+export const ERASED_TABLES: readonly Table[] = ['message', 'replacement', 'compaction', 'openCall', 'keyed', 'keyedRing', 'cut', 'revision', 'answers', 'removal', 'former', 'messageId', 'draft', 'draftChunk', 'attachment', 'attachmentPiece', 'cost', 'callId', 'summary', 'copies'];
 
 export interface Write {
   readonly table: Table;

@@ -9,6 +9,7 @@ import {
   CostRows,
   isMeasured,
   isOfPrompt,
+  isRefused,
   LATER_CALLS_MAX,
   MISS_CAUSES,
   NO_CALLS,
@@ -158,11 +159,13 @@ function corrected(call: ModelCall, usage: Usage): ModelCall {
   const provider = details.billing.provider || (before?.billing?.provider ?? '');
   const tier = details.billing.tier || (before?.billing?.tier ?? '');
   const model = details.model || (before?.model ?? '');
-  const merged = { ...details, model, billing: { ...details.billing, provider, tier } };
+  const billing = { ...before?.billing, ...details.billing, provider, tier };
+  const merged = { ...details, model, billing };
   return { ...call, usage: { ...usage, version: call.usage.version, details: merged } };
 }
 
 function addToSums(sums: readonly CostSum[], { call, miss }: CallCost, sign: 1 | -1): CostSum[] {
+  if (isRefused(call.usage)) return [...sums];
   const add = (sum: number, value: number): number =>
     Math.max(0, Math.min(sum + sign * value, Number.MAX_SAFE_INTEGER));
   const kind = isMeasured(call.usage)

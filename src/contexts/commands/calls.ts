@@ -1,0 +1,283 @@
+/**
+ * A call of a model is two commands. `call_begin` stores the question and opens the call, and
+ * `call_end` stores the answer together with the call's record. In between, the call is a draft
+ * with the call's id. So it keeps other turns waiting, can be followed and stopped, and expires.
+ *
+ *   the call is ended by             its record says          a later call_end
+ *   call_end                         as that command says     changes nothing
+ *   its expiry, or its retry         lost                     adds only the usage
+ *   an erasure, or a draft's route   stopped                  adds only the usage
+ */
+import { equalBytes } from '../../base/codec.ts';
+import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { countedBudget, type CallResult, type Usage } from '../records/budget.ts';
+import type { CommandOf, TurnChanges } from '../records/commands.ts';
+import { isVisible, type ContextHeader } from '../records/context-record.ts';
+import { copiesWrite } from '../records/copies.ts';
+import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
+import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
+import { ledgerWrites } from '../records/ledger.ts';
+import { CostRows, resultOf, withResult } from '../records/model-calls.ts';
+import { answer, type Outcome, type Reply, type Target } from '../records/outcome.ts';
+import type { Write } from '../records/tables.ts';
+import { draftsWrite, draftWrite, newDraft, refuseEnded } from './drafts.ts';
+import type { StepCommand, Transaction } from './transaction.ts';
+
+type Begin = CommandOf<'call_begin'>;
+type End = CommandOf<'call_end'>;
+type Key = NonNullable<End['idempotency']>;
+type Refusal = Extract<Reply, { readonly ok: false }>;
+
+/** Calls aside that one context may have open. */
+const ASIDE_MAX = 256;
+const NO_BYTES = new Uint8Array();
+const ENDED: Reply = { ok: true, type: 'call_end' };
+
+export function beginCall(tx: Transaction, command: Begin): Outcome {
+  const { context } = tx;
+  const { call, create, turn } = command;
+  if (tx.header === undefined && create !== null) {
+    const put = { settings: create, ifConfigRevision: -1, mustExist: false };
+    tx.run({ type: 'put', context, ...put });
+  }
+  const refusal =
+    absenceOf(tx.header) ?? (turn === null ? listCallAside(tx, call) : takeTurn(tx, call, turn));
+  if (refusal !== null) return answer(refusal);
+  const target = tx.target();
+  const { version, lastSeq } = target.header;
+  const draft = { ...newDraft(command, target.stampMs), call: { ...command.report, version } };
+  tx.add({ writes: [draftWrite(context, call, draft)] });
+  return tx.outcome({
+    ok: true,
+    type: 'call_begin',
+    version,
+    lastSeq,
+    isWindowWhole: isWindowWhole(target),
+  });
+}
+
+function absenceOf(header: ContextHeader | undefined): Refusal | null {
+  if (isVisible(header)) return null;
+  if (header === undefined) return { ok: false, code: 'context_not_found' };
+  return { ok: false, code: header.status === 'purged' ? 'context_purged' : 'context_exists' };
+}
+
+function listCallAside(tx: Transaction, call: string): Refusal | null {
+  const others = listAside(tx.rows, tx.context);
+  if (others.length >= ASIDE_MAX)
+    return { ok: false, code: 'too_many_drafts', open: others.length };
+  tx.add({ writes: [asideWrite(tx.context, [...others, call])] });
+  return null;
+}
+
+function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | null {
+  const { context } = tx;
+  const before = tx.target();
+  const drafts = listDrafts(before.rows, context);
+  // A question of very many messages comes in several commands, between which its call may expire.
+  if (drafts.ended.includes(call))
+    return { ok: false, code: 'draft_ended', reason: 'expired', seq: 0 };
+  const open = drafts.open.filter((id) => id !== call);
+  const refusal = keyRefusal(before, turn.idempotency) ?? turnRefusal(before.header, open, turn);
+  if (refusal !== null) return refusal;
+  if (open.includes(turn.replaces)) giveWay(tx, turn.replaces);
+  for (const step of stepsOf(context, turn)) {
+    const reply = tx.run(step);
+    if (!reply.ok) return reply;
+  }
+  if (turn.copies.length > 0) {
+    const copies = turn.copies.map(({ seq, index }) => ({
+      original: seq,
+      copy: before.header.lastSeq + 1 + index,
+    }));
+    tx.add({ writes: [copiesWrite(tx.rows, context, copies)] });
+  }
+  if (turn.idempotency !== null) rememberKey(tx, turn.idempotency, 0);
+  const { ended } = open.length === 0 ? drafts : listDrafts(tx.rows, context);
+  tx.add({
+    writes: [draftsWrite(context, { open: [call], ended })],
+    events: [{ type: 'draft', context, draft: call }],
+  });
+  return null;
+}
+
+function turnRefusal(
+  { status, version }: ContextHeader,
+  open: readonly string[],
+  turn: TurnChanges,
+): Refusal | null {
+  if (status !== 'active') return { ok: false, code: 'context_tombstoned' };
+  if (open.some((id) => id !== turn.replaces))
+    return { ok: false, code: 'too_many_drafts', open: open.length };
+  if (version !== turn.ifVersion)
+    return { ok: false, code: 'conflict', expected: turn.ifVersion, found: version };
+  return null;
+}
+
+function stepsOf(context: string, { put, edits, append }: TurnChanges): StepCommand[] {
+  const steps: StepCommand[] = [];
+  if (put !== null) steps.push({ type: 'put', context, ...put });
+  for (const edit of edits) steps.push({ type: 'edit', context, ...edit });
+  if (append !== null) steps.push({ type: 'append', context, ...append });
+  return steps;
+}
+
+/** Ends the first attempt of a retry. */
+function giveWay(tx: Transaction, id: string): void {
+  const { context } = tx;
+  const report = readDraft(tx.rows, context, id)?.call;
+  tx.run({ type: 'draft_end', context, draft: id, reason: 'deleted' });
+  if (report !== undefined) recordUnfinished(tx, report, 'lost');
+}
+
+/** A key outlasts the messages of its call, so that a late retry does not store erased text again. */
+function keyRefusal(target: Target, key: Key | null): Refusal | null {
+  const first = key === null ? null : findAnswer(target, key.key);
+  if (key === null || first === null) return null;
+  const { firstSeq: seq, firstVersion: erasedVersion } = first;
+  const isRepeated = equalBytes(first.digest, key.digest);
+  if (seq > 0 && !isRepeated) return { ok: false, code: 'idempotency_conflict' };
+  if (seq > 0) return { ok: false, code: 'call_answered', seq };
+  if (isRepeated && erasedVersion !== target.header.erasedVersion)
+    return { ok: false, code: 'call_erased' };
+  return null;
+}
+
+/** `seq`: the last message of the call's answer; 0 before it has one. */
+function rememberKey(tx: Transaction, { key, digest }: Key, seq: number): void {
+  const target = tx.target();
+  const { header } = target;
+  const writes: Write[] = [];
+  const remembered = {
+    digest,
+    firstSeq: seq,
+    firstVersion: header.erasedVersion,
+    tokens: [],
+    seqs: [],
+    versions: [],
+  };
+  const ring = rememberAnswer(target, key, remembered, writes);
+  tx.addWithHeader({ writes, header: { ...header, ...ring } });
+}
+
+function isWindowWhole({ header, config }: Target): boolean {
+  const { window, lastSeq, removedCount } = header;
+  if (window.replacementCount > 0 || window.summary !== undefined) return false;
+  if (window.count !== lastSeq - removedCount || window.reduced !== undefined) return false;
+  return window.tokens <= countedBudget(config.tokenBudget, header);
+}
+
+export function endCall(tx: Transaction, command: End): Outcome {
+  const { context } = tx;
+  const { call, report, chunks, idempotency, takeBack } = command;
+  const absence = absenceOf(tx.header);
+  if (absence !== null) return answer(absence);
+  const draft = readDraft(tx.rows, context, call);
+  if (draft?.state !== 'open' || draft.call === undefined) return endLate(tx, command, draft);
+  // Chunks that the draft refuses, as a full one does, must not cost the answer.
+  for (const write of chunks) tx.run({ type: 'draft_add', context, draft: call, ...write });
+  // A draft without readers goes at once. Else a third command would have to delete it.
+  const hasReaders = chunks.length > 0 || draft.rowCount > 0;
+  if (!hasReaders) discardCall(tx, call);
+  const reply = storeAnswer(tx, command, hasReaders);
+  if (!reply.ok) return answer(reply);
+  const refusal = takeBack === null ? null : takeBackQuestion(tx, takeBack);
+  if (refusal !== null) return answer(refusal);
+  if (idempotency !== null) rememberKey(tx, idempotency, tx.target().header.lastSeq);
+  if (report !== null) tx.run({ type: 'model_call', context, ...report });
+  return tx.outcome(ENDED);
+}
+
+function storeAnswer(
+  tx: Transaction,
+  { call: draft, answer: append }: End,
+  hasDraft: boolean,
+): Reply {
+  const { context } = tx;
+  if (!hasDraft) return append === null ? ENDED : tx.run({ type: 'append', context, ...append });
+  if (append === null) return tx.run({ type: 'draft_end', context, draft, reason: 'deleted' });
+  return tx.run({ type: 'draft_finish', context, draft, append });
+}
+
+/** Messages that others have appended meanwhile stay. */
+function takeBackQuestion(
+  tx: Transaction,
+  { fromSeq, toSeq }: NonNullable<End['takeBack']>,
+): Refusal | null {
+  const { context, header, config } = tx.target();
+  const { model } = config;
+  const plain = { context, ifVersion: -1, model, erase: false };
+  if (header.lastSeq === toSeq) {
+    const rewind = {
+      messages: [],
+      rewindTo: fromSeq - 1,
+      idempotency: null,
+      upsert: false,
+      create: null,
+    };
+    const reply = tx.run({ type: 'append', ...plain, ...rewind });
+    return reply.ok ? null : reply;
+  }
+  for (let seq = toSeq; seq >= fromSeq && seq > toSeq - MESSAGES_MAX; seq--) {
+    const reply = tx.run({ type: 'edit', ...plain, seq, idText: NO_BYTES, message: null });
+    if (!reply.ok && reply.code !== 'message_not_found') return reply;
+  }
+  return null;
+}
+
+/**
+ * An end with text is refused whole, which keeps that text out of the log after an erasure
+ * (src/replication/screen.ts). The node then sends the record alone.
+ */
+function endLate(tx: Transaction, command: End, draft: Draft | null): Outcome {
+  const { context } = tx;
+  const { call, report } = command;
+  const recorded = new CostRows(tx.rows, context).find(call);
+  const first = recorded && resultOf(recorded.usage);
+  // Only `call_end` gives a call these statuses, so this one is a repetition.
+  if (first?.status === 'completed' || first?.status === 'failed') return answer(ENDED);
+  if (command.answer !== null || command.chunks.length > 0) return refuseEnded(draft);
+  const measured = report && resultOf(report);
+  if (first === undefined || report === null || !measured) return answer(ENDED);
+  const corrected = withResult(report, { ...measured, status: first.status });
+  tx.run({ type: 'model_call', context, ...corrected });
+  return tx.outcome(ENDED);
+}
+
+/** Deletes the draft of an open call. Only an erasure may do that to one with chunks. */
+export function discardCall(tx: Transaction, call: string): void {
+  const { context, rows } = tx;
+  const { open, ended } = listDrafts(rows, context);
+  tx.add({ writes: [{ table: 'draft', context, key: call, value: null }] });
+  if (!open.includes(call)) return unlistCallAside(tx, call);
+  const others = open.filter((id) => id !== call);
+  tx.add({
+    writes: [draftsWrite(context, { open: others, ended })],
+    events: [{ type: 'draft', context, draft: call }],
+  });
+}
+
+export function unlistCallAside(tx: Transaction, call: string): void {
+  const listed = listAside(tx.rows, tx.context);
+  const others = listed.filter((id) => id !== call);
+  if (others.length < listed.length) tx.add({ writes: [asideWrite(tx.context, others)] });
+}
+
+/** Records a call that did not end by itself. `report`: that of its `call_begin`. */
+export function recordUnfinished(
+  tx: Transaction,
+  report: Usage,
+  status: CallResult['status'],
+): void {
+  const { context, header, stampMs } = tx;
+  const usage = withResult(report, {
+    status,
+    isRefused: false,
+    error: null,
+    firstTokenMs: -1,
+    durationMs: -1,
+  });
+  const hasCosts = isVisible(header) && usage.version >= header.clearedVersion;
+  if (hasCosts) tx.run({ type: 'model_call', context, ...usage });
+  else tx.add({ writes: ledgerWrites(tx.rows, context, [{ usage, stampMs }]) });
+}

@@ -1,0 +1,133 @@
+/**
+ * Effects of other commands on model calls, applied in the same entry:
+ *
+ *   a call's draft expires or is ended   the call gets its record
+ *   an erasure or a purge                ends the open calls, whose answers may repeat erased text
+ *   an erasure of messages               also erases their copies (copies.ts)
+ *   costs are deleted                    they move to the ledger (ledger.ts)
+ */
+import { forEachSeq, type SeqRanges } from '../../base/seq-ranges.ts';
+import type { CommandOf } from '../records/commands.ts';
+import { CALL_FORMAT } from '../records/context-record.ts';
+import { copiesOf } from '../records/copies.ts';
+import { listAside, listDrafts, readDraft } from '../records/draft-rows.ts';
+import { ledgerWrites } from '../records/ledger.ts';
+import { CALL_ROW } from '../records/model-calls.ts';
+import { answer, type Outcome, type Reply } from '../records/outcome.ts';
+import { Removals } from '../records/past-messages.ts';
+import type { RowKey, Write } from '../records/tables.ts';
+import { versionOfSeq } from '../records/window-history.ts';
+import { discardCall, recordUnfinished, unlistCallAside } from './calls.ts';
+import { eraseRange, erasuresOf } from './erase-messages.ts';
+import { PURGE_STEP_ROWS_MAX } from './purge.ts';
+import type { StepCommand, Transaction } from './transaction.ts';
+
+const NO_ID = new Uint8Array();
+
+interface Applied {
+  readonly command: StepCommand;
+  readonly outcome: Outcome;
+  readonly format: number;
+}
+
+/** Reads no row, because every append passes here. */
+export function mayHaveEffects({ type }: StepCommand, outcome: Outcome): boolean {
+  if (outcome.writes.length === 0) return false;
+  if (type === 'draft_end' || type === 'draft_finish') return true;
+  return type === 'purge_step' || type === 'erase_rows' || isErasure(outcome);
+}
+
+function isErasure({ events }: Outcome): boolean {
+  return events.some(({ type }) => type === 'erasing' || type === 'purged');
+}
+
+/**
+ * Only the ledger depends on the command's format. Calls and copies exist only once every replica
+ * knows them, and then a command that an older format has encoded must reach them too.
+ */
+export function withEffects(tx: Transaction, { command, outcome, format }: Applied): Outcome {
+  tx.add(outcome);
+  if (command.type === 'draft_end' || command.type === 'draft_finish') recordEndedCall(tx, command);
+  if (command.type === 'edit' || command.type === 'append') {
+    const reply = eraseCopies(tx, { withSummaries: command.type === 'append' });
+    if (reply !== null) return answer(reply);
+  }
+  if (format >= CALL_FORMAT) moveToLedger(tx, deletedCosts(tx, outcome));
+  if (isErasure(outcome)) endOpenCalls(tx);
+  return tx.outcome(outcome.reply);
+}
+
+function recordEndedCall(
+  tx: Transaction,
+  { draft: id }: CommandOf<'draft_end' | 'draft_finish'>,
+): void {
+  const before = readDraft(tx.stored, tx.context, id);
+  if (before?.call === undefined || before.state !== 'open') return;
+  const hasExpired = readDraft(tx.rows, tx.context, id)?.state === 'expired';
+  unlistCallAside(tx, id);
+  recordUnfinished(tx, before.call, hasExpired ? 'lost' : 'stopped');
+}
+
+function endOpenCalls(tx: Transaction): void {
+  const { stored, context } = tx;
+  for (const id of [...listDrafts(stored, context).open, ...listAside(stored, context)]) {
+    const report = readDraft(stored, context, id)?.call;
+    if (report === undefined) continue;
+    discardCall(tx, id);
+    recordUnfinished(tx, report, 'stopped');
+  }
+}
+
+/** Returns the refusal of a copy's removal, if there is one. `withSummaries`: as a rewind erases them. */
+function eraseCopies(tx: Transaction, { withSummaries }: { withSummaries: boolean }): Reply | null {
+  const { context } = tx;
+  const erased = erasuresOf(tx.rows, context).at(-1);
+  if (erased === undefined) return null;
+  for (const [fromSeq, endSeq] of pairsOf(
+    copiesOf(tx.rows, context, [erased.fromSeq, erased.endSeq]),
+  )) {
+    const current: number[] = [];
+    forEachSeq(new Removals(tx.rows, context).current(fromSeq, endSeq), (seq) => current.push(seq));
+    for (const seq of current) {
+      const removal = { seq, idText: NO_ID, message: null, ifVersion: -1, model: '', erase: false };
+      const reply = tx.run({ type: 'edit', context, ...removal });
+      if (!reply.ok) return reply;
+    }
+    const summaries = withSummaries
+      ? { sinceVersion: versionOfSeq(tx.rows, context, fromSeq) }
+      : {};
+    tx.addWithHeader(eraseRange(tx.target(), { fromSeq, endSeq }, summaries));
+  }
+  return null;
+}
+
+function pairsOf(ranges: SeqRanges): [from: number, end: number][] {
+  return Array.from({ length: ranges.length / 2 }, (_, i) => [
+    ranges[2 * i] ?? 0,
+    ranges[2 * i + 1] ?? 0,
+  ]);
+}
+
+/**
+ * The keys of the cost rows that a step of an erasure deletes. A purge or a clear takes its first
+ * rows along at once, so that the sums of nearly all contexts never lack them.
+ */
+function deletedCosts({ stored, context, header }: Transaction, { writes }: Outcome): RowKey[] {
+  const { from = 0, end = 0 } = stored.header(context)?.costKeys ?? {};
+  const areCostsGone = from < end && header?.costKeys?.from !== from;
+  if (!areCostsGone)
+    return writes.flatMap(({ table, key, value }) =>
+      table === 'cost' && value === null ? [key] : [],
+    );
+  return Array.from({ length: Math.min(end - from, PURGE_STEP_ROWS_MAX) }, (_, i) => from + i);
+}
+
+function moveToLedger(tx: Transaction, keys: readonly RowKey[]): void {
+  const { stored, context } = tx;
+  // The row of the sums is no call.
+  const calls = keys.flatMap(
+    (key) => CALL_ROW.decode(stored.get('cost', context, key))?.call ?? [],
+  );
+  const deletions = keys.map((key): Write => ({ table: 'cost', context, key, value: null }));
+  tx.add({ writes: [...deletions, ...ledgerWrites(tx.rows, context, calls)] });
+}

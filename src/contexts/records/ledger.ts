@@ -1,0 +1,158 @@
+/**
+ * The table `ledger`: sums of the model calls that have no context, because they were only passed
+ * on or their context was purged. Each group has a row for a tenant and a day. It holds no id.
+ *
+ * Prices are applied when the sums are read. So an entry sums only calls that have the same rates,
+ * and costs as much as that many calls of its average size.
+ */
+import { BOOL, list, record, row, STRING, UINT, type ValueOf } from '../../base/codec.ts';
+import { DAY_MS } from '../../base/time.ts';
+import { PASS, type Pass, type Usage } from './budget.ts';
+import type { CommandOf } from './commands.ts';
+import { isMeasured, isRefused } from './model-calls.ts';
+import { answer, type Outcome } from './outcome.ts';
+import type { Rows, Write } from './tables.ts';
+import { storedId, tenantOf } from './tenants.ts';
+
+/** Providers change their rates at multiples of this size of the input, such as 200,000. */
+const SIZE_STEP_TOKENS = 8000;
+/** Entries of a row. Further calls are summed without their names, and so have no price. */
+const ENTRIES_MAX = 256;
+/** Commands of a row whose repetition is recognised. */
+const TAGS_MAX = 64;
+const HOUR_SECONDS = 3600;
+
+const ENTRY = record({
+  provider: STRING,
+  model: STRING,
+  tier: STRING,
+  /** 0: the calls are of unknown size. */
+  sizeClass: UINT,
+  /** Their writes to the prompt cache last an hour, unless a pass says otherwise. */
+  hasHourCache: BOOL,
+  calls: UINT,
+  inputTokens: UINT,
+  outputTokens: UINT,
+  cachedTokens: UINT,
+  cacheWriteTokens: UINT,
+  passes: list(PASS),
+});
+export interface LedgerEntry extends ValueOf<typeof ENTRY> {}
+export const LEDGER_ROW = row(record({ entries: list(ENTRY), tags: list(UINT) }));
+
+/** A ModelCall will do. */
+interface LedgerCall {
+  readonly usage: Usage;
+  readonly stampMs: number;
+  readonly contextModel?: string;
+  readonly ttlSeconds?: number;
+}
+
+/** Stands in the keys of a tenant's rows where other tables have a context. */
+export function ledgerName(tenant: string): string {
+  return storedId(tenant, '*');
+}
+
+export function addToLedger(rows: Rows, command: CommandOf<'ledger_add'>): Outcome {
+  const { context, report, atMs, tag } = command;
+  const done = answer({ ok: true, type: 'ledger_add' });
+  const name = ledgerName(tenantOf(context));
+  const day = dayOf(atMs);
+  const { entries, tags } = readDay(rows, name, day);
+  if (tags.includes(tag) || isRefused(report)) return done;
+  const value = LEDGER_ROW.encode({
+    entries: withCall(entries, { usage: report, stampMs: atMs }),
+    tags: [...tags.slice(1 - TAGS_MAX), tag],
+  });
+  return { ...done, writes: [{ table: 'ledger', context: name, key: day, value }] };
+}
+
+/** Adds calls that the context `context` loses. */
+export function ledgerWrites(rows: Rows, context: string, calls: readonly LedgerCall[]): Write[] {
+  const name = ledgerName(tenantOf(context));
+  const paid = calls.filter(({ usage }) => !isRefused(usage));
+  const days = new Set(paid.map(({ stampMs }) => dayOf(stampMs)));
+  return [...days].map((day) => {
+    const { entries, tags } = readDay(rows, name, day);
+    const own = paid.filter(({ stampMs }) => dayOf(stampMs) === day);
+    const value = LEDGER_ROW.encode({ entries: own.reduce(withCall, entries), tags });
+    return { table: 'ledger', context: name, key: day, value };
+  });
+}
+
+function dayOf(ms: number): number {
+  return Math.floor(ms / DAY_MS);
+}
+
+function readDay(rows: Rows, name: string, day: number) {
+  return LEDGER_ROW.decode(rows.get('ledger', name, day)) ?? { entries: [], tags: [] };
+}
+
+function withCall(entries: readonly LedgerEntry[], call: LedgerCall): readonly LedgerEntry[] {
+  const named = entryOf(call);
+  const hasRoom = entries.length < ENTRIES_MAX || entries.some((each) => hasSameRates(each, named));
+  const entry = hasRoom ? named : unnamed(named);
+  const known = entries.find((each) => hasSameRates(each, entry));
+  if (known === undefined) return [...entries, entry];
+  return entries.map((each) => (each === known ? sumOf(known, entry) : each));
+}
+
+function entryOf({ usage, contextModel = '', ttlSeconds = 0 }: LedgerCall): LedgerEntry {
+  const { inputTokens, outputTokens, cachedTokens, details } = usage;
+  return {
+    provider: details?.billing?.provider ?? '',
+    model: details?.model || contextModel,
+    tier: details?.billing?.tier ?? '',
+    sizeClass: isMeasured(usage) ? Math.max(1, Math.ceil(inputTokens / SIZE_STEP_TOKENS)) : 0,
+    hasHourCache: ttlSeconds >= HOUR_SECONDS,
+    calls: 1,
+    inputTokens,
+    outputTokens,
+    cachedTokens,
+    cacheWriteTokens: details?.cacheWriteTokens ?? 0,
+    passes: details?.billing?.passes ?? [],
+  };
+}
+
+function unnamed(entry: LedgerEntry): LedgerEntry {
+  const sizeClass = Math.min(1, entry.sizeClass);
+  return {
+    ...entry,
+    provider: '',
+    model: '',
+    tier: '',
+    sizeClass,
+    hasHourCache: false,
+    passes: [],
+  };
+}
+
+function hasSameRates(a: LedgerEntry, b: LedgerEntry): boolean {
+  if (a.model !== b.model || a.provider !== b.provider || a.tier !== b.tier) return false;
+  if (a.sizeClass !== b.sizeClass || a.hasHourCache !== b.hasHourCache) return false;
+  return shapeOf(a.passes) === shapeOf(b.passes);
+}
+
+function shapeOf(passes: readonly Pass[]): string {
+  return passes.map(({ model, units }) => [model, ...units.map(({ name }) => name)]).join(';');
+}
+
+function sumOf(a: LedgerEntry, b: LedgerEntry): LedgerEntry {
+  const add = (x: number, y = 0): number => Math.min(x + y, Number.MAX_SAFE_INTEGER);
+  const passes = a.passes.map(({ model, units }, i) => ({
+    model,
+    units: units.map(({ name, count }, j) => ({
+      name,
+      count: add(count, b.passes[i]?.units[j]?.count),
+    })),
+  }));
+  return {
+    ...a,
+    calls: add(a.calls, b.calls),
+    inputTokens: add(a.inputTokens, b.inputTokens),
+    outputTokens: add(a.outputTokens, b.outputTokens),
+    cachedTokens: add(a.cachedTokens, b.cachedTokens),
+    cacheWriteTokens: add(a.cacheWriteTokens, b.cacheWriteTokens),
+    passes,
+  };
+}

@@ -1,0 +1,208 @@
+/** Encodes and proposes the two commands of a model call (src/contexts/commands/calls.ts). */
+import { decoded } from '../../base/codec.ts';
+import type { ClientName } from '../../base/fair-queue.ts';
+import {
+  CALL_FORMAT,
+  decodeCommand,
+  encodeCommand,
+  type Command,
+  type CommandOf,
+  type Reply,
+  type TurnChanges,
+} from '../../contexts/index.ts';
+import {
+  assertStorable,
+  mergeSettings,
+  packCommand,
+  unpackCommand,
+  type CommandRequest,
+  type MadeCommand,
+  type PutSettings,
+} from '../../ingest/index.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import type { Metrics } from '../../telemetry/metrics.ts';
+import type { Attachments } from '../attachments.ts';
+import { accepted, replyError } from '../reply-errors.ts';
+import {
+  CALL_TTL_SECONDS,
+  jsonOf,
+  withFreeIds,
+  type Beginning,
+  type BeginOutcome,
+  type CallName,
+  type CallStore,
+  type ChunkWrite,
+  type Ending,
+  type TurnWrite,
+} from './call-store.ts';
+
+/** Refusals of a plan that another plan may not meet. */
+const OVERTAKEN = new Set(['conflict', 'revision_conflict', 'model_mismatch', 'too_many_drafts']);
+const NO_ID = new Uint8Array();
+
+export interface AtomicCallsOptions {
+  readonly draftBytesMax: number;
+  readonly metrics: Pick<Metrics, 'messageAppended'>;
+  readonly attachments: Pick<Attachments, 'store'>;
+  readonly propose: (id: string, command: Uint8Array, client: ClientName) => Promise<Reply>;
+  /** Validates a body of the API, counts its tokens, and encodes its command. */
+  readonly prepare: (
+    id: string,
+    body: Buffer,
+    request: Omit<CommandRequest, 'context' | 'linked'>,
+    client: ClientName,
+  ) => MadeCommand | Promise<MadeCommand>;
+  /** The command that makes this change to the present settings. */
+  readonly putOf: (id: string, settings: PutSettings) => Promise<CommandOf<'put'>>;
+}
+
+/** A part of a call's command, with the files and roles of its messages. */
+interface Step<Type extends 'append' | 'edit'> {
+  readonly command: CommandOf<Type>;
+  readonly made: MadeCommand;
+}
+
+type AnyStep = Step<'append'> | Step<'edit'>;
+
+export class AtomicCalls implements CallStore {
+  readonly #options: AtomicCallsOptions;
+
+  constructor(options: AtomicCallsOptions) {
+    this.#options = options;
+  }
+
+  begin(beginning: Beginning): Promise<BeginOutcome> {
+    const { turn, create, rights } = beginning;
+    for (const settings of [create, turn?.settings]) assertStorable(settings ?? {}, CALL_FORMAT, rights);
+    if (turn === null) return this.#begin(beginning);
+    return withFreeIds(turn.messages, (messages) =>
+      this.#begin({ ...beginning, turn: { ...turn, messages } }),
+    );
+  }
+
+  async write({ context, call, client }: CallName, chunks: ChunkWrite): Promise<boolean> {
+    const reply = await this.#propose({ type: 'draft_add', context, draft: call, ...chunks }, client);
+    return accepted(context, 'draft', reply).isStopped;
+  }
+
+  end(ending: Ending): Promise<void> {
+    return withFreeIds(ending.messages, async (messages) => {
+      let reply = await this.#end({ ...ending, messages });
+      // Somebody has changed the context's model during the call.
+      if (!reply.ok && reply.code === 'model_mismatch') {
+        reply = await this.#end({ ...ending, messages, model: reply.model });
+      }
+      accepted(ending.context, 'call_end', reply);
+    });
+  }
+
+  async #begin(beginning: Beginning): Promise<BeginOutcome> {
+    const { context, call, client, report, request, create, turn } = beginning;
+    const planned = turn && (await this.#changesOf(beginning, turn));
+    const command: CommandOf<'call_begin'> = {
+      type: 'call_begin',
+      context,
+      call,
+      report,
+      ttlSeconds: CALL_TTL_SECONDS,
+      metadataText: jsonOf({ request }),
+      bytesMax: this.#options.draftBytesMax,
+      create: create && mergeSettings(null, create),
+      turn: planned && planned.changes,
+    };
+    const reply = await this.#proposeWithFiles(command, planned?.steps ?? [], client);
+    if (!reply.ok && reply.code === 'call_answered') {
+      return { kind: 'answered', seq: reply.seq, error: replyError(context, reply) };
+    }
+    if (!reply.ok && turn !== null && OVERTAKEN.has(reply.code)) return { kind: 'overtaken' };
+    const { version, lastSeq, isWindowWhole } = accepted(context, 'call_begin', reply);
+    return { kind: 'begun', version, lastSeq, isWindowWhole };
+  }
+
+  async #changesOf(beginning: Beginning, turn: TurnWrite) {
+    const { context, model } = beginning;
+    const { ifVersion, replaces, key, settings, rewindTo, messages, copies } = turn;
+    const steps: AnyStep[] = [];
+    const edits: TurnChanges['edits'][number][] = [];
+    for (const { seq, message } of turn.edits) {
+      const step = message && (await this.#edit(beginning, seq, message));
+      if (step !== null) steps.push(step);
+      edits.push(step?.command ?? { seq, idText: NO_ID, message: null, ifVersion: -1, model, erase: false });
+    }
+    const append = await this.#append(beginning, messages, rewindTo);
+    if (append !== null) steps.push(append);
+    const changes: TurnChanges = {
+      ifVersion,
+      replaces: replaces ?? '',
+      idempotency: key,
+      put: settings && (await this.#options.putOf(context, settings)),
+      edits,
+      append: append && append.command,
+      copies,
+    };
+    return { changes, steps };
+  }
+
+  async #end(ending: Ending): Promise<Reply> {
+    const { context, call, client, report, chunks, messages, key, takeBack } = ending;
+    const answer = await this.#append(ending, messages, null);
+    const fields = { call, report, chunks, answer: answer && answer.command, idempotency: key, takeBack };
+    return this.#proposeWithFiles({ type: 'call_end', context, ...fields }, answer ? [answer] : [], client);
+  }
+
+  /** Null if it would change nothing. */
+  async #append(
+    { context, model, client }: Beginning | Ending,
+    messages: readonly ItemMessage[],
+    rewindTo: number | null,
+  ): Promise<Step<'append'> | null> {
+    if (messages.length === 0 && rewindTo === null) return null;
+    const kind = rewindTo === null ? 'append' : 'rewind';
+    const body = jsonOf({ messages, to_seq: rewindTo ?? undefined });
+    const request = { kind, model, idempotencyKey: null, format: CALL_FORMAT } as const;
+    return stepOf('append', await this.#options.prepare(context, body, request, client));
+  }
+
+  async #edit({ context, model, client }: Beginning, seq: number, message: ItemMessage): Promise<Step<'edit'>> {
+    const request = { kind: 'edit', model, idempotencyKey: null, message: { seq, id: '' }, format: CALL_FORMAT } as const;
+    return stepOf('edit', await this.#options.prepare(context, jsonOf({ message }), request, client));
+  }
+
+  /** Stores files only once nothing else keeps the command from being applied. */
+  async #proposeWithFiles(
+    command: CommandOf<'call_begin'> | CommandOf<'call_end'>,
+    steps: readonly AnyStep[],
+    client: ClientName,
+  ): Promise<Reply> {
+    const { context } = command;
+    let reply = await this.#propose(command, client);
+    if (!reply.ok && reply.code === 'attachment_missing') {
+      if (command.type === 'call_begin' && command.create !== null) {
+        const put = { settings: command.create, ifConfigRevision: 0, mustExist: false };
+        await this.#propose({ type: 'put', context, ...put }, client);
+      }
+      const judged = { incarnation: reply.incarnation, erasedVersion: reply.erasedVersion };
+      for (const { made } of steps) await this.#options.attachments.store(context, made, judged);
+      reply = await this.#propose(command, client);
+    }
+    if (reply.ok) for (const step of steps) this.#count(step);
+    return reply;
+  }
+
+  #count({ command, made }: AnyStep): void {
+    if (command.type !== 'append') return;
+    for (const [i, { tokens }] of command.messages.entries()) {
+      this.#options.metrics.messageAppended(made.roles[i] ?? '', 'batch', tokens);
+    }
+  }
+
+  #propose(command: Command, client: ClientName): Promise<Reply> {
+    return this.#options.propose(command.context, packCommand(encodeCommand(command, CALL_FORMAT)), client);
+  }
+}
+
+function stepOf<Type extends 'append' | 'edit'>(type: Type, made: MadeCommand): Step<Type> {
+  const command = decodeCommand(decoded(unpackCommand(made.command), 'a packed command'));
+  if (command?.type !== type) throw new Error(`a body of ${type} was encoded as ${command?.type}`);
+  return { command: command as CommandOf<Type>, made };
+}

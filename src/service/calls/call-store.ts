@@ -1,0 +1,111 @@
+/** The writes of a model call, as src/models asks for them. */
+import { ApiError } from '../../base/errors.ts';
+import type { ClientName } from '../../base/fair-queue.ts';
+import type { Right } from '../../base/rights.ts';
+import type { TurnChanges, Usage } from '../../contexts/index.ts';
+import type { PutSettings } from '../../ingest/index.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+
+/** The draft of a call whose node has died expires after this time. */
+export const CALL_TTL_SECONDS = 10;
+
+export interface CallName {
+  readonly context: string;
+  /** Also the id of its draft and of its record. */
+  readonly call: string;
+  readonly client: ClientName;
+}
+
+export type CallKey = NonNullable<TurnChanges['idempotency']>;
+
+/** The changes that a turn makes before its model is called, in this order. */
+export interface TurnWrite {
+  /** The version for which they were planned; 0 for a new context. */
+  readonly ifVersion: number;
+  /** An open draft that gives way. */
+  readonly replaces: string | null;
+  readonly key: CallKey | null;
+  readonly settings: PutSettings | null;
+  /** A message of null removes that of the seq. */
+  readonly edits: readonly { readonly seq: number; readonly message: ItemMessage | null }[];
+  readonly rewindTo: number | null;
+  /** At most MESSAGES_MAX. Further ones need another `begin` of the same call. */
+  readonly messages: readonly ItemMessage[];
+  readonly copies: TurnChanges['copies'];
+}
+
+export interface Beginning extends CallName {
+  /** Becomes the call's record if it never ends. */
+  readonly report: Usage;
+  /** Digest of the request, by which a retry finds its first attempt. */
+  readonly request: string;
+  readonly rights: readonly Right[];
+  /** Settings for a context that does not exist. */
+  readonly create: PutSettings | null;
+  /** The context's model once these changes are made. It selects the tokenizer. */
+  readonly model: string;
+  /** Null: a call aside, which stores no message and waits for no other call. */
+  readonly turn: TurnWrite | null;
+}
+
+export interface Begun {
+  readonly kind: 'begun';
+  readonly version: number;
+  readonly lastSeq: number;
+  /** True: the window has all messages. False: only reading it tells. */
+  readonly isWindowWhole: boolean;
+}
+
+export type BeginOutcome =
+  | Begun
+  /** The context has changed since the plan, or another draft is open. */
+  | { readonly kind: 'overtaken' }
+  /** An earlier call with the key was answered. `seq`: the last message of that answer. */
+  | { readonly kind: 'answered'; readonly seq: number; readonly error: ApiError };
+
+/** JSON texts, separated by line breaks. Without any, the write renews the call. */
+export interface ChunkWrite {
+  readonly offset: number;
+  readonly lines: Buffer;
+}
+
+export interface Ending extends CallName {
+  readonly isAside: boolean;
+  /** Null: the model was not called. */
+  readonly report: Usage | null;
+  /** Empty if the draft has no readers. */
+  readonly chunks: readonly ChunkWrite[];
+  readonly model: string;
+  /** Empty: there is no answer to store. */
+  readonly messages: readonly ItemMessage[];
+  /** Only with a whole answer. */
+  readonly key: CallKey | null;
+  readonly takeBack: { readonly fromSeq: number; readonly toSeq: number } | null;
+}
+
+/** All methods throw ApiError. `write` and `end` may be repeated. */
+export interface CallStore {
+  begin(beginning: Beginning): Promise<BeginOutcome>;
+  /** Resolves to whether somebody has asked the call to stop. */
+  write(name: CallName & Pick<Ending, 'isAside'>, chunks: ChunkWrite): Promise<boolean>;
+  end(ending: Ending): Promise<void>;
+}
+
+/** Some servers repeat the ids of their items. Such messages are stored without theirs. */
+export async function withFreeIds<T>(
+  messages: readonly ItemMessage[],
+  write: (messages: readonly ItemMessage[]) => Promise<T>,
+): Promise<T> {
+  try {
+    return await write(messages);
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    const isTaken = error.code === 'message_exists' || String(error.fields['path']).endsWith('.id');
+    if (!isTaken) throw error;
+    return write(messages.map(({ id: _, ...message }) => message));
+  }
+}
+
+export function jsonOf(value: object): Buffer {
+  return Buffer.from(JSON.stringify(value));
+}

@@ -1,0 +1,122 @@
+/**
+ * Reads for this node's own use. A replica answers with the API's JSON, here or on another node,
+ * and only this file parses it.
+ */
+import type { Readable } from 'node:stream';
+import { buffer } from 'node:stream/consumers';
+import type { ClientName } from '../base/fair-queue.ts';
+import type { JsonObject } from '../base/json.ts';
+import type { Strategy } from '../contexts/index.ts';
+import type { ItemMessage } from '../providers/index.ts';
+import type { AttachmentForm, Attachments } from './attachments.ts';
+import type { Freshness } from './queries.ts';
+import type { ContextReads } from './reads.ts';
+
+export interface ContextInfo {
+  readonly version: number;
+  readonly last_seq: number;
+  readonly model?: string | null;
+  readonly token_budget: number;
+  readonly policy: { readonly strategy: Strategy; readonly config?: JsonObject };
+}
+
+export interface OpenDraft {
+  readonly draft: string;
+  readonly metadata: JsonObject;
+}
+
+export interface StoredMessage extends ItemMessage {
+  readonly seq: number;
+  readonly inserted_at: string;
+}
+
+export interface WindowFields {
+  readonly version: number;
+  readonly instructions?: string | null;
+  readonly used_tokens: number;
+  readonly truncated: boolean;
+  readonly segments: readonly { readonly type: string; readonly from_seq: number; readonly to_seq: number }[];
+}
+
+export interface WindowParts {
+  readonly fields: WindowFields;
+  /** The JSON of its list of messages, unparsed. */
+  readonly messages: Buffer;
+}
+
+/** The member that has the messages, by the format of a window. */
+const MEMBERS = { openai: 'messages', 'openai-responses': 'input' } as const;
+export type WindowFormat = keyof typeof MEMBERS;
+
+export interface Reading {
+  readonly freshness: Freshness;
+  readonly client: ClientName;
+}
+
+const NO_CLIENT: ClientName = () => '';
+
+/** All methods throw ApiError, also context_not_found. */
+export class TypedReads {
+  readonly #reads: ContextReads;
+  readonly #attachments: Attachments;
+
+  constructor(reads: ContextReads, attachments: Attachments) {
+    this.#reads = reads;
+    this.#attachments = attachments;
+  }
+
+  async info(id: string, freshness: Freshness): Promise<ContextInfo> {
+    const { body } = await this.#reads.read(id, { verb: 'get' }, freshness, NO_CLIENT);
+    return JSON.parse(String(body));
+  }
+
+  async openDrafts(id: string, freshness: Freshness): Promise<readonly OpenDraft[]> {
+    const { body } = await this.#reads.read(id, { verb: 'drafts' }, freshness, NO_CLIENT);
+    return JSON.parse(String(body)).drafts;
+  }
+
+  /** Messages from `fromSeq` on, with their files. `nextSeq` is null after the last. */
+  async page(id: string, range: { fromSeq: number; limit: number }, { freshness, client }: Reading) {
+    const query = { ...range, toSeq: null, afterVersion: null };
+    const answer = await this.#reads.read(id, { verb: 'messages', query }, freshness, client);
+    const page: { messages: StoredMessage[]; next_seq: number | null } = JSON.parse(
+      String(await bytesOf(this.#attachments.render(id, answer, 'inline'))),
+    );
+    return { messages: page.messages, nextSeq: page.next_seq };
+  }
+
+  /** The last `limit` messages up to `toSeq`. Throws ApiError payload_too_large. */
+  async tail(
+    id: string,
+    { files, ...range }: { toSeq: number; limit: number; files: AttachmentForm },
+    { freshness, client }: Reading,
+  ) {
+    const answer = await this.#reads.read(id, { verb: 'tail', offset: 0, ...range }, freshness, client);
+    const { messages }: { messages: StoredMessage[] } = JSON.parse(
+      String(await bytesOf(this.#attachments.renderTail(id, answer, files))),
+    );
+    return { messages, mayHaveFiles: answer.mayHaveAttachments === true };
+  }
+
+  /** `budgetTokens` null: the context's budget. */
+  async windowParts(
+    id: string,
+    { format, budgetTokens }: { format: WindowFormat; budgetTokens: number | null },
+    { freshness, client }: Reading,
+  ): Promise<WindowParts> {
+    const present = { full: false, ifVersion: null, atVersion: null, ifNoneMatch: null };
+    const query = { provider: format, budgetTokens, ...present };
+    const answer = await this.#reads.read(id, { verb: 'window', query }, freshness, client);
+    const body = await bytesOf(this.#attachments.render(id, answer, 'inline'));
+    // A quotation mark within a string has a backslash, and no later field has this name.
+    const name = `,"${MEMBERS[format]}":`;
+    const start = body.indexOf(name);
+    const end = body.lastIndexOf(',"used_tokens":');
+    const fields = JSON.parse(body.toString('utf8', 0, start) + body.toString('utf8', end));
+    return { fields, messages: body.subarray(start + name.length, end) };
+  }
+}
+
+function bytesOf(body: Buffer | Readable): Buffer | Promise<Buffer> {
+  return Buffer.isBuffer(body) ? body : buffer(body);
+}
