@@ -197,7 +197,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const timeoutMs = config.requestTimeoutMs;
   const commandFormat = (deadline: number) => cluster.formats.commandFormat(deadline);
   const appliedIndex = (group: number): number => host.status(group)?.applied ?? 0;
-  const store = new ContextService({ commandFormat, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex });
+  const store = new ContextService({ commandFormat, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const recent = new RecentContexts(storage);
   const listing = new Listing({ rows: storage, recent, router, network, timeoutMs });
   const bill = new Bill({ rows: storage, router, network, commandFormat, appliedIndex, prices, timeoutMs });
@@ -219,6 +219,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     peerConnectionsMax: places.peerStreams,
     timeoutMs,
     requestAnswered: metrics.requestAnswered,
+    draftFollowed: (draft) => store.attention.notify(draft),
     readFailed: (context, error) => logger.error({ type: 'stream_failed', context_id: context, err: error }, 'stream read failed'),
     logger,
   });
@@ -236,8 +237,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archive?.reader ?? null, logger });
   const expiry = new Expiry({ host, storage, router, logger, now });
-  const summaries = models && config.upstream && models.openSummaries(config.upstream, { store, leads, logger, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) });
-  const gateway = models && config.upstream && models.openGateway(config.upstream, { store, logger, depthMax: config.depthMax });
+  const { summaries = null, gateway = null } = (config.upstream && models?.openModels(config.upstream, { store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) })) ?? {};
   const jobs = () => [archive?.flushes.job.report() ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
   machine.subscribe({

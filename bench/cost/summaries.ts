@@ -45,7 +45,13 @@ export async function summarise(rows: MemoryRows, stampMs: number): Promise<numb
     cost += summaryCost(body.messages.map(({ content }) => content).join('\n'), tokens);
     return { choices: [{ message: { content: ' word'.repeat(tokens) } }] };
   };
-  const parts: object = { upstream: { url: 'dummy', call }, store: { summaries, usage() {} } };
+  // The cost is counted above, so the calls need no record.
+  const writes = { begin: async () => ({ kind: 'unrecorded' }), end: async () => undefined };
+  const parts: object = {
+    upstream: { url: 'dummy', timeoutMs: 60_000, call },
+    store: { summaries, atomicCalls: async () => writes },
+    metrics: { modelCalled() {} },
+  };
   const summariser = new Summariser({ ...(parts as SummariserOptions), model: 'dummy' });
   while (await summariser.step(context, ''));
   return cost;

@@ -102,6 +102,12 @@ export class FairQueue {
     return null;
   }
 
+  /** As `enter`, whatever the room: for a request that is about to give back a heavier place. */
+  enterNow(client: ClientName, weight: number): () => void {
+    const name = client();
+    return this.begin(weight, { name, state: this.stateOf(name) });
+  }
+
   /** Runs `work` in turn. Throws what `enter` and `work` throw. */
   async run<T>(client: ClientName, work: () => Promise<T>, weight = 1): Promise<T> {
     const leave = await this.enter(client, weight);

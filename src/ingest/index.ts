@@ -18,6 +18,7 @@ export { Encodings } from './tokenizer/estimate.ts';
 export type { SharedTable } from './tokenizer/estimate.ts';
 export { KNOWN_MODELS, tokenizerOf } from './tokenizer/models.ts';
 export { createSettings } from './messages.ts';
+export { ModelRequest } from './model-request.ts';
 export { parseRestoreStep, RESTORE_BODY } from './restore-step.ts';
 export { savingsJson } from './savings.ts';
 export { parseFields } from './scanner.ts';

@@ -4,24 +4,23 @@
  */
 import type { Config } from '../config/config.ts';
 import { Gateway, type GatewayOptions } from './gateway/gateway.ts';
-import { Summariser, type SummariserOptions } from './summariser.ts';
+import { Summariser } from './summariser.ts';
 import { SummaryJob, type SummaryJobOptions } from './summary-job.ts';
 import { Upstream } from './upstream.ts';
 
 export type { Call, Turn } from './gateway/call.ts';
+export type { Protocol } from './gateway/protocol.ts';
 export type { Gateway };
 
-type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> & Pick<SummariserOptions, 'store'>;
+type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> &
+  Omit<GatewayOptions, 'upstream' | 'callsMax'>;
 
-export function openSummaries(config: NonNullable<Config['upstream']>, parts: Parts): SummaryJob {
+/** Close the summaries first: the gateway closes the upstream's connections. */
+export function openModels(config: NonNullable<Config['upstream']>, parts: Parts) {
   const upstream = new Upstream(config);
-  const writer = new Summariser({ upstream, store: parts.store, model: config.summaryModel });
-  return new SummaryJob({ ...parts, writer, concurrency: config.summaryConcurrency });
-}
-
-export function openGateway(
-  config: NonNullable<Config['upstream']>,
-  parts: Omit<GatewayOptions, 'upstream' | 'callsMax'>,
-): Gateway {
-  return new Gateway({ ...parts, upstream: new Upstream(config), callsMax: config.callsMax });
+  const writer = new Summariser({ ...parts, upstream, model: config.summaryModel });
+  return {
+    summaries: new SummaryJob({ ...parts, writer, concurrency: config.summaryConcurrency }),
+    gateway: new Gateway({ ...parts, upstream, callsMax: config.callsMax }),
+  };
 }

@@ -1,9 +1,12 @@
 /** Has the upstream write one piece of a summary, and learns how much its model takes. */
+import { ApiError, stopping } from '../base/errors.ts';
 import type { JsonObject } from '../base/json.ts';
 import { LruCache } from '../base/lru-cache.ts';
+import { within } from '../base/pause.ts';
 import { headOf, partText, SUMMARY_PREFIX } from '../service/index.ts';
-import type { ContextService, Piece } from '../service/index.ts';
-import { billCall } from './bill.ts';
+import type { Piece } from '../service/index.ts';
+import { brokenOff, completed, refused } from './call-meter.ts';
+import { OpenCall, type CallParts } from './open-call.ts';
 import { persist } from './persist.ts';
 import { UpstreamError, type Upstream } from './upstream.ts';
 
@@ -23,6 +26,7 @@ const READ_TOKENS_MIN = 1024;
 const BROKEN_OFF = ['content_filter', 'error', 'abort', 'insufficient_system_resource'];
 /** Some templates open the thoughts in the prompt. A tag within a line may be a quotation. */
 const THOUGHTS = /^\s*<think>.*?(?:<\/think>|$)|^(?:(?!<think>).)*?\n<\/think>\n/s;
+const LAST_RECORDS_MS = 500;
 const CLIENT = () => 'summaries';
 
 /** Facts about a model that its refusals and answers have shown. */
@@ -49,9 +53,8 @@ interface Completion {
   };
 }
 
-export interface SummariserOptions {
+export interface SummariserOptions extends CallParts {
   readonly upstream: Upstream;
-  readonly store: Pick<ContextService, 'summaries' | 'usage'>;
   /** Null: that of each context. */
   readonly model: string | null;
 }
@@ -60,18 +63,22 @@ export class Summariser {
   readonly #options: SummariserOptions;
   /** By model, and by model and context. A refusal counts for other contexts only after a success. */
   readonly #limits = new LruCache<Limits>(LIMITS_MAX, () => 1);
+  /** The calls under way, with the promises of their records. */
+  readonly #calls = new Map<AbortController, Promise<unknown>>();
 
   constructor(options: SummariserOptions) {
     this.#options = options;
   }
 
-  close(): Promise<void> {
-    return this.#options.upstream.close();
+  /** Ends the calls that are under way. */
+  async close(): Promise<void> {
+    for (const abort of this.#calls.keys()) abort.abort(stopping());
+    await within(LAST_RECORDS_MS, Promise.allSettled(this.#calls.values()), []);
   }
 
   /** Works on the next piece. False if none is due. Throws UpstreamError and ApiError. */
   async step(context: string, contextModel: string): Promise<boolean> {
-    const { upstream, store } = this.#options;
+    const { store } = this.#options;
     const named = this.#options.model ?? contextModel;
     const trial = this.#known(`${named} ${context}`);
     const limits = trial ?? this.#known(named) ?? FIRST_LIMITS;
@@ -92,7 +99,7 @@ export class Summariser {
     };
     let answer: JsonObject & Completion;
     try {
-      answer = await upstream.call('/chat/completions', { model, ...body });
+      answer = await this.#ask(context, { model, ...body });
     } catch (error) {
       if (!(error instanceof UpstreamError)) throw error;
       const field = 'max_completion_tokens';
@@ -102,7 +109,6 @@ export class Summariser {
       if (!error.isOutage) error.message += ` (model ${model})`;
       throw error;
     }
-    await billCall(this.#options, { by: 'summary', context, model, isAside: true }, answer);
     const read = answer.usage?.prompt_tokens ?? 0;
     if (read >= READ_TOKENS_MIN && read < Math.min(piece.tokens / 2, chars / 8)) return shrink();
     const { text, reason, isCutOff, lacksRoom } = textOf(answer);
@@ -114,6 +120,45 @@ export class Summariser {
     if (trial !== undefined) this.#limits.keep(named, trial);
     await persist(() => store.summaries.store(context, piece, text, CLIENT));
     return true;
+  }
+
+  #ask(context: string, request: { readonly model: string }): Promise<JsonObject> {
+    const abort = new AbortController();
+    const answer = this.#askAside(context, request, abort).finally(() => this.#calls.delete(abort));
+    this.#calls.set(abort, answer);
+    return answer;
+  }
+
+  /** Calls the model, and leaves a record of the call however it ends. */
+  async #askAside(
+    context: string,
+    request: { readonly model: string },
+    abort: AbortController,
+  ): Promise<JsonObject> {
+    const { upstream } = this.#options;
+    const { model } = request;
+    const options = { prefix: 'summary-', model, isAside: true, context, client: CLIENT, abort };
+    const open = await OpenCall.prepare(this.#options, options);
+    await open.begin({ request: '', rights: [], create: null, model, turn: null });
+    const late = new ApiError(
+      'upstream_timeout',
+      'the upstream did not answer: check FASTPACA_UPSTREAM_TIMEOUT_MS',
+    );
+    const timer = setTimeout(() => abort.abort(late), upstream.timeoutMs);
+    open.meter.start();
+    try {
+      const answer = await upstream.call('/chat/completions', request, abort.signal);
+      open.meter.noteOutput();
+      await open.end(completed(answer));
+      return answer;
+    } catch (error) {
+      const { aborted, reason } = abort.signal;
+      await open.end(aborted ? brokenOff(reason, null) : refused(error as UpstreamError));
+      // An erasure or a stop of this node is no fault of the upstream.
+      throw aborted && reason !== late ? reason : error;
+    } finally {
+      clearTimeout(timer);
+    }
   }
 
   #known(key: string): Limits | undefined {

@@ -1,11 +1,15 @@
 /** Client of the operator's model server, which has OpenAI's API. */
-import { Agent, request, type Dispatcher } from 'undici';
+import { Readable } from 'node:stream';
+import { Agent, type Dispatcher } from 'undici';
 import { ApiError } from '../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../base/json.ts';
 import type { Config } from '../config/config.ts';
 
 /** A stream has about 300 bytes for each token. */
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+/** A larger body is sent in pieces, which undici does not keep. */
+const JOINED_BYTES_MAX = 64 * 1024;
+const ERROR_CODE = /^[\w.-]{1,64}$/;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** No two servers word this refusal alike. */
 const CONTEXT_FULL = /context.{0,20}(?:length|size|window)|request too large/i;
@@ -33,6 +37,13 @@ export class UpstreamError extends Error {
     return pattern.test(this.#body);
   }
 
+  /** The code in the body, as a record may have it. */
+  get code(): string {
+    const body = parseOr(this.#body, null);
+    if (!isObject(body)) return '';
+    return errorCodeOf(isObject(body['error']) ? body['error'] : body);
+  }
+
   get isTooLong(): boolean {
     // A timeout or a rate limit may use the vaguer words too.
     const isRefusal = [400, 422].includes(this.status) && this.mentions(TOO_LONG);
@@ -55,9 +66,16 @@ export interface UpstreamAnswer {
   readonly error: UpstreamError | null;
 }
 
+interface SentBody {
+  /** Emptied as they are sent. */
+  readonly pieces: Buffer[];
+  /** Called once a large body has been sent. */
+  readonly onSent?: () => void;
+}
+
 interface Sending {
   /** Null: a GET. */
-  readonly body: Buffer | string | null;
+  readonly body: SentBody | null;
   readonly credentials?: Readonly<Record<string, string>>;
   readonly signal: AbortSignal;
 }
@@ -68,13 +86,24 @@ export class Upstream {
   readonly url: string;
   /** The longest silence. */
   readonly timeoutMs: number;
-  readonly #key: string | null;
+  readonly #base: URL;
+  /** Of every request. */
+  readonly #headers: Readonly<Record<string, string>>;
+  /** Texts that no answer may show. */
+  readonly #secrets: readonly string[];
   readonly #agent: Agent;
 
   constructor({ url, key, timeoutMs }: UpstreamSettings) {
     this.url = url;
     this.timeoutMs = timeoutMs;
-    this.#key = key;
+    this.#base = new URL(url);
+    this.#headers = {
+      'content-type': 'application/json',
+      // Without this header a server may choose any encoding, and undici decodes none.
+      'accept-encoding': 'identity',
+      ...(key !== null && { authorization: `Bearer ${key}` }),
+    };
+    this.#secrets = [key ?? '', this.#base.search.slice(1)].filter((secret) => secret !== '');
     this.#agent = new Agent({
       headersTimeout: timeoutMs,
       bodyTimeout: timeoutMs,
@@ -88,13 +117,14 @@ export class Upstream {
   }
 
   /** A GET without `json`. Throws UpstreamError. */
-  async call(path: string, json?: object, ms = this.timeoutMs): Promise<JsonObject> {
-    const sending = {
-      body: json === undefined ? null : JSON.stringify(json),
-      signal: AbortSignal.timeout(ms),
-    };
-    const text = await this.open(path, sending)
-      .then(async ({ error, body }) => error ?? body.text())
+  async call(
+    path: string,
+    json?: object,
+    signal = AbortSignal.timeout(this.timeoutMs),
+  ): Promise<JsonObject> {
+    const body = json === undefined ? null : { pieces: [Buffer.from(JSON.stringify(json))] };
+    const text = await this.open(path, { body, signal })
+      .then(async (answer) => answer.error ?? answer.body.text())
       .catch(
         (error: unknown) =>
           new UpstreamError(
@@ -109,26 +139,19 @@ export class Upstream {
 
   /** Resolves with the headers of the answer. Throws the errors of undici. */
   async open(path: string, { body, credentials, signal }: Sending): Promise<UpstreamAnswer> {
-    const url = new URL(this.url);
-    url.pathname = url.pathname.replace(/\/*$/, path);
-    const key = this.#key;
-    const { statusCode: status, ...answer } = await request(url, {
+    const { origin, pathname, search } = this.#base;
+    const length = body?.pieces.reduce((sum, piece) => sum + piece.length, 0);
+    const { statusCode: status, ...answer } = await this.#agent.request({
+      origin,
+      path: `${pathname.replace(/\/*$/, path)}${search}`,
       method: body === null ? 'GET' : 'POST',
-      headers: {
-        'content-type': 'application/json',
-        // Without this header a server may choose any encoding, and undici decodes none.
-        'accept-encoding': 'identity',
-        ...credentials,
-        ...(key !== null && { authorization: `Bearer ${key}` }),
-      },
-      body,
-      dispatcher: this.#agent,
+      headers: { ...credentials, ...this.#headers, 'content-length': length?.toString() },
+      body: body && contentOf(body, length ?? 0),
       signal,
     });
     if (status < 300) return { ...answer, status, text: '', error: null };
     const given = await answer.body.text();
-    const secrets = [key ?? '', url.search.slice(1)].filter((secret) => secret !== '');
-    const text = secrets.reduce((rest, secret) => rest.replaceAll(secret, '***'), given);
+    const text = this.#secrets.reduce((rest, secret) => rest.replaceAll(secret, '***'), given);
     const retryAfterMs = delayOf(String(answer.headers['retry-after']));
     const error = new UpstreamError(`the upstream answered ${status}${adviceFor(status)}`, {
       status,
@@ -137,6 +160,24 @@ export class Upstream {
     });
     return { ...answer, status, text, error };
   }
+}
+
+/** undici keeps a buffer until the answer has ended, but not the pieces of a stream. */
+function contentOf({ pieces, onSent }: SentBody, length: number): Buffer | Readable {
+  if (length <= JOINED_BYTES_MAX) return Buffer.concat(pieces.splice(0));
+  return new Readable({
+    read() {
+      const piece = pieces.shift() ?? null;
+      if (piece === null) onSent?.();
+      this.push(piece);
+    },
+  });
+}
+
+/** The code of an error object; '' if it has none. Its other texts can quote the conversation. */
+export function errorCodeOf({ code, type }: JsonObject): string {
+  const name = [code, type].find((each) => typeof each === 'string' && ERROR_CODE.test(each));
+  return String(name ?? '');
 }
 
 /** The error for a program whose call of the upstream has failed. */

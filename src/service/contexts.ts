@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, encodeConfig, FLOOR_FORMAT, formatOf, LIFE_FORMAT, quotedId, SAVINGS_FORMAT, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { CALL_FORMAT, encodeCommand, encodeConfig, FLOOR_FORMAT, formatOf, LIFE_FORMAT, quotedId, SAVINGS_FORMAT, storedId, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
@@ -12,6 +12,9 @@ import { ApiError, nullOn } from '../base/errors.ts';
 import { RIGHTS, type Right } from '../base/rights.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { Attachments } from './attachments.ts';
+import { AtomicCalls } from './calls/atomic-calls.ts';
+import { Attention } from './calls/attention.ts';
+import type { CallStore } from './calls/call-store.ts';
 import { assertCostsStored } from './costs.ts';
 import { DraftService } from './drafts.ts';
 import { find, type FindQuery } from './search/find.ts';
@@ -24,6 +27,7 @@ import type { CompactionsQuery, Consistency, ExplainQuery, Freshness, MessagesQu
 import { accepted, contextNotFound, notApplied, replyError } from './reply-errors.ts';
 import { proposeRestoring } from './restored-messages.ts';
 import { Summaries } from './summaries.ts';
+import { TypedReads } from './typed-reads.ts';
 import { assertUnderstood } from './windows.ts';
 import { cacheTtlOf, windowRequest, type WindowRequest, type Written } from './write-window.ts';
 
@@ -40,6 +44,8 @@ const GROUP_WAITING_BYTES_MAX = 128 * 1024 * 1024;
 const GROUP_WAITING_BYTES_PER_CLIENT_MAX = 32 * 1024 * 1024;
 /** Weight of small commands in the queue, which bounds their number. */
 const COMMAND_BYTES_MIN = 16 * 1024;
+/** Groups over which the calls without a context are spread. */
+const LEDGER_GROUPS = 64;
 /** For internal calls, and for reads that are always short. */
 const NO_CLIENT: ClientName = () => '';
 
@@ -55,6 +61,8 @@ interface ContextServiceOptions extends ContextReadsOptions {
   readonly commandFormat: (deadline: number) => number | Promise<number>;
   /** Bounds of a draft, and of the open drafts of a context. */
   readonly drafts: { readonly bytesMax: number; readonly openMax: number };
+  /** The model of a context with the policy summary is the one that the upstream is paid for. */
+  readonly summariesUseContextModel?: boolean;
 }
 
 export class ContextService {
@@ -63,6 +71,9 @@ export class ContextService {
   readonly attachments: Attachments;
   readonly scanner: Scanner;
   readonly summaries: Summaries;
+  readonly typed: TypedReads;
+  readonly attention: Attention;
+  private readonly calls: AtomicCalls;
   private readonly options: ContextServiceOptions;
   private readonly groupQueues = new Map<number, FairQueue>();
 
@@ -80,8 +91,23 @@ export class ContextService {
       prepare: (id, body, client) => this.prepareCompaction(id, body, client),
       assertSupported: () => this.deadlineWith(LIFE_FORMAT),
     });
+    this.typed = new TypedReads(this.reads, this.attachments);
+    this.attention = new Attention(options.network);
+    this.calls = new AtomicCalls({
+      draftBytesMax: options.drafts.bytesMax,
+      metrics: options.metrics,
+      attachments: this.attachments,
+      propose: (id, command, client) => this.proposeInTurn(id, command, client),
+      prepare: (id, body, request, client) => this.prepare(id, body, request, client),
+      putOf: async (id, settings) => {
+        const current = await this.settings(id);
+        const changed = changedSettings(settings, mergeSettings(current?.config ?? null, settings));
+        return { type: 'put', context: id, settings: changed, ifConfigRevision: current?.revision ?? -1, mustExist: true };
+      },
+    });
     this.drafts = new DraftService({
       ...options.drafts,
+      notifyWriter: (draft) => this.attention.notify(draft),
       propose: (command, urgency) => this.propose(command, urgency),
       proposeInTurn: async (command, client) => {
         const deadline = this.newDeadline();
@@ -101,6 +127,10 @@ export class ContextService {
       const merged = mergeSettings(current, settings);
       if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(merged)) !== 0) {
         throw new ApiError('forbidden', 'This context exists. To change its settings or metadata needs the right "write".');
+      }
+      const choosesModel = this.options.summariesUseContextModel === true && merged.policy.strategy === 'summary' && merged.model !== current?.model;
+      if (choosesModel && !rights.includes('generate')) {
+        throw new ApiError('forbidden', 'The model of this context writes its summaries, so changing it needs the right "generate". GET /v1/access shows your rights.');
       }
       // The defaults of a new context depend on its budget and its policy, so the command has them.
       const hasOwnDefaults = current === null && (hasBudget || merged.policy.savings !== undefined);
@@ -131,6 +161,25 @@ export class ContextService {
   /** Throws ApiError raft_unavailable until every node has LIFE_FORMAT. */
   async assertUpgraded(): Promise<void> {
     await this.deadlineWith(LIFE_FORMAT);
+  }
+
+  get draftBytesMax(): number {
+    return this.options.drafts.bytesMax;
+  }
+
+  /** The two commands of a model call; null while a node is too old for them. */
+  async atomicCalls(): Promise<CallStore | null> {
+    const format = await this.options.commandFormat(this.newDeadline());
+    return format >= CALL_FORMAT ? this.calls : null;
+  }
+
+  /** Records a call that has no context, once all nodes can. A repetition with the same `tag` adds nothing. */
+  async addToLedger(tenant: string, call: Pick<CommandOf<'ledger_add'>, 'report' | 'atMs' | 'tag'>): Promise<void> {
+    const deadline = this.newDeadline();
+    if ((await this.options.commandFormat(deadline)) < CALL_FORMAT) return;
+    // The name only chooses a group.
+    const context = storedId(tenant, String(call.tag % LEDGER_GROUPS));
+    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call }, 'normal', deadline));
   }
 
   /** One step of restoring a context from a backup. */

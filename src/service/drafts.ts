@@ -20,6 +20,8 @@ interface DraftServiceOptions {
   /** Appends messages and ends the draft. Throws ApiError. */
   readonly append: (id: string, body: Buffer, options: { idempotencyKey: string | null; draft: string; client: ClientName; rights?: readonly Right[] }) => Promise<Written>;
   readonly read: (id: string, consistency: Consistency) => Promise<ReadAnswer>;
+  /** A writer on a node learns of a stop by its next write, which this brings forward. */
+  readonly notifyWriter: (draft: string) => void;
 }
 
 export class DraftService {
@@ -38,13 +40,12 @@ export class DraftService {
     return { body: `{"draft":${JSON.stringify(request.draft)},"offset":${offset}}\n` };
   }
 
-  /** Opens or renews a draft, unless another one is open. */
-  async openAlone(id: string, request: DraftRequest): Promise<boolean> {
+  /** Opens or renews a draft, unless another one is open: then null. */
+  async openAlone(id: string, request: DraftRequest): Promise<{ stop: boolean } | null> {
     const { bytesMax, propose } = this.options;
     const reply = await propose({ type: 'draft_open', context: id, ...request, bytesMax, openMax: 1 }, 'normal');
-    if (!reply.ok && reply.code === 'too_many_drafts' && reply.open > 0) return false;
-    accepted(id, 'draft', reply);
-    return true;
+    if (!reply.ok && reply.code === 'too_many_drafts' && reply.open > 0) return null;
+    return { stop: accepted(id, 'draft', reply).isStopped };
   }
 
   /** Adds chunks. `stop` in the answer: somebody asked for the end. */
@@ -61,11 +62,13 @@ export class DraftService {
   /** Asks the writer to stop. */
   async stop(id: string, draft: string): Promise<void> {
     accepted(id, 'draft', await this.options.propose({ type: 'draft_stop', context: id, draft }, 'essential'));
+    this.options.notifyWriter(draft);
   }
 
   /** Ends the draft without a message; idempotent. */
   async remove(id: string, draft: string): Promise<void> {
     accepted(id, 'draft_end', await this.options.propose({ type: 'draft_end', context: id, draft, reason: 'deleted' }, 'essential'));
+    this.options.notifyWriter(draft);
   }
 
   /** The open drafts, in the order of opening. */

@@ -35,7 +35,11 @@ export interface WindowFields {
   readonly instructions?: string | null;
   readonly used_tokens: number;
   readonly truncated: boolean;
-  readonly segments: readonly { readonly type: string; readonly from_seq: number; readonly to_seq: number }[];
+  readonly segments: readonly {
+    readonly type: string;
+    readonly from_seq: number;
+    readonly to_seq: number;
+  }[];
 }
 
 export interface WindowParts {
@@ -75,12 +79,16 @@ export class TypedReads {
     return JSON.parse(String(body)).drafts;
   }
 
-  /** Messages from `fromSeq` on, with their files. `nextSeq` is null after the last. */
-  async page(id: string, range: { fromSeq: number; limit: number }, { freshness, client }: Reading) {
+  /** Messages from `fromSeq` on. `nextSeq` is null after the last. */
+  async page(
+    id: string,
+    { files, ...range }: { fromSeq: number; limit: number; files: AttachmentForm },
+    { freshness, client }: Reading,
+  ) {
     const query = { ...range, toSeq: null, afterVersion: null };
     const answer = await this.#reads.read(id, { verb: 'messages', query }, freshness, client);
     const page: { messages: StoredMessage[]; next_seq: number | null } = JSON.parse(
-      String(await bytesOf(this.#attachments.render(id, answer, 'inline'))),
+      String(await bytesOf(this.#attachments.render(id, answer, files))),
     );
     return { messages: page.messages, nextSeq: page.next_seq };
   }
@@ -91,7 +99,12 @@ export class TypedReads {
     { files, ...range }: { toSeq: number; limit: number; files: AttachmentForm },
     { freshness, client }: Reading,
   ) {
-    const answer = await this.#reads.read(id, { verb: 'tail', offset: 0, ...range }, freshness, client);
+    const answer = await this.#reads.read(
+      id,
+      { verb: 'tail', offset: 0, ...range },
+      freshness,
+      client,
+    );
     const { messages }: { messages: StoredMessage[] } = JSON.parse(
       String(await bytesOf(this.#attachments.renderTail(id, answer, files))),
     );

@@ -64,23 +64,6 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
   return query.asItems === true ? withItems(body) : body;
 }
 
-/** The body of a window in one of OpenAI's formats: its list of messages as JSON, unparsed, and all its other fields. */
-export function splitWindow(body: Buffer, member: 'messages' | 'input') {
-  // A quotation mark within a string has a backslash, and no later field has this one.
-  const [name, end] = [`,"${member}":`, body.lastIndexOf(',"used_tokens":')];
-  const start = body.indexOf(name);
-  const fields: WindowFields = JSON.parse(body.toString('utf8', 0, start) + body.toString('utf8', end));
-  return { fields, messages: body.subarray(start + name.length, end) };
-}
-
-interface WindowFields {
-  readonly version: number;
-  readonly instructions?: string | null;
-  readonly used_tokens: number;
-  readonly truncated: boolean;
-  readonly segments: readonly { readonly type: string; readonly from_seq: number; readonly to_seq: number }[];
-}
-
 /** Throws as windowAnswer does. */
 export function explainAnswer(rows: Rows, id: string, header: ContextHeader, query: ExplainQuery): Buffer {
   const view = selected(rows, id, header, query);

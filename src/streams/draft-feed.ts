@@ -4,6 +4,7 @@
  */
 import { findDraftRow, listDrafts, readDraft, readDraftChunks, type Draft, type Rows } from '../contexts/index.ts';
 import { LATEST_DRAFT } from '../ingest/index.ts';
+import { isTurnDraft } from '../service/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { encodeFrame, type Encoding } from './frames.ts';
 import type { DraftSelection } from './request.ts';
@@ -24,6 +25,8 @@ interface Piece {
 
 export class DraftFeed {
   readonly id: string;
+  /** The draft's writer has been notified of this reader. */
+  isAnnounced = false;
   /** Offset of the next chunk. */
   private offset: number;
   private readonly isOwnStream: boolean;
@@ -41,6 +44,8 @@ export class DraftFeed {
   next(rows: Rows, context: string, { encoding, bytes, cursor }: { encoding: Encoding; bytes: number; cursor: number }): Piece {
     const out: Uint8Array[] = [];
     const draft = rows.header(context)?.status === 'purged' ? null : readDraft(rows, context, this.id);
+    // A turn that ends before its node hears of a reader leaves no draft. The reader has seen nothing of it.
+    if (draft === null && this.offset === 0 && isTurnDraft(this.id)) return { out, state: 'gone' };
     if (draft === null) return { out: this.isOwnStream ? out : endFrame(this.id, null, encoding), state: 'gone' };
     if (this.row < 0) this.row = findDraftRow(rows, context, { id: this.id, draft, offset: this.offset });
     for (let read = 0; this.offset < draft.offset; this.row++) {

@@ -47,6 +47,8 @@ export interface HubSource {
   readonly archive: ColdReads;
   /** Paces the replays of tenants. */
   readonly shares?: Pick<Shares, 'pay' | 'enter'>;
+  /** A stream has begun to follow an open draft. */
+  readonly draftFollowed?: (draft: string) => void;
   /** Called if a context cannot be read; its streams are closed. */
   readonly readFailed: (context: string, error: unknown) => void;
 }
@@ -468,6 +470,10 @@ export class StreamHub {
     if (piece === undefined) return this.end(stream, CloseCode.restart, 'this replica cannot be read');
     if (piece.out.length > 0) sink.write(Buffer.concat(piece.out));
     if (piece.state === 'more') this.feeds.set(feed, stream);
+    if (piece.state === 'current' && !feed.isAnnounced) {
+      feed.isAnnounced = true;
+      this.source.draftFollowed?.(feed.id);
+    }
     if (piece.state !== 'ended' && piece.state !== 'gone') return;
     feeds?.delete(feed.id);
     if (stream.state === 'draft') this.end(stream, CloseCode.normal, 'the draft has ended');

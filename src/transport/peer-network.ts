@@ -22,6 +22,8 @@ export const RequestKind = {
   census: 9,
   /** Sums of the model calls in some groups. */
   costs: 10,
+  /** Somebody follows or stops a model call that the other node may be making. */
+  attention: 11,
 } as const;
 export type RequestKind = (typeof RequestKind)[keyof typeof RequestKind];
 

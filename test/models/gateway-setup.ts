@@ -5,7 +5,9 @@ import type { AddressInfo } from 'node:net';
 import { text as bodyOf } from 'node:stream/consumers';
 import { after } from 'node:test';
 import OpenAI from 'openai';
-import { openGateway } from '../../src/models/index.ts';
+import { Gateway } from '../../src/models/gateway/gateway.ts';
+import { Upstream } from '../../src/models/upstream.ts';
+import type { CountedCall } from '../../src/telemetry/metrics.ts';
 import { startApi } from '../http/tables.ts';
 import { call } from '../support/processes.ts';
 
@@ -109,21 +111,21 @@ export async function startGateway({
   upstream = '',
 } = {}) {
   const model = await startModel();
-  const config = { url: upstream || model.url, key: UPSTREAM_KEY, timeoutMs, callsMax };
+  const config = { url: upstream || model.url, key: UPSTREAM_KEY, timeoutMs };
+  const counted: CountedCall[] = [];
+  const metrics = { modelCalled: (each: CountedCall) => void counted.push(each) };
   const logger = { warn() {}, info() {}, error() {} };
   const { app, node } = await startApi({
     env,
     gatewayOver: (store) =>
-      openGateway(
-        { ...config, summaryModel: null, summaryConcurrency: 1 },
-        { store, logger, depthMax: 64 },
-      ),
+      new Gateway({ store, logger, metrics, callsMax, upstream: new Upstream(config) }),
   });
   const url = await app.listen({ host: '127.0.0.1', port: 0 });
   return {
     model,
     url,
     node,
+    counted,
     /** `id` null: the base URL without a context. */
     client: (id: string | null, options = {}) =>
       new OpenAI({

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { text as bodyOf } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
-import { openSummaries } from '../../src/models/index.ts';
+import { openModels } from '../../src/models/index.ts';
 import { startApi, talk } from '../http/tables.ts';
 import { until } from '../support/mesh.ts';
 
@@ -88,10 +88,11 @@ async function startJob(
   await once(server, 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1/`;
   const logs: object[] = [];
-  const job = openSummaries(
+  const { summaries: job, gateway } = openModels(
     { url, key: KEY, summaryModel: null, summaryConcurrency, timeoutMs: 60_000, callsMax: 1 },
     {
       store: node.store,
+      metrics: { modelCalled() {} },
       leads: () => true,
       configOf: (context) => node.machine.rowsOf(context).config(context),
       headers: (group, range) => node.storage.contexts(group, range),
@@ -102,7 +103,11 @@ async function startJob(
   node.machine.subscribe({
     applied: (group, context, header) => job.notice(group, context, header),
   });
-  t.after(() => job.close().then(() => server.close()));
+  t.after(async () => {
+    await job.close();
+    await gateway.close();
+    server.close();
+  });
   return { job, requests, logs, state: () => job.job.report() };
 }
 

@@ -8,6 +8,13 @@ import { ApiError } from '../../base/errors.ts';
 import { isReading } from './rights.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
 
+declare module 'fastify' {
+  interface FastifyRequest {
+    /** Counts a large body with fewer bytes from now on. Null if it is not counted. */
+    shrinkBody: ((bytes: number) => void) | null;
+  }
+}
+
 export const SMALL_BYTES = 64 * 1024;
 /** All running bodies together: so many of the largest size, up to this sum. Half of it per client. A larger body runs alone. */
 const BODIES_MAX = 8;
@@ -20,6 +27,7 @@ const ANSWERS_BYTES_MAX = 128 * 1024 * 1024;
 const READ_ANSWER_MS = 60_000;
 /** Time for a client to read why its body was refused. */
 const READ_REFUSAL_MS = 1000;
+const NO_PLACE = { bytes: 0, leave: (): void => undefined };
 const CONTENT_TYPE_MAX = 100;
 /** No two parts match the same characters, so matching takes linear time. */
 const JSON_IN_UTF_8 = /^application\/json[ \t]*(;[ \t]*(charset=("utf-8"|utf-8)[ \t]*)?)*$/i;
@@ -33,7 +41,7 @@ interface MemoryLimits {
 
 /**
  * Bounds the bodies of all routes registered on `api` afterwards. A large body is read only once there is room for it, and
- * counts until its request is answered. Call it after the hook that checks keys.
+ * counts until its request is answered, or its route has dropped it. Call it after the hook that checks keys.
  */
 export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, clientOf }: MemoryLimits): void {
   const running = Math.min(BODIES_MAX * bodyBytesMax, BODIES_BYTES_MAX);
@@ -44,6 +52,7 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
     waiting: BODIES_WAITING_MAX * running,
     waitingPerClient: (BODIES_WAITING_MAX / 4) * running,
   });
+  api.decorateRequest('shrinkBody', null);
   api.addHook('onRequest', (request, reply, done) => {
     const announced = announcedBytes(request);
     if (announced !== null && announced <= SMALL_BYTES) return done();
@@ -51,9 +60,17 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
     const bytes = announced ?? bytesMax;
     // fastify refuses a larger body unread.
     if (bytes <= SMALL_BYTES || bytes > bytesMax) return done();
-    queue.enterWithin(waitMs, () => clientOf(request), bytes).then((leave) => {
+    const client = (): string => clientOf(request);
+    queue.enterWithin(waitMs, client, bytes).then((leave) => {
       if (reply.raw.closed) return leave();
-      reply.raw.once('close', leave);
+      let place = { bytes, leave };
+      request.shrinkBody = (fewer) => {
+        if (fewer >= place.bytes || reply.raw.closed) return;
+        const larger = place;
+        place = fewer <= SMALL_BYTES ? NO_PLACE : { bytes: fewer, leave: queue.enterNow(client, fewer) };
+        larger.leave();
+      };
+      reply.raw.once('close', () => place.leave());
       done();
     }, (error: Error) => {
       leaveUnread(request, reply);

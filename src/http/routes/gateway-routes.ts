@@ -1,17 +1,19 @@
 /** The gateway's calls: OpenAI's paths, alone and below a context, whose URL is thus a base URL. */
 import { hash, randomUUID } from 'node:crypto';
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
+import { setImmediate } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import { ApiError } from '../../base/errors.ts';
-import { isObject } from '../../base/json.ts';
+import { ApiError, type ErrorCode } from '../../base/errors.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
 import { invalid, validate } from '../../base/validation.ts';
 import { plainId } from '../../contexts/index.ts';
-import { parseFields, POLICIES, PUT_BODY } from '../../ingest/index.ts';
-import type { Call, Gateway, Turn } from '../../models/index.ts';
+import { ModelRequest, POLICIES, PUT_BODY } from '../../ingest/index.ts';
+import type { Call, Gateway, Protocol, Turn } from '../../models/index.ts';
+import { clip } from '../hooks/audit-details.ts';
 import { grantedId } from '../hooks/callers.ts';
-import { assertRight, prefixToCreate } from '../hooks/rights.ts';
+import { SMALL_BYTES } from '../hooks/memory-limits.ts';
+import { assertRight, isReading, prefixToCreate } from '../hooks/rights.ts';
 import {
   bodyOf,
   operation,
@@ -26,7 +28,9 @@ import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
 
 const NAMED_CALL = /^\/v1\/(?:chat\/completions|responses)(?:\?|$)/;
 const RESPONSE_CALL = /^\/v1\/responses\/([^/?]+)/;
-const CREDENTIALS = ['authorization', 'openai-organization', 'openai-project'];
+const NO_BODY = Buffer.alloc(0);
+/** OpenAI's packages retry after 409. After a stop or an erasure, that would undo it. */
+const FINAL_ERRORS: readonly ErrorCode[] = ['draft_ended', 'idempotency_conflict'];
 const UPSTREAM_ERRORS = ['not_found', 'upstream_failed', 'upstream_timeout'] as const;
 const RESPONSE = { response: { type: 'string', description: 'Response id.' } } as const;
 const HEADERS = {
@@ -46,12 +50,12 @@ const HEADERS = {
   },
   'Fastpaca-Task': { type: 'string', description: 'Names a side request. Empty: a turn.' },
 } as const;
-/** Calls with an `api` have a conversation. The others are passed on. */
+/** Calls that do not converse are passed on. */
 const CALLS = [
-  { method: 'POST', path: '/chat/completions', name: 'createChatCompletion', api: 'chat' },
-  { method: 'POST', path: '/responses', name: 'createResponse', api: 'responses' },
-  { method: 'GET', path: '/models', name: 'listModels', api: null },
-  { method: 'POST', path: '/embeddings', name: 'createEmbeddings', api: null },
+  { method: 'POST', path: '/chat/completions', name: 'createChatCompletion', converses: true },
+  { method: 'POST', path: '/responses', name: 'createResponse', converses: true },
+  { method: 'GET', path: '/models', name: 'listModels', converses: false },
+  { method: 'POST', path: '/embeddings', name: 'createEmbeddings', converses: false },
 ] as const;
 const CONVERSING = {
   description: 'Without a context in the path, the header Fastpaca-Context may name one.',
@@ -70,22 +74,28 @@ export function withContextInPath({ url = '', headers }: IncomingMessage): strin
 }
 
 export function mountGatewayRoutes(api: Api, deps: ApiRouteDeps): void {
-  for (const { method, path, name, api: kind } of CALLS) {
+  for (const { method, path, name, converses } of CALLS) {
     const described = {
       summary: `Call ${method} ${path} of the upstream (OpenAI)`,
       success: { 200: anyObject },
       ...(method === 'POST' && { body: anyObject }),
-      ...(kind === null ? { errors: UPSTREAM_ERRORS } : CONVERSING),
+      ...(converses ? CONVERSING : { errors: UPSTREAM_ERRORS }),
     };
     const handler = (request: FastifyRequest, reply: FastifyReply) => {
       const gateway = gatewayOf(deps);
       const call = callOf(request, reply, deps);
-      const turn = kind && turnOf(request, kind, deps);
-      return turn === null ? gateway.passOn(path, call) : gateway.answer({ ...call, ...turn });
+      const protocol = gateway.protocolAt(path);
+      const turn = protocol && call.body && turnOf(request, protocol, call.body);
+      if (turn === null) return gateway.passOn(path, call);
+      return gateway.answer({ ...call, ...turn }).catch((error: unknown) => {
+        const isFinal = error instanceof ApiError && FINAL_ERRORS.includes(error.code);
+        if (isFinal) reply.header('x-should-retry', 'false');
+        throw error;
+      });
     };
     const alone = operation({ call: { name, on: 'prefix', rights: ['generate'] }, ...described });
     api.route({ method, url: path, handler, schema: alone });
-    const rights: Right[] = kind === null ? ['generate'] : ['generate', 'read', 'append'];
+    const rights: Right[] = converses ? ['generate', 'read', 'append'] : ['generate'];
     const call = { name: `${name}InContext`, rights };
     const named = operation({ call, params: CONTEXT, ...described });
     api.route({ method, url: `/contexts/:id${path}`, handler, schema: named });
@@ -153,84 +163,90 @@ function gatewayOf({ gateway }: ApiRouteDeps): Gateway {
   );
 }
 
-function callOf(
-  request: FastifyRequest,
-  reply: FastifyReply,
-  { config, clientOf, metrics, record }: ApiRouteDeps,
-): Call {
+function callOf(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps): Call {
+  const { config, clientOf, metrics, record } = deps;
+  const { grant, headers } = request;
   const { raw } = reply;
-  const isOwn = request.grant.via === 'open' && config.upstream?.key === null;
-  const given = CREDENTIALS.flatMap((name) =>
-    isOwn && request.headers[name] ? [[name, String(request.headers[name])]] : [],
-  );
+  const isOwn = grant.via === 'open' && config.upstream?.key === null;
   return {
     client: () => clientOf(request),
-    body: bodyOf(request),
-    credentials: Object.fromEntries(given),
+    tenant: grant.tenant,
+    body: isReading(request.method) ? null : modelRequestOf(request, config.depthMax),
+    credential: (name) => (isOwn && headers[name] ? String(headers[name]) : undefined),
     onLeave: (left) =>
       raw.closed ? left() : void raw.once('close', () => raw.writableEnded || left()),
-    respond: (status, headers) => {
+    hasLeft: async () => {
+      // The second wait spans a whole poll of the sockets, which reads an end that has arrived.
+      await setImmediate();
+      await setImmediate();
+      const { socket } = request.raw;
+      return raw.closed || socket.destroyed || socket.readableEnded;
+    },
+    respond: (status, answerHeaders) => {
       metrics.requestAnswered(status);
-      reply.hijack().headers(headers);
+      reply.hijack().headers(answerHeaders);
       record?.(reply, status);
       return raw.writeHead(status, reply.getHeaders() as OutgoingHttpHeaders);
     },
   };
 }
 
+function modelRequestOf(request: FastifyRequest, depthMax: number): ModelRequest {
+  // Without Content-Length, the body has been counted with the largest size.
+  request.shrinkBody?.(bodyOf(request).length);
+  const onShrink = (bytes: number): void => {
+    request.body = NO_BODY;
+    request.shrinkBody?.(bytes);
+  };
+  const body = new ModelRequest(bodyOf(request), { depthMax, smallBytes: SMALL_BYTES, onShrink });
+  const { model } = body.fields;
+  if (typeof model === 'string') request.audited = { model: clip(model) };
+  return body;
+}
+
 /** Null for a call that has no conversation, and is not to begin one. Throws ApiError. */
-function turnOf(request: FastifyRequest, api: Turn['api'], deps: ApiRouteDeps): Turn | null {
+function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest): Turn | null {
   const { id: named = null } = request.params as { readonly id?: string };
-  if (named === null && api === 'chat') return null;
   const { grant, headers } = request;
-  const { fields, texts } = parseFields(bodyOf(request), { type: 'object' }, deps.config.depthMax);
-  const { previous, conversation, store } = stateOf(api === 'responses' ? fields : {});
+  const { previous, conversation, beginsContext } = protocol.stateOf(body.fields);
+  const asked = conversation ?? placeOfResponse(previous)?.context;
+  if (named === null && asked === undefined && !beginsContext) return null;
+  body.assertReadable();
   const key = idempotencyKey(headers['idempotency-key']);
   // A retry with a key finds the context of its first attempt.
-  const seed = key === null ? randomUUID() : `${grant.client} ${key}`;
-  const nameOf = (more: string) =>
-    grantedId(
-      grant,
-      `${prefixToCreate(grant, 'resp_')}${hash('sha256', seed + more).slice(0, 32)}`,
-    );
-  const asked = conversation ?? placeOfResponse(previous)?.context;
-  if (named === null && asked === undefined && store === false) return null;
+  const nameOf = (more: string): string => {
+    const seed = key === null ? randomUUID() : `${grant.client} ${key}`;
+    const digest = hash('sha256', seed + more).slice(0, 32);
+    return grantedId(grant, `${prefixToCreate(grant, 'resp_')}${digest}`);
+  };
   const context = named ?? (asked === undefined ? nameOf('') : grantedId(grant, asked));
-  if (conversation !== undefined && grantedId(grant, conversation) !== context)
+  if (conversation !== null && grantedId(grant, conversation) !== context) {
     throw invalid(
       'conversation',
       'conversation differs from the context that the path or Fastpaca-Context names.',
     );
+  }
   if (named === null) {
     for (const right of ['read', 'append'] as const) assertRight(grant, right);
     request.auditedContext = context;
   }
-  const [budget, strategy, history, task] = Object.entries(HEADERS).map(([name, schema]) => {
-    const given = headers[name.toLowerCase()];
-    const value = given === undefined ? undefined : parseText(schema, String(given));
-    if (value !== undefined) validate(schema, value, name);
-    return value;
-  });
+  const { hasWholeHistory, ...options } = optionsOf(request);
+  const sentMode = hasWholeHistory ? 'whole' : 'any';
   return {
-    api,
-    fields,
-    texts,
+    ...options,
+    protocol,
+    body,
     context,
     previous,
     isNamed: named !== null,
     mustExist: named === null && asked !== undefined,
-    mode: asked !== undefined ? 'new' : history !== undefined ? 'whole' : 'any',
-    isAside: task === undefined ? null : task !== '',
-    settings: {
-      ...(budget !== undefined && { token_budget: Number(budget) }),
-      ...(strategy !== undefined && { policy: { strategy: String(strategy) } }),
-    },
+    mode: asked === undefined ? sentMode : 'new',
     isRetry: key !== null || Number(headers['x-stainless-retry-count']) > 0,
     idempotencyKey: key,
     rights: grant.rights,
     newContext: () => {
       const id = nameOf(` ${previous}`);
-      request.audited = { to: plainId(id) };
+      request.audited = { ...request.audited, to: plainId(id) };
       return id;
     },
     creating: async (id, create) => {
@@ -240,27 +256,25 @@ function turnOf(request: FastifyRequest, api: Turn['api'], deps: ApiRouteDeps): 
   };
 }
 
-/** The members of a request of the Responses API that concern its state. */
-function stateOf({
-  previous_response_id: previous = null,
-  conversation: given,
-  store,
-  background,
-}: Readonly<Record<string, unknown>>) {
-  const conversation = (isObject(given) ? given['id'] : given) ?? undefined;
-  if (background === true)
-    throw invalid(
-      'background',
-      'background is not supported. Stream the response, and follow its draft to resume it.',
-    );
-  if (conversation !== undefined && typeof conversation !== 'string')
-    throw invalid('conversation', 'conversation must be the id of a conversation.');
-  if (previous !== null && conversation !== undefined)
-    throw invalid('conversation', 'Send either conversation or previous_response_id, not both.');
-  if (previous !== null && placeOfResponse(previous) === null) {
-    throw new ApiError('not_found', 'previous_response_id names no response of this store.', {
-      path: 'previous_response_id',
-    });
-  }
-  return { previous: previous as string | null, conversation, store };
+/** The gateway's own headers. Throws ApiError invalid_request. */
+function optionsOf({ headers }: FastifyRequest) {
+  const read = (name: keyof typeof HEADERS): unknown => {
+    const given = headers[name.toLowerCase()];
+    if (given === undefined) return undefined;
+    const value = parseText(HEADERS[name], String(given));
+    validate(HEADERS[name], value, name);
+    return value;
+  };
+  const budget = read('Fastpaca-Budget');
+  const strategy = read('Fastpaca-Policy');
+  const hasWholeHistory = read('Fastpaca-History') !== undefined;
+  const task = read('Fastpaca-Task');
+  return {
+    hasWholeHistory,
+    isAside: task === undefined ? null : task !== '',
+    settings: {
+      ...(budget !== undefined && { token_budget: Number(budget) }),
+      ...(strategy !== undefined && { policy: { strategy: String(strategy) } }),
+    },
+  };
 }

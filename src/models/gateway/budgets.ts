@@ -2,6 +2,9 @@
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { loadPricePackage } from '../../service/index.ts';
 import type { Upstream, UpstreamError } from '../upstream.ts';
+import type { Turn } from './call.ts';
+
+type Request = Pick<Turn, 'protocol' | 'body'>;
 
 /** Of a model that nobody lists. The first "context too long" corrects it. */
 const SIZE_DEFAULT = 128_000;
@@ -29,13 +32,13 @@ export class Budgets {
     this.#upstream = upstream;
   }
 
-  async of(request: JsonObject): Promise<number> {
-    const name = String(request['model']);
+  async of(request: Request): Promise<number> {
+    const name = request.protocol.modelOf(request.body.fields);
     const models = await this.#models();
     const listed = models.find(({ id }) => id === name) ?? (models.length === 1 ? models[0] : {});
-    const fields = { ...Object(listed?.['meta']), ...listed };
+    const fields = { ...(isObject(listed?.['meta']) && listed['meta']), ...listed };
     const told = SIZE_FIELDS.map((field) => fields[field]).find(
-      (size) => Number.isSafeInteger(size) && size > 0,
+      (size): size is number => Number.isSafeInteger(size) && Number(size) > 0,
     );
     if (told !== undefined) return budgetWithin(told, request);
     const { calcPrice } = await loadPricePackage();
@@ -46,10 +49,12 @@ export class Budgets {
 
   #models(): Promise<JsonObject[]> {
     if (this.#list === undefined || this.#list.expiresAt < Date.now()) {
-      const models = this.#upstream.call('/models', undefined, LIST_WAIT_MS).then(
-        ({ data }) => (Array.isArray(data) ? data.filter(isObject) : []),
-        () => [],
-      );
+      const models = this.#upstream
+        .call('/models', undefined, AbortSignal.timeout(LIST_WAIT_MS))
+        .then(
+          ({ data }) => (Array.isArray(data) ? data.filter(isObject) : []),
+          () => [],
+        );
       this.#list = { models, expiresAt: Date.now() + LIST_MS };
     }
     return this.#list.models;
@@ -57,23 +62,16 @@ export class Budgets {
 }
 
 /** The budget that a refusal as too long implies, and the tokens that were sent; each if it tells. */
-export function afterRefusal(error: UpstreamError, request: JsonObject) {
+export function afterRefusal(error: UpstreamError, request: Request) {
   const [limit, sent] = [LIMIT, SENT].map(
     (pattern) => Number(error.match(pattern)?.[1]) || undefined,
   );
   return { budget: limit && budgetWithin(limit, request), sent };
 }
 
-function budgetWithin(size: number, request: JsonObject): number {
-  const {
-    max_completion_tokens,
-    max_output_tokens,
-    max_tokens,
-    tools = '',
-    instructions = '',
-  } = request;
-  const asked = Number(max_completion_tokens ?? max_output_tokens ?? max_tokens);
-  const answer = asked > 0 ? asked : Math.min(ANSWER_TOKENS_MAX, size / 4);
-  const fixed = JSON.stringify([tools, instructions]).length / CHARS_PER_TOKEN;
-  return Math.ceil(Math.min(100_000_000, Math.max(size / 4, size - answer - fixed)));
+function budgetWithin(size: number, { protocol, body }: Request): number {
+  const { answerTokens, fixedChars } = protocol.roomOf(body.fields);
+  const answer = answerTokens ?? Math.min(ANSWER_TOKENS_MAX, size / 4);
+  const room = size - answer - fixedChars / CHARS_PER_TOKEN;
+  return Math.ceil(Math.min(100_000_000, Math.max(size / 4, room)));
 }

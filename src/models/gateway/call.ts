@@ -1,34 +1,38 @@
 /** A program's call, as the routes hand it to the gateway. */
+import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { ClientName } from '../../base/fair-queue.ts';
-import type { JsonObject } from '../../base/json.ts';
 import type { Right } from '../../base/rights.ts';
-import type { Respond } from './relay.ts';
+import type { ModelRequest } from '../../ingest/index.ts';
+import type { Protocol } from './protocol.ts';
+
+/** Begins the answer to the program. Errors that are thrown before it become its answer. */
+export type Respond = (status: number, headers: OutgoingHttpHeaders) => ServerResponse;
 
 export interface Call {
   readonly client: ClientName;
-  /** Empty for a GET. */
-  readonly body: Buffer;
-  /** Headers for the upstream, if the caller's own credentials apply there. */
-  readonly credentials: Readonly<Record<string, string>>;
+  /** '': none. */
+  readonly tenant: string;
+  /** Null for a GET. */
+  readonly body: ModelRequest | null;
+  /** The program's own value of a header, if its credentials apply at the upstream. */
+  readonly credential: (header: string) => string | undefined;
   /** Calls `left` if the program leaves before the end of its answer. */
   readonly onLeave: (left: () => void) => void;
+  /** Resolves to true if the program has closed its connection by now, even if the node has not noticed. */
+  readonly hasLeft: () => Promise<boolean>;
   readonly respond: Respond;
 }
 
-export type ModelCall = Call & Turn;
-
 /** The part of a call that concerns its conversation. */
 export interface Turn {
-  readonly api: 'chat' | 'responses';
-  /** The members of the body, as values and as they were sent. */
-  readonly fields: JsonObject;
-  readonly texts: ReadonlyMap<string, Buffer>;
+  readonly protocol: Protocol;
+  readonly body: ModelRequest;
   /** A stored id. */
   readonly context: string;
   /** The path or a header names the context. Else a branch gets a context of its own. */
   readonly isNamed: boolean;
   readonly mustExist: boolean;
-  /** `previous_response_id`. */
+  /** The id of the response that the request goes on from. */
   readonly previous: string | null;
   /** `new`: all its messages are. `whole`: it has the whole history. `any`: the log must tell. */
   readonly mode: 'new' | 'whole' | 'any';
@@ -44,5 +48,7 @@ export interface Turn {
   /** A free stored id that the caller may use. */
   readonly newContext: () => string;
   /** Runs `create` within the tenant's limit of contexts. Rejects with ApiError rate_limited. */
-  readonly creating: (id: string, create: () => Promise<unknown>) => Promise<unknown>;
+  readonly creating: <T>(id: string, create: () => Promise<T>) => Promise<T>;
 }
+
+export type ModelCall = Call & Turn;

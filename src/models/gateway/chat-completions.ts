@@ -4,6 +4,7 @@ import { assertChatMessage, chatParts } from '../../base/parts/chat-messages.ts'
 import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
 import { invalid } from '../../base/validation.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import { openai } from './openai.ts';
 import type { Accumulator, Protocol } from './protocol.ts';
 
 type Fields = Record<string, unknown>;
@@ -13,6 +14,7 @@ const GROWING =
   /^(?:content|refusal|reasoning(?:_content)?|arguments|input|text|summary|thinking|transcript|data)$/;
 
 export const chatCompletions: Protocol = {
+  ...openai,
   path: '/chat/completions',
   format: 'openai',
   member: 'messages',
@@ -22,8 +24,16 @@ export const chatCompletions: Protocol = {
     }
     throw invalid('messages', 'messages must be a list with at least one message.');
   },
-  changesOf: ({ stream, stream_options: options }) =>
-    stream === true ? { stream_options: { ...Object(options), include_usage: true } } : {},
+  stateOf: () => ({ previous: null, conversation: null, beginsContext: false }),
+  changesOf: () => ({}),
+  usageRequestOf(request) {
+    if (!openai.isStreamed(request) || asksForUsage(request)) return {};
+    const { stream_options: options } = request;
+    return { stream_options: { ...(isObject(options) && options), include_usage: true } };
+  },
+  withWindow: (_request, { messages }) => ({ messages }),
+  ownOf: () => ({}),
+  withOwn: (response) => response,
   accumulator: (request) => new ChatAccumulator(asksForUsage(request)),
   answerOf({ choices, ...head }) {
     const { message, finish_reason } = Object(Array.isArray(choices) ? choices[0] : null);
@@ -84,6 +94,7 @@ function chatMessageOf(parts: readonly JsonObject[]): JsonObject {
 }
 
 class ChatAccumulator implements Accumulator {
+  hasOutput = false;
   readonly #showsUsage: boolean;
   readonly #head: Fields = {};
   readonly #message: Fields = {};
@@ -102,18 +113,27 @@ class ChatAccumulator implements Accumulator {
     for (const [name, value] of Object.entries(head)) if (value) this.#head[name] = value;
     const all: Fields[] = Array.isArray(choices) ? choices.filter(isObject) : [];
     const { delta, finish_reason: reason } = all.find(({ index }) => !index) ?? {};
-    if (isObject(delta)) merge(this.#message, delta);
+    if (isObject(delta)) {
+      merge(this.#message, delta);
+      this.hasOutput ||= Object.entries(delta).some(([name, value]) => name !== 'role' && value);
+    }
     this.#finishReason ??= reason || null;
     return all.length === 0 && head['usage'] && !this.#showsUsage ? null : chunk;
   }
 
   response(isComplete: boolean): JsonObject {
     const { tool_calls: calls, content = null, ...others } = this.#message;
-    const tool_calls = Array.isArray(calls) ? calls.map(({ index: _, ...call }) => call) : null;
+    const tool_calls = Array.isArray(calls) ? calls.map(withoutIndex) : null;
     const message = isComplete ? { ...others, content, tool_calls } : { content };
     const choices = [{ index: 0, message, finish_reason: this.#finishReason }];
     return { ...this.#head, object: 'chat.completion', choices };
   }
+}
+
+function withoutIndex(call: unknown): unknown {
+  if (!isObject(call)) return call;
+  const { index: _, ...others } = call;
+  return others;
 }
 
 /**

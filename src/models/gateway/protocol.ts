@@ -1,6 +1,7 @@
-/** The differences between Chat Completions and the Responses API, as the gateway needs them. */
+/** All that the gateway knows of a model API. No other file names a member, an event or a header of one. */
 import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import type { WindowFormat, WindowParts } from '../../service/index.ts';
 
 export interface ServerEvent {
   readonly event?: string | undefined;
@@ -17,29 +18,72 @@ export interface Answer {
 export interface Accumulator {
   /** Returns the chunk to show; null hides it. */
   add(chunk: JsonObject): JsonObject | null;
+  /** The model has written something. */
+  readonly hasOutput: boolean;
   /** The upstream has ended its answer. The program must not see that before the answer is stored. */
   readonly isComplete: boolean;
   /** Of an incomplete answer, only the texts: half a call would spoil every later request. */
   response(isComplete: boolean): JsonObject;
 }
 
-export interface Protocol {
+/** The members by which a request names a conversation that the server keeps. */
+export interface RequestState {
+  /** The id of a response. */
+  readonly previous: string | null;
+  /** The id of a context. */
+  readonly conversation: string | null;
+  /** If it names none, it begins one. Else it is only passed on. */
+  readonly beginsContext: boolean;
+}
+
+/** The headers and the errors of a family of APIs. */
+export interface Vendor {
+  /** Request headers with the caller's own credentials. */
+  readonly credentialHeaders: readonly string[];
+  /** Headers of an answer that reach the program. */
+  readonly answerHeaders: RegExp;
+  modelOf(request: JsonObject): string;
+  /** The error in a response or a chunk that came with status 200; null if there is none. */
+  errorOf(response: JsonObject): JsonObject | null;
+}
+
+export interface Protocol extends Vendor {
   readonly path: string;
-  readonly format: 'openai' | 'openai-responses';
-  /** The member of a request, and of a window, that has the conversation. */
-  readonly member: 'messages' | 'input';
+  readonly format: WindowFormat;
+  /** The member of a request that has the conversation. */
+  readonly member: string;
+
   /** Throws ApiError invalid_request. */
   messagesOf(request: JsonObject): ItemMessage[];
-  /** Members that the upstream gets otherwise; undefined removes one. */
+  /** Throws ApiError. */
+  stateOf(request: JsonObject): RequestState;
+  userOf(request: JsonObject): string | null;
+  isStreamed(request: JsonObject): boolean;
+  /** The tokens that a request reserves for its answer, if it says so, and the size of its other input. */
+  roomOf(request: JsonObject): {
+    readonly answerTokens: number | null;
+    readonly fixedChars: number;
+  };
+
+  /** Members that the upstream gets otherwise in a conversation; undefined removes one. */
   changesOf(request: JsonObject): JsonObject;
-  /** `own`: members of the response that are the gateway's. */
+  /** Members that ask for the usage. Some servers refuse them. */
+  usageRequestOf(request: JsonObject): JsonObject;
+  /** The JSON of the members that a window replaces. */
+  withWindow(request: JsonObject, window: WindowParts): Record<string, Buffer>;
+
+  /** Members of the response that are the gateway's. `seq`: at or before its first message. */
+  ownOf(request: JsonObject, place: { readonly context: string; readonly seq: number }): JsonObject;
+  /** The response as the program gets it; the same object if that is the upstream's. */
+  withOwn(response: JsonObject, own: JsonObject): JsonObject;
   accumulator(request: JsonObject, own: JsonObject): Accumulator;
-  /** The response as the program gets it, if that differs from the upstream's. */
-  withOwn?(response: JsonObject, own: JsonObject): JsonObject;
+  /** Whether this event is the last of its stream. */
+  isLast(event: ServerEvent): boolean;
+  errorEvent(error: { readonly code: string; readonly message: string }): ServerEvent;
+
   /** Null if it is no response of this API. */
   answerOf(response: JsonObject): Answer | null;
   responseOf(answer: Answer): JsonObject;
   /** A stream that has the response. */
   eventsOf(response: JsonObject, request: JsonObject): ServerEvent[];
-  errorEvent(error: { readonly code: string; readonly message: string }): ServerEvent;
 }

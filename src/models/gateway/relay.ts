@@ -1,29 +1,215 @@
 /** Passes an answer of the upstream on to the program, and holds back its end until it is stored. */
-import { once } from 'node:events';
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import { StringDecoder } from 'node:string_decoder';
 import { createParser } from 'eventsource-parser';
 import { ApiError } from '../../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../../base/json.ts';
-import { failureOf, type UpstreamAnswer } from '../upstream.ts';
-import type { Accumulator, Protocol, ServerEvent } from './protocol.ts';
+import { brokenOff, completed, refused, type CallMeter, type CallOutcome } from '../call-meter.ts';
+import { errorCodeOf, failureOf, type UpstreamAnswer } from '../upstream.ts';
+import type { Respond } from './call.ts';
+import type { Accumulator, Protocol, ServerEvent, Vendor } from './protocol.ts';
 
-const PASSED_HEADERS =
-  /^(?:x-ratelimit-|retry-after|x-should-retry$|x-request-id$|openai-(?:version|model|processing-ms)$|content-type$)/;
 export const STREAM_HEADERS = {
   'content-type': 'text/event-stream; charset=utf-8',
   'cache-control': 'no-cache, no-transform',
   'x-accel-buffering': 'no',
 };
+/** Time for the upstream to end its response after the last event, which keeps its connection usable. */
+const LINGER_MS = 1000;
 
-/** Begins the answer to the program. Errors that are thrown before it become its answer. */
-export type Respond = (status: number, headers: OutgoingHttpHeaders) => ServerResponse;
+/** An answer of which the program has all but the end. */
+export interface Relayed {
+  readonly outcome: CallOutcome;
+  /** Gives the program the end, or `failure` in its place. Throws an error that is to be the whole answer. */
+  readonly finish: (failure?: ApiError) => void;
+}
+
+export interface Relay {
+  readonly vendor: Vendor;
+  readonly respond: Respond;
+  readonly meter: Pick<CallMeter, 'noteOutput'>;
+  readonly signal: AbortSignal;
+}
+
+/** For a call that got no answer. */
+export function relayFailure(failure: ApiError, response: JsonObject | null = null): Relayed {
+  return {
+    outcome: brokenOff(failure, response),
+    finish: () => {
+      throw failure;
+    },
+  };
+}
+
+/** Null unless the answer is an error. */
+export function relayRefusal(answer: UpstreamAnswer, { vendor, respond }: Relay): Relayed | null {
+  if (answer.error === null) return null;
+  const finish = () => void respond(answer.status, headersOf(answer, vendor)).end(answer.text);
+  return { outcome: refused(answer.error), finish };
+}
+
+/** `read` returns the response in a body, and the body that the program gets. It throws ApiError. */
+export async function relayWhole(
+  answer: UpstreamAnswer,
+  relay: Relay,
+  read: (body: Buffer) => { response: JsonObject; shown: Buffer | string },
+): Promise<Relayed> {
+  const { vendor, respond, meter, signal } = relay;
+  try {
+    const { response, shown } = read(Buffer.from(await answer.body.arrayBuffer()));
+    const error = vendor.errorOf(response);
+    if (error === null) meter.noteOutput();
+    const finish = (failure?: ApiError): void => {
+      if (failure !== undefined) throw failure;
+      const headers = { ...headersOf(answer, vendor), 'content-length': Buffer.byteLength(shown) };
+      respond(answer.status, headers).end(shown);
+    };
+    return {
+      outcome: error === null ? completed(response) : failed(answer, error, response),
+      finish,
+    };
+  } catch (error) {
+    return relayFailure(error instanceof ApiError ? error : failureOf(error, signal), {});
+  }
+}
+
+interface StreamRelay extends Relay {
+  readonly protocol: Protocol;
+  readonly accumulator: Accumulator;
+  /** Chunks are shown as they came, or not at all. */
+  readonly isVerbatim?: boolean;
+  readonly onChunk?: (json: string) => void;
+}
+
+export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): Promise<Relayed> {
+  const { protocol, accumulator, respond, signal } = relay;
+  const out = respond(answer.status, headersOf(answer, protocol));
+  const events = new EventRelay(relay);
+  const broken = await pump(answer.body, events, out).then(
+    () =>
+      new ApiError(
+        'upstream_failed',
+        'The upstream ended its stream before the end of the answer.',
+      ),
+    (error: unknown) => failureOf(error, signal),
+  );
+  const { ending } = events;
+  const response = accumulator.response(ending.kind === 'complete');
+  const finish = (notStored?: ApiError): void => {
+    const failure = notStored ?? (ending.kind === 'none' ? broken : null);
+    out.end(
+      failure === null
+        ? events.held
+        : eventText(protocol.errorEvent({ code: failure.code, message: failure.message })),
+    );
+  };
+  switch (ending.kind) {
+    case 'complete':
+      return { outcome: completed(response), finish };
+    case 'error':
+      return { outcome: failed(answer, ending.error, response), finish };
+    case 'none':
+      return { outcome: brokenOff(broken, response), finish };
+  }
+}
+
+/** Resolves at the last event or at the end of the body. The program's pace holds the upstream back. */
+function pump(
+  body: UpstreamAnswer['body'],
+  events: EventRelay,
+  out: ServerResponse,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const onData = (bytes: Buffer): void => {
+      try {
+        const text = events.read(bytes);
+        if (text !== '' && !out.write(text)) body.pause();
+      } catch (error) {
+        body.destroy(error as Error);
+      }
+      if (!events.isOver) return;
+      body.off('data', onData).resume();
+      const linger = setTimeout(() => body.destroy(), LINGER_MS);
+      body.once('close', () => clearTimeout(linger));
+      resolve();
+    };
+    // Headers go with the first events if those have come with them.
+    if (body.readableLength === 0) out.flushHeaders();
+    out.on('drain', () => body.resume());
+    body.on('data', onData).on('error', reject).once('end', resolve);
+  });
+}
+
+/** Sorts the events of a stream: the program gets them at once until the answer ends, and the rest after it is stored. */
+class EventRelay {
+  ending: { kind: 'none' } | { kind: 'complete' } | { kind: 'error'; error: JsonObject } = {
+    kind: 'none',
+  };
+  /** No further event is due. */
+  isOver = false;
+  held = '';
+  #shown = '';
+  readonly #relay: StreamRelay;
+  readonly #decoder = new StringDecoder();
+  readonly #parser = createParser({
+    onComment: (comment) => void (this.#shown += `: ${comment}\n\n`),
+    onEvent: (event) => this.#add(event),
+  });
+
+  constructor(relay: StreamRelay) {
+    this.#relay = relay;
+  }
+
+  /** Returns the text that the program gets now. */
+  read(bytes: Buffer): string {
+    this.#shown = '';
+    this.#parser.feed(this.#decoder.write(bytes));
+    return this.#shown;
+  }
+
+  #add(event: ServerEvent): void {
+    const { protocol, accumulator } = this.#relay;
+    this.isOver ||= protocol.isLast(event);
+    const chunk = this.isOver ? null : objectIn(event.data);
+    const data = chunk === null ? event.data : this.#dataOf(chunk, event.data);
+    const error = chunk && protocol.errorOf(chunk);
+    if (error !== null) this.ending = { kind: 'error', error };
+    else if (this.ending.kind === 'none' && (this.isOver || accumulator.isComplete))
+      this.ending = { kind: 'complete' };
+    if (data === null) return;
+    const text = eventText({ event: event.event, data });
+    if (this.ending.kind === 'none') this.#shown += text;
+    else this.held += text;
+  }
+
+  /** Null: the program does not get the chunk. */
+  #dataOf(chunk: JsonObject, given: string): string | null {
+    const { accumulator, meter, isVerbatim, onChunk } = this.#relay;
+    const shown = accumulator.add(chunk);
+    if (accumulator.hasOutput) meter.noteOutput();
+    if (shown === null) return null;
+    const data = shown === chunk || isVerbatim === true ? given : JSON.stringify(shown);
+    onChunk?.(data.replaceAll('\n', ' '));
+    return data;
+  }
+}
+
+/** The outcome of an answer with status 200 that holds an error. The model may have worked before it. */
+function failed({ status }: UpstreamAnswer, error: JsonObject, response: JsonObject): CallOutcome {
+  return {
+    status: 'failed',
+    isRefused: false,
+    error: { status, code: errorCodeOf(error) },
+    response,
+  };
+}
 
 export function isStream({ headers }: UpstreamAnswer): boolean {
   return String(headers['content-type']).startsWith('text/event-stream');
 }
 
-export function headersOf(answer: UpstreamAnswer): OutgoingHttpHeaders {
-  const passed = Object.entries(answer.headers).filter(([name]) => PASSED_HEADERS.test(name));
+export function headersOf(answer: UpstreamAnswer, { answerHeaders }: Vendor): OutgoingHttpHeaders {
+  const passed = Object.entries(answer.headers).filter(([name]) => answerHeaders.test(name));
   return { ...Object.fromEntries(passed), ...(isStream(answer) && STREAM_HEADERS) };
 }
 
@@ -34,77 +220,4 @@ export function eventText({ event, data }: ServerEvent): string {
 export function objectIn(text: string): JsonObject | null {
   const value = parseOr(text, null);
   return isObject(value) ? value : null;
-}
-
-interface Relay {
-  readonly protocol: Protocol;
-  readonly accumulator: Accumulator;
-  readonly signal: AbortSignal;
-  readonly onChunk: (json: string) => void;
-  /** Stores the response. Throws ApiError. */
-  readonly keep: (response: JsonObject, isComplete: boolean) => Promise<void>;
-}
-
-/** Ends `out`, with an error event if the answer broke off or was not stored. */
-export async function relayStream(
-  { body }: UpstreamAnswer,
-  out: ServerResponse,
-  relay: Relay,
-): Promise<void> {
-  const { protocol, accumulator, signal } = relay;
-  let [text, held, isDone, hasError] = ['', '', false, false];
-  const parser = createParser({
-    onComment: (comment) => void (text += `: ${comment}\n\n`),
-    onEvent: (event) => {
-      const chunk = objectIn(event.data);
-      const shown = chunk && accumulator.add(chunk);
-      if (chunk !== null && shown === null) return;
-      const data = shown === chunk ? event.data : JSON.stringify(shown);
-      if (shown !== null) relay.onChunk(data.replaceAll('\n', ' '));
-      isDone ||= data === '[DONE]';
-      hasError ||=
-        Boolean(chunk?.['error']) || /^(?:error|response\.failed)$/.test(String(chunk?.['type']));
-      if (isDone || hasError || accumulator.isComplete) held += eventText({ ...event, data });
-      else text += eventText({ ...event, data });
-    },
-  });
-  let failure: ApiError | null = null;
-  try {
-    const decoder = new TextDecoder();
-    for await (const bytes of body) {
-      parser.feed(decoder.decode(bytes, { stream: true }));
-      const isFull = text !== '' && !out.write(text);
-      text = '';
-      if (isDone) break;
-      if (isFull) await once(out, 'drain', { signal });
-    }
-  } catch (error) {
-    failure = failureOf(error, signal);
-  }
-  const isComplete = !hasError && (accumulator.isComplete || isDone);
-  if (isComplete || hasError) failure = null;
-  else
-    failure ??= new ApiError(
-      'upstream_failed',
-      'The upstream ended its stream before the end of the answer.',
-    );
-  try {
-    await relay.keep(accumulator.response(isComplete), isComplete);
-  } catch (error) {
-    // An error that is thrown now could not end the program's answer.
-    failure = notStored(
-      error instanceof ApiError
-        ? error
-        : new ApiError('upstream_failed', 'It has an unknown form.'),
-    );
-  }
-  out.end(
-    failure === null
-      ? held
-      : eventText(protocol.errorEvent({ code: failure.code, message: failure.message })),
-  );
-}
-
-export function notStored({ code, message, fields }: ApiError): ApiError {
-  return new ApiError(code, `The model's answer could not be stored. ${message}`, fields);
 }

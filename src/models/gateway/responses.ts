@@ -1,8 +1,11 @@
 /** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
+import { ApiError } from '../../base/errors.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
+import { newResponseId, placeOfResponse } from '../../base/response-ids.ts';
 import { invalid } from '../../base/validation.ts';
 import { itemsOfMessage, messageOfItem } from '../../providers/index.ts';
-import type { Accumulator, Protocol } from './protocol.ts';
+import { openai } from './openai.ts';
+import type { Accumulator, Protocol, RequestState } from './protocol.ts';
 
 const LAST_EVENT = /^response\.(?:completed|incomplete|failed)$/;
 const REASONING = 'reasoning.encrypted_content';
@@ -12,6 +15,7 @@ const THINKS = /^(?:o\d|gpt-[5-9])(?!.*chat)/;
 type TypedEvent = JsonObject & { readonly type: string };
 
 export const responses: Protocol = {
+  ...openai,
   path: '/responses',
   format: 'openai-responses',
   member: 'input',
@@ -24,13 +28,30 @@ export const responses: Protocol = {
       throw invalid(`input[${i}]`, `input[${i}] must have a role and content, or another type.`);
     });
   },
+  stateOf,
   changesOf({ model, include }) {
     const given = Array.isArray(include) ? include : [];
     const needsReasoning = THINKS.test(String(model)) && !given.includes(REASONING);
     const stateless = { store: false, previous_response_id: undefined, conversation: undefined };
     return needsReasoning ? { ...stateless, include: [...given, REASONING] } : stateless;
   },
+  usageRequestOf: () => ({}),
+  withWindow({ instructions: given }, { messages: input, fields }) {
+    if (!fields.instructions) return { input };
+    const both = typeof given === 'string' ? [given, fields.instructions] : [fields.instructions];
+    return { input, instructions: Buffer.from(JSON.stringify(both.join('\n\n'))) };
+  },
+  ownOf({ previous_response_id = null, conversation, store = true }, { context, seq }) {
+    const named = conversation == null ? {} : { conversation: { id: context } };
+    return { id: newResponseId(context, seq), previous_response_id, store, ...named };
+  },
   accumulator: ({ model }, own) => new ResponseAccumulator(model, own),
+  errorOf(chunk) {
+    const { type, response } = chunk;
+    if (type === 'error') return openai.errorOf(chunk) ?? chunk;
+    if (type === 'response.failed') return (isObject(response) && openai.errorOf(response)) || {};
+    return openai.errorOf(chunk);
+  },
   withOwn,
   answerOf({ output, ...head }) {
     if (!Array.isArray(output)) return null;
@@ -67,6 +88,29 @@ export const responses: Protocol = {
   }),
 };
 
+function stateOf(request: JsonObject): RequestState {
+  const { previous_response_id: previous = null, conversation: given, store, background } = request;
+  const conversation = (isObject(given) ? given['id'] : given) ?? null;
+  if (background === true) {
+    throw invalid(
+      'background',
+      'background is not supported. Stream the response, and follow its draft to resume it.',
+    );
+  }
+  if (conversation !== null && typeof conversation !== 'string') {
+    throw invalid('conversation', 'conversation must be the id of a conversation.');
+  }
+  if (previous !== null && conversation !== null) {
+    throw invalid('conversation', 'Send either conversation or previous_response_id, not both.');
+  }
+  if (previous !== null && (typeof previous !== 'string' || placeOfResponse(previous) === null)) {
+    throw new ApiError('not_found', 'previous_response_id names no response of this store.', {
+      path: 'previous_response_id',
+    });
+  }
+  return { previous, conversation, beginsContext: store !== false };
+}
+
 function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {
   const parts: JsonObject[] = item['type'] === 'message' ? Object(item['content']) : [];
   const texts = parts.flatMap((part, content_index): TypedEvent[] => {
@@ -96,6 +140,7 @@ function withId(item: JsonObject): JsonObject {
 
 /** Adds the members that llama.cpp leaves out of its events, and that clients require. */
 class ResponseAccumulator implements Accumulator {
+  hasOutput = false;
   isComplete = false;
   readonly #own: JsonObject;
   readonly #items: unknown[] = [];
@@ -114,6 +159,7 @@ class ResponseAccumulator implements Accumulator {
     const { type, response, delta, item } = chunk;
     if (type === 'response.output_text.delta') this.#text += String(delta);
     if (type === 'response.output_item.done') this.#items.push(item);
+    this.hasOutput ||= delta !== undefined || this.#items.length > 0;
     if (!isObject(response)) return chunk;
     this.isComplete ||= LAST_EVENT.test(String(type));
     this.#response = { ...this.#defaults, ...withOwn(response, this.#own) };

@@ -73,7 +73,8 @@ export class AtomicCalls implements CallStore {
 
   begin(beginning: Beginning): Promise<BeginOutcome> {
     const { turn, create, rights } = beginning;
-    for (const settings of [create, turn?.settings]) assertStorable(settings ?? {}, CALL_FORMAT, rights);
+    for (const settings of [create, turn?.settings])
+      assertStorable(settings ?? {}, CALL_FORMAT, rights);
     if (turn === null) return this.#begin(beginning);
     return withFreeIds(turn.messages, (messages) =>
       this.#begin({ ...beginning, turn: { ...turn, messages } }),
@@ -81,7 +82,10 @@ export class AtomicCalls implements CallStore {
   }
 
   async write({ context, call, client }: CallName, chunks: ChunkWrite): Promise<boolean> {
-    const reply = await this.#propose({ type: 'draft_add', context, draft: call, ...chunks }, client);
+    const reply = await this.#propose(
+      { type: 'draft_add', context, draft: call, ...chunks },
+      client,
+    );
     return accepted(context, 'draft', reply).isStopped;
   }
 
@@ -127,7 +131,9 @@ export class AtomicCalls implements CallStore {
     for (const { seq, message } of turn.edits) {
       const step = message && (await this.#edit(beginning, seq, message));
       if (step !== null) steps.push(step);
-      edits.push(step?.command ?? { seq, idText: NO_ID, message: null, ifVersion: -1, model, erase: false });
+      edits.push(
+        step?.command ?? { seq, idText: NO_ID, message: null, ifVersion: -1, model, erase: false },
+      );
     }
     const append = await this.#append(beginning, messages, rewindTo);
     if (append !== null) steps.push(append);
@@ -146,8 +152,19 @@ export class AtomicCalls implements CallStore {
   async #end(ending: Ending): Promise<Reply> {
     const { context, call, client, report, chunks, messages, key, takeBack } = ending;
     const answer = await this.#append(ending, messages, null);
-    const fields = { call, report, chunks, answer: answer && answer.command, idempotency: key, takeBack };
-    return this.#proposeWithFiles({ type: 'call_end', context, ...fields }, answer ? [answer] : [], client);
+    const fields = {
+      call,
+      report,
+      chunks,
+      answer: answer && answer.command,
+      idempotency: key,
+      takeBack,
+    };
+    return this.#proposeWithFiles(
+      { type: 'call_end', context, ...fields },
+      answer ? [answer] : [],
+      client,
+    );
   }
 
   /** Null if it would change nothing. */
@@ -163,9 +180,22 @@ export class AtomicCalls implements CallStore {
     return stepOf('append', await this.#options.prepare(context, body, request, client));
   }
 
-  async #edit({ context, model, client }: Beginning, seq: number, message: ItemMessage): Promise<Step<'edit'>> {
-    const request = { kind: 'edit', model, idempotencyKey: null, message: { seq, id: '' }, format: CALL_FORMAT } as const;
-    return stepOf('edit', await this.#options.prepare(context, jsonOf({ message }), request, client));
+  async #edit(
+    { context, model, client }: Beginning,
+    seq: number,
+    message: ItemMessage,
+  ): Promise<Step<'edit'>> {
+    const request = {
+      kind: 'edit',
+      model,
+      idempotencyKey: null,
+      message: { seq, id: '' },
+      format: CALL_FORMAT,
+    } as const;
+    return stepOf(
+      'edit',
+      await this.#options.prepare(context, jsonOf({ message }), request, client),
+    );
   }
 
   /** Stores files only once nothing else keeps the command from being applied. */
@@ -197,12 +227,16 @@ export class AtomicCalls implements CallStore {
   }
 
   #propose(command: Command, client: ClientName): Promise<Reply> {
-    return this.#options.propose(command.context, packCommand(encodeCommand(command, CALL_FORMAT)), client);
+    return this.#options.propose(
+      command.context,
+      packCommand(encodeCommand(command, CALL_FORMAT)),
+      client,
+    );
   }
 }
 
 function stepOf<Type extends 'append' | 'edit'>(type: Type, made: MadeCommand): Step<Type> {
   const command = decodeCommand(decoded(unpackCommand(made.command), 'a packed command'));
   if (command?.type !== type) throw new Error(`a body of ${type} was encoded as ${command?.type}`);
-  return { command: command as CommandOf<Type>, made };
+  return { command: command as Command & CommandOf<Type>, made };
 }

@@ -62,12 +62,17 @@ export class StepwiseCall implements CallStore {
     for (const write of chunks) await this.write(ending, write).catch(() => false);
     if (takeBack !== null) {
       for (let seq = takeBack.toSeq; seq >= takeBack.fromSeq; seq--) {
-        await store.removeMessage(context, { seq, id: '' }, REMOVAL).catch(nullOn('message_not_found'));
+        await store
+          .removeMessage(context, { seq, id: '' }, REMOVAL)
+          .catch(nullOn('message_not_found'));
       }
     }
     if (messages.length > 0) {
       await withFreeIds(messages, (list) =>
-        store.drafts.finish(context, call, jsonOf({ messages: list }), { idempotencyKey: call, client }),
+        store.drafts.finish(context, call, jsonOf({ messages: list }), {
+          idempotencyKey: call,
+          client,
+        }),
       );
     } else if (!isAside) {
       await store.drafts.remove(context, call);
@@ -93,7 +98,11 @@ export class StepwiseCall implements CallStore {
     }
     if (messages.length === 0 && rewindTo === null) return true;
     const written = withFreeIds(messages, (list) => {
-      const body = jsonOf({ messages: list, to_seq: rewindTo ?? undefined, if_version: ifVersion + edits.length });
+      const body = jsonOf({
+        messages: list,
+        to_seq: rewindTo ?? undefined,
+        if_version: ifVersion + edits.length,
+      });
       if (rewindTo === null) return store.append(context, body, null, client);
       return store.rewind(context, body, { idempotencyKey: null, erase: false }, client);
     });

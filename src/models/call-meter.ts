@@ -1,0 +1,110 @@
+/** Measures one call of the upstream, and makes its record and its metrics. */
+import { randomUUID } from 'node:crypto';
+import type { ApiError } from '../base/errors.ts';
+import { isObject, type JsonObject } from '../base/json.ts';
+import { resultOf, withResult, type CallResult, type Usage } from '../contexts/index.ts';
+import { readReport } from '../service/index.ts';
+import type { Metrics } from '../telemetry/metrics.ts';
+import type { Upstream, UpstreamError } from './upstream.ts';
+
+export interface MeterParts {
+  readonly upstream: Pick<Upstream, 'url'>;
+  readonly metrics: Pick<Metrics, 'modelCalled'>;
+}
+
+export interface MeteredCall {
+  /** Begins the call's id. That is ours, because some servers repeat theirs. */
+  readonly prefix: string;
+  /** As requested. */
+  readonly model: string;
+  /** Its prompt is not the window of a context. */
+  readonly isAside: boolean;
+}
+
+export interface CallOutcome extends Pick<CallResult, 'status' | 'isRefused' | 'error'> {
+  /** As much of the upstream's response as has come. It has the usage. */
+  readonly response: JsonObject;
+}
+
+export function completed(response: JsonObject): CallOutcome {
+  return { status: 'completed', isRefused: false, error: null, response };
+}
+
+export function refused({ status, code }: UpstreamError): CallOutcome {
+  return { status: 'failed', isRefused: true, error: { status, code }, response: {} };
+}
+
+/** The outcome of a call that ended with this error of the store. `response` null: no answer had begun. */
+export function brokenOff({ code }: ApiError, response: JsonObject | null): CallOutcome {
+  const paid = { isRefused: false, error: null, response: response ?? {} };
+  if (code === 'upstream_failed') {
+    return { ...paid, status: 'failed', isRefused: response === null, error: { status: 0, code } };
+  }
+  // The model may have worked until then.
+  const hasRunOut = code === 'upstream_timeout' || code === 'raft_unavailable';
+  return { ...paid, status: hasRunOut ? 'lost' : 'stopped' };
+}
+
+export class CallMeter {
+  readonly id: string;
+  readonly #parts: MeterParts;
+  readonly #call: MeteredCall;
+  #startedAt = performance.now();
+  #firstTokenMs = -1;
+
+  constructor(parts: MeterParts, call: MeteredCall) {
+    this.id = `${call.prefix}${randomUUID()}`;
+    this.#parts = parts;
+    this.#call = call;
+  }
+
+  /** The times count from here. */
+  start(): void {
+    this.#startedAt = performance.now();
+  }
+
+  noteOutput(): void {
+    if (this.#firstTokenMs === -1) this.#firstTokenMs = this.#elapsedMs();
+  }
+
+  /** The record of a call of which nothing more becomes known. */
+  unmeasured(): Promise<Usage> {
+    const { model, isAside } = this.#call;
+    const fields = { id: this.id, provider: this.#parts.upstream.url, model };
+    return readReport(isAside ? fields : { ...fields, version: 0 }, isAside);
+  }
+
+  /** `version`: of the window that was sent; null if it was none, or not whole. */
+  async report({ response, ...outcome }: CallOutcome, version: number | null): Promise<Usage> {
+    const result = { ...outcome, firstTokenMs: this.#firstTokenMs, durationMs: this.#elapsedMs() };
+    const { isAside } = this.#call;
+    const { model, service_tier: tier, usage } = response;
+    const fields = {
+      id: this.id,
+      provider: this.#parts.upstream.url,
+      model: typeof model === 'string' && model !== '' ? model : this.#call.model,
+      service_tier: typeof tier === 'string' ? tier : null,
+      ...(version !== null && { version }),
+    };
+    // A usage that cannot be read leaves the call unmeasured.
+    const measured = readReport({ ...fields, usage: isObject(usage) ? usage : null }, isAside);
+    return withResult(await measured.catch(() => readReport(fields, isAside)), result);
+  }
+
+  /** Counts the call under the name that was requested, so that its failures have the same one. */
+  count(report: Usage): void {
+    const { inputTokens, cachedTokens, outputTokens } = report;
+    this.#parts.metrics.modelCalled({
+      model: this.#call.model,
+      status: resultOf(report)?.status ?? 'lost',
+      inputTokens,
+      cachedTokens,
+      outputTokens,
+      firstTokenMs: this.#firstTokenMs === -1 ? null : this.#firstTokenMs,
+    });
+  }
+
+  #elapsedMs(): number {
+    return Math.round(performance.now() - this.#startedAt);
+  }
+}

@@ -1,0 +1,23 @@
+/** The parts that all calls of the gateway share. */
+import { ApiError } from '../../base/errors.ts';
+import type { CallParts } from '../open-call.ts';
+import type { Upstream } from '../upstream.ts';
+import type { Budgets } from './budgets.ts';
+import type { Call } from './call.ts';
+import type { Sender } from './sender.ts';
+
+export interface GatewayParts extends CallParts {
+  readonly upstream: Upstream;
+  readonly sender: Sender;
+  readonly budgets: Budgets;
+}
+
+export function programLeft(): ApiError {
+  return new ApiError('invalid_request', 'The client left before the end of its answer.');
+}
+
+/** Throws ApiError if the call has been ended, or its program has left. */
+export async function assertWaiting(call: Call, signal: AbortSignal): Promise<void> {
+  if (await call.hasLeft()) throw programLeft();
+  signal.throwIfAborted();
+}

@@ -1,0 +1,108 @@
+/** A call without a conversation. It goes to the upstream and back unchanged, and leaves only its numbers. */
+import { randomInt } from 'node:crypto';
+import { ApiError } from '../../base/errors.ts';
+import { reasonOf } from '../../base/job.ts';
+import { membersOf, parseOr, type JsonObject } from '../../base/json.ts';
+import { within } from '../../base/pause.ts';
+import { CallMeter, type CallOutcome } from '../call-meter.ts';
+import { persist } from '../persist.ts';
+import type { UpstreamAnswer } from '../upstream.ts';
+import type { Call } from './call.ts';
+import { openai } from './openai.ts';
+import { assertWaiting, type GatewayParts } from './parts.ts';
+import type { Protocol } from './protocol.ts';
+import {
+  isStream,
+  relayFailure,
+  relayRefusal,
+  relayStream,
+  relayWhole,
+  type Relay,
+  type Relayed,
+} from './relay.ts';
+
+/** The end of an answer waits so long for its record. These calls are answered without a quorum too. */
+const RECORD_WAIT_MS = 1000;
+/** The members of a response that its record is made of. Embeddings beside them can take megabytes. */
+const RECORDED = ['model', 'service_tier', 'usage', 'error'];
+const TAG_MAX = 2 ** 47;
+
+export interface Passing {
+  readonly path: string;
+  /** Null: a call that has no conversation anywhere, such as for embeddings. */
+  readonly protocol: Protocol | null;
+  readonly signal: AbortSignal;
+  /** Takes the write of a record that outlasts the answer. */
+  readonly later: (work: Promise<unknown>) => void;
+}
+
+export async function passOn(parts: GatewayParts, call: Call, passing: Passing): Promise<void> {
+  const { path, protocol, signal, later } = passing;
+  const vendor = protocol ?? openai;
+  const meter = new CallMeter(parts, {
+    prefix: 'passed-',
+    model: vendor.modelOf(call.body?.fields ?? {}),
+    isAside: true,
+  });
+  const stream = protocol && {
+    protocol,
+    accumulator: protocol.accumulator(call.body?.fields ?? {}, {}),
+  };
+  const usageRequest = protocol?.usageRequestOf(call.body?.fields ?? {}) ?? {};
+  await assertWaiting(call, signal);
+  meter.start();
+  const sending = { path, vendor, changes: {}, usageRequest, isNeeded: () => false, signal };
+  const answer = await parts.sender.send(call, sending);
+  const relay = { vendor, respond: call.respond, meter, signal };
+  const { outcome, finish } =
+    answer instanceof ApiError ? relayFailure(answer) : await relayAnswer(answer, relay, stream);
+  // A GET, such as for the list of models, makes nothing.
+  if (call.body !== null) {
+    const recording = record(parts, { tenant: call.tenant, meter, outcome });
+    later(recording);
+    await within(RECORD_WAIT_MS, recording, undefined);
+  }
+  finish();
+}
+
+type StreamReader = Pick<Parameters<typeof relayStream>[1], 'protocol' | 'accumulator'>;
+
+async function relayAnswer(
+  answer: UpstreamAnswer,
+  relay: Relay,
+  stream: StreamReader | null,
+): Promise<Relayed> {
+  const refusal = relayRefusal(answer, relay);
+  if (refusal !== null) return refusal;
+  if (stream !== null && isStream(answer))
+    return relayStream(answer, { ...relay, ...stream, isVerbatim: true });
+  return relayWhole(answer, relay, (bytes) => ({ response: recordedMembers(bytes), shown: bytes }));
+}
+
+function recordedMembers(body: Buffer): JsonObject {
+  const spans = membersOf(body, { start: 0, end: body.length });
+  return Object.fromEntries(
+    RECORDED.map((name) => {
+      const span = spans.get(name);
+      return [name, span && parseOr(body.toString('utf8', span.start, span.end), null)];
+    }),
+  );
+}
+
+/** Never rejects. */
+async function record(
+  { store, logger }: GatewayParts,
+  { tenant, meter, outcome }: { tenant: string; meter: CallMeter; outcome: CallOutcome },
+): Promise<void> {
+  try {
+    const report = await meter.report(outcome, null);
+    meter.count(report);
+    const call = { report, atMs: Date.now(), tag: randomInt(TAG_MAX) };
+    if (!outcome.isRefused) await persist(() => store.addToLedger(tenant, call));
+  } catch (error) {
+    logger.warn(
+      { type: 'call_not_billed', reason: reasonOf(error) },
+      'the usage of a model call is missing from the costs',
+    );
+  }
+}

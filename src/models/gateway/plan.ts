@@ -1,0 +1,295 @@
+/**
+ * Decides what a request changes in its conversation: a pure function of the log's end and the
+ * request. In this example a program that sends its whole history has edited its second question:
+ *
+ *   log       1 system   2 "Hi"   3 "Hello"   4 "Book it"     5 "Booked"
+ *   request     system     "Hi"     "Hello"     "Cancel it"
+ *   plan      rewind to 3, and append "Cancel it"
+ */
+import { ApiError } from '../../base/errors.ts';
+import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { speakerNamed } from '../../base/roles.ts';
+import { invalid } from '../../base/validation.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import type { StoredMessage, TurnWrite } from '../../service/index.ts';
+import type { Turn } from './call.ts';
+import { copiesAmong, copyOf } from './copies.ts';
+import * as history from './history.ts';
+import { receiptOf } from './receipt.ts';
+
+/** A history that begins further back is not found. */
+const SEARCHED_MAX = 50_000;
+export const PROMPT_MAX = 64;
+
+/** The part of a log that has been read. */
+export interface LogEnd {
+  /** The system messages that open the log. */
+  readonly prompt: readonly StoredMessage[];
+  /** The newest of the others. */
+  readonly messages: readonly StoredMessage[];
+  /** They are all others. */
+  readonly isWhole: boolean;
+}
+
+export interface TurnRequest {
+  readonly messages: readonly ItemMessage[];
+  readonly mode: Turn['mode'];
+  /** The last message of the response that the request goes on from. */
+  readonly afterSeq: number | null;
+  /** If the log has gone on from there in another way, the request gets a fork. */
+  readonly mayBranch: boolean;
+  /** Digests of the request and of its key, if it may repeat an earlier one. */
+  readonly retry: { readonly request: string; readonly key: string | undefined } | null;
+}
+
+export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages' | 'copies'> {
+  readonly kind: 'write';
+  /** So many of the last `messages` are taken back if the model refuses them. */
+  readonly questionCount: number;
+  /** Null unless the request has all that the log then has. */
+  readonly whole: {
+    /** Messages of the request after its system prompt. */
+    readonly sent: number;
+    /** Messages of the log. They may be more than the request's, which may lack reasoning. */
+    readonly stored: number;
+  } | null;
+}
+
+/** The plan depends on older messages: ask again with at least `count`, or with all. */
+interface ReadMore {
+  readonly kind: 'readMore';
+  readonly count: number;
+}
+
+export type Plan =
+  | WritePlan
+  | ReadMore
+  /** The request was answered already, and this message ends the answer. */
+  | { readonly kind: 'replay'; readonly last: StoredMessage }
+  | { readonly kind: 'branch'; readonly atSeq: number };
+
+/** Throws ApiError: invalid_request, idempotency_conflict. */
+export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
+  const earlier = earlierAnswer(stored, request);
+  if (earlier !== undefined && receiptOf(earlier)?.isComplete === true)
+    return { kind: 'replay', last: earlier };
+  // The retry of an answer that broke off takes its place.
+  const brokenCount =
+    earlier !== undefined && earlier === stored.messages.at(-1)
+      ? (receiptOf(earlier)?.count ?? 0)
+      : 0;
+  const log =
+    brokenCount > 0 ? { ...stored, messages: stored.messages.slice(0, -brokenCount) } : stored;
+
+  const sent = withReferencesResolved(log, request.messages);
+  if (!Array.isArray(sent)) return sent;
+  const { afterSeq, mode } = request;
+  if (afterSeq !== null && !log.isWhole && (log.messages[0]?.seq ?? 0) > afterSeq) {
+    return { kind: 'readMore', count: 4 * stored.messages.length };
+  }
+  if (afterSeq !== null && request.mayBranch && branches(log, sent, afterSeq)) {
+    return { kind: 'branch', atSeq: afterSeq };
+  }
+
+  const prompt = mode === 'new' && log.messages.length > 0 ? [] : promptOf(sent);
+  const messages = sent.slice(prompt.length);
+  const shared = sharedMessages(log, messages, request);
+  if (shared === null) return { kind: 'readMore', count: SEARCHED_MAX };
+  const comparison = { stored, prompt, messages, ...shared };
+  return prompt.length > log.prompt.length
+    ? withLongerPrompt(comparison)
+    : withSamePlaces(comparison);
+}
+
+/** A program that always sends its history, and now sends none, asks for something else, such as a title. */
+export function isSideRequest(
+  log: LogEnd,
+  { messages, retry }: Pick<TurnRequest, 'messages' | 'retry'>,
+): boolean {
+  const sent = history.itemsOf(messages.filter((message) => !isSystem(message)));
+  if (sent.some(({ isAnswer }) => isAnswer)) return false;
+  if (retry !== null && receiptOf(log.messages.at(-1))?.request === retry.request) return false;
+  return history.itemsOf(log.messages).some(({ key }, i) => key !== sent[i]?.key);
+}
+
+/** The last message of the answer to an earlier attempt. Without a key, only the newest answer can be that. */
+function earlierAnswer({ messages }: LogEnd, { retry }: TurnRequest): StoredMessage | undefined {
+  if (retry === null) return undefined;
+  if (retry.key === undefined) {
+    const newest = messages.at(-1);
+    return receiptOf(newest)?.request === retry.request ? newest : undefined;
+  }
+  const keyed = messages.findLast((message) => receiptOf(message)?.key === retry.key);
+  if (keyed === undefined || receiptOf(keyed)?.request === retry.request) return keyed;
+  throw new ApiError(
+    'idempotency_conflict',
+    'This Idempotency-Key was used with another request. Use a new key for each call.',
+  );
+}
+
+/** Replaces each `item_reference` by its item. */
+function withReferencesResolved(
+  log: LogEnd,
+  sent: readonly ItemMessage[],
+): ItemMessage[] | ReadMore {
+  if (!sent.some(isReference)) return [...sent];
+  const byId = new Map(log.messages.map((message) => [message.id, message]));
+  const unknown = sent.findIndex((message) => isReference(message) && !byId.has(message.id));
+  if (unknown !== -1 && !isSearched(log)) return { kind: 'readMore', count: SEARCHED_MAX };
+  if (unknown !== -1) {
+    const path = `input[${unknown}]`;
+    throw invalid(path, `The item_reference ${path} names no item of this conversation.`);
+  }
+  return sent.map((message) => {
+    const item = isReference(message) ? byId.get(message.id) : undefined;
+    return item === undefined ? message : copyOf(item);
+  });
+}
+
+/** Whether the log has gone on from this message otherwise than the request does. */
+function branches(log: LogEnd, sent: readonly ItemMessage[], afterSeq: number): boolean {
+  const later = log.messages.filter(({ seq }) => seq > afterSeq);
+  const items = history.itemsOf(later);
+  return (
+    later.some(receiptOf) ||
+    history.overlapFrom(items, history.itemsOf(sent), 0).kept < items.length
+  );
+}
+
+interface Shared {
+  /** The log keeps so many of its `messages`. */
+  readonly keptCount: number;
+  /** So many of the request's first messages are stored. */
+  readonly knownCount: number;
+  /** The request has every message that the log keeps. */
+  readonly hasAllKept: boolean;
+}
+
+/** Null if only a search of the whole log tells. */
+function sharedMessages(
+  log: LogEnd,
+  messages: readonly ItemMessage[],
+  request: TurnRequest,
+): Shared | null {
+  const stored = history.itemsOf(log.messages);
+  const sent = history.itemsOf(messages);
+  const overlap = overlapOf(log, { stored, sent }, request);
+  if (overlap === null) return null;
+  const { kept, known } = overlap;
+  return {
+    keptCount: kept === stored.length ? log.messages.length : (stored[kept - 1]?.owner ?? -1) + 1,
+    knownCount: (sent[known - 1]?.owner ?? -1) + 1,
+    hasAllKept: log.isWhole && kept === known,
+  };
+}
+
+function overlapOf(
+  log: LogEnd,
+  { stored, sent }: Record<'stored' | 'sent', readonly history.Item[]>,
+  { mode, afterSeq }: TurnRequest,
+): history.Overlap | null {
+  if (afterSeq !== null) {
+    const from =
+      stored.findLastIndex(({ owner }) => (log.messages[owner]?.seq ?? 0) <= afterSeq) + 1;
+    return history.overlapFrom(stored, sent, from);
+  }
+  const hasAnswer = sent.some(({ isAnswer }) => isAnswer);
+  if (mode === 'new' || (mode === 'any' && !hasAnswer)) return history.overlapOfNew(stored, sent);
+  // A program that has sent its whole history, and now sends no more, has gone back in it.
+  const sentBefore = receiptOf(log.messages.findLast(receiptOf))?.history ?? 0;
+  const isBack = (sent.at(-1)?.owner ?? 0) + 1 <= sentBefore;
+  const tail = mode === 'whole' ? null : history.overlapOfTail(stored, sent);
+  if (tail !== null && !isBack) return tail;
+  if (!isSearched(log)) return null;
+  if (mode === 'whole' || (isBack && history.opensLog(stored, sent)))
+    return history.overlapFrom(stored, sent, 0);
+  return tail ?? history.overlapOfChanged(stored, sent);
+}
+
+/** An answer that broke off may have been taken from the messages that were read. */
+function isSearched({ isWhole, messages }: LogEnd): boolean {
+  return isWhole || messages.length >= SEARCHED_MAX - MESSAGES_MAX;
+}
+
+interface Comparison extends Shared {
+  readonly stored: LogEnd;
+  /** The request's system prompt, and its other messages. */
+  readonly prompt: readonly ItemMessage[];
+  readonly messages: readonly ItemMessage[];
+}
+
+/** The request's system prompt fits into the places of the stored one. Without one, the stored one holds. */
+function withSamePlaces(comparison: Comparison): WritePlan {
+  const { stored, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
+  const added = messages.slice(knownCount);
+  const removed = stored.messages.slice(keptCount);
+  const hasPrompt = prompt.length > 0 || stored.prompt.length === 0;
+  const whole = { sent: messages.length, stored: prompt.length + keptCount + added.length };
+  return {
+    kind: 'write',
+    edits: prompt.length === 0 ? [] : promptEdits(stored.prompt, prompt),
+    rewindTo: removed.length === 0 ? null : lastKeptSeq(stored, keptCount),
+    messages: added,
+    copies: copiesAmong(removed, added),
+    questionCount: added.length,
+    whole: hasAllKept && hasPrompt ? whole : null,
+  };
+}
+
+function lastKeptSeq({ prompt, messages, isWhole }: LogEnd, keptCount: number): number {
+  if (keptCount === 0 && !isWhole) return (messages[0]?.seq ?? 1) - 1;
+  return (messages[keptCount - 1] ?? prompt.at(-1))?.seq ?? 0;
+}
+
+function promptEdits(
+  stored: readonly StoredMessage[],
+  sent: readonly ItemMessage[],
+): WritePlan['edits'] {
+  return stored.flatMap(({ seq, role, parts }, i) => {
+    const message = sent[i] ?? null;
+    const isSame =
+      message?.role === role && JSON.stringify(message.parts) === JSON.stringify(parts);
+    return isSame ? [] : [{ seq, message }];
+  });
+}
+
+/** The log only grows at its end. To put messages before its first, the plan stores all others again. */
+function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
+  const { stored, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
+  if (!stored.isWhole && stored.messages.length <= MESSAGES_MAX)
+    return { kind: 'readMore', count: MESSAGES_MAX + 1 };
+  if (!hasAllKept && (!stored.isWhole || keptCount + prompt.length > MESSAGES_MAX)) {
+    throw invalid(
+      'messages',
+      `A system prompt cannot be added to a conversation of more than ${MESSAGES_MAX} messages.`,
+    );
+  }
+  const added = messages.slice(knownCount);
+  const kept = hasAllKept
+    ? messages.slice(0, knownCount)
+    : stored.messages.slice(0, keptCount).map(copyOf);
+  const all = [...prompt, ...kept, ...added];
+  const removed = [...stored.prompt, ...stored.messages];
+  return {
+    kind: 'write',
+    edits: [],
+    rewindTo: removed.length === 0 ? null : 0,
+    messages: all,
+    copies: copiesAmong(removed, all),
+    questionCount: removed.length === 0 ? all.length : added.length,
+    whole: hasAllKept ? { sent: messages.length, stored: all.length } : null,
+  };
+}
+
+export function isSystem({ role }: ItemMessage): boolean {
+  return speakerNamed(role) === 'system';
+}
+
+export function promptOf<T extends ItemMessage>(messages: readonly T[]): T[] {
+  const end = messages.findIndex((message) => !isSystem(message));
+  return messages.slice(0, Math.min(PROMPT_MAX, end === -1 ? messages.length : end));
+}
+
+export function isReference({ parts }: ItemMessage): boolean {
+  return parts[0]?.['type'] === 'item_reference';
+}

@@ -1,0 +1,73 @@
+/** Sends a program's request to the upstream, and asks for its usage where the server allows that. */
+import { ApiError } from '../../base/errors.ts';
+import type { JsonObject } from '../../base/json.ts';
+import { LruCache } from '../../base/lru-cache.ts';
+import { failureOf, type Upstream, type UpstreamAnswer } from '../upstream.ts';
+import type { Call } from './call.ts';
+import type { Vendor } from './protocol.ts';
+
+const MODELS_MAX = 1000;
+const MODEL_CHARS_MAX = 256;
+
+export interface Sending {
+  readonly path: string;
+  readonly vendor: Vendor;
+  /** Members that the upstream gets otherwise. */
+  readonly changes: JsonObject;
+  /** Further members, which are left out if the upstream refuses them. */
+  readonly usageRequest: JsonObject;
+  /** The members that the call still needs once the upstream has its body. */
+  readonly isNeeded: (member: string) => boolean;
+  readonly signal: AbortSignal;
+}
+
+export class Sender {
+  readonly #upstream: Upstream;
+  /** Models that have accepted a request for the usage. A body for them need not be kept for a second try. */
+  readonly #accepting = new LruCache<true>(MODELS_MAX, () => 1);
+
+  constructor(upstream: Upstream) {
+    this.#upstream = upstream;
+  }
+
+  /** Resolves to the answer's beginning, or to the error for a program that gets none. */
+  async send(call: Call, sending: Sending): Promise<UpstreamAnswer | ApiError> {
+    const { vendor, changes, usageRequest, isNeeded } = sending;
+    const { body } = call;
+    const shrink = () => body?.shrink(isNeeded);
+    const asked = Object.keys(usageRequest);
+    if (body === null || asked.length === 0) return this.#open(call, sending, shrink);
+
+    const model = vendor.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
+    const onSent = this.#accepting.get(model) ? shrink : () => undefined;
+    const answer = await this.#open(
+      call,
+      { ...sending, changes: { ...changes, ...usageRequest } },
+      onSent,
+    );
+    if (answer instanceof ApiError) return answer;
+    if (answer.error === null) this.#accepting.keep(model, true);
+    if (asked.some((member) => answer.error?.mentions(new RegExp(member)))) {
+      this.#accepting.delete(model);
+      if (body.isWhole) return this.#open(call, sending, shrink);
+    }
+    shrink();
+    return answer;
+  }
+
+  #open(
+    call: Call,
+    { path, vendor, changes, signal }: Sending,
+    onSent: () => void,
+  ): Promise<UpstreamAnswer | ApiError> {
+    const credentials: Record<string, string> = {};
+    for (const name of vendor.credentialHeaders) {
+      const value = call.credential(name);
+      if (value !== undefined) credentials[name] = value;
+    }
+    const body = call.body && { pieces: call.body.pieces(changes), onSent };
+    return this.#upstream
+      .open(path, { body, credentials, signal })
+      .catch((error: unknown) => failureOf(error, signal));
+  }
+}

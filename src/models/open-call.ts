@@ -1,0 +1,183 @@
+/** A call of the upstream in a context, from the command that begins it to the one that ends it. */
+import { ApiError } from '../base/errors.ts';
+import type { ClientName } from '../base/fair-queue.ts';
+import { reasonOf, type JobLog } from '../base/job.ts';
+import { resultOf, withResult, type Usage } from '../contexts/index.ts';
+import type {
+  Beginning,
+  BeginOutcome,
+  CallName,
+  CallStore,
+  ContextService,
+  Ending,
+} from '../service/index.ts';
+import { StepwiseCall } from '../service/index.ts';
+import { CallMeter, type CallOutcome, type MeteredCall, type MeterParts } from './call-meter.ts';
+import { DraftWriter } from './draft-writer.ts';
+import { persist } from './persist.ts';
+
+export interface CallParts extends MeterParts {
+  readonly store: ContextService;
+  readonly logger: Pick<JobLog, 'warn'>;
+}
+
+interface CallOptions extends MeteredCall {
+  readonly context: string;
+  readonly client: ClientName;
+  /** Aborted if the call is stopped, or is ended by another command. */
+  readonly abort: AbortController;
+}
+
+type Plan = Omit<Beginning, keyof CallName | 'report'>;
+
+/** The changes with which a call ends. */
+export interface Closing extends Partial<Pick<Ending, 'messages' | 'key' | 'takeBack'>> {
+  /** Of the window that the model got, if it got it whole. */
+  readonly version?: number | null;
+}
+
+export class OpenCall {
+  readonly meter: CallMeter;
+  readonly #parts: CallParts;
+  readonly #name: CallName & Pick<Ending, 'isAside'>;
+  readonly #abort: AbortController;
+  readonly #writes: CallStore;
+  #contextModel = '';
+  /** Set from the beginning of the call to its end. */
+  #draft: { readonly writer: DraftWriter; readonly unlisten: () => void } | null = null;
+
+  private constructor(parts: CallParts, options: CallOptions, writes: CallStore) {
+    const { context, client, isAside, abort } = options;
+    this.meter = new CallMeter(parts, options);
+    this.#parts = parts;
+    this.#name = { context, client, call: this.meter.id, isAside };
+    this.#abort = abort;
+    this.#writes = writes;
+  }
+
+  /** Stores nothing yet. Throws ApiError while the cluster's format is unknown. */
+  static async prepare(parts: CallParts, options: CallOptions): Promise<OpenCall> {
+    const writes = (await parts.store.atomicCalls()) ?? new StepwiseCall(parts.store);
+    return new OpenCall(parts, options, writes);
+  }
+
+  /** After `begun`, `end` or `cancel` must follow. Throws ApiError. */
+  async begin(plan: Plan): Promise<BeginOutcome> {
+    const report = await this.meter.unmeasured();
+    try {
+      const outcome = await this.#writes.begin({ ...this.#name, ...plan, report });
+      if (outcome.kind === 'begun') this.#opened(plan.model);
+      return outcome;
+    } catch (error) {
+      // If it has begun after all, it would block its context until it expires, and count as lost.
+      const mayBeOpen = error instanceof ApiError && error.fields['outcome'] === 'unknown';
+      if (mayBeOpen) this.#writes.end(this.#ending(null, {})).catch(() => undefined);
+      throw error;
+    }
+  }
+
+  /** Shows a chunk of the answer to those who follow the call. */
+  show(json: string): void {
+    this.#draft?.writer.add(json);
+  }
+
+  /** Ends a call that the model never got. It leaves no record. Never rejects. */
+  async cancel(takeBack: Ending['takeBack'] = null): Promise<void> {
+    await this.#settle(this.#ending(null, { takeBack }));
+  }
+
+  /** Stores the answer and the record. Throws ApiError if there are messages and they were not stored. */
+  async end(outcome: CallOutcome, closing: Closing = {}): Promise<void> {
+    const report = await this.meter.report(outcome, closing.version ?? null);
+    const ending = this.#ending(report, closing);
+    try {
+      await persist(() => this.#writes.end(ending));
+      this.meter.count(report);
+    } catch (error) {
+      const hasAnswer = ending.messages.length > 0;
+      const record = hasAnswer ? withoutAnswer(report) : report;
+      this.meter.count(record);
+      await this.#settle({
+        ...ending,
+        report: record,
+        messages: [],
+        chunks: [],
+        key: null,
+        takeBack: null,
+      });
+      if (hasAnswer) throw endedError(error);
+    }
+  }
+
+  /** Stops renewing the call, so that it expires unless it is ended. Returns its unwritten chunks. */
+  release(): Ending['chunks'] {
+    const chunks = this.#draft?.writer.close() ?? [];
+    this.#draft?.unlisten();
+    this.#draft = null;
+    return chunks;
+  }
+
+  #opened(contextModel: string): void {
+    this.#contextModel = contextModel;
+    if (this.#draft !== null) return;
+    const { store } = this.#parts;
+    const writer = new DraftWriter({
+      bytesMax: store.draftBytesMax,
+      write: (chunks) => this.#writes.write(this.#name, chunks),
+      onEnded: (reason) => this.#abort.abort(endedError(reason)),
+    });
+    this.#draft = {
+      writer,
+      unlisten: store.attention.listen(this.meter.id, () => writer.attend()),
+    };
+  }
+
+  #ending(report: Usage | null, { messages = [], key = null, takeBack = null }: Closing): Ending {
+    const chunks = this.release();
+    return { ...this.#name, report, chunks, model: this.#contextModel, messages, key, takeBack };
+  }
+
+  /** If this end fails too, the call expires and is recorded as lost. */
+  async #settle(ending: Ending): Promise<void> {
+    try {
+      await persist(() => this.#writes.end(ending));
+    } catch (error) {
+      // A purge has recorded the call itself.
+      if (error instanceof ApiError && error.code === 'context_purged') return;
+      const fields = { type: 'call_not_billed', reason: reasonOf(error) };
+      this.#parts.logger.warn(fields, 'the usage of a model call is missing from the costs');
+    }
+  }
+}
+
+/** A call is completed only with its answer. */
+function withoutAnswer(report: Usage): Usage {
+  const result = resultOf(report);
+  return result?.status === 'completed'
+    ? withResult(report, { ...result, status: 'failed' })
+    : report;
+}
+
+/** The errors of drafts, in words that fit a call. */
+function endedError(error: unknown): unknown {
+  if (!(error instanceof ApiError)) return error;
+  if (error.code === 'draft_not_found') {
+    return new ApiError(
+      'draft_ended',
+      'The call has been ended, most likely by an erasure in its conversation.',
+    );
+  }
+  const reason = error.code === 'draft_ended' ? error.fields['reason'] : undefined;
+  if (reason === undefined) return error;
+  if (reason === 'expired') {
+    return new ApiError(
+      'raft_unavailable',
+      'The call has expired, because its node could not reach the cluster. Retry.',
+    );
+  }
+  return new ApiError(
+    'draft_ended',
+    'The call has been ended by its retry, or by a request for its draft.',
+    { reason },
+  );
+}
