@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFile, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
+import { createServer, request } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text as bodyOf } from 'node:stream/consumers';
@@ -28,10 +28,11 @@ import {
 const URL_KEY = 'the-key-in-the-url';
 /** Beyond the time that a stopping node gives other requests. */
 const SLOW_ANSWER_MS = 7000;
+const RETRY = { 'x-stainless-retry-count': '1' };
 const model = await startModel();
 let traces = '';
-const collector = createServer(async (request, out) => {
-  const text = await bodyOf(request);
+const collector = createServer(async (spans, out) => {
+  const text = await bodyOf(spans);
   traces += text;
   out.end('{}');
 }).listen(0, '127.0.0.1');
@@ -55,10 +56,14 @@ const env = {
   OTEL_BSP_SCHEDULE_DELAY: '100',
 };
 const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)];
-const released = checkOutRelease(['src', 'raft', 'archiver', 'console', 'cli', 'sdk'], 'ed89718');
+const mainOf = (release: string) =>
+  join(
+    checkOutRelease(['src', 'raft', 'archiver', 'console', 'cli', 'sdk'], release),
+    'src/main.ts',
+  );
 first.start(env);
 second.start(env);
-third.start({}, join(released, 'src/main.ts'));
+third.start({}, mainOf('ed89718'));
 await cluster.ready();
 
 const as =
@@ -86,7 +91,14 @@ async function stored(id: string, ask = operator): Promise<string[]> {
 /** The next call of the model, which gets no answer yet. */
 const nextCall = () => new Promise<Seen>((resolve) => model.next.push(resolve));
 
-test('a conversation is refused until the upgrade has ended, before the model is called', async () => {
+async function records(id: string): Promise<Record<string, unknown>[]> {
+  return (await operator('GET', `/contexts/${id}/costs`)).json['calls'] as Record<
+    string,
+    unknown
+  >[];
+}
+
+test('a conversation is refused while a node has no gateway, before the model is called', async () => {
   const refused = await chat(first, 'early', question('Q'));
   assert.equal(refused.status, 503);
   assert.match(refused.text, /Finish the upgrade first/);
@@ -95,10 +107,95 @@ test('a conversation is refused until the upgrade has ended, before the model is
   assert.equal((await operator('POST', '/chat/completions', question('Q'))).status, 200);
 
   await third.kill('SIGTERM');
-  third.start(env);
+  third.start(env, mainOf('f032729'));
   await third.ready();
   for (const node of cluster.nodes)
     await until('the format', async () => (await chat(node, 'early', question('Q'))).status < 300);
+});
+
+test('beside a node of the previous release, turns are stored and billed, also across the upgrade', async () => {
+  const system = { role: 'system', content: 'S' };
+  const says = (text: string) => model.next.push((seen) => say(seen, text));
+  const turn = (node: NodeProcess, messages: object[], headers = {}) =>
+    chat(node, 'mixed', { model: 'gpt-4o', stream: true, messages }, headers);
+  for (const [i, node] of cluster.nodes.entries()) {
+    says(`A${i}`);
+    await turn(node, [user(`Q${i}`)]);
+  }
+  model.next.push((seen) => json(seen, {}, 400));
+  assert.equal((await turn(first, [system, user('Refused')])).status, 400);
+  says('A3');
+  await turn(second, [{ ...system, content: 'T' }, user('Q3')]);
+  assert.match((await turn(first, [{ ...system, content: 'T' }, user('Q3')], RETRY)).text, /A3/);
+  says('A title');
+  await turn(first, [user('Name it')], { 'fastpaca-task': 'title' });
+  await until('the bills', async () => (await records('mixed')).length === 5);
+  assert.ok((await records('mixed')).every(({ status }) => status === undefined));
+
+  const held = nextCall();
+  const across = turn(first, [user('Q4')]);
+  const seen = await held;
+  await third.kill('SIGTERM');
+  third.start(env);
+  await third.ready();
+  await until('the format', async () => {
+    await chat(first, 'early', question('Q'));
+    return (await records('early')).at(-1)?.['status'] === 'completed';
+  });
+  say(seen, 'A4');
+  assert.match((await across).text, /\[DONE\]/);
+  const turns = [0, 1, 2, 3, 4].flatMap((i) => [`Q${i}`, `A${i}`]);
+  assert.deepEqual([await stored('mixed'), (await records('mixed')).length], [['T', ...turns], 6]);
+});
+
+test('a follower on another node gets each chunk as it comes, and all of an answer that ends at once', async () => {
+  const held = nextCall();
+  const answer = chat(first, 'followed', question('Q', { stream: true }));
+  const seen = await held;
+  const following = await fetch(`${second.url}/v1/contexts/followed/drafts/latest/stream`, {
+    headers: bearer(OPERATOR),
+  });
+  let shown = '';
+  const read = (async () => {
+    for await (const bytes of following.body ?? []) shown += Buffer.from(bytes);
+  })();
+  for (let i = 0; i < 3; i++) {
+    delta(seen, { content: `word${i} ` });
+    await until('the chunk', () => shown.includes(`word${i} `));
+  }
+  delta(seen, { content: 'last' });
+  endChat(seen);
+  await Promise.all([answer, read]);
+  assert.match(shown, /last.*\[DONE\]/s);
+});
+
+test("a call's node hears of a follower on another node, and keeps even a draft without chunks for it", async () => {
+  const held = nextCall();
+  const answer = chat(first, 'awaited', question('Q'));
+  const seen = await held;
+  const listing = async () => (await operator('GET', '/contexts/awaited/drafts')).text;
+  const opened = await listing();
+  const following = await fetch(`${second.url}/v1/contexts/awaited/drafts/latest/stream`, {
+    headers: bearer(OPERATOR),
+  });
+  await until('a write to the draft', async () => (await listing()) !== opened);
+  say(seen, 'A');
+  await answer;
+  assert.match(await following.text(), /\[DONE\]/);
+});
+
+test('without the right generate, nobody chooses the model that writes the summaries', async () => {
+  await a('PUT', '/contexts/summarised', { model: 'small', policy: { strategy: 'summary' } });
+  const limited = { contexts: ['summarised', 'plain'], rights: ['read', 'write'] };
+  const page = as(String((await a('POST', '/tokens', limited)).json['token']));
+  const answers = [
+    await page('PUT', '/contexts/summarised', { model: 'gpt-5-pro' }),
+    await page('PUT', '/contexts/summarised', { model: null }),
+    await page('PUT', '/contexts/summarised', { model: 'small', token_budget: 9000 }),
+    await page('PUT', '/contexts/plain', { model: 'gpt-5-pro' }),
+    await a('PUT', '/contexts/summarised', { model: 'gpt-4o' }),
+  ];
+  assert.equal(answers.map(({ status }) => status).join(), '403,403,200,201,200');
 });
 
 test('turns on different nodes never interleave', async () => {
@@ -274,12 +371,14 @@ test('a call has one audit line, one count and a span, and none of them has a ke
       ['createResponse', source, 200, headers.get('fastpaca-context')],
     ],
   );
+  assert.ok(lines.every(({ details }) => details.model === 'gpt-4o'));
   const { text: metrics } = await call(`${third.url}/metrics`);
   const counts = metrics.matchAll(/^fastpaca_tenant_requests_total{tenant="b".*} (\d+)$/gm);
   assert.equal(
     [...counts].reduce((sum, [, count]) => sum + Number(count), 0),
     6,
   );
+  assert.match(metrics, /^fastpaca_model_calls_total{model="gpt-4o",status="completed"} [1-9]/m);
   await until('the span', () => /POST \/v1\/contexts\/:id\/chat\/completions.*"seen"/.test(traces));
   const logs = await Promise.all(cluster.nodes.map((node) => node.log()));
   const costs = (await ask('GET', '/contexts/seen/costs')).text;
@@ -308,6 +407,31 @@ test('a stopping node lets its answer finish, and stores and bills it', async ()
   await first.ready();
 });
 
+test('a node that wakes from a freeze stores no question that its program has given up', async () => {
+  const ids = ['a', 'b', 'c', 'd'].map((name) => `frozen-${name}`);
+  const turn = (id: string, text: string, headers = {}) =>
+    until(id, async () => (await chat(second, id, question(text), headers)).status === 200);
+  for (const id of ids) await turn(id, 'Hello');
+  process.kill(first.pid, 'SIGSTOP');
+  for (const id of ids) {
+    const headers = { ...bearer(OPERATOR), 'content-type': 'application/json' };
+    const url = `${first.url}/v1/contexts/${id}/chat/completions`;
+    const stale = request(url, { method: 'POST', agent: false, headers });
+    await once(stale.end(JSON.stringify(question('Book it'))), 'finish');
+    stale.on('error', () => undefined).destroy();
+    await turn(id, 'Book it', RETRY);
+    await turn(id, 'Cancel it', RETRY);
+  }
+  const calls = model.seen.length;
+  process.kill(first.pid, 'SIGCONT');
+  for (const id of ids) {
+    await until(id, async () => (await chat(first, id, question('Thanks'), RETRY)).status === 200);
+    const questions = (await stored(id)).filter((_, i) => i % 2 === 0);
+    assert.deepEqual(questions, ['Hello', 'Book it', 'Cancel it', 'Thanks']);
+  }
+  assert.equal(model.seen.length, calls + ids.length);
+});
+
 test('after a node is killed during an answer, each retry leaves one question and one answer', async () => {
   let node = first;
   const openai = new OpenAI({
@@ -330,6 +454,9 @@ test('after a node is killed during an answer, each retry leaves one question an
     const drafts = async () => (await operator('GET', `/contexts/${id}/drafts`)).text;
     await until('the chunk', async () => /"offset":1/.test(await drafts()));
   }
+  const unanswered = nextCall();
+  broken.push(assert.rejects(chat(first, 'given-up', streamed)));
+  await unanswered;
   model.next.push(...[1, 2, 3].map(() => (seen: Seen) => say(seen, 'Whole')));
   node = third;
   await first.kill('SIGKILL');
@@ -341,4 +468,9 @@ test('after a node is killed during an answer, each retry leaves one question an
   assert.equal((await completion).choices[0]?.message.content, 'Whole');
   for (const id of ['by-package', 'by-key', 'by-repeat'])
     assert.deepEqual(await stored(id), ['Q', 'Whole'], id);
+  assert.deepEqual(
+    (await records('by-key')).map(({ status }) => status),
+    ['lost', 'completed'],
+  );
+  await until('the expiry', async () => (await records('given-up'))[0]?.['status'] === 'lost');
 });

@@ -111,6 +111,18 @@ async function startJob(
   return { job, requests, logs, state: () => job.job.report() };
 }
 
+test('each call for a summary leaves a record, also one that was refused', async (t) => {
+  const replies = [refusal(503, 'Away')];
+  await startJob(t, (request) => replies.pop() ?? echo(request));
+  await fill('recorded');
+  await summarised('recorded');
+  const { calls } = await send('GET', 'recorded/costs?include=failed');
+  assert.partialDeepStrictEqual(calls.slice(0, 2), [
+    { status: 'failed', error: { status: 503 } },
+    { status: 'completed', input_tokens: 100 },
+  ]);
+});
+
 test("the upstream's only model writes a user message after the system prompt, and is billed", async (t) => {
   const { requests, state } = await startJob(t, echo);
   const image = {

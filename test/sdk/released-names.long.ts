@@ -43,7 +43,7 @@ function exportsOf(file: string): Map<string, boolean> {
 
 const app = await packClient();
 
-for (const release of ['36119e7', 'f4b8af1', 'ed89718']) {
+for (const release of ['36119e7', 'f4b8af1', 'ed89718', 'f032729']) {
   test(`nothing public of ${release} is missing`, async () => {
     const released = join(await packClient(checkOutRelease(['sdk', 'docs'], release)), PACKAGE);
     const { exports } = JSON.parse(readFileSync(join(released, 'package.json'), 'utf8'));

@@ -1,5 +1,6 @@
 /** Passes an answer of the upstream on to the program, and holds back its end until it is stored. */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import { finished } from 'node:stream';
 import { StringDecoder } from 'node:string_decoder';
 import { createParser } from 'eventsource-parser';
 import { ApiError } from '../../base/errors.ts';
@@ -85,32 +86,24 @@ export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): P
   const { protocol, accumulator, respond, signal } = relay;
   const out = respond(answer.status, headersOf(answer, protocol));
   const events = new EventRelay(relay);
-  const broken = await pump(answer.body, events, out).then(
-    () =>
-      new ApiError(
-        'upstream_failed',
-        'The upstream ended its stream before the end of the answer.',
-      ),
-    (error: unknown) => failureOf(error, signal),
+  const failure = await pump(answer.body, events, out).catch((error: unknown) =>
+    failureOf(error, signal),
   );
   const { ending } = events;
   const response = accumulator.response(ending.kind === 'complete');
-  const finish = (notStored?: ApiError): void => {
-    const failure = notStored ?? (ending.kind === 'none' ? broken : null);
-    out.end(
-      failure === null
-        ? events.held
-        : eventText(protocol.errorEvent({ code: failure.code, message: failure.message })),
-    );
+  const finish = (error?: ApiError): void => {
+    if (error === undefined) out.end(events.held);
+    else out.end(eventText(protocol.errorEvent({ code: error.code, message: error.message })));
   };
-  switch (ending.kind) {
-    case 'complete':
-      return { outcome: completed(response), finish };
-    case 'error':
-      return { outcome: failed(answer, ending.error, response), finish };
-    case 'none':
-      return { outcome: brokenOff(broken, response), finish };
-  }
+  if (ending.kind === 'complete') return { outcome: completed(response), finish };
+  if (ending.kind === 'error') return { outcome: failed(answer, ending.error, response), finish };
+  const broken =
+    failure ??
+    new ApiError('upstream_failed', 'The upstream ended its stream before the end of the answer.');
+  return {
+    outcome: brokenOff(broken, response),
+    finish: (notStored) => finish(notStored ?? broken),
+  };
 }
 
 /** Resolves at the last event or at the end of the body. The program's pace holds the upstream back. */
@@ -136,7 +129,7 @@ function pump(
     // Headers go with the first events if those have come with them.
     if (body.readableLength === 0) out.flushHeaders();
     out.on('drain', () => body.resume());
-    body.on('data', onData).on('error', reject).once('end', resolve);
+    finished(body.on('data', onData), (error) => (error ? reject(error) : resolve()));
   });
 }
 

@@ -162,7 +162,8 @@ function unitsOf(prices: PricePackage, provider: string, given: JsonObject): Uni
   const usage =
     'prompt_token_count' in given ? JSON.parse(respelled(JSON.stringify(given))) : given;
   let best: Units = {};
-  for (const extractor of extractors) {
+  for (const extractor of new Set(extractors)) {
+    if (!mayRead(extractor, usage)) continue;
     const units = extract(prices, extractor, usage);
     if (sizeOf(units) > sizeOf(best) && (units['input_tokens'] || !best['input_tokens']))
       best = units;
@@ -189,6 +190,16 @@ function withOtherModels(units: Units, usage: JsonObject): Units {
     ...(once > 0 && total === input + once && { output_tokens: once }),
     ...(typeof written === 'number' && written > 0 && { cache_write_tokens: written }),
   };
+}
+
+/** False if `extract` would find nothing. The package says so by an exception, which is slow. */
+function mayRead({ root, mappings }: Extractor, usage: JsonObject): boolean {
+  if (Array.isArray(root) && root.length > 1) return true;
+  const has = ({ path }: Extractor['mappings'][number]): boolean => {
+    const first = Array.isArray(path) ? path[0] : path;
+    return typeof first !== 'string' || first in usage;
+  };
+  return mappings.some(has);
 }
 
 /** Empty if the object has another shape. */

@@ -1,0 +1,297 @@
+/** The records of the gateway's calls, and calls that come late, twice, or during an erasure. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { request } from 'node:http';
+import { connect } from 'node:net';
+import { test } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { call, until } from '../support/processes.ts';
+import {
+  delta,
+  endChat,
+  event,
+  json,
+  say,
+  startGateway,
+  user,
+  type Seen,
+} from './gateway-setup.ts';
+
+const { model, url, client, stored, get, counted, node } = await startGateway();
+const post = (id: string, body: unknown, headers = {}) =>
+  call(`${url}/v1/contexts/${id}/chat/completions`, 'POST', body, headers);
+const ask = (text: string, more = {}) => ({ model: 'gpt-4o', messages: [user(text)], ...more });
+const system = { role: 'system', content: 'S' };
+const records = async (id: string, query = '') =>
+  (await get(`${id}/costs${query}`))['calls'] as Record<string, unknown>[];
+const drafts = async (id: string) =>
+  (await get(`${id}/drafts`))['drafts'] as { draft: string; offset: number }[];
+/** The next call of the model, which gets no answer yet. */
+const nextCall = () => new Promise<Seen>((resolve) => model.next.push(resolve));
+
+test('a turn is two commands, and its record is stored before its end', async () => {
+  for (const stream of [false, true]) {
+    const before = node.host.stats.proposals;
+    await post('two', ask(`Q ${stream}`, { stream }));
+    assert.equal(node.host.stats.proposals - before, 2);
+    const record = (await records('two')).at(-1);
+    assert.partialDeepStrictEqual(record, { status: 'completed', input_tokens: 20 });
+    assert.ok(Number(record?.['first_token_ms']) <= Number(record?.['duration_ms']));
+    assert.partialDeepStrictEqual(counted.at(-1), {
+      model: 'gpt-4o',
+      status: 'completed',
+      outputTokens: 5,
+    });
+  }
+});
+
+test('a refusal is recorded with its code and without its text, and is in no sum', async () => {
+  model.next.push((seen) =>
+    json(seen, { error: { message: 'Private', code: 'rate_limit_exceeded' } }, 429),
+  );
+  await post('refusal', ask('Q'));
+  assert.partialDeepStrictEqual(await get('refusal/costs'), { total: { calls: 0 } });
+  assert.deepEqual(await records('refusal'), []);
+  const failed = await records('refusal', '?include=failed');
+  assert.partialDeepStrictEqual(failed, [
+    { status: 'failed', error: { status: 429, code: 'rate_limit_exceeded' } },
+  ]);
+  assert.doesNotMatch(JSON.stringify(failed), /Private/);
+  assert.equal(counted.at(-1)?.status, 'failed');
+});
+
+test('a stream that fails after its first words is recorded as failed, and counts', async () => {
+  model.next.push((seen) => {
+    delta(seen, { content: 'Hel' });
+    event(seen, { error: { type: 'server_error', message: 'Private' } });
+    seen.out.end();
+  });
+  await post('half', ask('Q', { stream: true }));
+  assert.partialDeepStrictEqual(await records('half'), [
+    { status: 'failed', unmeasured: true, error: { status: 200, code: 'server_error' } },
+  ]);
+});
+
+test('a call whose time runs out is lost', async () => {
+  const hasty = await startGateway({ timeoutMs: 200 });
+  hasty.model.next.push(() => undefined);
+  await assert.rejects(hasty.client('c').chat.completions.create(ask('Q')), { status: 504 });
+  assert.partialDeepStrictEqual((await hasty.get('c/costs'))['calls'], [
+    { status: 'lost', unmeasured: true },
+  ]);
+});
+
+test('calls that are passed on are counted without a context, also a stream that asks for no usage', async () => {
+  const rest = async () =>
+    (await call(`${url}/v1/costs`)).json['without_context'] as {
+      calls: number;
+      input_tokens: number;
+    };
+  const before = await rest();
+  await client(null).chat.completions.create(ask('Q'));
+  const chunks = await Array.fromAsync(
+    await client(null).chat.completions.create({ ...ask('Q'), stream: true }),
+  );
+  assert.ok(chunks.every(({ usage }) => !usage));
+  await client(null).responses.create({ model: 'gpt-4o', input: 'Q', store: false });
+  model.next.push((seen) =>
+    json(seen, { data: [{ embedding: [1] }], usage: { prompt_tokens: 7 } }),
+  );
+  await client('any').embeddings.create({ model: 'e', input: 'x', encoding_format: 'float' });
+  model.next.push((seen) => json(seen, {}, 500));
+  await assert.rejects(client(null).chat.completions.create(ask('Q')));
+  await client(null).models.list();
+  const after = await rest();
+  assert.deepEqual([after.calls - before.calls, after.input_tokens - before.input_tokens], [4, 67]);
+});
+
+test('a server that refuses stream_options gets the request again as it came, also a large one', async () => {
+  const body = ask('word '.repeat(20_000), { model: 'strict', stream: true });
+  model.next.push((seen) => json(seen, { error: { message: 'Unknown: stream_options' } }, 400));
+  assert.match((await post('strict', body)).text, /\[DONE\]/);
+  assert.deepEqual(model.seen.at(-1)?.body, body);
+});
+
+test("a stop ends a call while the model is silent, and OpenAI's package does not repeat it", async () => {
+  const held = nextCall();
+  const answer = assert.rejects(
+    client('silent', { maxRetries: 2 }).chat.completions.create(ask('Q')),
+    { code: 'draft_ended' },
+  );
+  const closed = once((await held).out, 'close');
+  await call(`${url}/v1/contexts/silent/drafts/${(await drafts('silent'))[0]?.draft}/stop`, 'POST');
+  await Promise.all([answer, closed]);
+  assert.partialDeepStrictEqual(await records('silent'), [{ status: 'stopped', unmeasured: true }]);
+});
+
+test('an erasure ends the call under way, whose answer is neither stored nor asked for again', async () => {
+  const erasures = { emptied: '?purge=true&keep_id=true', 'one-erased': '/messages/1?erase=true' };
+  for (const [id, erasure] of Object.entries(erasures)) {
+    await post(id, ask('Secret'));
+    const held = nextCall();
+    const answer = client(id, { maxRetries: 2 }).chat.completions.create(ask('Sum it up'));
+    const seen = await held;
+    await call(`${url}/v1/contexts/${id}${erasure}`, 'DELETE');
+    say(seen, 'Secret again');
+    await assert.rejects(answer, { code: 'draft_ended' });
+    assert.doesNotMatch((await stored(id)).join(), /Secret/);
+  }
+  assert.partialDeepStrictEqual((await records('one-erased')).at(-1), {
+    status: 'stopped',
+    input_tokens: 20,
+  });
+});
+
+test('an erasure also ends a call whose model stays silent', async () => {
+  const held = nextCall();
+  const answer = post('silent-erased', ask('Q'));
+  const closed = once((await held).out, 'close');
+  await call(`${url}/v1/contexts/silent-erased?purge=true`, 'DELETE');
+  await closed;
+  assert.equal((await answer).status, 409);
+});
+
+test('a retry with a key is replayed however old its answer is, and stores no erased text', async () => {
+  const turn = () => post('keyed', ask('Secret'), { 'idempotency-key': 'k' });
+  const first = await turn();
+  const later = Array.from({ length: 40 }, (_, i) => user(`${i}`));
+  await call(`${url}/v1/contexts/keyed/messages`, 'POST', { messages: later });
+  assert.partialDeepStrictEqual((await turn()).json, first.json);
+  await call(`${url}/v1/contexts/keyed/rewind?erase=true`, 'POST', { to_seq: 0 });
+  const late = await turn();
+  assert.deepEqual(
+    [late.status, late.headers.get('x-should-retry'), await stored('keyed')],
+    [409, 'false', []],
+  );
+});
+
+test('a retry that overlaps its first attempt takes its place', async () => {
+  const held = nextCall();
+  const first = post('overlap', ask('Q'));
+  const seen = await held;
+  model.next.push((next) => say(next, 'Second'));
+  await post('overlap', ask('Q'), { 'x-stainless-retry-count': '1' });
+  say(seen, 'First');
+  assert.equal((await first).status, 409);
+  assert.deepEqual(await stored('overlap'), ['Q', 'Second']);
+  assert.deepEqual(
+    (await records('overlap')).map(({ status }) => status),
+    ['lost', 'completed'],
+  );
+});
+
+test('a message that a new system prompt has moved is erased by its former seq', async () => {
+  model.next.push(
+    (seen) => say(seen, 'A'),
+    (seen) => say(seen, 'B'),
+  );
+  await post('moved', ask('Secret'));
+  await post('moved', { model: 'gpt-4o', messages: [system, user('Thanks')] });
+  await call(`${url}/v1/contexts/moved/messages/1?erase=true`, 'DELETE');
+  assert.deepEqual(await stored('moved'), ['S', 'A', 'Thanks', 'B']);
+});
+
+test('a refused question is taken back, also if its request brought the system prompt', async () => {
+  model.next.push(
+    (seen) => say(seen, 'A'),
+    (seen) => json(seen, {}, 400),
+  );
+  await post('prompted', ask('Q'));
+  await post('prompted', { model: 'gpt-4o', messages: [system, user('Refused')] });
+  assert.deepEqual(await stored('prompted'), ['S', 'Q', 'A']);
+});
+
+test('a response with thousands of items of input is stored whole, and found again', async () => {
+  const input = Array.from(
+    { length: 4201 },
+    (_, i) => ({ role: i % 2 ? 'assistant' : 'user', content: `${i}` }) as const,
+  );
+  const { id } = await client('many').responses.create({ model: 'gpt-4o', input });
+  await client('many').responses.create({
+    model: 'gpt-4o',
+    input: 'More',
+    previous_response_id: id,
+  });
+  assert.equal((await get('many'))['last_seq'], 4204);
+  assert.equal((await records('many')).length, 2);
+});
+
+test('a request whose program has left does not begin', async () => {
+  await post('left', ask('Q'));
+  const before = {
+    texts: await stored('left'),
+    calls: model.seen.length,
+    proposals: node.host.stats.proposals,
+  };
+  const body = JSON.stringify(ask('Stale'));
+  const head = `POST /v1/contexts/left/chat/completions HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: ${body.length}`;
+  await once(
+    connect(Number(new URL(url).port), '127.0.0.1')
+      .end(`${head}\r\n\r\n${body}`)
+      .resume(),
+    'close',
+  );
+  await post('other', ask('Q'));
+  assert.deepEqual(await stored('left'), before.texts);
+  assert.deepEqual(
+    [model.seen.length - before.calls, node.host.stats.proposals - before.proposals],
+    [1, 2],
+  );
+});
+
+test('without a reader, chunks are written together, and a silent call is renewed', async () => {
+  const held = nextCall();
+  const answer = post('slow', ask('Q', { stream: true }));
+  const seen = await held;
+  for (const content of ['a', 'b', 'c']) delta(seen, { content });
+  await until('the chunks', async () => (await drafts('slow'))[0]?.offset === 3);
+  const written = node.host.stats.proposals;
+  await until('a renewal', () => node.host.stats.proposals > written);
+  endChat(seen);
+  await answer;
+  assert.deepEqual(await stored('slow'), ['Q', 'abc']);
+});
+
+test('calls that wait for their model hold neither their bodies nor the room for bodies', async () => {
+  setFlagsFromString('--expose-gc');
+  const collect: () => void = runInNewContext('gc');
+  const usedBytes = (): number => {
+    collect();
+    collect();
+    const { heapUsed, external } = process.memoryUsage();
+    return heapUsed + external;
+  };
+  const image_url = { url: `data:image/png;base64,${Buffer.alloc(3_000_000).toString('base64')}` };
+  const body = Buffer.from(
+    JSON.stringify({
+      model: 'gpt-4o',
+      messages: [{ role: 'user', content: [{ type: 'image_url', image_url }] }],
+    }),
+  );
+  const outs: Seen['out'][] = [];
+  const answers: Promise<number | undefined>[] = [];
+  const wait = async (path: string): Promise<void> => {
+    const held = new Promise<number>((resolve) =>
+      model.next.push(({ out }) => resolve(outs.push(out))),
+    );
+    // Without Content-Length, a body is counted with the largest size.
+    const sending = request(`${url}/v1${path}/chat/completions`, {
+      method: 'POST',
+      headers: { 'content-type': 'application/json', 'transfer-encoding': 'chunked' },
+    });
+    answers.push(
+      once(sending.end(body), 'response').then(([answer]) => answer.resume().statusCode),
+    );
+    await held;
+    model.seen.length = 0;
+  };
+  const count = 10;
+  for (const pathOf of [() => '', (i: number) => `/contexts/large-${i}`]) {
+    const before = usedBytes();
+    for (let i = 0; i < count; i++) await wait(pathOf(i));
+    await until('the memory', () => usedBytes() - before < (count * body.length) / 3);
+  }
+  for (const out of outs) out.writeHead(200).end('{}');
+  assert.deepEqual(new Set(await Promise.all(answers)), new Set([200]));
+});
