@@ -1,4 +1,5 @@
 /** The node's summariser on contexts in memory, with a dummy model whose calls are billed. */
+import { reportReader } from '../../src/service/index.ts';
 import { Summariser, type SummariserOptions } from '../../src/models/summariser.ts';
 import { SUMMARY_PREFIX, type Piece, type Summaries } from '../../src/service/index.ts';
 import { pieceAnswer } from '../../src/service/summary-piece.ts';
@@ -48,7 +49,7 @@ export async function summarise(rows: MemoryRows, stampMs: number): Promise<numb
   // The cost is counted above, so the calls need no record.
   const writes = { begin: async () => ({ kind: 'unrecorded' }), end: async () => undefined };
   const parts: object = {
-    upstream: { url: 'dummy', timeoutMs: 60_000, call },
+    upstream: { reader: reportReader('dummy'), timeoutMs: 60_000, call },
     store: { summaries, atomicCalls: async () => writes },
     metrics: { modelCalled() {} },
   };

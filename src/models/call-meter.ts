@@ -3,12 +3,11 @@ import { randomUUID } from 'node:crypto';
 import type { ApiError } from '../base/errors.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
 import { resultOf, withResult, type CallResult, type Usage } from '../contexts/index.ts';
-import { readReport } from '../service/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { Upstream, UpstreamError } from './upstream.ts';
 
 export interface MeterParts {
-  readonly upstream: Pick<Upstream, 'url'>;
+  readonly upstream: Pick<Upstream, 'reader'>;
   readonly metrics: Pick<Metrics, 'modelCalled'>;
 }
 
@@ -68,10 +67,11 @@ export class CallMeter {
   }
 
   /** The record of a call of which nothing more becomes known. */
-  unmeasured(): Promise<Usage> {
+  async unmeasured(): Promise<Usage> {
     const { model, isAside } = this.#call;
-    const fields = { id: this.id, provider: this.#parts.upstream.url, model };
-    return readReport(isAside ? fields : { ...fields, version: 0 }, isAside);
+    const read = await this.#parts.upstream.reader;
+    const fields = { id: this.id, model };
+    return read(isAside ? fields : { ...fields, version: 0 }, isAside);
   }
 
   /** `version`: of the window that was sent; null if it was none, or not whole. */
@@ -81,14 +81,20 @@ export class CallMeter {
     const { model, service_tier: tier, usage } = response;
     const fields = {
       id: this.id,
-      provider: this.#parts.upstream.url,
       model: typeof model === 'string' && model !== '' ? model : this.#call.model,
       service_tier: typeof tier === 'string' ? tier : null,
       ...(version !== null && { version }),
     };
-    // A usage that cannot be read leaves the call unmeasured.
-    const measured = readReport({ ...fields, usage: isObject(usage) ? usage : null }, isAside);
-    return withResult(await measured.catch(() => readReport(fields, isAside)), result);
+    const read = await this.#parts.upstream.reader;
+    try {
+      return withResult(
+        read({ ...fields, usage: isObject(usage) ? usage : null }, isAside),
+        result,
+      );
+    } catch {
+      // A usage that cannot be read leaves the call unmeasured.
+      return withResult(read(fields, isAside), result);
+    }
   }
 
   /** Counts the call under the name that was requested, so that its failures have the same one. */

@@ -4,6 +4,7 @@ import { Agent, type Dispatcher } from 'undici';
 import { ApiError } from '../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../base/json.ts';
 import type { Config } from '../config/config.ts';
+import { reportReader, type ReportReader } from '../service/index.ts';
 
 /** A stream has about 300 bytes for each token. */
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
@@ -92,6 +93,7 @@ export class Upstream {
   /** Texts that no answer may show. */
   readonly #secrets: readonly string[];
   readonly #agent: Agent;
+  #reader: Promise<ReportReader> | undefined;
 
   constructor({ url, key, timeoutMs }: UpstreamSettings) {
     this.url = url;
@@ -109,6 +111,11 @@ export class Upstream {
       bodyTimeout: timeoutMs,
       maxResponseSize: ANSWER_BYTES_MAX,
     });
+  }
+
+  /** Reads the usage that this server reports. */
+  get reader(): Promise<ReportReader> {
+    return (this.#reader ??= reportReader(this.url));
   }
 
   /** Ends the calls that are under way. */

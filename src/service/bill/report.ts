@@ -5,7 +5,7 @@ import { parseTime } from '../../base/time.ts';
 import { closed, invalid, shorten, type ValueOf } from '../../base/validation.ts';
 import { USAGE_TOKENS_MAX, type Pass, type Usage } from '../../contexts/index.ts';
 import { loadPricePackage } from './prices.ts';
-import { providerId, readUsage, type ReadPass } from './read-usage.ts';
+import { providerId, readUsage, type PricePackage, type ReadPass } from './read-usage.ts';
 
 const NAME_CHARS_MAX = 256;
 const URL_CHARS_MAX = 2048;
@@ -87,8 +87,31 @@ export type ReportFields = ValueOf<typeof USAGE_BODY>;
 
 /** `isAside`: see budget.ts. Throws ApiError invalid_request, with `path`. */
 export async function readReport(fields: ReportFields, isAside = false): Promise<Usage> {
+  const given = fields.provider || ID_STARTS.find(([start]) => fields.id?.startsWith(start))?.[1];
+  if (!given && !fields.usage)
+    return reportOf(fields, { provider: '', passes: countedPass(fields) }, isAside);
+  return (await reportReader(given ?? ''))(fields, isAside);
+}
+
+export type ReportReader = (fields: Omit<ReportFields, 'provider'>, isAside: boolean) => Usage;
+
+/** As `readReport`, for many reports of one provider. Finding a provider by its URL is slow. */
+export async function reportReader(nameOrUrl: string): Promise<ReportReader> {
+  const prices = await loadPricePackage();
+  const named = nameIn(providerId(prices, nameOrUrl.slice(0, URL_CHARS_MAX)));
+  return (fields, isAside) => {
+    // Only OpenRouter writes that field. Programs reach it through OpenAI's packages.
+    const provider = 'is_byok' in rawOf(fields) ? 'openrouter' : named;
+    return reportOf(fields, { provider, passes: passesOf(prices, provider, fields) }, isAside);
+  };
+}
+
+function reportOf(
+  fields: ReportFields,
+  { provider, passes }: { provider: string; passes: ReadPass[] },
+  isAside: boolean,
+): Usage {
   const { version, tool_tokens: toolTokens = 0, step = 0, refused = false, at } = fields;
-  const { provider, passes } = await passesOf(fields);
   const sum = (unit: string): number =>
     passes.reduce((all, { units }) => all + (units[unit] ?? 0), 0);
   const inputTokens = sum('input_tokens');
@@ -147,20 +170,13 @@ export async function readReport(fields: ReportFields, isAside = false): Promise
   return isPlain ? usage : { ...usage, details };
 }
 
-async function passesOf(fields: ReportFields): Promise<{ provider: string; passes: ReadPass[] }> {
+function passesOf(prices: PricePackage, provider: string, fields: ReportFields): ReadPass[] {
   const { usage } = fields;
-  const given = fields.provider || ID_STARTS.find(([start]) => fields.id?.startsWith(start))?.[1];
-  if (!given && !usage) return { provider: '', passes: countedPass(fields) };
-  const prices = await loadPricePackage();
-  const named = given?.slice(0, URL_CHARS_MAX) ?? '';
-  const isRouted = 'is_byok' in rawOf(fields);
-  // Only OpenRouter writes that field. Programs reach it through OpenAI's packages.
-  const provider = isRouted ? 'openrouter' : nameIn(providerId(prices, named));
-  if (!usage) return { provider, passes: countedPass(fields) };
+  if (!usage) return countedPass(fields);
   const count = COUNTS.find((name) => fields[name] !== undefined);
   if (count !== undefined) throw invalid(count, `Send either usage or ${count}, not both.`);
   const passes = readUsage(prices, provider, usage);
-  if (passes !== null) return { provider, passes: passes.map(consistent) };
+  if (passes !== null) return passes.map(consistent);
   throw invalid(
     'usage',
     `usage has no counts of tokens that the store knows, or one is negative or a string. It has ${shorten(Object.keys(usage).join(', '))}. Send the provider's own usage object, or input_tokens and output_tokens.`,
