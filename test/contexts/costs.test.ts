@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { unarchivedCalls } from '../../archiver/model-calls.ts';
-import { LATER_CALLS_MAX, listCosts, type Command } from '../../src/contexts/index.ts';
+import { CALL_FORMAT, LATER_CALLS_MAX, listCosts, type Command } from '../../src/contexts/index.ts';
 import {
   append,
   codeOf,
@@ -139,6 +139,8 @@ test('the command of earlier formats stores no call', () => {
 
 test('clear forgets calls for good, and its erasure spares later ones', () => {
   const chat = Chat.start();
+  // From CALL_FORMAT on, a clear deletes these rows at once (test/service/ledger.test.ts).
+  chat.format = CALL_FORMAT - 1;
   const report = chat.call(0);
   chat.runAll([report, CLEAR, report]);
   assert.equal(chat.costs().total.calls, 0);

@@ -6,6 +6,7 @@ import { DAY_MS } from '../../src/base/time.ts';
 import { COMMAND_FORMAT, encodeHeader, type Command } from '../../src/contexts/index.ts';
 import { Bill } from '../../src/service/bill/bill.ts';
 import { append, message, put } from '../support/contexts-fixture.ts';
+import { madeCall, REFUSED } from '../support/model-calls.ts';
 import { SEED } from '../support/seed.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 
@@ -14,7 +15,13 @@ function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}, rows
   const node = { rows, commandFormat: () => COMMAND_FORMAT, appliedIndex: () => index };
   const bill = new Bill({ ...ALONE, ...node, prices: new Map(), ...changes });
   const filter = { prefixes: [''], ids: [], terms: [], since: null, until: null };
-  const query = { by: 'context', filter, limit: 1, consistency: 'linearizable' } as const;
+  const query = {
+    by: 'context',
+    filter,
+    ledgerTenant: '',
+    limit: 1,
+    consistency: 'linearizable',
+  } as const;
   const page = async (cursor: string | null = null) =>
     JSON.parse(`${await bill.page({ ...query, cursor }, () => '')}`);
   const report = (context: string, inputTokens: number): void => {
@@ -78,6 +85,11 @@ test('added calls sum as read ones do, whatever happens between them', async () 
   const call = fc.tuple(fc.integer({ min: 1, max: 9000 }), details).map((of) => modelCall(...of));
   const command = fc.oneof(
     { arbitrary: call, weight: 6 },
+    fc.nat().map((id): Command => ({
+      type: 'model_call',
+      context: 'c',
+      ...madeCall({ id: `${id}`, result: REFUSED }),
+    })),
     model.map((name) => put({ model: name })),
     fc.constantFrom<Command>(append([message('user', [])]), { type: 'clear', context: 'c' }),
   );

@@ -38,6 +38,14 @@ export class OneGroup implements ListedRows {
     return this.#scan(group, [`metadata|${term}|`, ''], range);
   }
 
+  async rows(group: number, table: Table, context: string, { gte = 0, lt = 0 }) {
+    const keys = Array.from({ length: lt - gte }, (_, i) => gte + i);
+    return keys.flatMap((key) => {
+      const value = this.get(group, table, context, key);
+      return value === undefined ? [] : [{ key, value }];
+    });
+  }
+
   async listed(group: number, table: Table, range: Pick<Range, 'after' | 'limit'>) {
     return this.#scan(group, [`${table}|`, '|'], range);
   }

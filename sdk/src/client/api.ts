@@ -516,8 +516,8 @@ export interface components {
             listCosts: {
                 /** Lowest version of the first page; absent: 0. */
                 from_version?: number;
-                /** Adds the cost of each call. */
-                include?: "usd";
+                /** `usd` adds the cost of each call, `failed` the calls that the upstream refused. Repeat the parameter for both. */
+                include?: ("usd" | "failed")[];
             } & components["schemas"]["Limit"] & components["schemas"]["Cursor"] & components["schemas"]["Consistency"];
         };
         Bodies: {
@@ -694,6 +694,8 @@ export interface components {
                 /** At most 100. */
                 unpriced_models: string[];
                 next_cursor: string | null;
+                /** Calls that were only passed on, and those of purged contexts, by whole days. Absent with a prefix or a metadata filter, and for a caller who may read only some contexts. */
+                without_context?: components["schemas"]["PricedSum"];
             };
             listCosts: {
                 calls: {
@@ -720,6 +722,17 @@ export interface components {
                     unmeasured?: boolean;
                     /** With include=usd; null if it is unknown. */
                     usd?: number | null;
+                    /** Only of a call that the store made. lost: its node died, or its time ran out. */
+                    status?: "completed" | "stopped" | "failed" | "lost";
+                    /** The upstream's HTTP status and error code; null where unknown. */
+                    error?: {
+                        status: number | null;
+                        code: string | null;
+                    };
+                    /** With status; null if it was not measured. */
+                    first_token_ms?: number | null;
+                    /** With status; null if it was not measured. */
+                    duration_ms?: number | null;
                 }[];
                 total: {
                     unmeasured_calls?: number;

@@ -29,7 +29,7 @@ export interface Call {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
   /** Below /v1. */
   readonly path: string;
-  readonly query?: Readonly<Record<string, string | number | boolean | null | undefined>>;
+  readonly query?: Readonly<Record<string, string | number | boolean | readonly string[] | null | undefined>>;
   readonly body?: unknown;
   readonly headers?: Readonly<Record<string, string>>;
   readonly signal?: AbortSignal | undefined;
@@ -288,7 +288,7 @@ export async function pause(ms: number, signal: AbortSignal | undefined): Promis
 }
 
 function urlOf(url: string, { path, query = {} }: Call): string {
-  const given = Object.entries(query).flatMap(([name, value]) => (value === undefined || value === null ? [] : [[name, String(value)]]));
+  const given = Object.entries(query).flatMap(([name, value]) => (value === undefined || value === null ? [] : [value].flat().map((each) => [name, String(each)])));
   return `${url}/v1${path}${given.length === 0 ? '' : `?${new URLSearchParams(given)}`}`;
 }
 

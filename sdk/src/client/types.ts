@@ -109,7 +109,10 @@ export interface Usage extends Omit<BodyOf<'reportUsage'>, 'create'> {
   create?: boolean;
 }
 export interface Calibration extends AnswerOf<'reportUsage'> {}
-export interface CostsOptions extends QueryOf<'listCosts'>, CallOptions {}
+export interface CostsOptions extends Omit<QueryOf<'listCosts'>, 'include'>, CallOptions {
+  /** `usd` adds the cost of each call, `failed` the calls that the upstream refused. */
+  readonly include?: 'usd' | 'failed' | readonly ('usd' | 'failed')[] | undefined;
+}
 export interface Costs extends AnswerOf<'listCosts'> {}
 
 export interface Settings extends Optional<Schemas['Settings']> {

@@ -4,8 +4,11 @@
  *
  * Prices are applied when the sums are read. So an entry sums only calls that have the same rates,
  * and costs as much as that many calls of its average size.
+ *
+ * A further row of the tenant is the index: it counts the calls in each span of 32 days. Calls are
+ * only added, so a reader's cached sums of a span are current while the span's count is the same.
  */
-import { BOOL, list, record, row, STRING, UINT, type ValueOf } from '../../base/codec.ts';
+import { BOOL, decoded, list, record, row, STRING, UINT, type ValueOf } from '../../base/codec.ts';
 import { DAY_MS } from '../../base/time.ts';
 import { PASS, type Pass, type Usage } from './budget.ts';
 import type { CommandOf } from './commands.ts';
@@ -21,6 +24,9 @@ const ENTRIES_MAX = 256;
 /** Commands of a row whose repetition is recognised. */
 const TAGS_MAX = 64;
 const HOUR_SECONDS = 3600;
+const SPAN_DAYS = 32;
+/** Above every day. */
+const INDEX_KEY = 2 ** 32;
 
 const ENTRY = record({
   provider: STRING,
@@ -40,6 +46,14 @@ const ENTRY = record({
 export interface LedgerEntry extends ValueOf<typeof ENTRY> {}
 export const LEDGER_ROW = row(record({ entries: list(ENTRY), tags: list(UINT) }));
 
+const SPAN = record({ firstDay: UINT, calls: UINT });
+const INDEX_ROW = row(list(SPAN));
+
+export interface LedgerSpan extends ValueOf<typeof SPAN> {
+  /** The first day after it. */
+  readonly endDay: number;
+}
+
 /** A ModelCall will do. */
 interface LedgerCall {
   readonly usage: Usage;
@@ -53,6 +67,13 @@ export function ledgerName(tenant: string): string {
   return storedId(tenant, '*');
 }
 
+/** The spans of days in which the ledger with this name has calls. */
+export function ledgerSpans(rows: Pick<Rows, 'get'>, name: string): LedgerSpan[] {
+  const index = rows.get('ledger', name, INDEX_KEY);
+  const spans = index === undefined ? [] : decoded(INDEX_ROW.decode(index));
+  return spans.map((span) => ({ ...span, endDay: span.firstDay + SPAN_DAYS }));
+}
+
 export function addToLedger(rows: Rows, command: CommandOf<'ledger_add'>): Outcome {
   const { context, report, atMs, tag } = command;
   const done = answer({ ok: true, type: 'ledger_add' });
@@ -64,20 +85,34 @@ export function addToLedger(rows: Rows, command: CommandOf<'ledger_add'>): Outco
     entries: withCall(entries, { usage: report, stampMs: atMs }),
     tags: [...tags.slice(1 - TAGS_MAX), tag],
   });
-  return { ...done, writes: [{ table: 'ledger', context: name, key: day, value }] };
+  const write: Write = { table: 'ledger', context: name, key: day, value };
+  return { ...done, writes: [write, indexWrite(rows, name, [day])] };
 }
 
 /** Adds calls that the context `context` loses. */
 export function ledgerWrites(rows: Rows, context: string, calls: readonly LedgerCall[]): Write[] {
   const name = ledgerName(tenantOf(context));
   const paid = calls.filter(({ usage }) => !isRefused(usage));
-  const days = new Set(paid.map(({ stampMs }) => dayOf(stampMs)));
-  return [...days].map((day) => {
+  if (paid.length === 0) return [];
+  const byDay = Map.groupBy(paid, ({ stampMs }) => dayOf(stampMs));
+  const writes = [...byDay].map(([day, own]): Write => {
     const { entries, tags } = readDay(rows, name, day);
-    const own = paid.filter(({ stampMs }) => dayOf(stampMs) === day);
     const value = LEDGER_ROW.encode({ entries: own.reduce(withCall, entries), tags });
     return { table: 'ledger', context: name, key: day, value };
   });
+  const days = paid.map(({ stampMs }) => dayOf(stampMs));
+  return [...writes, indexWrite(rows, name, days)];
+}
+
+/** `days`: one for each new call. */
+function indexWrite(rows: Rows, name: string, days: readonly number[]): Write {
+  const counts = new Map(ledgerSpans(rows, name).map(({ firstDay, calls }) => [firstDay, calls]));
+  for (const day of days) {
+    const firstDay = day - (day % SPAN_DAYS);
+    counts.set(firstDay, (counts.get(firstDay) ?? 0) + 1);
+  }
+  const spans = [...counts].map(([firstDay, calls]) => ({ firstDay, calls }));
+  return { table: 'ledger', context: name, key: INDEX_KEY, value: INDEX_ROW.encode(spans) };
 }
 
 function dayOf(ms: number): number {

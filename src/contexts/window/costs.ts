@@ -24,6 +24,8 @@ import { Cuts, type WindowView } from '../records/window-history.ts';
 /** Lifetime of the prompt cache under a policy without `cache`. */
 const TTL_SECONDS_DEFAULT = 300;
 const UNMEASURED_SUM = MISS_CAUSES.length + 1;
+/** Refused calls that a page skips. After so many it ends, even if it is empty. */
+const SKIPPED_MAX = 500;
 const UNCUT = { stableSinceVersion: 0, isTruncated: false } as const;
 
 /** Whether a report adds nothing to the stored call with its id. */
@@ -192,8 +194,9 @@ export interface CostPosition {
 
 export interface CostsQuery extends CostPosition {
   readonly limit: number;
-  /** Each call gets the member `usd`, with what its price depends on. `Bill.priced` replaces it. */
+  /** The node that was asked will price the calls (src/service/costs.ts). */
   readonly isPriced?: boolean;
+  readonly withRefused?: boolean;
 }
 
 interface CostsPage {
@@ -207,12 +210,24 @@ interface CostsPage {
 
 export function listCosts(rows: Rows, context: string, query: CostsQuery): CostsPage {
   const stored = new CostRows(rows, context);
-  const from = stored.keyOf(query.version) + query.skip;
-  const end = from + query.limit;
-  const calls = Array.from({ length: query.limit }, (_, i) => stored.at(from + i) ?? []).flat();
+  const { calls, end } = readPage(stored, query);
   const version = stored.at(end)?.call.usage.version;
   const next = version === undefined ? null : { version, skip: end - stored.keyOf(version) };
   const [total = NO_CALLS, ...byCause] = stored.sums();
   const [unmeasured = NO_CALLS] = byCause.splice(MISS_CAUSES.length);
   return { calls, next, total, byCause, unmeasured: unmeasured.calls };
+}
+
+/** `end`: the key at which the next page begins. */
+function readPage(stored: CostRows, query: CostsQuery): { calls: CallCost[]; end: number } {
+  const calls: CallCost[] = [];
+  let end = stored.keyOf(query.version) + query.skip;
+  for (let skipped = 0; skipped < SKIPPED_MAX; end++) {
+    const cost = stored.at(end);
+    if (cost === null) break;
+    if (isRefused(cost.call.usage) && query.withRefused !== true) skipped++;
+    else if (calls.length < query.limit) calls.push(cost);
+    else break;
+  }
+  return { calls, end };
 }

@@ -1,6 +1,6 @@
 /** The calls that sum reported model calls, and list those of one context. */
 import type { Grant } from '../../access/index.ts';
-import { scopeWithin } from '../../base/rights.ts';
+import { coversPattern, scopeWithin } from '../../base/rights.ts';
 import { MISS_CAUSES, storedId } from '../../contexts/index.ts';
 import { closed, invalid, shorten } from '../../base/validation.ts';
 import { parseCostsCursor } from '../../service/index.ts';
@@ -39,6 +39,21 @@ const CALL_FIELDS = {
     description: 'Cause of the miss; null if only new messages were paid.',
   },
 } as const;
+const MILLISECONDS = { type: ['integer', 'null'], minimum: 0 } as const;
+const RESULT = {
+  status: {
+    type: 'string',
+    enum: ['completed', 'stopped', 'failed', 'lost'],
+    description: 'Only of a call that the store made. lost: its node died, or its time ran out.',
+  },
+  error: {
+    ...closed({ status: { type: ['integer', 'null'] }, code: { type: ['string', 'null'] } }),
+    description: "The upstream's HTTP status and error code; null where unknown.",
+  },
+  first_token_ms: { ...MILLISECONDS, description: 'With status; null if it was not measured.' },
+  duration_ms: { ...MILLISECONDS, description: 'With status; null if it was not measured.' },
+} as const;
+const INCLUDES: readonly string[] = ['usd', 'failed'];
 const REPORTED = {
   id: text,
   provider: text,
@@ -51,7 +66,7 @@ const REPORTED = {
   usd: { type: ['number', 'null'], description: 'With include=usd; null if it is unknown.' },
 } as const;
 const COSTS = closed({
-  calls: listOf(withOptional(CALL_FIELDS, REPORTED)),
+  calls: listOf(withOptional(CALL_FIELDS, { ...REPORTED, ...RESULT })),
   total: closed({ ...SUM.properties, unmeasured_calls: count }, SUM.required),
   by_cause: closed({ first: SUM, expired: SUM, compact: SUM, cut: SUM, edit: SUM }),
   next_cursor: { type: ['string', 'null'] },
@@ -74,11 +89,18 @@ const KEY = {
   type: ['string', 'null'],
   description: 'UTC day, model, context id or metadata value; null for calls without one.',
 } as const;
-const BILL = closed({
+const BILL_FIELDS = {
   rows: listOf(closed({ key: KEY, ...PRICED_SUM })),
   total: closed(PRICED_SUM),
   unpriced_models: { ...listOf({ type: 'string' }), description: 'At most 100.' },
   next_cursor: { type: ['string', 'null'] },
+} as const;
+const BILL = withOptional(BILL_FIELDS, {
+  without_context: {
+    ...closed(PRICED_SUM),
+    description:
+      'Calls that were only passed on, and those of purged contexts, by whole days. Absent with a prefix or a metadata filter, and for a caller who may read only some contexts.',
+  },
 });
 
 export function mountCostRoutes(
@@ -121,7 +143,17 @@ export function mountCostRoutes(
     }
     const terms = storedTerms(grant, metadata);
     const filter = { ...storedScope(grant, prefix), terms, ...timeRangeOf(request.query) };
-    const query = { by, filter, limit: Math.min(limit, ROWS_MAX), cursor, consistency };
+    // The ledger has no ids and no metadata, so neither a filter nor a pattern can select from it.
+    const isWholeTenant = prefix === '' && terms.length === 0 && coversPattern(grant, '*');
+    const ledgerTenant = isWholeTenant ? grant.tenant : null;
+    const query = {
+      by,
+      filter,
+      ledgerTenant,
+      limit: Math.min(limit, ROWS_MAX),
+      cursor,
+      consistency,
+    };
     const answer = await answers.hold(request, reply, async (client) => ({
       body: await bill.page(query, client),
       appliedIndex: null,
@@ -136,7 +168,12 @@ export function mountCostRoutes(
     params: CONTEXT,
     query: {
       from_version: { ...count, description: 'Lowest version of the first page; absent: 0.' },
-      include: { type: 'string', enum: ['usd'], description: 'Adds the cost of each call.' },
+      include: {
+        type: 'array',
+        items: { type: 'string', enum: INCLUDES },
+        description:
+          '`usd` adds the cost of each call, `failed` the calls that the upstream refused. Repeat the parameter for both.',
+      },
       ...LIMIT,
       ...CURSOR,
       ...CONSISTENCY,
@@ -147,7 +184,7 @@ export function mountCostRoutes(
   api.get('/contexts/:id/costs', { schema: listCosts }, async (request, reply) => {
     const { from_version: version, include, limit, cursor, consistency } = request.query;
     const from = cursor === null ? { version: version ?? 0, skip: 0 } : parseCostsCursor(cursor);
-    const query = { ...from, limit: pageSize(limit), isPriced: include !== null };
+    const query = { ...from, limit: pageSize(limit), ...includedBy(include ?? []) };
     const { id } = request.params;
     const read = async () => {
       const answer = await store.costs(id, query, consistency, () => clientOf(request));
@@ -155,6 +192,18 @@ export function mountCostRoutes(
     };
     return sender.sendRead(reply, await answers.hold(request, reply, read));
   });
+}
+
+/** Throws ApiError invalid_request. */
+function includedBy(include: readonly string[]): Record<'isPriced' | 'withRefused', boolean> {
+  const unknown = include.find((name) => !INCLUDES.includes(name));
+  if (unknown !== undefined) {
+    throw invalid(
+      'include',
+      `The query parameter include is ${JSON.stringify(shorten(unknown))}. It must be usd or failed. For both, pass include=usd&include=failed.`,
+    );
+  }
+  return { isPriced: include.includes('usd'), withRefused: include.includes('failed') };
 }
 
 /** The caller's contexts that begin with `asked`. Throws ApiError forbidden if it has none. */

@@ -4,14 +4,23 @@ import { ApiError } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { DAY_MS } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
-import { FLOOR_FORMAT, indexedFields, isMeasured, plainId } from '../../contexts/index.ts';
+import {
+  FLOOR_FORMAT,
+  indexedFields,
+  isMeasured,
+  isRefused,
+  ledgerName,
+  plainId,
+} from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
+import { withPrices, type UnpricedCall } from '../costs.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
-import type { Consistency } from '../queries.ts';
+import type { Consistency, TimeRange } from '../queries.ts';
 import { GroupCalls } from './group-calls.ts';
 import type { CallFilter, GroupCallsOptions, Report, Run } from './group-calls.ts';
+import { LedgerSums, type LedgerQuery, type LedgerRows } from './ledger-sums.ts';
 import { NANOS_PER_USD, Prices } from './prices.ts';
 import { Sums, type Part, type RowPosition, type RowsQuery, type Sum } from './sums.ts';
 
@@ -24,6 +33,7 @@ const TIMEOUTS_MAX = 12;
 const METADATA = 'metadata.';
 
 interface BillOptions extends GroupCallsOptions {
+  readonly rows: GroupCallsOptions['rows'] & LedgerRows;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly commandFormat: (deadline: number) => number | Promise<number>;
@@ -33,6 +43,8 @@ interface BillOptions extends GroupCallsOptions {
 
 export interface BillQuery extends Omit<RowsQuery, 'after'> {
   readonly filter: CallFilter;
+  /** The answer also has this tenant's calls without a context. null: it leaves them out. */
+  readonly ledgerTenant: string | null;
   readonly cursor: string | null;
   readonly consistency: Consistency;
 }
@@ -40,6 +52,13 @@ export interface BillQuery extends Omit<RowsQuery, 'after'> {
 interface PartQuery extends RowsQuery, Pick<BillQuery, 'filter' | 'consistency'> {
   readonly client: string;
   readonly groups: readonly number[];
+  /** Its range is the one that was asked for, which later pages do not shorten. */
+  readonly ledger?: LedgerQuery;
+}
+
+interface Readers {
+  readonly calls: GroupCalls;
+  readonly ledger: LedgerSums;
 }
 
 /** Later pages end where the first did: new calls would move rows across the cursor. */
@@ -50,7 +69,7 @@ export class Bill {
   readonly #requests: PeerRequests<PartQuery, Part>;
   readonly #queue = new FairQueue({ ...QUEUE, ...WAITING });
   #prices: Promise<Prices> | null = null;
-  #calls: Promise<GroupCalls> | null = null;
+  #readers: Promise<Readers> | null = null;
 
   constructor(options: BillOptions) {
     this.#options = options;
@@ -60,7 +79,7 @@ export class Bill {
   }
 
   /** The answer's body. Throws ApiError unless all groups were read. */
-  async page({ cursor, ...query }: BillQuery, client: ClientName): Promise<Buffer> {
+  async page({ cursor, ledgerTenant, ...query }: BillQuery, client: ClientName): Promise<Buffer> {
     const { router, timeoutMs, commandFormat } = this.#options;
     const identity = [query.by, query.filter];
     const after = cursor === null ? null : readCursor(cursor, identity, isCursor);
@@ -71,7 +90,8 @@ export class Bill {
       );
     }
     const filter = { ...query.filter, until: after?.until ?? query.filter.until };
-    const asked = { ...query, filter, after, client: client() };
+    const ledger = ledgerTenant !== null && { ledger: ledgerQuery(ledgerTenant, query.filter) };
+    const asked = { ...query, ...ledger, filter, after, client: client() };
     const deadline = performance.now() + TIMEOUTS_MAX * timeoutMs;
     const parts = await readAllGroups(router, deadline, {
       here: (groups) => this.#partHere({ ...asked, groups }, deadline),
@@ -86,6 +106,7 @@ export class Bill {
     const answer = {
       rows: rows.slice(0, query.limit).map((row) => ({ key: row.key, ...renderSum(row) })),
       total: renderSum(sums.total),
+      ...(ledgerTenant !== null && { without_context: renderSum(sums.withoutContext) }),
       unpriced_models: sums.unpricedModels,
       next_cursor: next === undefined ? null : writeCursor(next, identity),
     };
@@ -95,30 +116,28 @@ export class Bill {
   /** Adds a call that was just applied to the cached sums. Never rejects. */
   async add(report: Report): Promise<void> {
     try {
-      (await this.#loadCalls()).add(report);
+      (await this.#loadReaders()).calls.add(report);
     } catch {
       // The next sum reads the call, and reports the error.
     }
   }
 
-  /** Prices the calls in the answer to a CostsQuery with `isPriced`. Replicas have no prices at hand. */
+  /** Prices the calls in the answer to a CostsQuery with `isPriced`. */
   async priced(body: Buffer): Promise<Buffer> {
     const prices = await this.#loadPrices();
-    const usdOf = ({ call, model }: { call: Report['call']; model: string }): number | null => {
-      const nanos = isMeasured(call.usage) ? prices.nanosOf(model, call) : null;
-      return nanos === null ? null : nanos / NANOS_PER_USD;
-    };
-    const answer = JSON.parse(String(body));
-    for (const call of answer.calls) call.usd &&= usdOf(call.usd);
-    return Buffer.from(`${JSON.stringify(answer)}\n`);
+    return withPrices(body, (call) => usdOf(prices, call));
   }
 
   #loadPrices(): Promise<Prices> {
     return (this.#prices ??= Prices.load(this.#options.prices));
   }
 
-  #loadCalls(): Promise<GroupCalls> {
-    return (this.#calls ??= this.#loadPrices().then((of) => new GroupCalls(this.#options, of)));
+  #loadReaders(): Promise<Readers> {
+    this.#readers ??= this.#loadPrices().then((prices) => {
+      const calls = new GroupCalls(this.#options, prices);
+      return { calls, ledger: new LedgerSums(this.#options.rows, prices, calls.slices) };
+    });
+    return this.#readers;
   }
 
   #partHere(query: PartQuery, deadline: number): Promise<Part> {
@@ -137,7 +156,7 @@ export class Bill {
     const { appliedIndex } = this.#options;
     const { groups, filter, by } = query;
     const indexes = groups.map((group) => appliedIndex(group));
-    const calls = await this.#loadCalls();
+    const { calls, ledger } = await this.#loadReaders();
     const sums = new Sums(query);
     const keyOf = keyReader(by, (id) => calls.configOf(groupOf(id), id)?.metadataText ?? null);
     await inTurns(groups, GROUPS_AT_ONCE, async (group, i) => {
@@ -154,9 +173,24 @@ export class Bill {
         if (run.unpriced > 0 && run.model !== '') sums.addUnpriced(run.model);
       }
       sums.trim();
+      if (query.ledger === undefined) return;
+      for (const day of await ledger.days(group, query.ledger)) {
+        sums.countWithoutContext(day);
+        for (const model of day.unpricedModels) sums.addUnpriced(model);
+      }
     });
     return sums.part();
   }
+}
+
+function ledgerQuery(tenant: string, { since, until }: TimeRange): LedgerQuery {
+  return { name: ledgerName(tenant), since, until };
+}
+
+function usdOf(prices: Prices, { call, model }: UnpricedCall): number | null {
+  if (isRefused(call.usage)) return 0;
+  const nanos = isMeasured(call.usage) ? prices.nanosOf(model, call) : null;
+  return nanos === null ? null : nanos / NANOS_PER_USD;
 }
 
 function keyReader(

@@ -13,6 +13,7 @@ import {
   decodeConfig,
   decodeHeader,
   isMeasured,
+  isRefused,
   isVisible,
   LATER_CALLS_MAX,
   type ContextConfig,
@@ -120,15 +121,18 @@ export class GroupCalls {
     const cached = isFirst ? noneCached(header) : this.#cached(report, header, calls.end - 1);
     if (cached === undefined) return;
     if (lacksModel(call)) cached.revision = header.configRevision;
-    const model = calls.modelOf(call);
-    const { runs } = cached;
+    if (!isRefused(call.usage))
+      cached.runs = this.#withCall(cached.runs, report, calls.modelOf(call));
+    cached.end = calls.end;
+    this.#cache.keep(context, cached);
+  }
+
+  #withCall(runs: readonly Run[], { context, call }: Report, model: string): readonly Run[] {
     const own = runOf(context, model, call);
     const at = runs.findLastIndex((run) => run.day === own.day && run.model === model);
     const run = { ...(runs[at] ?? own) };
     addCall(run, call, this.#prices.nanosOf(model, call));
-    cached.runs = at === -1 ? runs.concat(run) : runs.with(at, run);
-    cached.end = calls.end;
-    this.#cache.keep(context, cached);
+    return at === -1 ? runs.concat(run) : runs.with(at, run);
   }
 
   async #scan(group: number, filter: CallFilter): Promise<Run[]> {
@@ -199,7 +203,7 @@ export class GroupCalls {
       const call = calls.at(key)?.call;
       // Erased meanwhile.
       if (call === undefined) return [];
-      if (!isWithin(call.stampMs, range)) continue;
+      if (isRefused(call.usage) || !isWithin(call.stampMs, range)) continue;
       const model = calls.modelOf(call);
       if (lacksModel(call)) cached.revision = header.configRevision;
       const day = dayOf(call);

@@ -19,7 +19,7 @@ const PROTOCOLS: readonly string[] = ['openai', 'anthropic'];
 /** Servers that run on the user's own machines. The maker's price does not apply. */
 const LOCAL = /^(?:ollama|llama[-_]?cpp|lm[-_]?studio|(?:hosted_)?vllm)/;
 const TOKEN_RATE = /^(?:(?:input|output|cache_read|cache_write(?:_1h)?)_mtok|requests_kcount)$/;
-const HOUR_SECONDS = 3600;
+export const HOUR_SECONDS = 3600;
 /** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
 export const NANOS_PER_USD = 1e9;
 
@@ -43,7 +43,7 @@ interface Product {
   readonly tier: string;
 }
 
-type PricedCall = Pick<ModelCall, 'usage' | 'stampMs' | 'ttlSeconds'>;
+export type PricedCall = Pick<ModelCall, 'usage' | 'stampMs' | 'ttlSeconds'>;
 
 /** The table has a megabyte, so it is loaded when needed. It is never updated over the network. */
 export function loadPricePackage(): Promise<PricePackage> {
@@ -74,8 +74,8 @@ export class Prices {
     return own ?? (ofTier === undefined ? listed : { ...listed, ...ofTier }) ?? null;
   }
 
-  /** Billionths of a dollar; null if the price is unknown. */
-  nanosOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall): number | null {
+  /** Billionths of a dollar for `count` such calls; null if the price is unknown. */
+  nanosOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall, count = 1): number | null {
     const { provider = '', tier = '', passes = [] } = usage.details?.billing ?? {};
     const plain = {
       input_tokens: usage.inputTokens,
@@ -88,14 +88,14 @@ export class Prices {
       const rates = this.ratesOf({ model: pass?.model || model, provider, tier }, stampMs);
       if (rates === null) return null;
       const units: Record<string, number> = pass === null ? plain : {};
-      for (const { name, count } of pass?.units ?? []) units[name] = count;
+      for (const unit of pass?.units ?? []) units[unit.name] = unit.count;
       // If the report does not tell the lifetime of its cache writes, the context's applies.
       if (ttlSeconds >= HOUR_SECONDS) {
         units['cache_write_1h_tokens'] ??= units['cache_write_tokens'] ?? 0;
       }
       micros += (pass && this.#rareMicros(rates, units)) ?? tokenMicros(rates, units);
     }
-    return Math.round(micros * 1000);
+    return Math.round(micros * 1000 * count);
   }
 
   /** Null unless one of the units has a rate that only the package knows how to apply. */

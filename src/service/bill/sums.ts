@@ -39,6 +39,8 @@ export interface RowsQuery {
 export interface Part {
   readonly rows: readonly Row[];
   readonly total: Sum;
+  /** Absent from nodes of earlier versions. The ledger is empty while the cluster has such a node. */
+  readonly withoutContext?: Sum;
   readonly unpricedModels: readonly string[];
   /** Time of the newest call. */
   readonly newestMs: number;
@@ -50,6 +52,7 @@ export function noCalls(): Sum {
 
 export class Sums {
   readonly total = noCalls();
+  readonly withoutContext = noCalls();
   newestMs = 0;
   readonly #query: RowsQuery;
   readonly #unpricedModels = new Set<string>();
@@ -74,14 +77,19 @@ export class Sums {
     addTo(this.total, sum);
   }
 
+  countWithoutContext(sum: Sum): void {
+    addTo(this.withoutContext, sum);
+  }
+
   addUnpriced(model: string): void {
     if (this.#unpricedModels.size < UNPRICED_MODELS_MAX) this.#unpricedModels.add(model);
   }
 
-  merge({ rows, total, unpricedModels, newestMs }: Part): void {
+  merge({ rows, total, withoutContext = noCalls(), unpricedModels, newestMs }: Part): void {
     for (const row of rows) this.add(row.key, row);
     for (const model of unpricedModels) this.addUnpriced(model);
     this.count(total);
+    this.countWithoutContext(withoutContext);
     this.newestMs = Math.max(this.newestMs, newestMs);
   }
 
@@ -102,8 +110,8 @@ export class Sums {
   }
 
   part(): Part {
-    const { total, newestMs, unpricedModels } = this;
-    return { rows: [...this.#rows.values()], total, unpricedModels, newestMs };
+    const { total, withoutContext, newestMs, unpricedModels } = this;
+    return { rows: [...this.#rows.values()], total, withoutContext, unpricedModels, newestMs };
   }
 
   get unpricedModels(): string[] {
