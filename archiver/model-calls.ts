@@ -3,6 +3,7 @@ import {
   CostRows,
   hourTokensOf,
   isMeasured,
+  isRefused,
   lacksCalls,
   unarchivedCallKey,
   type ArchiveAck,
@@ -119,9 +120,9 @@ export function unarchivedCalls(rows: Rows, context: string): CallSlice | undefi
   return { rows: calls, ack: { upto, end: stored.end + (header.callMarks?.corrected ?? 0) } };
 }
 
-/** Parameters of INSERT_CALLS. */
+/** Parameters of INSERT_CALLS. Refused calls are left out, so that no sum in SQL counts them. */
 export function callColumns(calls: readonly ArchiveCall[]): Buffer[] {
-  const { texts, integers } = columnsOf(calls);
+  const { texts, integers } = columnsOf(calls.filter(({ usage }) => !isRefused(usage)));
   return [
     texts(({ context }) => Buffer.from(context)),
     texts(({ model }) => nameOf(model)),

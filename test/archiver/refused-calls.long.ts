@@ -1,0 +1,38 @@
+/** Calls that the upstream refused stay out of the archive, and hold up none of the others. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { json, startModel, user } from '../models/gateway-setup.ts';
+import { PostgresServer, queryOnce } from '../support/postgres.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
+
+const model = await startModel();
+const database = await PostgresServer.start();
+const cluster = await ClusterProcesses.start(1, {
+  DATABASE_URL: database.url,
+  FASTPACA_ARCHIVER_ENABLED: 'true',
+  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+  FASTPACA_UPSTREAM_URL: model.url,
+});
+after(() => cluster.stop().finally(() => database.remove()));
+const context = `${cluster.node(0).url}/v1/contexts/c`;
+
+test('SQL counts the calls that the API sums', async () => {
+  const chat = async (content: string): Promise<number> => {
+    const body = { model: 'gpt-4o', messages: [user(content)] };
+    return (await call(`${context}/chat/completions`, 'POST', body)).status;
+  };
+  const isArchived = async (): Promise<boolean> => {
+    const { json: info } = await call(context);
+    return info['archived_seq'] === info['last_seq'];
+  };
+  model.next.push((seen) => json(seen, { error: { code: 'rate_limit_exceeded' } }, 429));
+  assert.equal(await chat('one'), 429);
+  await until('a flush with only the refused call', isArchived);
+  assert.equal(await chat('two'), 200);
+
+  const archived = () => queryOnce(database.url, 'SELECT unmeasured FROM model_call_messages');
+  await until('the paid call', async () => (await archived()).some((row) => !row['unmeasured']));
+  assert.deepEqual(await archived(), [{ unmeasured: false }]);
+  const { text } = await call(`${context}/costs?include=failed`);
+  assert.match(text, /"status":"failed","error":\{"status":429,"code":"rate_limit_exceeded"\}/);
+});
