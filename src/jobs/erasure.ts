@@ -178,7 +178,8 @@ export class Erasure {
     if ((await this.listed(group)).length === 0) return null;
     // Rows can only be listed in full once all earlier commands are applied.
     if (!(await router.barrier(group))) throw new ApiError('raft_unavailable', 'the group has no leader');
-    const contexts = (await this.listed(group)).slice(0, ROUND_CONTEXTS_MAX);
+    const listed = await this.listed(group);
+    const contexts = listed.slice(0, ROUND_CONTEXTS_MAX);
     if (contexts.length === 0) return null;
     const erasures: Erasures = new Map();
     const seen = new Set(contexts.map((context) => this.stateOf(group, context)));
@@ -187,6 +188,7 @@ export class Erasure {
       if (erasure.ranges === undefined) for (const table of ERASED_TABLES) await this.deleteRows(group, { context, incarnation: erasure.incarnation }, table);
       erasures.set(context, erasure);
     }
+    for (const context of listed.slice(ROUND_CONTEXTS_MAX)) await this.moveCosts(group, context);
     return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, inArchive: new Map(erasures), later: new Map(), seen, startedAt: performance.now(), isArchiveErased: false, isIndexClean: this.options.archive === null };
   }
 
@@ -196,8 +198,15 @@ export class Erasure {
       const state = this.stateOf(group, context);
       if (seen.has(state)) continue;
       later.set(context, await this.eraseMessages(group, context));
+      await this.moveCosts(group, context);
       seen.add(state);
     }
+  }
+
+  /** The calls of a purged context are in no sum until their rows are deleted, which moves them to the ledger. So they wait for no round. */
+  private async moveCosts(group: GroupId, context: string): Promise<void> {
+    const header = headerOf(this.options.storage, group, context);
+    if (header?.status === 'purged') await this.deleteRows(group, { context, incarnation: incarnationOf(header) }, 'cost');
   }
 
   /** Changes with each purge or erasure: during a round, the list of a context's erasures only grows. */

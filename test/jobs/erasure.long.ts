@@ -7,9 +7,11 @@ import { groupOf } from '../../src/base/constants.ts';
 import { PeerRequests, RequestKind, type PeerNetwork, type RequestHandler } from '../../src/transport/peer-network.ts';
 import { Erasure } from '../../src/jobs/erasure.ts';
 import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
-import { copyCommand, decodeMessageRow, encodeCommand, type Command, type ContextHeader } from '../../src/contexts/index.ts';
+import { CALL_FORMAT, copyCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
+import { OWN_FORMATS } from '../../src/cluster/formats.ts';
+import { madeCall } from '../support/model-calls.ts';
 import { Mesh, until } from '../support/mesh.ts';
 import type { MeshNode } from '../support/mesh.ts';
 
@@ -146,6 +148,25 @@ describe('erasure', () => {
     assert.equal(await isPurged(), false);
     await until('the context', () => asked.includes('context'));
   });
+
+  for (const [when, earlier] of [['during it', 1], ['before it, beyond its size', 64]] as const) {
+    it(`moves all calls to the ledger while a round waits for a replica, of a context that is purged ${when}`, async () => {
+      const leader = await start();
+      mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
+      const run = (command: Command): Promise<unknown> => leader.router.propose(GROUP, encodeCommand(command, CALL_FORMAT), 'normal');
+      await leader.store.put('c', {});
+      await Promise.all(Array.from({ length: 1100 }, (_, i) => run({ type: 'model_call', context: 'c', ...madeCall({ id: `${i}`, inputTokens: 1 }) })));
+      await stopFollower(leader);
+      const others = Array.from({ length: 50_000 }, (_, i) => `a-${i}`).filter((id) => groupOf(id) === GROUP).slice(0, earlier);
+      for (const id of others) await leader.store.put(id, {}).then(() => leader.store.purge(id));
+      if (earlier === 1) {
+        erasures.get(leader.name)?.check(GROUP);
+        await until('the round', () => erasures.get(leader.name)?.health().backlog === 1);
+      }
+      assert.equal(await isPurged(), false);
+      await until('the ledger', () => ledgerSpans(leader.machine.rowsOf('c'), ledgerName(''))[0]?.calls === 1100);
+    });
+  }
 
   it('frees the id of an unfinished fork, which the archive never had', async () => {
     const archived: string[] = [];
