@@ -83,6 +83,9 @@ class CallsTest(unittest.TestCase):
             self.chat.usage(version=0, step=day, input_tokens=1000, at=datetime(2026, 3, day, tzinfo=UTC))
         bill = self.client.costs(since=date(2026, 3, 2), metadata={"payer": self.chat.id})
         self.assertEqual([(row["key"], row["usd"]) for row in bill["rows"]], [("2026-03-02", 0.002)])
+        self.assertNotIn("without_context", bill)
+        self.assertIn("without_context", self.client.costs())
+        self.assertEqual([call["usd"] for call in self.chat.costs(include=["usd", "failed"])["calls"]], [0.002, 0.002])
 
     def test_contexts_are_found_and_deleted(self) -> None:
         user = str(uuid.uuid4())

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Literal, overload
 
@@ -302,10 +302,15 @@ class AsyncContext:
         return await self._transport.send("POST", f"{self._path}/usage", body=body)
 
     async def costs(
-        self, *, from_version: int | None = None, limit: int | None = None, cursor: str | None = None
+        self,
+        *,
+        from_version: int | None = None,
+        include: Literal["usd", "failed"] | Sequence[Literal["usd", "failed"]] | None = None,
+        limit: int | None = None,
+        cursor: str | None = None,
     ) -> Costs:
         """A page of the calls reported with ``usage``: what the prompt cache missed and why. The sums cover all
-        pages."""
+        pages. To ``include``: ``usd`` for the cost of each call, ``failed`` for the calls that the upstream refused."""
         return await self._get("/costs", arguments(locals()))
 
     def draft(

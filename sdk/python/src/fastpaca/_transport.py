@@ -360,4 +360,4 @@ def _target(path: str, query: Mapping[str, Any] | None) -> str:
         for name, value in (query or {}).items()
         if value is not None
     }
-    return f"/v1{path}?{urlencode(given)}" if given else f"/v1{path}"
+    return f"/v1{path}?{urlencode(given, doseq=True)}" if given else f"/v1{path}"

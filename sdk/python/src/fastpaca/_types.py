@@ -220,6 +220,11 @@ class _CallCost(_CostTokens):
     cause: Literal["first", "expired", "compact", "cut", "edit"] | None
 
 
+class CallError(TypedDict):
+    status: int | None
+    code: str | None
+
+
 class CallCost(_CallCost, total=False):
     id: str
     step: int
@@ -229,6 +234,13 @@ class CallCost(_CallCost, total=False):
     cache_write_tokens: int
     cache_write_1h_tokens: int
     unmeasured: bool
+    usd: float | None
+    """With ``include="usd"``."""
+    status: Literal["completed", "stopped", "failed", "lost"]
+    """Only of a call that the store made, as are the next three."""
+    error: CallError
+    first_token_ms: int | None
+    duration_ms: int | None
 
 
 class CostSum(_CostTokens):
@@ -259,11 +271,16 @@ class BillRow(PricedSum):
     key: str | None
 
 
-class Bill(TypedDict):
+class _Bill(TypedDict):
     rows: list[BillRow]
     total: PricedSum
     unpriced_models: list[str]
     next_cursor: str | None
+
+
+class Bill(_Bill, total=False):
+    without_context: PricedSum
+    """Calls that were only passed on, and those of purged contexts. Only in a sum of the whole tenant."""
 
 
 Frame = dict[str, Any]
