@@ -9,6 +9,7 @@ import { counted, note, plain, print, printJson, style, table } from '../termina
 import { addMetadataOption, wholeNumber } from './ls.ts';
 
 type Row = Bill['rows'][number];
+type Sum = Bill['total'];
 
 const PAGE_ROWS = 10_000;
 const TABLE_ROWS = 30;
@@ -57,6 +58,9 @@ export function costs(program: Command): void {
     if (isTable) printTable(bill, query.by);
     else if (csv) print([['key', ...CSV_NUMBERS].join(), ...bill.rows.map(csvLine)].join('\n'));
     else bill.rows.forEach(printJson);
+    const rest = withoutContextLine(bill);
+    if (rest !== null && isTable) print(`\n${rest}`);
+    else if (rest !== null) note(rest);
     noteUnpriced(bill);
     noteUnmeasured(bill);
   });
@@ -79,18 +83,15 @@ async function readBill(client: Client, query: BillQuery, rowsMax: number): Prom
   }
 }
 
-function printTable({ rows, total, next_cursor: more }: Bill, by: string): void {
+function printTable(
+  { rows, total, without_context: rest, next_cursor: more }: Bill,
+  by: string,
+): void {
+  if (total.calls === 0 && (rest?.calls ?? 0) > 0) return print('No conversation has such calls.');
   if (total.calls === 0)
     return print('No model calls match. Adapters and POST …/usage report them.');
   const last = { ...total, key: 'Total' };
   const digits = rows.some(({ priced_usd: usd }) => usd > 0 && usd < 1) ? 4 : 2;
-  const dollars = ({ usd, priced_usd: priced, calls, ...row }: Row): string => {
-    const options = { minimumFractionDigits: digits, maximumFractionDigits: digits };
-    const text = priced.toLocaleString('en', options);
-    if (usd !== null) return text;
-    if (row.unmeasured_calls === calls) return 'unmeasured';
-    return row.unpriced_calls + row.unmeasured_calls === calls ? 'no price' : `≥ ${text}`;
-  };
   const title = plain(by).replace('metadata.', '').toUpperCase();
   print(
     table<Row>(
@@ -101,7 +102,7 @@ function printTable({ rows, total, next_cursor: more }: Bill, by: string): void 
           cell: (row: Row) => row[name].toLocaleString('en'),
           align: 'right' as const,
         })),
-        { title: 'USD', cell: dollars, align: 'right' },
+        { title: 'USD', cell: (row) => dollars(row, digits), align: 'right' },
       ],
       [...rows, last],
     ),
@@ -109,16 +110,33 @@ function printTable({ rows, total, next_cursor: more }: Bill, by: string): void 
   if (more !== null) print(`\n${style('dim', 'The total has more rows: pass --limit, or --csv.')}`);
 }
 
-function noteUnpriced({ total, unpriced_models: models }: Bill): void {
-  if (total.unpriced_calls === 0) return;
+function dollars({ usd, priced_usd: priced, calls, ...sum }: Sum, digits: number): string {
+  const options = { minimumFractionDigits: digits, maximumFractionDigits: digits };
+  const text = priced.toLocaleString('en', options);
+  if (usd !== null) return text;
+  if (sum.unmeasured_calls === calls) return 'unmeasured';
+  return sum.unpriced_calls + sum.unmeasured_calls === calls ? 'no price' : `≥ ${text}`;
+}
+
+function withoutContextLine({ without_context: sum }: Bill): string | null {
+  if (sum === undefined || sum.calls === 0) return null;
+  const tokens = counted(sum.input_tokens + sum.output_tokens, 'token');
+  const usd = dollars(sum, sum.priced_usd < 1 ? 4 : 2);
+  return `Without a conversation (passed on or purged): ${counted(sum.calls, 'more call')}, ${tokens}, USD: ${usd}`;
+}
+
+function noteUnpriced({ total, without_context: rest, unpriced_models: models }: Bill): void {
+  const calls = total.unpriced_calls + (rest?.unpriced_calls ?? 0);
+  if (calls === 0) return;
   const remedy =
     models.length === 0
       ? 'Report the model of a call, or set that of its conversation'
       : `Add ${models.join(', ')} to FASTPACA_PRICES_FILE`;
-  note(`no price for ${counted(total.unpriced_calls, 'call')}. ${remedy}`);
+  note(`no price for ${counted(calls, 'call')}. ${remedy}`);
 }
 
-function noteUnmeasured({ total: { unmeasured_calls: calls } }: Bill): void {
+function noteUnmeasured({ total, without_context: rest }: Bill): void {
+  const calls = total.unmeasured_calls + (rest?.unmeasured_calls ?? 0);
   if (calls === 0) return;
   const cause = 'The answer was stopped, or the provider sent no usage';
   note(`no token counts for ${counted(calls, 'unmeasured call')}. ${cause}`);
