@@ -64,6 +64,7 @@ export class FairQueue {
     const name = client();
     const state = this.stateOf(name);
     return new Promise((resolve, reject) => {
+      // An error is costly to make, and most requests start at once.
       const refusal = this.refusal(state, weight);
       const waiter = { weight, start: () => resolve(this.begin(weight, { name, state })) };
       state.waiters.push(waiter);
@@ -73,7 +74,7 @@ export class FairQueue {
       state.waiters.pop();
       this.addWaiting(state, -weight);
       this.forget(name, state);
-      reject(refusal);
+      reject(refusal());
     });
   }
 
@@ -143,14 +144,14 @@ export class FairQueue {
   }
 
   /** null: the request may wait. */
-  private refusal(state: ClientState, weight: number): ApiError | null {
+  private refusal(state: ClientState, weight: number): (() => ApiError) | null {
     const { what, waiting, fields } = this.options;
     const mayWait = this.hasRoom(state, 'waiting', weight);
     if (mayWait && fits(this.waiting, weight, waiting)) return null;
     if (!mayWait && (state.waiting > 0 || !fits(state.running, weight, this.options.runningPerClient))) {
-      return new ApiError('overloaded', `This client has too many ${what} running on this node. Wait for one to end and retry.`, fields);
+      return () => new ApiError('overloaded', `This client has too many ${what} running on this node. Wait for one to end and retry.`, fields);
     }
-    return this.tooMany();
+    return () => this.tooMany();
   }
 
   private tooMany(): ApiError {

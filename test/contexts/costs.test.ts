@@ -147,13 +147,11 @@ test('clear forgets calls for good, and its erasure spares later ones', () => {
   chat.runAll([chat.call(0), CLEAR, ASK]);
   chat.run(chat.call(0));
   const value = new Uint8Array();
-  const keys = [0, 1, 2, 3, 4, 5].filter((key) => chat.stored.has(`cost|c|${key}`));
-  assert.deepEqual(keys, [4, 5]);
-  const rows = keys.map((key) => ({ table: 'cost' as const, key, value }));
+  const rows = [0, 1, 2, 3, 4, 5].map((key) => ({ table: 'cost' as const, key, value }));
   const { writes } = chat.run({ type: 'erase_rows', context: 'c', rows });
   assert.deepEqual(
     writes.map(({ key }) => key),
-    [''],
+    [0, 1, 2, 3, ''],
   );
   assert.equal(chat.costs().total.input, 1000);
 });

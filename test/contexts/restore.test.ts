@@ -51,6 +51,18 @@ test('a context that is restored in any order goes on as the saved one does', ()
   fc.assert(property, { numRuns: 5 });
 });
 
+test('the calls of a restore that is given up do not enter the ledger', () => {
+  const saved = lively();
+  const rows = new MemoryRows();
+  assert.equal(statusOf(rows, stepOf(saved, { last: null })), 'copying');
+  rows.run(PURGE);
+  completePurge(rows);
+  assert.deepEqual(
+    [...rows.stored.keys()].filter((name) => /^(cost|ledger)/.test(name)),
+    [],
+  );
+});
+
 test('missing and senseless rows are refused, and nothing is written', () => {
   const saved = lively();
   const all = rowsOf(saved);

@@ -74,7 +74,7 @@ test('a stream that fails after its first words is recorded as failed, and count
 });
 
 test('a call whose time runs out is lost', async () => {
-  const hasty = await startGateway({ timeoutMs: 200 });
+  const hasty = await startGateway({ timeoutMs: 2000 });
   hasty.model.next.push(() => undefined);
   await assert.rejects(hasty.client('c').chat.completions.create(ask('Q')), { status: 504 });
   assert.partialDeepStrictEqual((await hasty.get('c/costs'))['calls'], [

@@ -12,7 +12,7 @@ import { CALL_FORMAT } from '../records/context-record.ts';
 import { copiesOf } from '../records/copies.ts';
 import { listAside, listDrafts, readDraft } from '../records/draft-rows.ts';
 import { ledgerWrites } from '../records/ledger.ts';
-import { CALL_ROW } from '../records/model-calls.ts';
+import { CALL_ROW, CostRows } from '../records/model-calls.ts';
 import { answer, type Outcome, type Reply } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
 import type { RowKey, Write } from '../records/tables.ts';
@@ -52,7 +52,9 @@ export function withEffects(tx: Transaction, { command, outcome, format }: Appli
     const reply = eraseCopies(tx, { withSummaries: command.type === 'append' });
     if (reply !== null) return answer(reply);
   }
-  if (format >= CALL_FORMAT) moveToLedger(tx, deletedCosts(tx, outcome));
+  if (format >= CALL_FORMAT && tx.header?.wasUnfinished !== true) {
+    moveToLedger(tx, deletedCosts(tx, outcome));
+  }
   if (isErasure(outcome)) endOpenCalls(tx);
   return tx.outcome(outcome.reply);
 }
@@ -124,10 +126,12 @@ function deletedCosts({ stored, context, header }: Transaction, { writes }: Outc
 
 function moveToLedger(tx: Transaction, keys: readonly RowKey[]): void {
   const { stored, context } = tx;
-  // The row of the sums is no call.
-  const calls = keys.flatMap(
-    (key) => CALL_ROW.decode(stored.get('cost', context, key))?.call ?? [],
-  );
+  const costs = new CostRows(stored, context);
+  const calls = keys.flatMap((key) => {
+    const call = CALL_ROW.decode(stored.get('cost', context, key))?.call;
+    // The row of the sums is no call.
+    return call === undefined ? [] : { ...call, contextModel: costs.modelOf(call) };
+  });
   const deletions = keys.map((key): Write => ({ table: 'cost', context, key, value: null }));
   tx.add({ writes: [...deletions, ...ledgerWrites(tx.rows, context, calls)] });
 }

@@ -4,7 +4,7 @@
  * them and deletes them in `purge_step`s. The table `purging` lists the context until no replica has any of them.
  */
 import type { CommandOf } from '../records/commands.ts';
-import { decodeConfig, LIFE_FORMAT, newHeader, writtenAt } from '../records/context-record.ts';
+import { CALL_FORMAT, decodeConfig, LIFE_FORMAT, newHeader, writtenAt } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
 import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
@@ -63,6 +63,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
   const version = Math.max(before.version, before.skipTo ?? 0) + 1;
   // A late repetition of the restore must not bring the context back.
   const restored = format >= LIFE_FORMAT && before.restored !== undefined && { restored: before.restored };
+  const unfinished = format >= CALL_FORMAT && before.restoring !== undefined && { wasUnfinished: true };
   return {
     reply,
     events: [{ type: 'purged', context, version }],
@@ -73,7 +74,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       format >= FINGERPRINT_FORMAT ? { table: 'purging', context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
       ...indexWrites(rows, context, metadata, null),
     ],
-    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
+    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
     config: null,
   };
 }

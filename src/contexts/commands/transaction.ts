@@ -31,7 +31,10 @@ export class Transaction {
   /** The rows before the first step. */
   readonly stored: Rows;
   readonly #apply: Scope['apply'];
-  readonly #writes = new Map<string, Write>();
+  readonly #rows: Rows;
+  readonly #uncachedRows: Rows;
+  /** The last write of each row, by table and name. */
+  readonly #tables = new Map<Table, Map<RowKey, Write>>();
   readonly #events: ContextEvent[] = [];
   #header: Outcome['header'] = null;
   #config: Outcome['config'] = null;
@@ -42,6 +45,17 @@ export class Transaction {
     this.context = context;
     this.stampMs = stampMs;
     this.#apply = apply;
+    this.#uncachedRows = {
+      header: (id) => (id === context ? this.header : stored.header(id)),
+      config: (id) =>
+        id === context && !isVisible(this.header) ? undefined : (this.#config ?? stored.config(id)),
+      get: (table, id, key) => {
+        const write = this.#tables.get(table)?.get(this.#nameOf(id, key));
+        return write === undefined ? stored.get(table, id, key) : (write.value ?? undefined);
+      },
+    };
+    this.#rows = { ...this.#uncachedRows, ids: (id) => stored.ids?.(id) };
+    if (stored.heads !== undefined) this.#rows.heads = stored.heads.bind(stored);
   }
 
   get header(): ContextHeader | undefined {
@@ -50,21 +64,9 @@ export class Transaction {
 
   /** The rows after the steps so far. */
   get rows(): Rows {
-    const { stored, context } = this;
-    const rows: Rows = {
-      header: (id) => (id === context ? this.header : stored.header(id)),
-      config: (id) =>
-        id === context && !isVisible(this.header) ? undefined : (this.#config ?? stored.config(id)),
-      get: (table, id, key) => {
-        const write = this.#writes.get(nameOf(table, id, key));
-        return write === undefined ? stored.get(table, id, key) : (write.value ?? undefined);
-      },
-    };
     // The caches of messages must not take in those of a step, which a later refusal would undo.
-    if (this.header?.version !== stored.header(context)?.version) return rows;
-    if (stored.heads !== undefined) rows.heads = stored.heads.bind(stored);
-    if (stored.ids !== undefined) rows.ids = stored.ids.bind(stored);
-    return rows;
+    const hasChanged = this.header?.version !== this.stored.header(this.context)?.version;
+    return hasChanged ? this.#uncachedRows : this.#rows;
   }
 
   /** The context after the steps so far. Readers must be able to find it. */
@@ -85,7 +87,8 @@ export class Transaction {
 
   add({ writes = [], events = [], header, config, call }: Change): void {
     for (const write of writes) {
-      this.#writes.set(nameOf(write.table, write.context, write.key), write);
+      const written = this.#tables.get(write.table) ?? new Map<RowKey, Write>();
+      this.#tables.set(write.table, written.set(this.#nameOf(write.context, write.key), write));
     }
     for (const event of events) this.#events.push(event);
     this.#header = header ?? this.#header;
@@ -101,18 +104,21 @@ export class Transaction {
   }
 
   outcome(reply: Reply): Outcome {
+    const writes: Write[] = [];
+    for (const written of this.#tables.values())
+      for (const write of written.values()) writes.push(write);
     return {
       reply,
       events: this.#events,
-      writes: [...this.#writes.values()],
+      writes,
       header: this.#header,
       config: this.#config,
       ...(this.#call !== undefined && { call: this.#call }),
     };
   }
-}
 
-/** No id has a zero byte. */
-function nameOf(table: Table, context: string, key: RowKey): string {
-  return `${table}\0${context}\0${key}`;
+  /** No id has a zero byte. */
+  #nameOf(context: string, key: RowKey): RowKey {
+    return context === this.context ? key : `${context}\0${key}`;
+  }
 }

@@ -60,6 +60,9 @@ export function revisionAt(rows: Rows, context: string, version: number): Revisi
   if (version < 0) return null;
   const at = (revision: number): Revision | null => storedRevision(rows, context, revision);
   const newest = rows.header(context)?.configRevision ?? 0;
+  // Nearly every report is of the present settings.
+  const present = at(newest);
+  if (present !== null && present.sinceVersion <= version) return present;
   return at(firstWhere(1, newest + 1, (revision) => (at(revision)?.sinceVersion ?? 0) > version) - 1);
 }
 

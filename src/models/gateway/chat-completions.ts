@@ -70,11 +70,16 @@ function messageOf(message: unknown, path: string): ItemMessage {
   if (!isObject(message) || typeof message['role'] !== 'string') {
     throw invalid(path, `${path} must be an object with a role.`);
   }
+  const { role, content } = message;
+  // Nearly all messages of a history are like this, and a request has all of them again.
+  if (typeof content === 'string' && content !== '' && Object.keys(message).length === 2) {
+    return { role, parts: [{ type: 'text', text: content }] };
+  }
   assertChatMessage(message, path);
   const parts = chatParts(message, (field) => JSON.stringify(message[field]), path).map(
     ({ json }) => JSON.parse(json),
   );
-  if (parts.every(isObject)) return { role: message['role'], parts };
+  if (parts.every(isObject)) return { role, parts };
   throw invalid(`${path}.content`, `${path}.content must be a string or a list of objects.`);
 }
 

@@ -22,12 +22,27 @@ export interface Item {
 export function itemsOf(messages: readonly ItemMessage[]): Item[] {
   return messages.flatMap((message, owner) => {
     const speaker = speakerNamed(message.role);
-    const keys = itemsOfMessage(message, { isPlain: true }).map(keyOf).filter(Boolean);
+    const keys = keysOf(message, speaker);
     // Reasoning and hosted tools are messages of their own in the Responses API.
     const isEmpty = keys.length === 0 && message.parts.every(({ type }) => /text/.test(`${type}`));
     const isAnswer = speaker === 'assistant';
     return (isEmpty ? [speaker] : keys).map((key) => ({ key, isAnswer, owner }));
   });
+}
+
+function keysOf(message: ItemMessage, speaker: string): string[] {
+  const [part, second] = message.parts;
+  // The same key as below, without making the item. Nearly all messages are one plain text.
+  if (
+    part?.['type'] === 'text' &&
+    second === undefined &&
+    speaker !== 'tool' &&
+    Object.keys(part).length === 2
+  ) {
+    const text = typeof part['text'] === 'string' ? part['text'].trim() : '';
+    if (text !== '') return [`${speaker}: ${text}`];
+  }
+  return itemsOfMessage(message, { isPlain: true }).map(keyOf).filter(Boolean);
 }
 
 function keyOf({ role, content, output, call_id: id, name }: JsonObject): string {
