@@ -43,6 +43,6 @@ export { Tenants } from './tenants.ts';
 export type { Consistency, Freshness, MessageExport, ReadAnswer, TimeRange } from './queries.ts';
 export { messageRow, policyText, renderMessage } from './render.ts';
 export { contextNotFound } from './reply-errors.ts';
-export type { ContextInfo, Reading, StoredMessage, WindowFields, WindowFormat, WindowParts } from './typed-reads.ts';
+export type { ContextInfo, OpenDraft, Reading, StoredMessage, WindowFields, WindowFormat, WindowParts } from './typed-reads.ts';
 export { assertCompatible, cacheTtlOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
 export type { Written } from './write-window.ts';

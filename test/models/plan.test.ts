@@ -14,12 +14,12 @@ import type { ItemMessage } from '../../src/providers/index.ts';
 
 const ROLES: Readonly<Record<string, string>> = { S: 'system', Q: 'user', A: 'assistant' };
 
-/** `A1:r` is the answer to the request `r`, with the key `r`; `A1:r?` broke off. `&A1` refers to that item. */
+/** `A1:r` is the answer to the request `r`, with the key `r`; `A1:r?` broke off, and `A1:r!` answered a retry. `&A1` refers to that item. */
 function messagesOf(words: string): ItemMessage[] {
   return (words.match(/\S+/g) ?? []).flatMap((word) => {
     if (word.startsWith('&'))
       return [{ id: word.slice(1), role: 'assistant', parts: [{ type: 'item_reference' }] }];
-    const [text = '', request] = word.split(/[:?]/);
+    const [text = '', request] = word.split(/[:?!]/);
     const message = {
       id: text,
       role: ROLES[text.charAt(0)] ?? '',
@@ -28,7 +28,12 @@ function messagesOf(words: string): ItemMessage[] {
     if (request === undefined) return [message];
     return withReceipt(
       { messages: [message], head: {} },
-      { request, key: request, isComplete: !word.endsWith('?') },
+      {
+        request,
+        key: request,
+        isRetry: word.endsWith('!') || undefined,
+        isComplete: !word.endsWith('?'),
+      },
     );
   });
 }
@@ -51,7 +56,10 @@ function requestOf(words: string, more: Partial<TurnRequest>): TurnRequest {
     mode: 'any',
     afterSeq: null,
     mayBranch: false,
-    retry: null,
+    digest: 'r',
+    key: undefined,
+    isRetry: false,
+    arrivalSeq: 100,
     ...more,
   };
 }
@@ -75,7 +83,7 @@ function described(plan: Plan): string {
   ].join(' ');
 }
 
-const retry = (request: string, key?: string) => ({ retry: { request, key } });
+const retry = (digest: string, key?: string) => ({ digest, key, isRetry: true });
 
 const TABLE: readonly [
   name: string,
@@ -120,6 +128,9 @@ const TABLE: readonly [
     retry('r', 'r'),
   ],
   ['a retry of half an answer', 'Q1 A1:r?', 'Q1', 'rewind to 1, | (whole)', retry('r')],
+  ['a first attempt that its retry has overtaken', 'Q1 A1:r!', 'Q1', 'replay 2', { arrivalSeq: 1 }],
+  ['the same words after a retry', 'Q1 A1:r!', 'Q1', '| Q1'],
+  ['the same words from two programs at once', 'Q1 A1:r', 'Q1', '| Q1', { arrivalSeq: 1 }],
   ['a new turn after half an answer', 'Q1 A1:r?', 'Q2', '| Q2'],
   ['a reference to an item', 'Q1 A1', 'Q1 &A1 Q2', '| Q2 (whole)'],
   ['a reference that repeats an item', 'Q1 A1 Q2 A2', '&A1 Q3', '| A1=2 Q3', { mode: 'new' }],

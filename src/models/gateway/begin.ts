@@ -14,6 +14,7 @@ import {
   type CallKey,
   type ContextInfo,
   type Ending,
+  type OpenDraft,
   type StoredMessage,
 } from '../../service/index.ts';
 import { OpenCall } from '../open-call.ts';
@@ -49,7 +50,7 @@ export interface OpenTurn extends Pick<Begun, 'version' | 'isWindowWhole'> {
   readonly budget: number;
   /** The request may go on as it came if the window has so many messages. Null: it may not. */
   readonly wholeCount: number | null;
-  readonly receipt: Pick<Receipt, 'request' | 'key' | 'history'>;
+  readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history'>;
   readonly key: CallKey | null;
 }
 
@@ -73,7 +74,8 @@ class CallStart {
   readonly #call: ModelCall;
   readonly #abort: AbortController;
   readonly #conversation: StoredConversation;
-  readonly #request: Omit<TurnRequest, 'afterSeq'>;
+  readonly #request: Omit<TurnRequest, 'afterSeq' | 'arrivalSeq'>;
+  #arrivalSeq: number | undefined;
   readonly #deadline = performance.now() + WAIT_MS_MAX;
 
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
@@ -83,12 +85,13 @@ class CallStart {
     this.#abort = abort;
     this.#conversation = new StoredConversation(parts.store, context, client);
     const key = idempotencyKey === null ? undefined : hash('sha256', idempotencyKey).slice(0, 32);
-    const retry = isRetry ? { request: body.digest, key } : null;
     this.#request = {
       messages: protocol.messagesOf(body.fields),
       mode,
       mayBranch: !isNamed,
-      retry,
+      digest: body.digest,
+      key,
+      isRetry,
     };
   }
 
@@ -106,43 +109,45 @@ class CallStart {
     const conversation = this.#conversation;
     const info = await conversation.info();
     if (info === null && mustExist) throw contextNotFound(context);
+    this.#arrivalSeq ??= info?.last_seq ?? 0;
     if (isAside === true) return this.#beginAside(info);
     const log =
       info === null ? EMPTY_LOG : await conversation.logEnd(this.#request.messages.length + SLACK);
     if (isAside === null && mode === 'whole' && isSideRequest(log, this.#request))
       return this.#beginAside(info);
 
-    const [draft, other] = info === null ? [] : await conversation.openDrafts();
-    const isFirstAttempt =
-      other === undefined && draft?.metadata['request'] === this.#request.retry?.request;
-    if (draft !== undefined && !(this.#call.isRetry && isFirstAttempt))
-      return this.#waitForDrafts();
+    const drafts = info === null ? [] : await conversation.openDrafts();
+    if (this.#mustWaitFor(drafts)) return this.#waitForDrafts();
 
     const plan = await this.#plan(log);
-    return plan.kind === 'write'
-      ? this.#beginTurn(plan, { info, replaces: draft?.draft ?? null })
-      : plan;
+    if (plan.kind !== 'write') return plan;
+    return this.#beginTurn(plan, { info, replaces: drafts[0]?.draft ?? null });
   }
 
   async #plan(first: LogEnd): Promise<Exclude<Plan, { kind: 'readMore' }>> {
     const { previous } = this.#call;
     const conversation = this.#conversation;
     const afterSeq = previous === null ? null : (await conversation.response(previous)).last.seq;
-    const request = { ...this.#request, afterSeq };
+    const request = { ...this.#request, afterSeq, arrivalSeq: this.#arrivalSeq ?? 0 };
     let plan = planTurn(first, request);
     while (plan.kind === 'readMore')
       plan = planTurn(await conversation.logEnd(plan.count), request);
     return plan;
   }
 
+  /** A retry does not wait for its first attempt, but takes its place. */
+  #mustWaitFor(drafts: readonly OpenDraft[]): boolean {
+    const { isRetry, digest } = this.#request;
+    const isFirstAttempt = isRetry && drafts[0]?.metadata['request'] === digest;
+    return drafts.length > (isFirstAttempt ? 1 : 0);
+  }
+
   async #waitForDrafts(): Promise<null> {
     const { signal } = this.#abort;
-    const isOwn = ({ request }: Record<string, unknown>) =>
-      this.#call.isRetry && request === this.#call.body.digest;
     for (;;) {
       if (!(await pause(POLL_MS, signal))) throw signal.reason;
       const drafts = await this.#conversation.openDrafts({ isPolling: true });
-      if (drafts.every(({ metadata }) => isOwn(metadata))) return null;
+      if (!this.#mustWaitFor(drafts)) return null;
       this.#assertInTime();
     }
   }
@@ -191,6 +196,7 @@ class CallStart {
       firstSeq,
     });
     this.#conversation.reached(version);
+    const { digest, key, isRetry } = this.#request;
     const mayPass = settings.isTransparent && !this.#request.messages.some(isReference);
     return {
       kind: 'turn',
@@ -203,8 +209,9 @@ class CallStart {
       budget: settings.budget,
       wholeCount: mayPass ? (plan.whole?.stored ?? null) : null,
       receipt: {
-        request: call.body.digest,
-        key: this.#request.retry?.key,
+        request: digest,
+        key,
+        isRetry: (isRetry && key === undefined) || undefined,
         history: plan.whole?.sent,
       },
       key: this.#key,
@@ -250,7 +257,7 @@ class CallStart {
   }: Extract<BeginOutcome, { kind: 'answered' }>): Promise<StoredMessage> {
     await this.#conversation.info();
     const last = await this.#conversation.message(seq);
-    if (last === null || receiptOf(last)?.key !== this.#request.retry?.key) throw error;
+    if (last === null || receiptOf(last)?.key !== this.#request.key) throw error;
     return last;
   }
 
@@ -279,9 +286,10 @@ class CallStart {
   }
 
   get #key(): CallKey | null {
-    const { retry } = this.#request;
-    if (retry?.key === undefined) return null;
-    return { key: `${TURN_PREFIX}${retry.key}`, digest: Buffer.from(retry.request, 'hex') };
+    const { key, digest } = this.#request;
+    return key === undefined
+      ? null
+      : { key: `${TURN_PREFIX}${key}`, digest: Buffer.from(digest, 'hex') };
   }
 }
 

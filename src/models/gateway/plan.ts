@@ -38,8 +38,13 @@ export interface TurnRequest {
   readonly afterSeq: number | null;
   /** If the log has gone on from there in another way, the request gets a fork. */
   readonly mayBranch: boolean;
-  /** Digests of the request and of its key, if it may repeat an earlier one. */
-  readonly retry: { readonly request: string; readonly key: string | undefined } | null;
+  /** Digests of the request and of its Idempotency-Key. */
+  readonly digest: string;
+  readonly key: string | undefined;
+  /** It has a key, or says that it repeats an earlier request. */
+  readonly isRetry: boolean;
+  /** The log's last seq when the request arrived. */
+  readonly arrivalSeq: number;
 }
 
 export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages' | 'copies'> {
@@ -104,23 +109,27 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
 /** A program that always sends its history, and now sends none, asks for something else, such as a title. */
 export function isSideRequest(
   log: LogEnd,
-  { messages, retry }: Pick<TurnRequest, 'messages' | 'retry'>,
+  { messages, digest, isRetry }: Pick<TurnRequest, 'messages' | 'digest' | 'isRetry'>,
 ): boolean {
   const sent = history.itemsOf(messages.filter((message) => !isSystem(message)));
   if (sent.some(({ isAnswer }) => isAnswer)) return false;
-  if (retry !== null && receiptOf(log.messages.at(-1))?.request === retry.request) return false;
+  if (isRetry && receiptOf(log.messages.at(-1))?.request === digest) return false;
   return history.itemsOf(log.messages).some(({ key }, i) => key !== sent[i]?.key);
 }
 
-/** The last message of the answer to an earlier attempt. Without a key, only the newest answer can be that. */
-function earlierAnswer({ messages }: LogEnd, { retry }: TurnRequest): StoredMessage | undefined {
-  if (retry === null) return undefined;
-  if (retry.key === undefined) {
+/** The last message of the answer to another attempt. Without a key, only the newest answer can be that. */
+function earlierAnswer({ messages }: LogEnd, request: TurnRequest): StoredMessage | undefined {
+  const { digest, key, isRetry, arrivalSeq } = request;
+  if (key === undefined) {
     const newest = messages.at(-1);
-    return receiptOf(newest)?.request === retry.request ? newest : undefined;
+    const receipt = receiptOf(newest);
+    if (newest === undefined || receipt?.request !== digest) return undefined;
+    // A retry can overtake its first attempt, which then finds an answer that is newer than itself.
+    const wasOvertaken = receipt.isRetry === true && newest.seq > arrivalSeq;
+    return isRetry || wasOvertaken ? newest : undefined;
   }
-  const keyed = messages.findLast((message) => receiptOf(message)?.key === retry.key);
-  if (keyed === undefined || receiptOf(keyed)?.request === retry.request) return keyed;
+  const keyed = messages.findLast((message) => receiptOf(message)?.key === key);
+  if (keyed === undefined || receiptOf(keyed)?.request === digest) return keyed;
   throw new ApiError(
     'idempotency_conflict',
     'This Idempotency-Key was used with another request. Use a new key for each call.',

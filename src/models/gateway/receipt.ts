@@ -10,6 +10,8 @@ export interface Receipt {
   readonly request: string;
   /** Of its Idempotency-Key. */
   readonly key?: string | undefined;
+  /** The request said that it was a retry, and had no key. */
+  readonly isRetry?: true | undefined;
   /** Messages of the request, if it had the whole history. */
   readonly history?: number | undefined;
   /** Messages of the answer. */
