@@ -29,15 +29,16 @@ export function completed(response: JsonObject): CallOutcome {
   return { status: 'completed', isRefused: false, error: null, response };
 }
 
-export function refused({ status, code }: UpstreamError): CallOutcome {
-  return { status: 'failed', isRefused: true, error: { status, code }, response: {} };
+export function refused({ status, code, mayHaveWorked }: UpstreamError): CallOutcome {
+  return { status: 'failed', isRefused: !mayHaveWorked, error: { status, code }, response: {} };
 }
 
 /** The outcome of a call that ended with this error of the store. `response` null: no answer had begun. */
-export function brokenOff({ code }: ApiError, response: JsonObject | null): CallOutcome {
+export function brokenOff({ code, fields }: ApiError, response: JsonObject | null): CallOutcome {
   const paid = { isRefused: false, error: null, response: response ?? {} };
   if (code === 'upstream_failed') {
-    return { ...paid, status: 'failed', isRefused: response === null, error: { status: 0, code } };
+    const isRefused = response === null && fields['outcome'] !== 'unknown';
+    return { ...paid, status: 'failed', isRefused, error: { status: 0, code } };
   }
   // The model may have worked until then.
   const hasRunOut = code === 'upstream_timeout' || code === 'raft_unavailable';

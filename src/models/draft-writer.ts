@@ -52,12 +52,18 @@ export class DraftWriter {
     this.#writeIn(0);
   }
 
-  /** Returns the writes that complete the draft; none if it has had neither a reader nor a chunk. */
-  close(): ChunkWrite[] {
+  /** Returns the writes that complete the draft; none if it has had neither a reader nor a chunk. Renewals go on. */
+  lastWrites(): ChunkWrite[] {
+    const unconfirmed = this.#unconfirmed === null ? [] : [this.#unconfirmed];
+    const hasReaders = this.#isFollowed || this.#offset > 0;
+    const writes = hasReaders ? [...unconfirmed, this.#take()] : [];
+    this.#dropChunks();
+    return writes;
+  }
+
+  close(): void {
     clearInterval(this.#heartbeat);
     clearTimeout(this.#soon);
-    if (!this.#isFollowed && this.#offset === 0) return [];
-    return [...(this.#unconfirmed === null ? [] : [this.#unconfirmed]), this.#take()];
   }
 
   #writeIn(ms: number): void {
@@ -94,6 +100,10 @@ export class DraftWriter {
   #failed(error: unknown): void {
     if (!(error instanceof ApiError) || error.status >= 429) return;
     if (error.code !== 'payload_too_large') return this.#options.onEnded(error);
+    this.#dropChunks();
+  }
+
+  #dropChunks(): void {
     this.#bytesLeft = 0;
     this.#chunks = [];
     this.#unconfirmed = null;

@@ -84,6 +84,7 @@ export class OpenCall {
   /** Ends a call that the model never got. It leaves no record. Never rejects. */
   async cancel(takeBack: Ending['takeBack'] = null): Promise<void> {
     await this.#settle(this.#ending(null, { takeBack }));
+    this.release();
   }
 
   /** Stores the answer and the record. Throws ApiError if there are messages and they were not stored. */
@@ -106,15 +107,16 @@ export class OpenCall {
         takeBack: null,
       });
       if (hasAnswer) throw endedError(error);
+    } finally {
+      this.release();
     }
   }
 
-  /** Stops renewing the call, so that it expires unless it is ended. Returns its unwritten chunks. */
-  release(): Ending['chunks'] {
-    const chunks = this.#draft?.writer.close() ?? [];
+  /** Stops renewing the call, so that it expires unless it has been ended. */
+  release(): void {
+    this.#draft?.writer.close();
     this.#draft?.unlisten();
     this.#draft = null;
-    return chunks;
   }
 
   #opened(contextModel: string): void {
@@ -133,7 +135,7 @@ export class OpenCall {
   }
 
   #ending(report: Usage | null, { messages = [], key = null, takeBack = null }: Closing): Ending {
-    const chunks = this.release();
+    const chunks = this.#draft?.writer.lastWrites() ?? [];
     return { ...this.#name, report, chunks, model: this.#contextModel, messages, key, takeBack };
   }
 
@@ -144,10 +146,14 @@ export class OpenCall {
     } catch (error) {
       // A purge has recorded the call itself.
       if (error instanceof ApiError && error.code === 'context_purged') return;
-      const fields = { type: 'call_not_billed', reason: reasonOf(error) };
-      this.#parts.logger.warn(fields, 'the usage of a model call is missing from the costs');
+      warnUnrecorded(this.#parts.logger, error);
     }
   }
+}
+
+export function warnUnrecorded(logger: CallParts['logger'], error: unknown): void {
+  const fields = { type: 'call_not_billed', reason: reasonOf(error) };
+  logger.warn(fields, 'the usage of a model call is missing from the costs');
 }
 
 /** A call is completed only with its answer. */

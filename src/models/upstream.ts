@@ -10,6 +10,8 @@ import { reportReader, type ReportReader } from '../service/index.ts';
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 /** A larger body is sent in pieces, which undici does not keep. */
 const JOINED_BYTES_MAX = 64 * 1024;
+/** Causes of a connection that broke after it was made. */
+const BROKEN = /^(?:UND_ERR_SOCKET|ECONNRESET|EPIPE|ETIMEDOUT)$/;
 const ERROR_CODE = /^[\w.-]{1,64}$/;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** No two servers word this refusal alike. */
@@ -21,12 +23,18 @@ export class UpstreamError extends Error {
   /** 0: no answer came. */
   readonly status: number;
   readonly retryAfterMs: number;
+  /** The upstream has not refused the request, so its model may have been paid. */
+  readonly mayHaveWorked: boolean;
   readonly #body: string;
 
-  constructor(message: string, { status = 0, retryAfterMs = 0, body = '' } = {}) {
+  constructor(
+    message: string,
+    { status = 0, retryAfterMs = 0, body = '', mayHaveWorked = false } = {},
+  ) {
     super(message);
     this.status = status;
     this.retryAfterMs = retryAfterMs;
+    this.mayHaveWorked = mayHaveWorked;
     this.#body = body;
   }
 
@@ -136,6 +144,7 @@ export class Upstream {
         (error: unknown) =>
           new UpstreamError(
             `the upstream did not answer (${causeOf(error)}): check FASTPACA_UPSTREAM_URL`,
+            { mayHaveWorked: BROKEN.test(causeOf(error)) },
           ),
       );
     if (text instanceof UpstreamError) throw text;
@@ -203,6 +212,7 @@ export function failureOf(error: unknown, signal: AbortSignal): ApiError {
     isEndless
       ? `The upstream's answer has more than ${ANSWER_BYTES_MAX} bytes.`
       : `The connection to the upstream failed (${cause}). Check that the model server runs at the URL of --upstream or FASTPACA_UPSTREAM_URL.`,
+    BROKEN.test(cause) ? { outcome: 'unknown' } : {},
   );
 }
 

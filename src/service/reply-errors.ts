@@ -87,7 +87,7 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
     case 'call_answered':
       return new ApiError('idempotency_conflict', 'The call with this Idempotency-Key was answered, and its answer has been removed since. Nothing was applied. Use a new key for a new call.');
     case 'call_erased':
-      return new ApiError('idempotency_conflict', 'Messages of this conversation were erased since the first call with this Idempotency-Key. Nothing was applied. Use a new key for a new call.');
+      return new ApiError('draft_ended', 'Messages of this conversation were erased since this call or its first attempt arrived. Nothing was applied. Make a new call, with a new Idempotency-Key if it has one.');
     case 'model_mismatch':
       return new ApiError('raft_unavailable', 'The model of this context changed repeatedly while the tokens were counted. Nothing was applied. Retry.', { outcome: 'not_applied' });
     case 'invalid_command':

@@ -28,6 +28,8 @@ export interface OpenDraft {
 export interface StoredMessage extends ItemMessage {
   readonly seq: number;
   readonly inserted_at: string;
+  /** Only in a page with `all`: the message is no longer current. */
+  readonly replaced_at_version?: number;
 }
 
 export interface WindowFields {
@@ -82,7 +84,7 @@ export class TypedReads {
   /** Messages from `fromSeq` on. `nextSeq` is null after the last. */
   async page(
     id: string,
-    { files, ...range }: { fromSeq: number; limit: number; files: AttachmentForm },
+    { files, ...range }: { fromSeq: number; limit: number; files: AttachmentForm; all?: boolean },
     { freshness, client }: Reading,
   ) {
     const query = { ...range, toSeq: null, afterVersion: null };

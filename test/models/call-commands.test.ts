@@ -51,6 +51,7 @@ function report(id: string, inputTokens = 0): Usage {
 function begin(call: string, turn: Partial<TurnChanges> | null): CommandOf<'call_begin'> {
   const plain = {
     ifVersion: 0,
+    arrivalVersion: turn?.ifVersion ?? 0,
     replaces: '',
     idempotency: null,
     put: null,
@@ -135,7 +136,8 @@ function asked(turn: Partial<TurnChanges> = {}): MemoryRows {
 test('two commands create the context and store question, answer and record, and leave no draft', () => {
   const rows = asked();
   assert.deepEqual(listDrafts(rows, 'c').open, ['a']);
-  for (const _ of ['first', 'repeated']) assert.equal(code(rows, end('a', assistant())), 'ok');
+  assert.equal(code(rows, end('a', assistant())), 'ok');
+  assert.equal(code(rows, end('a', assistant())), 'ok');
   assert.deepEqual([rows.head.lastSeq, records(rows)], [2, ['a completed 50']]);
   assert.deepEqual(
     [...rows.stored.keys()].filter((key) => key.startsWith('draft')),
@@ -180,6 +182,15 @@ test('a second turn waits for the first, and a call aside neither waits nor is l
   assert.deepEqual(listDrafts(rows, 'c').open, ['a']);
   rows.run(expire('title'), NOW + 10_000);
   assert.deepEqual([records(rows), listAside(rows, 'c')], [['title lost 0'], []]);
+});
+
+test('a deleted context still renews a call aside', () => {
+  const rows = asked();
+  rows.run(begin('title', null));
+  rows.run(TOMBSTONE);
+  const renew = (draft: string) =>
+    code(rows, { type: 'draft_add', context: 'c', draft, offset: 0, lines: NO_BYTES });
+  assert.deepEqual([renew('title'), renew('a')], ['ok', 'context_tombstoned']);
 });
 
 test('a write without chunks renews a call', () => {

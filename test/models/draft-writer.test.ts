@@ -34,7 +34,7 @@ test('a short answer without a reader writes nothing', async (t) => {
   const { writer, writes, pass } = start(t);
   writer.add('a');
   await pass(1999);
-  assert.deepEqual([writer.close(), writes], [[], []]);
+  assert.deepEqual([writer.lastWrites(), writes], [[], []]);
 });
 
 test('without a reader, chunks and renewals are written every two seconds, and the rest with the end', async (t) => {
@@ -43,7 +43,9 @@ test('without a reader, chunks and renewals are written every two seconds, and t
   await pass(2000);
   await pass(2000);
   writer.add('c');
-  assert.deepEqual([writes, writer.close().map(shown)], [['0:a\nb', '2:'], ['2:c']]);
+  assert.deepEqual([writes, writer.lastWrites().map(shown)], [['0:a\nb', '2:'], ['2:c']]);
+  await pass(2000);
+  assert.equal(writes.at(-1), '3:', 'the call is renewed while its end is stored');
 });
 
 test('a reader gets the earlier chunks at once, and later ones within a tenth of a second', async (t) => {

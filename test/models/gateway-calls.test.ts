@@ -143,6 +143,70 @@ test('an erasure ends the call under way, whose answer is neither stored nor ask
   });
 });
 
+test('an erasure ends a turn that waits, whose history has the erased text', async (t) => {
+  model.next.push((seen) => say(seen, 'A'));
+  await post('waiting', ask('Secret'));
+  const held = nextCall();
+  const first = post('waiting', ask('Second'));
+  const seen = await held;
+  const polls = t.mock.method(node.store.typed, 'openDrafts');
+  const messages = [user('Secret'), { role: 'assistant', content: 'A' }, user('Third')];
+  const waiting = post('waiting', { model: 'gpt-4o', messages });
+  await until('the wait', () => polls.mock.callCount() > 0);
+  await call(`${url}/v1/contexts/waiting/messages/1?erase=true`, 'DELETE');
+  say(seen, 'B');
+  assert.deepEqual([(await first).status, (await waiting).status], [409, 409]);
+  assert.deepEqual(await stored('waiting'), ['A', 'Second']);
+});
+
+test('an erasure reaches a message that has returned, after a branch or a refusal', async () => {
+  const opening = [user('Q'), { role: 'assistant', content: 'A' }];
+  for (const text of ['Secret', 'Other', 'Secret'])
+    await post('returned', { model: 'gpt-4o', messages: [...opening, user(text)] });
+  model.next.push((seen) => json(seen, {}, 400));
+  await post('resent', ask('Secret'));
+  await post('resent', ask('Secret'));
+  for (const [id, [original, copy]] of Object.entries({ returned: [3, 7], resent: [1, 2] })) {
+    await call(`${url}/v1/contexts/${id}/messages/${original}?erase=true`, 'DELETE');
+    assert.equal((await call(`${url}/v1/contexts/${id}/messages/${copy}`)).status, 404, id);
+    assert.doesNotMatch((await stored(id)).join(), /Secret/);
+  }
+});
+
+test('a call whose connection breaks counts, because the model may have worked', async () => {
+  model.next.push(({ out }) => out.destroy());
+  await post('reset', ask('Q'));
+  assert.partialDeepStrictEqual(await records('reset'), [{ status: 'failed', unmeasured: true }]);
+});
+
+test('a call that is passed on shows each piece as it comes, of several choices or in any form', async () => {
+  const pieces = {
+    'text/event-stream': 'data: {"choices":[{"finish_reason":"stop"}]}\n\n',
+    'application/x-ndjson': '{"a":1}\n',
+  };
+  for (const [type, piece] of Object.entries(pieces)) {
+    model.next.push(({ out }) => out.writeHead(200, { 'content-type': type }).write(piece));
+    const answer = await client(null)
+      .chat.completions.create({ ...ask('Q'), stream: true, n: 2 })
+      .asResponse();
+    const reader = answer.body?.getReader();
+    assert.equal(String(Buffer.from((await reader?.read())?.value ?? [])), piece);
+    await reader?.cancel();
+  }
+});
+
+test('a call that is passed on is repeated as it came after a refusal that names no cause', async () => {
+  const body = { ...ask('Q', { model: 'terse' }), stream: true as const };
+  model.next.push((seen) => json(seen, { error: 'Bad request' }, 400));
+  await Array.fromAsync(await client(null).chat.completions.create(body));
+  assert.deepEqual(model.seen.at(-1)?.body, body);
+});
+
+test('a body that hides its model from the record is refused', async () => {
+  const body = '{"model":"cheap","model":"costly","messages":[]}';
+  assert.equal((await call(`${url}/v1/chat/completions`, 'POST', body)).status, 400);
+});
+
 test('an erasure also ends a call whose model stays silent', async () => {
   const held = nextCall();
   const answer = post('silent-erased', ask('Q'));

@@ -6,7 +6,7 @@ import { DAY_MS } from '../../src/base/time.ts';
 import { COMMAND_FORMAT, encodeHeader, type Command } from '../../src/contexts/index.ts';
 import { Bill } from '../../src/service/bill/bill.ts';
 import { append, message, put } from '../support/contexts-fixture.ts';
-import { madeCall, REFUSED } from '../support/model-calls.ts';
+import { madeCall, REFUSED } from '../models/made-call.ts';
 import { SEED } from '../support/seed.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 

@@ -9,6 +9,7 @@ import { beginCall, endCall } from './calls.ts';
 import { mayHaveEffects, withEffects } from './effects.ts';
 import { addToLedger } from '../records/ledger.ts';
 import { Transaction, type StepCommand } from './transaction.ts';
+import { listAside } from '../records/draft-rows.ts';
 import { heldByOther, newClaim } from '../records/claims.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
@@ -150,6 +151,8 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   if (command.type === 'tombstone') return tombstone(target);
   if (command.type === 'undelete') return undelete(target);
   if (command.type === 'model_call' && header.rules !== undefined) return reportUsage(target, command);
+  // A call aside stores no message, so a deleted context may still renew it.
+  if (header.status !== 'active' && command.type === 'draft_add' && listAside(rows, context).includes(command.draft)) return addToDraft(target, command);
   if (header.status !== 'active') return refuse('context_tombstoned');
   switch (command.type) {
     case 'put':

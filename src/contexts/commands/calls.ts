@@ -3,10 +3,11 @@
  * `call_end` stores the answer together with the call's record. In between, the call is a draft
  * with the call's id. So it keeps other turns waiting, can be followed and stopped, and expires.
  *
- *   the call is ended by             its record says          a later call_end
- *   call_end                         as that command says     changes nothing
- *   its expiry, or its retry         lost                     adds only the usage
- *   an erasure, or a draft's route   stopped                  adds only the usage
+ *   the call is ended by             its record says             a later call_end
+ *   call_end                         as that command says        changes nothing
+ *   its expiry, or its retry         lost                        adds only the usage
+ *   an erasure, or a draft's route   stopped                     adds only the usage
+ *   a purge, also with keep_id       unmeasured, in the ledger   changes nothing
  */
 import { equalBytes } from '../../base/codec.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
@@ -102,11 +103,12 @@ function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | n
 }
 
 function turnRefusal(
-  { status, version }: ContextHeader,
+  { status, version, erasedVersion }: ContextHeader,
   open: readonly string[],
   turn: TurnChanges,
 ): Refusal | null {
   if (status !== 'active') return { ok: false, code: 'context_tombstoned' };
+  if (erasedVersion > turn.arrivalVersion) return { ok: false, code: 'call_erased' };
   if (open.some((id) => id !== turn.replaces))
     return { ok: false, code: 'too_many_drafts', open: open.length };
   if (version !== turn.ifVersion)

@@ -6,7 +6,7 @@
  *   an erasure of messages               also erases their copies (copies.ts)
  *   costs are deleted                    they move to the ledger (ledger.ts)
  */
-import { forEachSeq, type SeqRanges } from '../../base/seq-ranges.ts';
+import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT } from '../records/context-record.ts';
 import { copiesOf } from '../records/copies.ts';
@@ -16,9 +16,8 @@ import { CALL_ROW, CostRows } from '../records/model-calls.ts';
 import { answer, type Outcome, type Reply } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
 import type { RowKey, Write } from '../records/tables.ts';
-import { versionOfSeq } from '../records/window-history.ts';
 import { discardCall, recordUnfinished, unlistCallAside } from './calls.ts';
-import { eraseRange, erasuresOf } from './erase-messages.ts';
+import { eraseFurther, erasuresOf } from './erase-messages.ts';
 import { PURGE_STEP_ROWS_MAX } from './purge.ts';
 import type { StepCommand, Transaction } from './transaction.ts';
 
@@ -85,29 +84,27 @@ function eraseCopies(tx: Transaction, { withSummaries }: { withSummaries: boolea
   const { context } = tx;
   const erased = erasuresOf(tx.rows, context).at(-1);
   if (erased === undefined) return null;
-  for (const [fromSeq, endSeq] of pairsOf(
-    copiesOf(tx.rows, context, [erased.fromSeq, erased.endSeq]),
-  )) {
-    const current: number[] = [];
-    forEachSeq(new Removals(tx.rows, context).current(fromSeq, endSeq), (seq) => current.push(seq));
-    for (const seq of current) {
-      const removal = { seq, idText: NO_ID, message: null, ifVersion: -1, model: '', erase: false };
-      const reply = tx.run({ type: 'edit', context, ...removal });
-      if (!reply.ok) return reply;
-    }
-    const summaries = withSummaries
-      ? { sinceVersion: versionOfSeq(tx.rows, context, fromSeq) }
-      : {};
-    tx.addWithHeader(eraseRange(tx.target(), { fromSeq, endSeq }, summaries));
+  const copies = rangesIn(copiesOf(tx.rows, context, [erased.fromSeq, erased.endSeq]));
+  const removals = new Removals(tx.rows, context);
+  const current: number[] = [];
+  for (const { fromSeq, endSeq } of copies) {
+    for (let seq = fromSeq; seq < endSeq; seq++)
+      if (removals.versionOf(seq) === 0) current.push(seq);
   }
+  for (const seq of current) {
+    const removal = { seq, idText: NO_ID, message: null, ifVersion: -1, model: '', erase: false };
+    const reply = tx.run({ type: 'edit', context, ...removal });
+    if (!reply.ok) return reply;
+  }
+  if (copies.length > 0) tx.addWithHeader(eraseFurther(tx.target(), copies, withSummaries));
   return null;
 }
 
-function pairsOf(ranges: SeqRanges): [from: number, end: number][] {
-  return Array.from({ length: ranges.length / 2 }, (_, i) => [
-    ranges[2 * i] ?? 0,
-    ranges[2 * i + 1] ?? 0,
-  ]);
+function rangesIn(seqs: SeqRanges): { fromSeq: number; endSeq: number }[] {
+  return Array.from({ length: seqs.length / 2 }, (_, i) => ({
+    fromSeq: seqs[2 * i] ?? 0,
+    endSeq: seqs[2 * i + 1] ?? 0,
+  }));
 }
 
 /**

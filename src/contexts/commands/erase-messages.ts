@@ -66,6 +66,15 @@ export function eraseRange({ rows, context, header }: Target, { fromSeq, endSeq 
   };
 }
 
+/** Adds further removed messages to the erasure that the same command has listed. `withSummaries`: as `eraseAfter`. */
+export function eraseFurther({ rows, context, header }: Target, ranges: readonly Pick<ErasedRange, 'fromSeq' | 'endSeq'>[], withSummaries: boolean): Step {
+  const { version } = header;
+  const sinceVersionOf = (seq: number): number => (withSummaries || header.summary !== undefined ? Math.max(1, versionOfSeq(rows, context, seq)) : version);
+  const erasures = ranges.map((range) => ({ version, ...range, sinceVersion: sinceVersionOf(range.fromSeq) }));
+  const value = encodeErasures([...erasuresOf(rows, context), ...erasures]);
+  return { header: { ...header, erasedVersion: version }, writes: [{ table: 'purging', context, key: '', value }], events: [] };
+}
+
 /** Erases the messages after `toSeq`, which a rewind has taken back, and the summaries made since. */
 export function eraseAfter(target: Target, toSeq: number): Step {
   const { rows, context, header } = target;

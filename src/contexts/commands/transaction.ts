@@ -64,7 +64,7 @@ export class Transaction {
 
   /** The rows after the steps so far. */
   get rows(): Rows {
-    // The caches of messages must not take in those of a step, which a later refusal would undo.
+    // Only the first step that makes a version may use the caches of messages, as a single command does.
     const hasChanged = this.header?.version !== this.stored.header(this.context)?.version;
     return hasChanged ? this.#uncachedRows : this.#rows;
   }

@@ -113,6 +113,8 @@ const EDIT = record({
 const TURN = record({
   /** The version for which they were planned. A missing context has version 0. */
   ifVersion: UINT,
+  /** The version when the request arrived. An erasure since then refuses it: it may have erased text. */
+  arrivalVersion: UINT,
   /** An open draft that gives way: the first attempt of a retry. '': none. */
   replaces: STRING,
   idempotency: nullable(IDEMPOTENCY),

@@ -10,6 +10,9 @@ import type { Rows, Write } from './tables.ts';
 /** `count` messages from `copy` on repeat those from `original` on. */
 const RUNS = row(list(record({ original: UINT, copy: UINT, count: UINT })));
 
+/** An erasure follows all runs in one command. Beyond this number, the oldest are forgotten. */
+const RUNS_MAX = 4096;
+
 export interface Copy {
   readonly original: number;
   readonly copy: number;
@@ -25,7 +28,7 @@ export function copiesWrite(rows: Rows, context: string, copies: readonly Copy[]
     if (goesOn) runs[runs.length - 1] = { ...last, count: last.count + 1 };
     else runs.push({ original, copy, count: 1 });
   }
-  return { table: 'copies', context, key: '', value: RUNS.encode(runs) };
+  return { table: 'copies', context, key: '', value: RUNS.encode(runs.slice(-RUNS_MAX)) };
 }
 
 /** The other messages that have the content of those in `seqs`: their originals, and all copies. */

@@ -171,7 +171,7 @@ function callOf(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps
   return {
     client: () => clientOf(request),
     tenant: grant.tenant,
-    body: isReading(request.method) ? null : modelRequestOf(request, config.depthMax),
+    body: isReading(request.method) ? null : modelRequestOf(request),
     credential: (name) => (isOwn && headers[name] ? String(headers[name]) : undefined),
     onLeave: (left) =>
       raw.closed ? left() : void raw.once('close', () => raw.writableEnded || left()),
@@ -191,14 +191,14 @@ function callOf(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps
   };
 }
 
-function modelRequestOf(request: FastifyRequest, depthMax: number): ModelRequest {
+function modelRequestOf(request: FastifyRequest): ModelRequest {
   // Without Content-Length, the body has been counted with the largest size.
   request.shrinkBody?.(bodyOf(request).length);
   const onShrink = (bytes: number): void => {
     request.body = NO_BODY;
     request.shrinkBody?.(bytes);
   };
-  const body = new ModelRequest(bodyOf(request), { depthMax, smallBytes: SMALL_BYTES, onShrink });
+  const body = new ModelRequest(bodyOf(request), { smallBytes: SMALL_BYTES, onShrink });
   const { model } = body.fields;
   if (typeof model === 'string') request.audited = { model: clip(model) };
   return body;
@@ -211,7 +211,6 @@ function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest)
   const { previous, conversation, beginsContext } = protocol.stateOf(body.fields);
   const asked = conversation ?? placeOfResponse(previous)?.context;
   if (named === null && asked === undefined && !beginsContext) return null;
-  body.assertReadable();
   const key = idempotencyKey(headers['idempotency-key']);
   // A retry with a key finds the context of its first attempt.
   const nameOf = (more: string): string => {

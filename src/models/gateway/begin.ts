@@ -19,6 +19,7 @@ import {
 } from '../../service/index.ts';
 import { OpenCall } from '../open-call.ts';
 import type { ModelCall } from './call.ts';
+import { withReturning } from './copies.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import {
   isReference,
@@ -75,7 +76,8 @@ class CallStart {
   readonly #abort: AbortController;
   readonly #conversation: StoredConversation;
   readonly #request: Omit<TurnRequest, 'afterSeq' | 'arrivalSeq'>;
-  #arrivalSeq: number | undefined;
+  /** The context as the request found it. */
+  #arrival = { isKnown: false, version: 0, lastSeq: 0 };
   readonly #deadline = performance.now() + WAIT_MS_MAX;
 
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
@@ -109,7 +111,9 @@ class CallStart {
     const conversation = this.#conversation;
     const info = await conversation.info();
     if (info === null && mustExist) throw contextNotFound(context);
-    this.#arrivalSeq ??= info?.last_seq ?? 0;
+    if (!this.#arrival.isKnown) {
+      this.#arrival = { isKnown: true, version: info?.version ?? 0, lastSeq: info?.last_seq ?? 0 };
+    }
     if (isAside === true) return this.#beginAside(info);
     const log =
       info === null ? EMPTY_LOG : await conversation.logEnd(this.#request.messages.length + SLACK);
@@ -121,14 +125,24 @@ class CallStart {
 
     const plan = await this.#plan(log);
     if (plan.kind !== 'write') return plan;
-    return this.#beginTurn(plan, { info, replaces: drafts[0]?.draft ?? null });
+    const copies = await this.#copiesOf(plan, { log, lastSeq: info?.last_seq ?? 0 });
+    return this.#beginTurn({ ...plan, copies }, { info, replaces: drafts[0]?.draft ?? null });
+  }
+
+  /** After a rewind, its own or that of a refused question, a turn may bring removed messages back. */
+  async #copiesOf(plan: WritePlan, { log, lastSeq }: { log: LogEnd; lastSeq: number }) {
+    const current = [...log.prompt, ...log.messages];
+    const followsRewind = plan.rewindTo !== null || lastSeq > (current.at(-1)?.seq ?? 0);
+    if (!followsRewind || plan.messages.length === 0) return plan.copies;
+    const removed = await this.#conversation.removedMessages(lastSeq);
+    return withReturning(plan.copies, plan.messages, { removed, current });
   }
 
   async #plan(first: LogEnd): Promise<Exclude<Plan, { kind: 'readMore' }>> {
     const { previous } = this.#call;
     const conversation = this.#conversation;
     const afterSeq = previous === null ? null : (await conversation.response(previous)).last.seq;
-    const request = { ...this.#request, afterSeq, arrivalSeq: this.#arrivalSeq ?? 0 };
+    const request = { ...this.#request, afterSeq, arrivalSeq: this.#arrival.lastSeq };
     let plan = planTurn(first, request);
     while (plan.kind === 'readMore')
       plan = planTurn(await conversation.logEnd(plan.count), request);
@@ -181,7 +195,8 @@ class CallStart {
     const open = await this.#prepare({ prefix: TURN_PREFIX, isAside: false });
     const { edits, rewindTo } = plan;
     const changes = { replaces, key: this.#key, settings: settings.change, edits, rewindTo };
-    const turn = { ifVersion: info?.version ?? 0, ...changes, ...batchOf(plan, 0) };
+    const versions = { ifVersion: info?.version ?? 0, arrivalVersion: this.#arrival.version };
+    const turn = { ...versions, ...changes, ...batchOf(plan, 0) };
     const outcome = await this.#begin(open, {
       create: settings.create,
       model: settings.model,
@@ -228,7 +243,8 @@ class CallStart {
     let begun = first;
     try {
       for (let at = MESSAGES_MAX; at < plan.messages.length; at += MESSAGES_MAX) {
-        const turn = { ...unchanged, ifVersion: begun.version, ...batchOf(plan, at) };
+        const versions = { ifVersion: begun.version, arrivalVersion: first.version };
+        const turn = { ...unchanged, ...versions, ...batchOf(plan, at) };
         const outcome = await open.begin({
           ...this.#caller,
           create: null,

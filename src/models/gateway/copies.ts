@@ -3,37 +3,68 @@ import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import { itemsOf } from './history.ts';
 
-/** A stored message to append again. Appends ignore its seq, and resolve the links to its files. */
-export function copyOf({
-  id,
-  role,
-  parts,
-  metadata,
-  seq,
-  inserted_at,
-}: StoredMessage): ItemMessage {
-  return { id, role, parts, metadata, seq, inserted_at } as StoredMessage;
+type Copies = TurnWrite['copies'];
+
+/** A message to append. One that is made of a stored message has its seq, which appends ignore. */
+export type NewMessage = ItemMessage & Partial<Pick<StoredMessage, 'seq' | 'inserted_at'>>;
+
+/** Its files are links, which appends resolve. */
+export function copyOf({ id, role, parts, metadata, seq, inserted_at }: StoredMessage): NewMessage {
+  return {
+    role,
+    parts,
+    seq,
+    inserted_at,
+    ...(id !== undefined && { id }),
+    ...(metadata && { metadata }),
+  };
 }
 
 /** Pairs each of `added` with the stored message that it was made of, or with those of `removed` that it repeats. */
 export function copiesAmong(
   removed: readonly StoredMessage[],
-  added: readonly ItemMessage[],
-): TurnWrite['copies'] {
-  const copies = added.flatMap((message, index) =>
-    'seq' in message ? [{ index, seq: Number(message.seq) }] : [],
-  );
-  if (removed.length === 0) return copies;
-  const copied = new Set(copies.map(({ seq }) => seq));
+  added: readonly NewMessage[],
+): Copies {
+  const made = added.flatMap(({ seq }, index) => (seq === undefined ? [] : [{ index, seq }]));
+  const copied = new Set(made.map(({ seq }) => seq));
   const others = removed.filter(({ seq }) => !copied.has(seq));
-  // The last first, so that `pop` pairs equal texts in their order.
-  const originals = Map.groupBy(keysOf(others).toReversed(), ({ key }) => key);
-  for (const { key, owner: index } of keysOf(added)) {
-    if ('seq' in (added[index] ?? {})) continue;
-    const seq = others[originals.get(key)?.pop()?.owner ?? -1]?.seq;
-    if (seq !== undefined) copies.push({ index, seq });
-  }
-  return copies.toSorted((a, b) => a.index - b.index);
+  return withMatches(made, { originals: others, added });
+}
+
+interface Earlier {
+  /** Messages that earlier turns have removed, oldest first. */
+  readonly removed: readonly StoredMessage[];
+  readonly current: readonly StoredMessage[];
+}
+
+/**
+ * Adds the messages that return, as when a program goes back to an earlier branch. Words that the
+ * log still has are left out: the removed message may be the original of that one.
+ */
+export function withReturning(
+  copies: Copies,
+  added: readonly NewMessage[],
+  { removed, current }: Earlier,
+): Copies {
+  const taken = new Set(keysOf(current).map(({ key }) => key));
+  const free = removed.filter((message) => keysOf([message]).every(({ key }) => !taken.has(key)));
+  return withMatches(copies, { originals: free.toReversed(), added });
+}
+
+/** Equal texts are paired in their order. A message that `known` has is not paired again. */
+function withMatches(
+  known: Copies,
+  { originals, added }: { originals: readonly StoredMessage[]; added: readonly NewMessage[] },
+): Copies {
+  if (originals.length === 0) return known;
+  const paired = new Set(known.map(({ index }) => index));
+  const byKey = Map.groupBy(keysOf(originals).toReversed(), ({ key }) => key);
+  const found = keysOf(added).flatMap(({ key, owner: index }) => {
+    const original = paired.has(index) ? undefined : byKey.get(key)?.pop();
+    const seq = originals[original?.owner ?? -1]?.seq;
+    return seq === undefined ? [] : [{ index, seq }];
+  });
+  return [...known, ...found].toSorted((a, b) => a.index - b.index);
 }
 
 /** Reasoning is no item of a history, so such a message is compared as it is written. */

@@ -1,10 +1,10 @@
-/** A call without a conversation. It goes to the upstream and back unchanged, and leaves only its numbers. */
+/** A call without a conversation. The gateway only asks for its usage, and keeps only its numbers. */
 import { randomInt } from 'node:crypto';
 import { ApiError } from '../../base/errors.ts';
-import { reasonOf } from '../../base/job.ts';
 import { membersOf, parseOr, type JsonObject } from '../../base/json.ts';
 import { within } from '../../base/pause.ts';
 import { CallMeter, type CallOutcome } from '../call-meter.ts';
+import { warnUnrecorded } from '../open-call.ts';
 import { persist } from '../persist.ts';
 import type { UpstreamAnswer } from '../upstream.ts';
 import type { Call } from './call.ts';
@@ -13,10 +13,10 @@ import { assertWaiting, type GatewayParts } from './parts.ts';
 import type { Protocol } from './protocol.ts';
 import {
   isStream,
+  relayBytes,
   relayFailure,
   relayRefusal,
   relayStream,
-  relayWhole,
   type Relay,
   type Relayed,
 } from './relay.ts';
@@ -51,7 +51,15 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   const usageRequest = protocol?.usageRequestOf(call.body?.fields ?? {}) ?? {};
   await assertWaiting(call, signal);
   meter.start();
-  const sending = { path, vendor, changes: {}, usageRequest, isNeeded: () => false, signal };
+  const sending = {
+    path,
+    vendor,
+    changes: {},
+    usageRequest,
+    isNeeded: () => false,
+    mayBeRefusedUnnamed: true,
+    signal,
+  };
   const answer = await parts.sender.send(call, sending);
   const relay = { vendor, respond: call.respond, meter, signal };
   const { outcome, finish } =
@@ -76,7 +84,7 @@ async function relayAnswer(
   if (refusal !== null) return refusal;
   if (stream !== null && isStream(answer))
     return relayStream(answer, { ...relay, ...stream, isVerbatim: true });
-  return relayWhole(answer, relay, (bytes) => ({ response: recordedMembers(bytes), shown: bytes }));
+  return relayBytes(answer, relay, recordedMembers);
 }
 
 function recordedMembers(body: Buffer): JsonObject {
@@ -100,9 +108,6 @@ async function record(
     const call = { report, atMs: Date.now(), tag: randomInt(TAG_MAX) };
     if (!outcome.isRefused) await persist(() => store.addToLedger(tenant, call));
   } catch (error) {
-    logger.warn(
-      { type: 'call_not_billed', reason: reasonOf(error) },
-      'the usage of a model call is missing from the costs',
-    );
+    warnUnrecorded(logger, error);
   }
 }

@@ -58,26 +58,57 @@ export async function relayWhole(
   const { vendor, respond, meter, signal } = relay;
   try {
     const { response, shown } = read(Buffer.from(await answer.body.arrayBuffer()));
-    const error = vendor.errorOf(response);
-    if (error === null) meter.noteOutput();
+    const outcome = outcomeOf(answer, vendor, response);
+    if (outcome.status === 'completed') meter.noteOutput();
     const finish = (failure?: ApiError): void => {
       if (failure !== undefined) throw failure;
       const headers = { ...headersOf(answer, vendor), 'content-length': Buffer.byteLength(shown) };
       respond(answer.status, headers).end(shown);
     };
-    return {
-      outcome: error === null ? completed(response) : failed(answer, error, response),
-      finish,
-    };
+    return { outcome, finish };
   } catch (error) {
     return relayFailure(error instanceof ApiError ? error : failureOf(error, signal), {});
   }
 }
 
+/** Passes a body of any form on as it comes. `read` returns the response in it. */
+export async function relayBytes(
+  answer: UpstreamAnswer,
+  relay: Relay,
+  read: (body: Buffer) => JsonObject,
+): Promise<Relayed> {
+  const { vendor, respond, meter, signal } = relay;
+  const out = respond(answer.status, headersOf(answer, vendor));
+  const pieces: Buffer[] = [];
+  const reader = {
+    isOver: false,
+    read(bytes: Buffer): Buffer {
+      meter.noteOutput();
+      pieces.push(bytes);
+      return bytes;
+    },
+  };
+  try {
+    await pump(answer.body, reader, out);
+  } catch (error) {
+    // Only a broken connection tells the program that a body is incomplete.
+    return { outcome: brokenOff(failureOf(error, signal), {}), finish: () => void out.destroy() };
+  }
+  return {
+    outcome: outcomeOf(answer, vendor, read(Buffer.concat(pieces))),
+    finish: () => void out.end(),
+  };
+}
+
+function outcomeOf(answer: UpstreamAnswer, vendor: Vendor, response: JsonObject): CallOutcome {
+  const error = vendor.errorOf(response);
+  return error === null ? completed(response) : failed(answer, error, response);
+}
+
 interface StreamRelay extends Relay {
   readonly protocol: Protocol;
   readonly accumulator: Accumulator;
-  /** Chunks are shown as they came, or not at all. */
+  /** No answer is stored: chunks are shown as they came and when they came, or not at all. */
   readonly isVerbatim?: boolean;
   readonly onChunk?: (json: string) => void;
 }
@@ -109,14 +140,14 @@ export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): P
 /** Resolves at the last event or at the end of the body. The program's pace holds the upstream back. */
 function pump(
   body: UpstreamAnswer['body'],
-  events: EventRelay,
+  events: { readonly isOver: boolean; read(bytes: Buffer): Buffer | string },
   out: ServerResponse,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     const onData = (bytes: Buffer): void => {
       try {
         const text = events.read(bytes);
-        if (text !== '' && !out.write(text)) body.pause();
+        if (text.length > 0 && !out.write(text)) body.pause();
       } catch (error) {
         body.destroy(error as Error);
       }
@@ -171,8 +202,9 @@ class EventRelay {
       this.ending = { kind: 'complete' };
     if (data === null) return;
     const text = eventText({ event: event.event, data });
-    if (this.ending.kind === 'none') this.#shown += text;
-    else this.held += text;
+    const isHeld = this.#relay.isVerbatim === true ? this.isOver : this.ending.kind !== 'none';
+    if (isHeld) this.held += text;
+    else this.#shown += text;
   }
 
   /** Null: the program does not get the chunk. */

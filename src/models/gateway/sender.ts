@@ -6,6 +6,7 @@ import { failureOf, type Upstream, type UpstreamAnswer } from '../upstream.ts';
 import type { Call } from './call.ts';
 import type { Vendor } from './protocol.ts';
 
+const INVALID = [400, 422];
 const MODELS_MAX = 1000;
 const MODEL_CHARS_MAX = 256;
 
@@ -16,6 +17,8 @@ export interface Sending {
   readonly changes: JsonObject;
   /** Further members, which are left out if the upstream refuses them. */
   readonly usageRequest: JsonObject;
+  /** Any refusal may be of `usageRequest`, until the model has accepted one. Else only one that names it. */
+  readonly mayBeRefusedUnnamed?: boolean;
   /** The members that the call still needs once the upstream has its body. */
   readonly isNeeded: (member: string) => boolean;
   readonly signal: AbortSignal;
@@ -39,7 +42,8 @@ export class Sender {
     if (body === null || asked.length === 0) return this.#open(call, sending, shrink);
 
     const model = vendor.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
-    const onSent = this.#accepting.get(model) ? shrink : () => undefined;
+    const hasAccepted = this.#accepting.get(model) === true;
+    const onSent = hasAccepted ? shrink : () => undefined;
     const answer = await this.#open(
       call,
       { ...sending, changes: { ...changes, ...usageRequest } },
@@ -47,7 +51,10 @@ export class Sender {
     );
     if (answer instanceof ApiError) return answer;
     if (answer.error === null) this.#accepting.keep(model, true);
-    if (asked.some((member) => answer.error?.mentions(new RegExp(member)))) {
+    const isNamed = asked.some((member) => answer.error?.mentions(new RegExp(member)));
+    const isSuspect =
+      sending.mayBeRefusedUnnamed === true && !hasAccepted && INVALID.includes(answer.status);
+    if (isNamed || isSuspect) {
       this.#accepting.delete(model);
       if (body.isWhole) return this.#open(call, sending, shrink);
     }

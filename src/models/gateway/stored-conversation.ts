@@ -72,6 +72,18 @@ export class StoredConversation {
     return this.#reads.windowParts(this.#context, { format, budgetTokens }, this.#reading);
   }
 
+  /** The removed ones among the last MESSAGES_MAX messages; none if they are in an archive that is down. */
+  async removedMessages(lastSeq: number): Promise<StoredMessage[]> {
+    const fromSeq = Math.max(1, lastSeq + 1 - MESSAGES_MAX);
+    const page = this.#page({ fromSeq, limit: MESSAGES_MAX, files: 'links', all: true });
+    const messages = (await page.catch(nullOn('archive_unavailable')))?.messages ?? [];
+    // An edited message comes after its former contents, which count as replaced too.
+    return messages.filter(
+      ({ seq, replaced_at_version }, i) =>
+        replaced_at_version !== undefined && messages[i + 1]?.seq !== seq,
+    );
+  }
+
   /** Null unless the message is current. */
   async message(seq: number): Promise<StoredMessage | null> {
     const [found] = (await this.#tail({ toSeq: seq, limit: 1, files: 'links' })).messages;

@@ -125,7 +125,7 @@ export class AtomicCalls implements CallStore {
 
   async #changesOf(beginning: Beginning, turn: TurnWrite) {
     const { context, model } = beginning;
-    const { ifVersion, replaces, key, settings, rewindTo, messages, copies } = turn;
+    const { ifVersion, arrivalVersion, replaces, key, settings, rewindTo, messages, copies } = turn;
     const steps: AnyStep[] = [];
     const edits: TurnChanges['edits'][number][] = [];
     for (const { seq, message } of turn.edits) {
@@ -139,6 +139,7 @@ export class AtomicCalls implements CallStore {
     if (append !== null) steps.push(append);
     const changes: TurnChanges = {
       ifVersion,
+      arrivalVersion,
       replaces: replaces ?? '',
       idempotency: key,
       put: settings && (await this.#options.putOf(context, settings)),

@@ -22,6 +22,8 @@ export type CallKey = NonNullable<TurnChanges['idempotency']>;
 export interface TurnWrite {
   /** The version for which they were planned; 0 for a new context. */
   readonly ifVersion: number;
+  /** The version when the request arrived. */
+  readonly arrivalVersion: number;
   /** An open draft that gives way. */
   readonly replaces: string | null;
   readonly key: CallKey | null;
