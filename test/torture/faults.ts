@@ -1,9 +1,15 @@
 /** The faults. One is injected at a time, and the cluster recovers before the next. */
+import { once } from 'node:events';
 import { rm } from 'node:fs/promises';
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { Dice } from '../providers/simulation/dice.ts';
 import type { NodeProcess } from '../support/processes.ts';
 import { viewOf, type Site } from './site.ts';
+
+/** Longer than most answers, and shorter than a program's timeout. */
+const GATHER_MS = 1500;
+/** A freeze lasts this many times as long as other faults. Calls may expire meanwhile. */
+const FREEZE_FACTOR = { least: 3, most: 8 };
 
 interface Plan extends Site {
   readonly victim: NodeProcess;
@@ -17,6 +23,16 @@ async function kill(plan: Plan, victims: readonly NodeProcess[], hasPower: boole
   if (!hasPower) for (const node of victims) await plan.disk.dropUnsynced(node);
   if (victims.length === 1) await plan.last();
   for (const node of victims) plan.start(node);
+}
+
+/** Sends new turns to the victim, and has the model hold their answers. Not all may arrive. */
+async function gatherAnswers({ assistant, balancer, journal, victim }: Plan): Promise<void> {
+  balancer.preferred = victim;
+  await journal.sleep(GATHER_MS);
+  assistant.gather();
+  await journal.sleep(GATHER_MS);
+  balancer.preferred = null;
+  journal.note(`GATHERED ${assistant.gathered} answers`);
 }
 
 /** Each resolves when its cause has ended. */
@@ -46,6 +62,30 @@ const INJECT = {
     process.kill(victim.pid, 'SIGSTOP');
     await last();
     process.kill(victim.pid, 'SIGCONT');
+  },
+  /** The node wakes with whole answers for programs that have retried elsewhere, and gone on. */
+  async freeze(plan) {
+    const { assistant, balancer, journal, victim, last } = plan;
+    await gatherAnswers(plan);
+    process.kill(victim.pid, 'SIGSTOP');
+    balancer.frozen = victim;
+    await assistant.release(0);
+    for (let i = 0; i < FREEZE_FACTOR.most; i++) {
+      const hasGoneOn = !journal.missing.includes('answer before a node woke');
+      if (hasGoneOn && i >= FREEZE_FACTOR.least) break;
+      await last();
+    }
+    balancer.frozen = null;
+    process.kill(victim.pid, 'SIGCONT');
+  },
+  /** The node dies when one answer has arrived, while it stores those that ended just after it. */
+  async 'kill-answering'(plan) {
+    const { assistant, balancer, victim, dice, last } = plan;
+    await gatherAnswers(plan);
+    const answered = once(balancer, 'answer');
+    const released = assistant.release(dice.between(2, 12));
+    await Promise.race([answered, last()]);
+    await Promise.all([kill(plan, [victim], true), released]);
   },
   async cut({ nodes, network, journal, victim, last, dice }) {
     const [others, isDeaf] = [nodes.filter((node) => node !== victim), dice.chance(0.5)];

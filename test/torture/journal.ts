@@ -16,19 +16,35 @@ const OPERATIONS = [
   ...(['purge', 'erase a user', 'backup and restore', 'erasure arrives after a restore'] as const),
   ...(['summary', 'slow summary', 'upstream away', 'piece too long'] as const),
 ];
+const GATEWAY_OPERATIONS = [
+  ...(['Chat Completions', 'Responses', 'whole answer', 'streamed answer'] as const),
+  ...(['whole history', 'last turns', 'new message only'] as const),
+  ...(['turn with a key', 'turn without a key', 'next turn', 'turn given up'] as const),
+  ...(['regeneration', 'edited question', 'system prompt added'] as const),
+  ...(['erasure between calls', 'turn repeated after an erasure'] as const),
+  ...(['message erased in a call', 'rewind in a call', 'purge in a call'] as const),
+  ...(['model refuses', 'model breaks off', 'model is too slow'] as const),
+  ...(['attempt repeated', 'retry by the program', 'answer replayed'] as const),
+  ...(['answer before a node woke', 'lost call'] as const),
+];
 const CHECKS = [
   ...(['context read', 'log read', 'window read', 'recall', 'file read', 'file gone'] as const),
   ...(['stream equals log', 'stream resumed', 'stream reset', 'watermark', 'listing'] as const),
   ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
   ...(['erased marker sought', 'kept text on a disk', 'kept file on a disk'] as const),
   ...(['kept text in Postgres', 'summary covers the rest'] as const),
+  ...(['chat equals log', 'answers have their bills', 'call has its record'] as const),
+  ...(['erasure ends a call', 'purged calls stay in the costs'] as const),
 ];
-export type Event = (typeof OPERATIONS)[number] | (typeof CHECKS)[number];
+const EVENTS = [...OPERATIONS, ...GATEWAY_OPERATIONS, ...CHECKS];
+export type Event = (typeof EVENTS)[number];
+
+const noFigures = () => ({ count: 0, append: 0, call: 0, turn: 0, recovery: 0 });
 
 export class Journal {
-  readonly counts = new Map<Event, number>([...OPERATIONS, ...CHECKS].map((event) => [event, 0]));
+  readonly counts = new Map<Event, number>(EVENTS.map((event) => [event, 0]));
   /** Longest times in milliseconds, from the start of a fault to that of the next. */
-  #figures = { count: 0, append: 0, call: 0, recovery: 0 };
+  #figures = noFigures();
   readonly faults = new Map([['none', this.#figures]]);
   /** Aborted by a violation, and at the end of the round. */
   readonly ended = new AbortController();
@@ -59,12 +75,12 @@ export class Journal {
   }
 
   beginFault(kind: string): void {
-    this.#figures = this.faults.get(kind) ?? { count: 0, append: 0, call: 0, recovery: 0 };
+    this.#figures = this.faults.get(kind) ?? noFigures();
     this.#figures.count++;
     this.faults.set(kind, this.#figures);
   }
 
-  measure(what: 'append' | 'call' | 'recovery', since: number): void {
+  measure(what: 'append' | 'call' | 'turn' | 'recovery', since: number): void {
     this.#figures[what] = Math.max(this.#figures[what], performance.now() - since);
   }
 
@@ -95,13 +111,19 @@ export class Journal {
   report(): string {
     const row = (...cells: unknown[]): string => `| ${cells.join(' | ')} |`;
     const counted = (event: Event): string => row(event, this.counts.get(event));
-    const faults = [...this.faults].map(([kind, { count, append, call, recovery }]) =>
-      row(kind, count, ...[append, call, recovery].map((ms) => `${(ms / 1000).toFixed(1)} s`)),
+    const faults = [...this.faults].map(([kind, { count, append, call, turn, recovery }]) =>
+      row(
+        kind,
+        count,
+        ...[append, call, turn, recovery].map((ms) => `${(ms / 1000).toFixed(1)} s`),
+      ),
     );
-    const head = row('Fault', 'Injected', 'Longest append', 'Longest other call', 'Recovery');
+    const times = ['Longest append', 'Longest other call', 'Longest turn', 'Recovery'];
+    const head = row('Fault', 'Injected', ...times);
     return [
-      [head, '|---|--:|--:|--:|--:|', ...faults].join('\n'),
+      [head, '|---|--:|--:|--:|--:|--:|', ...faults].join('\n'),
       [row('Operation', 'Done'), '|---|--:|', ...OPERATIONS.map(counted)].join('\n'),
+      [row('Gateway', 'Done'), '|---|--:|', ...GATEWAY_OPERATIONS.map(counted)].join('\n'),
       [row('Check', 'Passed'), '|---|--:|', ...CHECKS.map(counted)].join('\n'),
     ].join('\n\n');
   }

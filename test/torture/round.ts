@@ -15,6 +15,8 @@ import {
   readsOf,
 } from './checks.ts';
 import { injectFaults, type Fault } from './faults.ts';
+import { converse, STYLES } from './gateway/chat-workload.ts';
+import { Program } from './gateway/program.ts';
 import { createSite, type Site } from './site.ts';
 import { USERS, write } from './workload.ts';
 import { Writer } from './writer.ts';
@@ -106,6 +108,10 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
     ...nodes.map((node) => repeat(250, (dice) => contend(node, dice))),
     ...nodes.map(reader),
     repeat(5000, () => checkFiles(site)),
+    ...STYLES.map((style, i) => {
+      const program = new Program(site, `program-${i + 1}`, newDice());
+      return converse(program, style, () => isOver);
+    }),
   ]);
 
   for (const writer of writers) await compareAtEnd(writer);

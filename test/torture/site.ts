@@ -4,6 +4,8 @@ import { Dice } from '../providers/simulation/dice.ts';
 import { buildFaultyDisk } from '../support/faulty-disk.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../support/processes.ts';
+import { Assistant } from './gateway/assistant.ts';
+import { Balancer } from './gateway/balancer.ts';
 import { Journal, PATIENCE_MS } from './journal.ts';
 import { Markers } from './markers.ts';
 import { ArchiveRelay, Network } from './relays.ts';
@@ -32,7 +34,9 @@ export async function createSite(count: number, seed: number) {
   const [disk, postgres] = [await buildFaultyDisk(dir), await PostgresServer.start()];
   const [network, archive] = [new Network(), new ArchiveRelay()];
   const journal = new Journal(`${dir}/history.log`);
-  const upstream = await serveUpstream(journal, new Dice(seed));
+  const markers = new Markers();
+  const assistant = new Assistant(journal, markers, new Dice(seed + 1));
+  const upstream = await serveUpstream(journal, assistant, new Dice(seed));
   const pool = new pg.Pool({ connectionString: postgres.url, max: 2 }).on('error', () => undefined);
   const addresses = await Promise.all(nodes.map((node) => network.connect(node)));
   const host = await archive.connect(postgres.port);
@@ -92,5 +96,6 @@ export async function createSite(count: number, seed: number) {
   // Calm ends with a fault, and returns when the cluster has recovered from it.
   const phase = { isUpgraded: true, isCalm: true };
   const parts = { cluster, nodes, postgres, disk, network, archive, journal, phase };
-  return { ...parts, markers: new Markers(), start, stop, recovered, query, close };
+  const gateway = { assistant, balancer: new Balancer(nodes) };
+  return { ...parts, ...gateway, markers, start, stop, recovered, query, close };
 }

@@ -1,10 +1,14 @@
-/** A stand-in for the model server. Its summary is the list of all markers that it was shown. */
+/**
+ * A stand-in for the model server. Its summary is the list of all markers that it was shown. The
+ * assistant answers the calls of the gateway.
+ */
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Dice } from '../providers/simulation/dice.ts';
+import type { Assistant } from './gateway/assistant.ts';
 import type { Journal } from './journal.ts';
 import { textMarksIn } from './markers.ts';
 
@@ -13,16 +17,19 @@ const CONTEXT_TOKENS = 3000;
 /** By count and not by chance, so that a short round meets it too. */
 const AWAY_EVERY = 25;
 
-export async function serveUpstream(journal: Journal, dice: Dice) {
+export async function serveUpstream(journal: Journal, assistant: Assistant, dice: Dice) {
   let calls = 0;
 
   async function answer(request: IncomingMessage, response: ServerResponse): Promise<unknown> {
     const prompt = await text(request);
+    if (request.url === '/v1/models') return response.end('{"data":[]}');
+    const body: { metadata?: { turn: string }; max_tokens: number } = JSON.parse(prompt);
+    if (body.metadata !== undefined) return assistant.answer(body.metadata.turn, prompt, response);
     if (++calls % AWAY_EVERY === 2) {
       journal.count('upstream away');
       return response.destroy();
     }
-    if (prompt.length / 4 + JSON.parse(prompt).max_tokens > CONTEXT_TOKENS) {
+    if (prompt.length / 4 + body.max_tokens > CONTEXT_TOKENS) {
       journal.count('piece too long');
       return response.writeHead(400).end('{"error":{"code":"context_length_exceeded"}}');
     }
