@@ -24,7 +24,7 @@ const GATEWAY_OPERATIONS = [
   ...(['erasure between calls', 'turn repeated after an erasure'] as const),
   ...(['message erased in a call', 'rewind in a call', 'purge in a call'] as const),
   ...(['model refuses', 'model breaks off', 'model is too slow'] as const),
-  ...(['attempt repeated', 'retry by the program', 'answer replayed'] as const),
+  ...(['attempt repeated', 'retry by the program', 'answer dropped', 'answer replayed'] as const),
   ...(['answer before a node woke', 'lost call'] as const),
 ];
 const CHECKS = [

@@ -106,7 +106,10 @@ export class Caller {
       const isExpected = response.ok || EXPECTED_STATUSES.includes(response.status);
       const isPurged = turn.chat.isPurged && response.status === 404;
       if (!isExpected && !isPurged) journal.fail(`${what} is answered ${response.status}: ${text}`);
-      return response;
+      if (!response.ok || !turn.losesAnswer) return response;
+      turn.losesAnswer = false;
+      await response.text();
+      throw new Error('the balancer has dropped the answer');
     } catch (error) {
       turn.hasLeft ||= init?.signal?.aborted === true;
       journal.note(`${what}: ${messageOf(error)}`);

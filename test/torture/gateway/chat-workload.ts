@@ -32,6 +32,12 @@ async function askAfter(program: Program, chat: Chat, before: readonly Message[]
 
 const ask: Step = ({ program, chat }) => askAfter(program, chat, chat.messages);
 
+async function loseAnswer({ program, chat }: Scene): Promise<boolean> {
+  const turn = program.newTurn(chat, [...chat.messages, program.question(chat)]);
+  turn.losesAnswer = true;
+  return program.complete(turn);
+}
+
 /** The messages before the last question, if a request can go back to them. */
 function beforeLastTurn(chat: Chat): readonly Message[] | null {
   const roles = chat.messages.slice(-2).map(({ role }) => role);
@@ -128,7 +134,8 @@ async function purgeInCall(scene: Scene): Promise<boolean> {
 
 /** Steps for a chat with messages. */
 const STEPS: readonly { weight: number; event: Event; step: Step }[] = [
-  { weight: 16, event: 'next turn', step: ask },
+  { weight: 14, event: 'next turn', step: ask },
+  { weight: 2, event: 'answer dropped', step: loseAnswer },
   { weight: 4, event: 'regeneration', step: regenerate },
   { weight: 2, event: 'edited question', step: editQuestion },
   { weight: 1, event: 'system prompt added', step: addSystemPrompt },

@@ -39,6 +39,8 @@ export class Turn {
   isHeld = false;
   /** The program sends no further attempt after the first. */
   isSentOnce = false;
+  /** The balancer drops the next answer, after its node has sent all of it. */
+  losesAnswer = false;
   /** Requests that were sent, with the package's retries. */
   attempts = 0;
   /** The program has closed the connection of an attempt. */
