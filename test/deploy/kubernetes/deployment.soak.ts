@@ -13,7 +13,9 @@ import { installStep, MEMBER_STEPS, SINGLE_STEP } from './member-steps.ts';
 import { Release, type Step } from './release.ts';
 
 const FAULTS_SHOWN = 10;
-const COLUMNS = ['Step', 'Calls', 'Longest stall', 'Longest delay of a stream', 'Duration'];
+const FIGURES = ['Calls', 'Longest stall', 'Longest delay of a stream', 'Answers', 'Interrupted'];
+const NO_FIGURES = FIGURES.map(() => '');
+const COLUMNS = ['Step', ...FIGURES, 'Duration'];
 
 const names = new Set(process.argv.slice(2));
 const isWhole = names.size === 0;
@@ -44,7 +46,7 @@ const row = (cells: readonly unknown[]): string => `| ${cells.join(' | ')} |`;
 describe('the deployment on Kubernetes', () => {
   const kube = new Kubernetes();
   const documents = new Documents(kube);
-  const table = [row(COLUMNS), '|---|--:|--:|--:|--:|'];
+  const table = [row(COLUMNS), '|---|--:|--:|--:|--:|--:|--:|'];
   const deleteNamespace = () => kube.shell('kubectl delete namespace chat --ignore-not-found');
   let isStarted = false;
   let hasFailed = false;
@@ -57,15 +59,18 @@ describe('the deployment on Kubernetes', () => {
     await step.run(release);
     const duration = seconds(performance.now() - began, 0);
     if (release.load === null) {
-      table.push(row([step.title, '', '', '', duration]));
+      table.push(row([step.title, ...NO_FIGURES, duration]));
       return [];
     }
     await release.load.order('start');
     release.report = await release.load.order('check');
     kube.record('load', `${step.name}: ${JSON.stringify(release.report)}\n`);
-    const { calls, stall, streamDelayMs, faults } = release.report;
+    const { calls, stall, streamDelayMs, chats } = release.report;
+    const interruptions = step.isAbrupt ? [] : chats.interruptions;
+    const faults = [...release.report.faults, ...chats.faults, ...interruptions];
     const title = faults.length > 0 ? `${step.title}: **${faults.length} faults**` : step.title;
-    table.push(row([title, calls, seconds(stall.ms), seconds(streamDelayMs), duration]));
+    const appends = [calls, seconds(stall.ms), seconds(streamDelayMs)];
+    table.push(row([title, ...appends, chats.answers, chats.interruptions.length, duration]));
     return faults;
   }
 
@@ -106,7 +111,7 @@ describe('the deployment on Kubernetes', () => {
         if (step === steps[0]) await deleteNamespace();
         const faults = await measure(step, release).catch(async (error: unknown) => {
           broken = step;
-          table.push(row([`${step.title}: **broke off**`, '', '', '', '']));
+          table.push(row([`${step.title}: **broke off**`, ...NO_FIGURES, '']));
           await recordState(step);
           throw error;
         });

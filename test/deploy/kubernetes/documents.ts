@@ -1,4 +1,4 @@
-/** The commands of the documents and of Helm's notes, run as written but for the names of images. */
+/** The commands of the documents and of Helm's notes, run as written but for images and the upstream. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -41,9 +41,13 @@ export class Documents {
       .replaceAll('=registry.example.com/context-store', `=${images},image.tag=${tag}`);
   }
 
-  paste(commands: string, tag = 'current'): Promise<string> {
+  /** `values`: further options for `helm install` and `helm upgrade`. */
+  paste(commands: string, { tag = 'current', values = '' } = {}): Promise<string> {
     for (const line of commands.split('\n')) this.lines.add(line);
-    return this.kube.shell(this.withImage(commands, tag));
+    const script = commands.replaceAll(/^helm (?:install|upgrade) .*/gm, (line) =>
+      `${line} ${values}`.trim(),
+    );
+    return this.kube.shell(this.withImage(script, tag));
   }
 
   /** Runs the commands of the notes in Helm's output, and checks that they reached the cluster. */

@@ -1,10 +1,12 @@
 /**
  * The load, which runs in a pod: appends and followed streams through the JS client with its default
- * options. It takes one order a line, answers each with a line of JSON, and ends with its input.
+ * options, and chats through the gateway. It takes one order a line, answers each with a line of
+ * JSON, and ends with its input.
  */
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient, type Context, type Message } from '../../../sdk/src/index.ts';
+import { Chats, emptyChatReport, type ChatReport } from './chats.ts';
 
 /** They fall into about 220 of the 256 groups. */
 const CONTEXTS = 512;
@@ -20,9 +22,10 @@ const CATCH_UP_MS = 120_000;
 
 /**
  * `fill` appends to every context once. `start` begins the steady load. `continue` answers after
- * some more appends of every writer. `check` stops the load and reads everything back.
+ * some more appends of every writer. `check` stops the load and reads everything back. `chat` adds
+ * the chats to the load, once the members have a gateway.
  */
-export type Order = 'fill' | 'start' | 'continue' | 'check';
+export type Order = 'fill' | 'start' | 'continue' | 'check' | 'chat';
 
 /** Figures since the last check. */
 export interface Report {
@@ -34,6 +37,7 @@ export interface Report {
   /** Acknowledged appends since the start. */
   acknowledged: number;
   faults: string[];
+  chats: ChatReport;
 }
 
 interface Conversation {
@@ -53,6 +57,7 @@ const emptyReport = (): Report => ({
   streamDelayMs: 0,
   acknowledged: 0,
   faults: [],
+  chats: emptyChatReport(),
 });
 
 const textOf = ({ parts: [part] }: Message): string =>
@@ -77,6 +82,7 @@ class Load {
   ];
   private readonly rounds = this.shares.map(() => 0);
   private writers: Promise<void>[] = [];
+  private chats: Chats | null = null;
   private isWriting = false;
   private report = emptyReport();
 
@@ -87,7 +93,13 @@ class Load {
     });
   }
 
+  async chat(): Promise<void> {
+    this.chats = new Chats();
+    await this.chats.open();
+  }
+
   async start(): Promise<void> {
+    this.chats?.start();
     if (!this.isWriting) {
       this.isWriting = true;
       this.writers = this.shares.map((share, writer) => this.write(share, writer));
@@ -106,6 +118,7 @@ class Load {
     await this.continue();
     this.isWriting = false;
     await Promise.all(this.writers);
+    if (this.chats !== null) this.report.chats = await this.chats.check();
     await this.forEach((conversation) => this.checkStored(conversation));
     await Promise.all(this.followed.map((conversation) => this.checkStreamed(conversation)));
     const report = this.report;

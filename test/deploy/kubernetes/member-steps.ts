@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { checkOutRelease } from '../../support/released.ts';
 import { CHART, code } from './documents.ts';
 import { isReady, KUBECTL, type Kubernetes } from './kubernetes.ts';
+import { WITH_GATEWAY } from './pods.ts';
 import type { Release, Step } from './release.ts';
 
 const PREVIOUS = readFileSync(join(import.meta.dirname, 'previous-commit'), 'utf8').trim();
@@ -37,8 +38,11 @@ export const installStep = (isPrevious: boolean): Step => ({
   title: isPrevious ? `Install ${PREVIOUS}` : 'Install',
   async run(release) {
     release.useChart(isPrevious ? checkOutRelease(['helm'], PREVIOUS) : undefined);
-    await release.documents.paste(install(), isPrevious ? 'previous' : 'current');
+    // The previous version has no gateway.
+    const options = isPrevious ? { tag: 'previous' } : { values: WITH_GATEWAY };
+    await release.documents.paste(install(), options);
     await release.startLoad();
+    if (!isPrevious) await release.load?.order('chat');
   },
 });
 
@@ -48,8 +52,9 @@ export const MEMBER_STEPS: readonly Step[] = [
     title: `Upgrade from ${PREVIOUS}`,
     async run(release) {
       release.useChart();
-      await release.documents.paste(code(CHART, 'Upgrade'));
+      await release.documents.paste(code(CHART, 'Upgrade'), { values: WITH_GATEWAY });
       await release.kube.rolledOut();
+      await release.load?.order('chat');
     },
   },
   {
@@ -111,6 +116,7 @@ export const MEMBER_STEPS: readonly Step[] = [
   {
     name: 'lose-machine',
     title: 'Lose a machine',
+    isAbrupt: true,
     async run(release) {
       const { kube } = release;
       const { pod, machine } = await release.victim();
@@ -197,7 +203,7 @@ export const MEMBER_STEPS: readonly Step[] = [
       const before = await claims(kube);
       await kube.shell('helm uninstall fastpaca --namespace chat');
       await kube.until('the pods to end', async () => (await kube.members()).length === 0);
-      await documents.pasteNotes(await documents.paste(install()));
+      await documents.pasteNotes(await documents.paste(install(), { values: WITH_GATEWAY }));
       assert.ok((await kube.members()).every(isReady));
       assert.equal(await claims(kube), before);
     },

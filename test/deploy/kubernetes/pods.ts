@@ -4,6 +4,8 @@ import type { ChildProcessWithoutNullStreams } from 'node:child_process';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Authority } from '../../support/certificates.ts';
+import { ROOT } from '../../support/programs.ts';
+import { MODEL_PORT } from './chats.ts';
 import { KUBECTL, WAIT_MS, type Kubernetes } from './kubernetes.ts';
 import type { Order, Report } from './load.ts';
 
@@ -11,6 +13,9 @@ import type { Order, Report } from './load.ts';
 const LOAD = '/app/test/deploy/kubernetes';
 const SECRET = 'secret-of-the-test';
 const RESTRICTED = { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } };
+
+/** Helm's option that makes the model in the load's pod the upstream. */
+export const WITH_GATEWAY = `--set upstream.url=http://model.chat.svc.cluster.local:${MODEL_PORT}/v1`;
 
 export const BUCKET = {
   RESTIC_REPOSITORY: 's3:http://servers.chat.svc.cluster.local:8333/backups/fastpaca',
@@ -45,6 +50,23 @@ function pod(name: string, spec: object): object {
   };
 }
 
+const MODEL_SERVICE = {
+  apiVersion: 'v1',
+  kind: 'Service',
+  metadata: { name: 'model' },
+  spec: { selector: { app: 'load' }, ports: [{ port: MODEL_PORT }] },
+};
+
+/** Copies the load, and the modules of OpenAI's package, which the image lacks. */
+async function copyLoad(kube: Kubernetes): Promise<void> {
+  for (const name of ['load.ts', 'chats.ts']) {
+    await kube.shell(`${KUBECTL} cp '${join(import.meta.dirname, name)}' load:${LOAD}/${name}`);
+  }
+  const list = `find node_modules/openai -name '*.mjs' -o -name '*.js' -o -name package.json`;
+  const pack = `(cd '${ROOT}' && ${list} | tar --create --files-from -)`;
+  await kube.shell(`${pack} | ${KUBECTL} exec --stdin load -- tar --extract --directory ${LOAD}`);
+}
+
 export class LoadPod {
   private readonly child: ChildProcessWithoutNullStreams;
   private readonly answers: AsyncIterator<string>;
@@ -72,11 +94,10 @@ export class LoadPod {
       volumeMounts: [{ name: 'files', mountPath: LOAD }],
     };
     const volumes = [{ name: 'files', emptyDir: {} }];
-    await kube.create('load', pod('load', { nodeName: machine, containers: [container], volumes }));
+    const spec = { nodeName: machine, containers: [container], volumes };
+    await kube.create('load', pod('load', spec), MODEL_SERVICE);
     await kube.shell(`${KUBECTL} wait --for=condition=Ready --timeout=5m pod/load`);
-    await kube.shell(
-      `${KUBECTL} cp '${join(import.meta.dirname, 'load.ts')}' load:${LOAD}/load.ts`,
-    );
+    await copyLoad(kube);
     if (isTls) await kube.shell(`${KUBECTL} cp ca.crt load:${LOAD}/ca.crt`);
     const run = `${KUBECTL} exec --stdin load -- node ${LOAD}/load.ts 2>> load.log`;
     const load = new LoadPod(kube.spawn(run));

@@ -16,6 +16,8 @@ export interface Step {
   readonly needs?: string;
   /** The members stop, so the load pauses. */
   readonly isOutage?: true;
+  /** A member ends without a stop, so the answers that it streams may break. */
+  readonly isAbrupt?: true;
   run(release: Release): Promise<void>;
 }
 
