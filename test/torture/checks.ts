@@ -27,7 +27,10 @@ function showsSummary(json: Answer['json'], { messages }: State): boolean {
   const segments = (json['segments'] ?? []) as { type: string; to_seq: number }[];
   const end = segments.find(({ type }) => type === 'summary')?.to_seq ?? 0;
   const covered = messages.filter(({ seq }) => seq <= end).map(({ marker }) => marker.text);
-  return summaryIn(json).join() === covered.join();
+  // A piece may end within a message. The segment then ends before that message.
+  const begun = messages.find(({ seq }) => seq === end + 1)?.marker.text;
+  const shown = summaryIn(json).join();
+  return shown === covered.join() || (begun !== undefined && shown === [...covered, begun].join());
 }
 
 export function readsOf({ id, path, state }: Conversation) {
