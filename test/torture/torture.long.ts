@@ -5,7 +5,7 @@ import { FAULTS } from './faults.ts';
 import { runRound } from './round.ts';
 
 test('a round with every fault, operation and check ends without a violation', async (t) => {
-  const round = { seed: 3, minutes: 2, extraMinutes: 5, faults: FAULTS };
+  const round = { seed: 3, minutes: 2, extraMinutes: 6, faults: FAULTS };
   const { journal, report } = await runRound(round, t.signal);
   t.diagnostic(report);
   assert.equal(journal.violation, null);
