@@ -9,6 +9,9 @@ import type { Site } from './site.ts';
 /** A silent node is left after this time. It may still apply the request, much later. */
 const HEDGE_MS = 1500;
 
+/** A node answers 408 if it froze for 10 s between accepting a connection and reading it. */
+export const PASSING_STATUSES = [408, 429, 503];
+
 export type Request = readonly [method: string, path: string, body?: object, key?: string];
 
 export class Client {
@@ -48,7 +51,7 @@ export class Client {
     if (typeof answer === 'string') return !answer.includes('ECONNREFUSED');
     assert.ok(answer.status !== 500, `internal error: ${what}: ${answer.text}`);
     this.search(what, answer.text, since);
-    return answer.status === 503 || answer.status === 429 || answer;
+    return PASSING_STATUSES.includes(answer.status) || answer;
   }
 
   /** Repeats the request at one node after the other. `statuses`: those that are right, if any. */

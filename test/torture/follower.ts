@@ -1,7 +1,7 @@
 /** A reader of one conversation's server-sent events, which reconnects as an EventSource does. */
 import assert from 'node:assert/strict';
 import { SseClient, type StreamFrame } from '../support/stream-client.ts';
-import type { Client } from './client.ts';
+import { PASSING_STATUSES, type Client } from './client.ts';
 import { hasVersion, lineOf, logOf, type Conversation, type State } from './model.ts';
 
 export class Follower {
@@ -39,7 +39,8 @@ export class Follower {
 
   async #read(stream: SseClient, what: string, since: number): Promise<void> {
     const [{ journal, dice }, { lastEventId }] = [this.#client, this.#held];
-    assert.ok([200, 204, 404, 429, 503].includes(stream.status), `${what}: ${stream.status}`);
+    const isExpected = [200, 204, 404, ...PASSING_STATUSES].includes(stream.status);
+    assert.ok(isExpected, `${what}: ${stream.status}`);
     if (stream.status === 200 && lastEventId !== '') journal.count('stream resumed');
     // Frames count only with the next id: without it, they come again after a reconnect.
     const frames: StreamFrame[] = [];

@@ -6,14 +6,14 @@ import assert from 'node:assert/strict';
 import OpenAI, { APIError } from 'openai';
 import { messageOf } from '../../../src/base/errors.ts';
 import type { NodeProcess } from '../../support/processes.ts';
-import type { Client } from '../client.ts';
+import { PASSING_STATUSES, type Client } from '../client.ts';
 import { PATIENCE_MS } from '../journal.ts';
 import { TIMEOUT_MS } from './assistant.ts';
 import type { Turn } from './chat.ts';
 import { request, type Reply } from './requests.ts';
 
 /** Statuses that a fault, an erasure or the stand-in can cause. */
-const EXPECTED_STATUSES = [409, 429, 502, 503, 504];
+const EXPECTED_STATUSES = [...PASSING_STATUSES, 409, 502, 504];
 
 export class Caller {
   readonly #client: Client;
