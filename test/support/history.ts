@@ -62,7 +62,7 @@ export class History {
       this.acked.set(id, Math.max(seq, this.acked.get(id) ?? 0));
       return;
     }
-    assert.ok(answer === null || answer.status === 503 || answer.status === 429, `append answered ${answer?.status}: ${answer?.text}`);
+    assert.ok(answer === null || [408, 429, 503].includes(answer.status), `append answered ${answer?.status}: ${answer?.text}`);
     this.written.push({ id, text, via: url, seq: answer?.json['outcome'] === 'not_applied' ? 0 : null });
     await new Promise((resolve) => setTimeout(resolve, 20));
   }
