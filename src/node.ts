@@ -245,6 +245,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     changed: (group, event) => {
       streams.hub.changed(event);
       if (event.type === 'message' && leads(group)) archive?.flushes.noteAppended(1);
+      if (event.type === 'call_lost' && leads(group)) metrics.modelCalled({ model: event.model, status: 'lost', inputTokens: 0, cachedTokens: 0, outputTokens: 0, firstTokenMs: null });
       if (event.type === 'purged' || event.type === 'erasing') erasure.check(group);
       if (event.type === 'purged') webhook?.cancel(event.context);
       if (event.type !== 'context' || event.compactionTriggered === undefined || !leads(group)) return;

@@ -64,7 +64,7 @@ function fromFramework(error: unknown, request: FastifyRequest, bodyBytesMax: nu
   switch (error.code) {
     case 'FST_ERR_CTP_BODY_TOO_LARGE': {
       const limit = request.routeOptions.bodyLimit ?? bodyBytesMax;
-      return new ApiError('payload_too_large', `The body is larger than ${limit} bytes, the limit of this call. Send it in several calls.`);
+      return new ApiError('payload_too_large', `The body is larger than ${limit} bytes, the limit of this call.${hasOpenAiErrors(request.url) ? '' : ' Send it in several calls.'}`);
     }
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
       return unsupportedMediaType();

@@ -98,12 +98,15 @@ export class CallMeter {
     }
   }
 
-  /** Counts the call under the name that was requested, so that its failures have the same one. */
-  count(report: Usage): void {
+  /**
+   * Counts the call under the name that was requested, so that its failures have the same one.
+   * A call that the state machine records as lost is counted by its group's leader.
+   */
+  count(report: Usage, { wasLost } = { wasLost: false }): void {
     const { inputTokens, cachedTokens, outputTokens } = report;
     this.#parts.metrics.modelCalled({
       model: this.#call.model,
-      status: resultOf(report)?.status ?? 'lost',
+      status: wasLost ? null : (resultOf(report)?.status ?? 'lost'),
       inputTokens,
       cachedTokens,
       outputTokens,

@@ -92,20 +92,12 @@ export class OpenCall {
     const report = await this.meter.report(outcome, closing.version ?? null);
     const ending = this.#ending(report, closing);
     try {
-      await persist(() => this.#writes.end(ending));
-      this.meter.count(report);
+      this.meter.count(report, await persist(() => this.#writes.end(ending)));
     } catch (error) {
       const hasAnswer = ending.messages.length > 0;
       const record = hasAnswer ? withoutAnswer(report) : report;
-      this.meter.count(record);
-      await this.#settle({
-        ...ending,
-        report: record,
-        messages: [],
-        chunks: [],
-        key: null,
-        takeBack: null,
-      });
+      const withoutText = { messages: [], chunks: [], key: null, takeBack: null };
+      this.meter.count(record, await this.#settle({ ...ending, ...withoutText, report: record }));
       if (hasAnswer) throw endedError(error);
     } finally {
       this.release();
@@ -140,13 +132,14 @@ export class OpenCall {
   }
 
   /** If this end fails too, the call expires and is recorded as lost. */
-  async #settle(ending: Ending): Promise<void> {
+  async #settle(ending: Ending): Promise<{ wasLost: boolean }> {
     try {
-      await persist(() => this.#writes.end(ending));
+      return await persist(() => this.#writes.end(ending));
     } catch (error) {
       // A purge has recorded the call itself.
-      if (error instanceof ApiError && error.code === 'context_purged') return;
+      if (error instanceof ApiError && error.code === 'context_purged') return { wasLost: false };
       warnUnrecorded(this.#parts.logger, error);
+      return { wasLost: true };
     }
   }
 }

@@ -6,7 +6,7 @@ const ATTEMPTS = 5;
 const PAUSE_MS = 1000;
 
 /** `write` must change nothing the second time. */
-export async function persist(write: () => Promise<unknown>): Promise<unknown> {
+export async function persist<T>(write: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
       return await write();

@@ -193,7 +193,8 @@ function contentOf({ pieces, onSent }: SentBody, length: number): Buffer | Reada
 /** The code of an error object; '' if it has none. Its other texts can quote the conversation. */
 export function errorCodeOf({ code, type }: JsonObject): string {
   const name = [code, type].find((each) => typeof each === 'string' && ERROR_CODE.test(each));
-  return String(name ?? '');
+  // OpenRouter's errors have only a number.
+  return String(name ?? (Number.isSafeInteger(code) ? code : ''));
 }
 
 /** The error for a program whose call of the upstream has failed. */

@@ -5,10 +5,13 @@
 import { Histogram, type Registry } from 'prom-client';
 import { addScraped } from './scraped.ts';
 
+type Status = 'completed' | 'stopped' | 'failed' | 'lost';
+
 /** A call of the upstream that has ended. */
 export interface CountedCall {
   readonly model: string;
-  readonly status: 'completed' | 'stopped' | 'failed' | 'lost';
+  /** Null if another node counts the call, which knows nothing of its tokens. */
+  readonly status: Status | null;
   /** Includes the cached tokens. */
   readonly inputTokens: number;
   readonly cachedTokens: number;
@@ -51,7 +54,7 @@ const FIRST_TOKEN = {
 
 interface ModelCounts {
   readonly model: string;
-  readonly calls: Record<CountedCall['status'], number>;
+  readonly calls: Record<Status, number>;
   readonly tokens: Record<'input' | 'cached' | 'output', number>;
 }
 
@@ -95,7 +98,7 @@ export function createModelMetrics(registry: Registry): (call: CountedCall) => v
 
   return (call) => {
     const { model, calls, tokens } = countsOf(call);
-    calls[call.status] += 1;
+    if (call.status !== null) calls[call.status] += 1;
     if (call.status === 'failed' || call.status === 'lost') errors += 1;
     tokens.input += countOrZero(call.inputTokens);
     tokens.cached += countOrZero(call.cachedTokens);

@@ -216,6 +216,27 @@ test('an erasure also ends a call whose model stays silent', async () => {
   assert.equal((await answer).status, 409);
 });
 
+test('a call that an erasure has ended keeps its times, also without a usage', async () => {
+  await post('timed', ask('Secret'));
+  const held = nextCall();
+  const answer = post('timed', ask('Q', { stream: true }));
+  delta(await held, { role: 'assistant', content: 'Half' });
+  await call(`${url}/v1/contexts/timed/messages/1?erase=true`, 'DELETE');
+  await answer;
+  const costs = await get('timed/costs');
+  const { status, first_token_ms: first, duration_ms: all } = (await records('timed'))[1] ?? {};
+  assert.deepEqual([status, typeof first, typeof all], ['stopped', 'number', 'number']);
+  assert.partialDeepStrictEqual(costs['total'], { calls: 2, unmeasured_calls: 1 });
+});
+
+test('an error within an answer keeps its code, also a number', async () => {
+  model.next.push((seen) => json(seen, { error: { code: 502, message: 'No provider' } }));
+  await post('numbered', ask('Q'));
+  assert.partialDeepStrictEqual(await records('numbered', '?include=failed'), [
+    { status: 'failed', error: { status: 200, code: '502' } },
+  ]);
+});
+
 test('a retry with a key is replayed however old its answer is, and stores no erased text', async () => {
   const turn = () => post('keyed', ask('Secret'), { 'idempotency-key': 'k' });
   const first = await turn();
@@ -239,6 +260,8 @@ test('a retry that overlaps its first attempt takes its place', async () => {
   say(seen, 'First');
   assert.equal((await first).status, 409);
   assert.deepEqual(await stored('overlap'), ['Q', 'Second']);
+  // The group's leader counts the lost call, and its own node only the tokens.
+  assert.partialDeepStrictEqual(counted.at(-1), { status: null, inputTokens: 20 });
   assert.deepEqual(
     (await records('overlap')).map(({ status }) => status),
     ['lost', 'completed'],

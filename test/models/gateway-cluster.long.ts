@@ -473,4 +473,12 @@ test('after a node is killed during an answer, each retry leaves one question an
     ['lost', 'completed'],
   );
   await until('the expiry', async () => (await records('given-up'))[0]?.['status'] === 'lost');
+  // The dead node cannot count its four calls.
+  const lost = /^fastpaca_model_calls_total{.*status="lost"} (\d+)$/gm;
+  const scrapes = await Promise.all([second, third].map((each) => call(`${each.url}/metrics`)));
+  const counts = scrapes.flatMap(({ text }) => [...text.matchAll(lost)].map(([, n]) => Number(n)));
+  assert.equal(
+    counts.reduce((sum, count) => sum + count),
+    4,
+  );
 });

@@ -5,8 +5,8 @@
  *
  *   the call is ended by             its record says             a later call_end
  *   call_end                         as that command says        changes nothing
- *   its expiry, or its retry         lost                        adds only the usage
- *   an erasure, or a draft's route   stopped                     adds only the usage
+ *   its expiry, or its retry         lost                        adds only usage and times
+ *   an erasure, or a draft's route   stopped                     adds only usage and times
  *   a purge, also with keep_id       unmeasured, in the ledger   changes nothing
  */
 import { equalBytes } from '../../base/codec.ts';
@@ -32,7 +32,7 @@ type Refusal = Extract<Reply, { readonly ok: false }>;
 /** Calls aside that one context may have open. */
 const ASIDE_MAX = 256;
 const NO_BYTES = new Uint8Array();
-const ENDED: Reply = { ok: true, type: 'call_end' };
+const ENDED: Reply = { ok: true, type: 'call_end', wasLost: false };
 
 export function beginCall(tx: Transaction, command: Begin): Outcome {
   const { context } = tx;
@@ -243,7 +243,7 @@ function endLate(tx: Transaction, command: End, draft: Draft | null): Outcome {
   if (first === undefined || report === null || !measured) return answer(ENDED);
   const corrected = withResult(report, { ...measured, status: first.status });
   tx.run({ type: 'model_call', context, ...corrected });
-  return tx.outcome(ENDED);
+  return tx.outcome({ ok: true, type: 'call_end', wasLost: first.status === 'lost' });
 }
 
 /** Deletes the draft of an open call. Only an erasure may do that to one with chunks. */
@@ -279,6 +279,8 @@ export function recordUnfinished(
     firstTokenMs: -1,
     durationMs: -1,
   });
+  const model = report.details?.model ?? '';
+  if (status === 'lost') tx.add({ writes: [], events: [{ type: 'call_lost', context, model }] });
   const hasCosts = isVisible(header) && usage.version >= header.clearedVersion;
   if (hasCosts) tx.run({ type: 'model_call', context, ...usage });
   else tx.add({ writes: ledgerWrites(tx.rows, context, [{ usage, stampMs }]) });

@@ -19,7 +19,8 @@ export type Reply =
   | { readonly ok: true; readonly type: 'edit'; readonly seq: number; readonly version: number; readonly tokens: number }
   | { readonly ok: true; readonly type: 'copy'; readonly forkedFrom: ForkedFrom; /** Messages copied so far. */ readonly lastSeq: number; /** Readers see the fork. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'compact'; readonly version: number }
-  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'call_end' | 'ledger_add' }
+  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'ledger_add' }
+  | { readonly ok: true; readonly type: 'call_end'; /** The call had expired, or had given way to its retry. */ readonly wasLost: boolean }
   | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'restore'; /** `purging`: nothing was written; repeat the command. */ readonly status: 'copying' | 'purging' | 'restored' }
   | { readonly ok: true; readonly type: 'summarise'; /** False: the piece is out of date. */ readonly isStored: boolean }
@@ -67,6 +68,8 @@ export type ContextEvent =
   | { readonly type: 'erasing'; readonly context: string; readonly version: number }
   /** A draft has new chunks, has ended, or was opened by a model call: its rows tell. */
   | { readonly type: 'draft'; readonly context: string; readonly draft: string }
+  /** A model call has expired, or has given way to its retry. For metrics: its own node may be dead. */
+  | { readonly type: 'call_lost'; readonly context: string; readonly model: string }
   /** The context no longer exists: caches drop it. */
   | { readonly type: 'purged'; readonly context: string; readonly version: number };
 

@@ -13,6 +13,7 @@ import {
   LATER_CALLS_MAX,
   MISS_CAUSES,
   NO_CALLS,
+  resultOf,
   SUMS_ROW,
   tokensOf,
 } from '../records/model-calls.ts';
@@ -30,7 +31,16 @@ const UNCUT = { stableSinceVersion: 0, isTruncated: false } as const;
 
 /** Whether a report adds nothing to the stored call with its id. */
 export function isKnownCall({ rows, context }: Target, usage: Usage): boolean {
-  return (new CostRows(rows, context).tokensOf(idOf(usage)) ?? -1) >= tokensOf(usage);
+  const stored = new CostRows(rows, context);
+  const storedTokens = stored.tokensOf(idOf(usage)) ?? -1;
+  if (storedTokens !== tokensOf(usage) || !hasTimes(usage)) return storedTokens >= tokensOf(usage);
+  // The state machine ends a call without its times, which its node adds later.
+  const first = stored.find(idOf(usage));
+  return first === undefined || hasTimes(first.usage);
+}
+
+function hasTimes(usage: Usage): boolean {
+  return (resultOf(usage)?.durationMs ?? -1) >= 0;
 }
 
 /** Adds the rows of a call to the outcome of its report. `view`: the window that was sent. */

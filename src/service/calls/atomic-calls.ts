@@ -89,14 +89,14 @@ export class AtomicCalls implements CallStore {
     return accepted(context, 'draft', reply).isStopped;
   }
 
-  end(ending: Ending): Promise<void> {
+  end(ending: Ending): Promise<{ wasLost: boolean }> {
     return withFreeIds(ending.messages, async (messages) => {
       let reply = await this.#end({ ...ending, messages });
       // Somebody has changed the context's model during the call.
       if (!reply.ok && reply.code === 'model_mismatch') {
         reply = await this.#end({ ...ending, messages, model: reply.model });
       }
-      accepted(ending.context, 'call_end', reply);
+      return accepted(ending.context, 'call_end', reply);
     });
   }
 

@@ -90,7 +90,8 @@ export interface CallStore {
   begin(beginning: Beginning): Promise<BeginOutcome>;
   /** Resolves to whether somebody has asked the call to stop. */
   write(name: CallName & Pick<Ending, 'isAside'>, chunks: ChunkWrite): Promise<boolean>;
-  end(ending: Ending): Promise<void>;
+  /** `wasLost`: the call had expired before, or had given way to its retry. */
+  end(ending: Ending): Promise<{ wasLost: boolean }>;
 }
 
 /** Some servers repeat the ids of their items. Such messages are stored without theirs. */

@@ -56,7 +56,7 @@ export class StepwiseCall implements CallStore {
     return (await this.#store.drafts.add(name.context, name.call, chunks, name.client)).stop;
   }
 
-  async end(ending: Ending): Promise<void> {
+  async end(ending: Ending): Promise<{ wasLost: boolean }> {
     const { context, call, client, isAside, report, chunks, messages, takeBack } = ending;
     const store = this.#store;
     for (const write of chunks) await this.write(ending, write).catch(() => false);
@@ -79,6 +79,7 @@ export class StepwiseCall implements CallStore {
     }
     const bill = report && withoutResult(report);
     if (bill !== null) await store.usage(context, bill);
+    return { wasLost: false };
   }
 
   #open({ context, call }: CallName) {
