@@ -16,6 +16,8 @@ const PACED_TOKEN_MS = 20;
 const BYTES_PER_TOKEN = 5.5;
 /** A request ends with its question, whose number decides the answer, and with these members. */
 const END_BYTES = 2 * MESSAGE_BYTES;
+/** Each of these members may come in pieces of its own. */
+const END_PIECES = 10;
 
 /** Messages with even numbers are questions. */
 export function messageAt(number: number): string {
@@ -56,7 +58,7 @@ export async function startModel() {
     const pieces: Buffer[] = await request.toArray();
     if (request.method === 'GET') return void response.end('{"data":[]}');
     model.requestBytes = pieces.reduce((sum, { length }) => sum + length, 0);
-    const end = Buffer.concat(pieces.slice(-2)).subarray(-END_BYTES).toString();
+    const end = Buffer.concat(pieces.slice(-END_PIECES)).subarray(-END_BYTES).toString();
     const number = Number([...end.matchAll(/Message (\d+):/g)].at(-1)?.[1]);
     const { pacedTokens } = model;
     const bytes = pacedTokens === null ? MESSAGE_BYTES : pacedTokens * PACED_TOKEN_BYTES;
