@@ -57,7 +57,8 @@ const BACKOFF_MS_MAX = 2000;
 const RETRY_AFTER_MS_MAX = 60_000;
 /** Other types come from something that is not a node. */
 const ANSWERS = /^(application\/json|text\/event-stream)\b/;
-const NODE_FAILED = [0, 502, 503, 504];
+/** A node that wakes from a freeze answers 408 to requests that it has not read. */
+const NODE_FAILED = [0, 408, 502, 503, 504];
 export const TRANSIENT = [...NODE_FAILED, 429];
 /** Codes of Node.js and Bun for a connection that was never made. */
 const NOT_CONNECTED = ['ECONNREFUSED', 'ENOTFOUND', 'EAI_AGAIN', 'UND_ERR_CONNECT_TIMEOUT', 'ConnectionRefused'];

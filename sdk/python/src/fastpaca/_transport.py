@@ -48,8 +48,9 @@ SILENCE_MAX = 40.0
 """A node sends a comment on each stream every 30 s."""
 ANSWERS = ("application/json", "text/event-stream")
 """Other types come from something that is not a node."""
-NODE_FAILED = (0, 502, 503, 504)
-TRANSIENT = (429, 502, 503, 504)
+# A node that wakes from a freeze answers 408 to requests that it has not read.
+NODE_FAILED = (0, 408, 502, 503, 504)
+TRANSIENT = (408, 429, 502, 503, 504)
 TENANT = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|-]{0,63}")
 
 
