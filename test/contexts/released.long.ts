@@ -1,10 +1,11 @@
-/** Commands of format 4 give the rows that f4b8af1 gave, and later formats leave their windows as they were shown. */
+/** Commands of a released format give the rows that its release gave, and later formats leave their windows as they were shown. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import * as today from '../../src/contexts/index.ts';
 import { checkOutRelease } from '../support/released.ts';
-import { anyEdit } from './models/edits.ts';
+import { anyDraftCommand } from './models/drafts.ts';
+import { anyEdit, anyErasure } from './models/edits.ts';
 import {
   append,
   MemoryRows,
@@ -49,3 +50,37 @@ it('applies and shows commands of format 4 as the release does', async () => {
   });
   fc.assert(property, { numRuns: 100 });
 });
+
+const anyEnding = fc.constantFrom<today.Command>(
+  { type: 'clear', context: 'c' },
+  { type: 'tombstone', context: 'c' },
+  { type: 'purge', context: 'c' },
+  { type: 'erase_rows', context: 'c', rows: [{ table: 'cost', key: 1, value: new Uint8Array() }] },
+  { type: 'purge_step', context: 'c', rows: [{ table: 'cost', key: 1 }] },
+);
+
+// Replicas compare a hash of their writes, so even the order must be the same during an upgrade.
+for (const [release, format] of Object.entries({ ed89718: 5, f032729: 6 })) {
+  it(`writes drafts, erasures and purges of format ${format} as ${release} does`, async () => {
+    const folder = checkOutRelease(['src/contexts', 'src/base'], release);
+    const released: typeof today = await import(`${folder}/src/contexts/index.ts`);
+    const anyCall = anyUsage.map((report) => ({ ...report, type: 'model_call' as const }));
+    const anyDraft = anyDraftCommand.map((command) =>
+      command.type === 'draft_add' ? { ...command, offset: 0 } : command,
+    );
+    const step = fc.oneof(anyDraft, anyEdit, anyErasure, anyCall);
+    const steps = fc.array(fc.oneof({ weight: 12, arbitrary: step }, anyEnding), {
+      size: 'max',
+      maxLength: 40,
+    });
+    const property = fc.property(commands, steps, (first, rest) => {
+      const rows = Object.assign(new MemoryRows(), { format });
+      for (const command of [put(), ...first, ...rest]) {
+        const { reply, writes } = released.apply(rows, STAMP_MS, command, format);
+        const outcome = rows.run(command, STAMP_MS);
+        assert.deepEqual([outcome.reply, outcome.writes], [reply, writes]);
+      }
+    });
+    fc.assert(property, { numRuns: 100 });
+  });
+}

@@ -46,6 +46,7 @@ function isErasure({ events }: Outcome): boolean {
  */
 export function withEffects(tx: Transaction, { command, outcome, format }: Applied): Outcome {
   tx.add(outcome);
+  const ownCount = tx.writeCount;
   if (command.type === 'draft_end' || command.type === 'draft_finish') recordEndedCall(tx, command);
   if (command.type === 'edit' || command.type === 'append') {
     const reply = eraseCopies(tx, { withSummaries: command.type === 'append' });
@@ -55,7 +56,8 @@ export function withEffects(tx: Transaction, { command, outcome, format }: Appli
     moveToLedger(tx, deletedCosts(tx, outcome));
   }
   if (isErasure(outcome)) endOpenCalls(tx);
-  return tx.outcome(outcome.reply);
+  // Replicas of earlier releases must get the same writes in the same order, because they compare a hash of them.
+  return tx.writeCount === ownCount ? outcome : tx.outcome(outcome.reply);
 }
 
 function recordEndedCall(

@@ -39,6 +39,7 @@ export class Transaction {
   #header: Outcome['header'] = null;
   #config: Outcome['config'] = null;
   #call: Outcome['call'];
+  #writeCount = 0;
 
   constructor(stored: Rows, { context, stampMs, apply }: Scope) {
     this.stored = stored;
@@ -60,6 +61,11 @@ export class Transaction {
 
   get header(): ContextHeader | undefined {
     return this.#header ?? this.stored.header(this.context);
+  }
+
+  /** Of all steps so far, also of a row that a later one has written again. */
+  get writeCount(): number {
+    return this.#writeCount;
   }
 
   /** The rows after the steps so far. */
@@ -90,6 +96,7 @@ export class Transaction {
       const written = this.#tables.get(write.table) ?? new Map<RowKey, Write>();
       this.#tables.set(write.table, written.set(this.#nameOf(write.context, write.key), write));
     }
+    this.#writeCount += writes.length;
     for (const event of events) this.#events.push(event);
     this.#header = header ?? this.#header;
     this.#config = config ?? this.#config;
