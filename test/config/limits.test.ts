@@ -42,7 +42,7 @@ function appends(bytes: number, body = Buffer.alloc(bytes)): Call {
 function bodies(bytes: number, bodyBytesMax: number): Call {
   let hook = (..._: unknown[]): unknown => assert.fail('no hook');
   const addHook = (_: string, added: () => void) => (hook = promisify(added));
-  limitBodies({ addHook } as never, { ...LIMITS, bodyBytesMax });
+  limitBodies({ addHook, decorateRequest() {} } as never, { ...LIMITS, bodyBytesMax });
   const request = { headers: { 'content-length': bytes }, routeOptions: {}, raw: { socket: {} } };
   return (client) => hook({ ...request, id: client() }, { raw: new EventEmitter(), header() {} });
 }

@@ -94,10 +94,8 @@ export async function checkSummary(client: Client, chat: Conversation): Promise<
   const isCovered = async () => !(await checkRead(client, chat, 'context'))['needs_compaction'];
   await client.journal.until(`the summary of ${chat.name}`, isCovered);
   const json = await checkRead(client, chat, 'window');
-  const marks = textMarksIn(JSON.stringify(messagesIn(json)));
-  // A summary may end within a message, which the window then shows whole.
-  const end = summaryIn(json).length;
-  const shown = marks.filter((mark, i) => i !== end || mark !== marks[i - 1]).join(' ');
+  // After a rewind, a message may be in both.
+  const shown = [...new Set(textMarksIn(JSON.stringify(messagesIn(json))))].join(' ');
   const current = chat.state.messages.map(({ marker }) => marker.text).join(' ');
   assert.ok(shown === current, `forgotten: ${chat.name} shows\n${shown}\nin place of\n${current}`);
   if (summaryIn(json).length > 0) client.journal.count('summary covers the rest');
