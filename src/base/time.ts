@@ -15,6 +15,7 @@ const ZONE =
 const US_ZONES: Readonly<Record<string, string>> = {
   EDT: '-04', EST: '-05', CDT: '-05', CST: '-06', MDT: '-06', MST: '-07', PDT: '-07', PST: '-08',
 };
+export const HOUR_SECONDS = 3600;
 export const DAY_MS = 864e5;
 const UNIT_MS = { ms: 1, s: 1e3, m: 6e4, min: 6e4, h: 36e5, d: DAY_MS };
 

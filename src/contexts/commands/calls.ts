@@ -12,7 +12,7 @@
 import { equalBytes } from '../../base/codec.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { countedBudget, type CallResult, type Usage } from '../records/budget.ts';
-import type { CommandOf, TurnChanges } from '../records/commands.ts';
+import { removalOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
 import { isVisible, type ContextHeader } from '../records/context-record.ts';
 import { copiesWrite } from '../records/copies.ts';
 import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
@@ -31,7 +31,6 @@ type Refusal = Extract<Reply, { readonly ok: false }>;
 
 /** Calls aside that one context may have open. */
 const ASIDE_MAX = 256;
-const NO_BYTES = new Uint8Array();
 const ENDED: Reply = { ok: true, type: 'call_end', wasLost: false };
 
 export function beginCall(tx: Transaction, command: Begin): Outcome {
@@ -207,21 +206,23 @@ function takeBackQuestion(
   { fromSeq, toSeq }: NonNullable<End['takeBack']>,
 ): Refusal | null {
   const { context, header, config } = tx.target();
-  const { model } = config;
-  const plain = { context, ifVersion: -1, model, erase: false };
   if (header.lastSeq === toSeq) {
-    const rewind = {
+    const reply = tx.run({
+      type: 'append',
+      context,
       messages: [],
       rewindTo: fromSeq - 1,
+      ifVersion: -1,
+      model: config.model,
       idempotency: null,
+      erase: false,
       upsert: false,
       create: null,
-    };
-    const reply = tx.run({ type: 'append', ...plain, ...rewind });
+    });
     return reply.ok ? null : reply;
   }
   for (let seq = toSeq; seq >= fromSeq && seq > toSeq - MESSAGES_MAX; seq--) {
-    const reply = tx.run({ type: 'edit', ...plain, seq, idText: NO_BYTES, message: null });
+    const reply = tx.run({ type: 'edit', context, ...removalOf(seq) });
     if (!reply.ok && reply.code !== 'message_not_found') return reply;
   }
   return null;
@@ -280,7 +281,7 @@ export function recordUnfinished(
     durationMs: -1,
   });
   const model = report.details?.model ?? '';
-  if (status === 'lost') tx.add({ writes: [], events: [{ type: 'call_lost', context, model }] });
+  if (status === 'lost') tx.add({ events: [{ type: 'call_lost', context, model }] });
   const hasCosts = isVisible(header) && usage.version >= header.clearedVersion;
   if (hasCosts) tx.run({ type: 'model_call', context, ...usage });
   else tx.add({ writes: ledgerWrites(tx.rows, context, [{ usage, stampMs }]) });

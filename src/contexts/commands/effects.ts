@@ -7,7 +7,7 @@
  *   costs are deleted                    they move to the ledger (ledger.ts)
  */
 import type { SeqRanges } from '../../base/seq-ranges.ts';
-import type { CommandOf } from '../records/commands.ts';
+import { removalOf, type CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT } from '../records/context-record.ts';
 import { copiesOf } from '../records/copies.ts';
 import { listAside, listDrafts, readDraft } from '../records/draft-rows.ts';
@@ -20,8 +20,6 @@ import { discardCall, recordUnfinished, unlistCallAside } from './calls.ts';
 import { eraseFurther, erasuresOf } from './erase-messages.ts';
 import { PURGE_STEP_ROWS_MAX } from './purge.ts';
 import type { StepCommand, Transaction } from './transaction.ts';
-
-const NO_ID = new Uint8Array();
 
 interface Applied {
   readonly command: StepCommand;
@@ -94,8 +92,7 @@ function eraseCopies(tx: Transaction, { withSummaries }: { withSummaries: boolea
       if (removals.versionOf(seq) === 0) current.push(seq);
   }
   for (const seq of current) {
-    const removal = { seq, idText: NO_ID, message: null, ifVersion: -1, model: '', erase: false };
-    const reply = tx.run({ type: 'edit', context, ...removal });
+    const reply = tx.run({ type: 'edit', context, ...removalOf(seq) });
     if (!reply.ok) return reply;
   }
   if (copies.length > 0) tx.addWithHeader(eraseFurther(tx.target(), copies, withSummaries));

@@ -109,6 +109,11 @@ const EDIT = record({
   erase: BOOL,
 });
 
+/** The edit that removes a message, whatever the context's version, and does not erase it. */
+export function removalOf(seq: number): ValueOf<typeof EDIT> {
+  return { seq, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: false };
+}
+
 /** The changes with which a turn of a conversation begins, in the order in which they are applied. */
 const TURN = record({
   /** The version for which they were planned. A missing context has version 0. */

@@ -9,7 +9,7 @@
  * only added, so a reader's cached sums of a span are current while the span's count is the same.
  */
 import { BOOL, decoded, list, record, row, STRING, UINT, type ValueOf } from '../../base/codec.ts';
-import { DAY_MS } from '../../base/time.ts';
+import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import { PASS, type Pass, type Usage } from './budget.ts';
 import type { CommandOf } from './commands.ts';
 import { isMeasured, isRefused } from './model-calls.ts';
@@ -23,7 +23,6 @@ const SIZE_STEP_TOKENS = 8000;
 const ENTRIES_MAX = 256;
 /** Commands of a row whose repetition is recognised. */
 const TAGS_MAX = 64;
-const HOUR_SECONDS = 3600;
 const SPAN_DAYS = 32;
 /** Above every day. */
 const INDEX_KEY = 2 ** 32;

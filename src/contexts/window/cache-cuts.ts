@@ -8,6 +8,7 @@
  * Messages differ in size, so each cut is priced by itself: the dropped tokens save R in this call
  * and in half the calls of such a cycle. A cut of an expired cache is free.
  */
+import { HOUR_SECONDS } from '../../base/time.ts';
 import {
   cutTarget,
   type CachePrices,
@@ -23,7 +24,7 @@ import type { UnitSet } from './unit-set.ts';
 /** Above it both sums are halved, so that their ratio follows the conversation. */
 const CALLS_MAX = 64;
 /** Anthropic's cache for marks of one hour. */
-export const HOUR_CACHE = { write: 2, ttlSeconds: 3600 };
+export const HOUR_CACHE = { write: 2, ttlSeconds: HOUR_SECONDS };
 
 /** Whether marks for one hour outlive the cache that the policy assumes. */
 function followsHourMarks({ policy }: Limits): boolean {

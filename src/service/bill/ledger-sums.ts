@@ -5,7 +5,7 @@
 import { decoded } from '../../base/codec.ts';
 import { LruCache } from '../../base/lru-cache.ts';
 import type { TimeSlices } from '../../base/time-slices.ts';
-import { DAY_MS } from '../../base/time.ts';
+import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import {
   LEDGER_ROW,
   ledgerSpans,
@@ -15,7 +15,7 @@ import {
 } from '../../contexts/index.ts';
 import type { Storage } from '../../storage/index.ts';
 import type { TimeRange } from '../queries.ts';
-import { HOUR_SECONDS, type PricedCall, type Prices } from './prices.ts';
+import type { PricedCall, Prices } from './prices.ts';
 import { noCalls, type Sum } from './sums.ts';
 
 /** Cached days, of about 170 bytes each. A tenant's year in all groups has 93,440. */

@@ -5,7 +5,7 @@
  */
 import type { ConditionalPrice, ModelInfo, PriceVariant } from '@pydantic/genai-prices';
 import { LruCache } from '../../base/lru-cache.ts';
-import { DAY_MS } from '../../base/time.ts';
+import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import type { OwnPrices, Rate, Rates } from '../../config/prices-file.ts';
 import type { ModelCall } from '../../contexts/index.ts';
 import { providerId, type PricePackage, type Units } from './read-usage.ts';
@@ -19,7 +19,6 @@ const PROTOCOLS: readonly string[] = ['openai', 'anthropic'];
 /** Servers that run on the user's own machines. The maker's price does not apply. */
 const LOCAL = /^(?:ollama|llama[-_]?cpp|lm[-_]?studio|(?:hosted_)?vllm)/;
 const TOKEN_RATE = /^(?:(?:input|output|cache_read|cache_write(?:_1h)?)_mtok|requests_kcount)$/;
-export const HOUR_SECONDS = 3600;
 /** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
 export const NANOS_PER_USD = 1e9;
 

@@ -5,6 +5,7 @@ import {
   CALL_FORMAT,
   decodeCommand,
   encodeCommand,
+  removalOf,
   type Command,
   type CommandOf,
   type Reply,
@@ -38,7 +39,6 @@ import {
 
 /** Refusals of a plan that another plan may not meet. */
 const OVERTAKEN = new Set(['conflict', 'revision_conflict', 'model_mismatch', 'too_many_drafts']);
-const NO_ID = new Uint8Array();
 
 export interface AtomicCallsOptions {
   readonly draftBytesMax: number;
@@ -124,16 +124,14 @@ export class AtomicCalls implements CallStore {
   }
 
   async #changesOf(beginning: Beginning, turn: TurnWrite) {
-    const { context, model } = beginning;
+    const { context } = beginning;
     const { ifVersion, arrivalVersion, replaces, key, settings, rewindTo, messages, copies } = turn;
     const steps: AnyStep[] = [];
     const edits: TurnChanges['edits'][number][] = [];
     for (const { seq, message } of turn.edits) {
       const step = message && (await this.#edit(beginning, seq, message));
       if (step !== null) steps.push(step);
-      edits.push(
-        step?.command ?? { seq, idText: NO_ID, message: null, ifVersion: -1, model, erase: false },
-      );
+      edits.push(step?.command ?? removalOf(seq));
     }
     const append = await this.#append(beginning, messages, rewindTo);
     if (append !== null) steps.push(append);
