@@ -33,6 +33,7 @@ x-environment: &environment
   # Without a value, Compose passes a variable on only if it is set.
   FASTPACA_UPSTREAM_URL:
   FASTPACA_UPSTREAM_KEY:
+  FASTPACA_UPSTREAM_HEADERS:
   FASTPACA_SUMMARY_MODEL:
 
 services:

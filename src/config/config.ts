@@ -8,6 +8,7 @@ import { remoteProblem } from '../base/local-paths.ts';
 import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
 import { readTraceSettings } from './trace-settings.ts';
+import { headerListProblem } from './upstream-headers.ts';
 
 /** An invalid variable. The message is one line: its name, the value, what is allowed. */
 export class ConfigError extends Error {
@@ -109,6 +110,7 @@ export const VARIABLES = {
   FASTPACA_COMPACTION_WEBHOOK_SECRET: { defaultText: '', meaning: 'Key that signs webhook calls, 16 characters or more. Required with the webhook.', isSecret: true, refuseEmpty: true },
   FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1. It writes summaries and answers the gateway. Unset: the node calls no model.", isSecret: true },
   FASTPACA_UPSTREAM_KEY: { defaultText: '', meaning: 'Key of the upstream. A node that has it, and no keys of its own, starts only on loopback.', isSecret: true, refuseEmpty: true },
+  FASTPACA_UPSTREAM_HEADERS: { defaultText: '', meaning: 'Comma-separated names of further request headers that the gateway passes on to the upstream. Headers of credentials and of the connection are refused.' },
   FASTPACA_UPSTREAM_TIMEOUT_MS: { defaultText: '600000', meaning: 'Longest silence of the upstream. A call of the gateway may last six times as long.' },
   FASTPACA_GATEWAY_CALLS: { defaultText: '2048', meaning: 'Calls of the gateway that this node has under way at once. One client or tenant gets half.' },
   FASTPACA_SUMMARY_MODEL: { defaultText: '', meaning: "Model that writes summaries. Unset: each context's model, or else the upstream's only one." },
@@ -274,10 +276,21 @@ function upstreamConfig(from: Reader) {
   const summaryConcurrency = from.integer('FASTPACA_SUMMARY_CONCURRENCY', 1, 1024);
   const timeoutMs = from.integer('FASTPACA_UPSTREAM_TIMEOUT_MS', 100, 86_400_000);
   const callsMax = from.integer('FASTPACA_GATEWAY_CALLS', 1, 100_000);
+  const headers = upstreamHeaders(from);
+  if (url === null && headers.length > 0) throw missing('FASTPACA_UPSTREAM_URL', 'FASTPACA_UPSTREAM_HEADERS');
   if (url === null && (key ?? summaryModel) !== null) throw missing('FASTPACA_UPSTREAM_URL', key === null ? 'FASTPACA_SUMMARY_MODEL' : 'FASTPACA_UPSTREAM_KEY');
   if (url === null) return null;
   if (!URL.canParse(url) || new URL(url).username !== '' || new URL(url).password !== '') throw from.bad('FASTPACA_UPSTREAM_URL', allowed);
-  return Object.freeze({ url, key, summaryModel, summaryConcurrency, timeoutMs, callsMax });
+  return Object.freeze({ url, key, headers, summaryModel, summaryConcurrency, timeoutMs, callsMax });
+}
+
+/** Names in lower case. */
+function upstreamHeaders(from: Reader): readonly string[] {
+  const entries = from.given('FASTPACA_UPSTREAM_HEADERS')?.split(',') ?? [];
+  const names = entries.map((entry) => entry.trim().toLowerCase());
+  const problem = headerListProblem(names);
+  if (problem !== null) throw new ConfigError('FASTPACA_UPSTREAM_HEADERS', `FASTPACA_UPSTREAM_HEADERS cannot be used: ${problem}.`);
+  return Object.freeze([...new Set(names)]);
 }
 
 function webhookConfig(from: Reader): { readonly url: string; readonly secret: string } | null {

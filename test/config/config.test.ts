@@ -160,7 +160,7 @@ test('TLS needs a certificate and its key; an authority or certificates of clien
 test('the upstream needs a URL, and no error repeats its key or query', () => {
   const url = 'https://models.example/v1?key=hunter2';
   const env = { FASTPACA_UPSTREAM_URL: url, FASTPACA_API_KEY: SECRET };
-  const limits = { timeoutMs: 600_000, callsMax: 2048 };
+  const limits = { timeoutMs: 600_000, callsMax: 2048, headers: [] };
   assert.equal(loadConfig({ FASTPACA_UPSTREAM_URL: '' }).upstream, null);
   assert.deepEqual(loadConfig(env).upstream, { url, key: null, summaryModel: null, summaryConcurrency: 8, ...limits });
   const all = { ...env, FASTPACA_UPSTREAM_KEY: 'hunter2', FASTPACA_SUMMARY_MODEL: 'org/small:8b', FASTPACA_SUMMARY_CONCURRENCY: '1' };
@@ -178,6 +178,30 @@ test('the upstream needs a URL, and no error repeats its key or query', () => {
     }
   }
   for (const name of ['FASTPACA_UPSTREAM_KEY', 'FASTPACA_SUMMARY_MODEL']) assert.equal(refused({ [name]: 'x' }).message, `FASTPACA_UPSTREAM_URL must be set where ${name} is.`);
+});
+
+test('further headers for the upstream are names, and none of a credential or of the connection', () => {
+  const env = (names: string) => ({ FASTPACA_UPSTREAM_URL: 'https://models.example/v1', FASTPACA_UPSTREAM_HEADERS: names });
+  assert.deepEqual(loadConfig(env('X-Team, helicone-user-id,x-team')).upstream?.headers, ['x-team', 'helicone-user-id']);
+  const bad: [names: string, message: RegExp][] = [
+    ['x-team,Authorization', /names authorization, which can carry a credential/],
+    ['x-api-key', /names x-api-key, which can carry a credential/],
+    ['cookie', /names cookie, which can carry a credential/],
+    ['Host', /names host, which the node sets for its own connection/],
+    ['content-length', /names content-length, which the node sets/],
+    ['transfer-encoding', /names transfer-encoding, which the node sets/],
+    ['x-team,x-key: hunter2', /entry 2 is not the name of a header/],
+    ['x-team,', /entry 2 is not the name of a header/],
+    ['x-*', /entry 1 is not the name of a header/],
+    ['"x-team"', /entry 1 is not the name of a header/],
+  ];
+  for (const [names, expected] of bad) {
+    const { variable, message } = refused(env(names));
+    assert.equal(variable, 'FASTPACA_UPSTREAM_HEADERS');
+    assert.match(message, expected);
+    assert.doesNotMatch(message, /hunter2/);
+  }
+  assert.equal(refused({ FASTPACA_UPSTREAM_HEADERS: 'x-team' }).message, 'FASTPACA_UPSTREAM_URL must be set where FASTPACA_UPSTREAM_HEADERS is.');
 });
 
 test("a node with the upstream's key and no keys of its own starts only on loopback", () => {

@@ -80,7 +80,7 @@ test('deploy/compose/access.yml mounts the folder of the keys, and keeps the aud
     assert.deepEqual(audit, { path: '/data/audit.jsonl' });
     const spending = environment(node, { FASTPACA_UPSTREAM_URL: 'http://models/v1', FASTPACA_UPSTREAM_KEY: 'k', FASTPACA_SUMMARY_MODEL: 'm' });
     assert.throws(() => loadConfig(spending), /could spend/);
-    assert.deepEqual(loadConfig({ ...spending, ...environment(added) }).upstream, { url: 'http://models/v1', key: 'k', summaryModel: 'm', summaryConcurrency: 8, timeoutMs: 600_000, callsMax: 2048 });
+    assert.deepEqual(loadConfig({ ...spending, ...environment(added) }).upstream, { url: 'http://models/v1', key: 'k', headers: [], summaryModel: 'm', summaryConcurrency: 8, timeoutMs: 600_000, callsMax: 2048 });
   }
 });
 

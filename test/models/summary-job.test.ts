@@ -89,7 +89,15 @@ async function startJob(
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1/`;
   const logs: object[] = [];
   const { summaries: job, gateway } = openModels(
-    { url, key: KEY, summaryModel: null, summaryConcurrency, timeoutMs: 60_000, callsMax: 1 },
+    {
+      url,
+      key: KEY,
+      headers: [],
+      summaryModel: null,
+      summaryConcurrency,
+      timeoutMs: 60_000,
+      callsMax: 1,
+    },
     {
       store: node.store,
       metrics: { modelCalled() {} },
