@@ -6,15 +6,15 @@ import { within } from '../base/pause.ts';
 import { headOf, partText, SUMMARY_PREFIX } from '../service/index.ts';
 import type { Piece } from '../service/index.ts';
 import { brokenOff, completed, refused } from './call-meter.ts';
+import { listModels } from './model-list.ts';
 import { OpenCall, type CallParts } from './open-call.ts';
 import { persist } from './persist.ts';
+import { SHRINK } from './refusal.ts';
 import { UpstreamError, type Upstream } from './upstream.ts';
 
 /** Bounds of a call in counted tokens. Half is for new messages, and a quarter for each summary. */
 const [CALL_TOKENS_MIN, CALL_TOKENS_MAX] = [512, 32_000];
 const INSTRUCTION_TOKENS = 150;
-/** After "context too long", a call gets this share of the size that was refused. */
-const SHRINK = 0.6;
 /** One text that is dense in tokens must not keep all later pieces small. */
 const LIMITS_MS = 3_600_000;
 const LIMITS_MAX = 10_000;
@@ -102,10 +102,10 @@ export class Summariser {
       answer = await this.#ask(context, { model, ...body });
     } catch (error) {
       if (!(error instanceof UpstreamError)) throw error;
-      const field = 'max_completion_tokens';
-      if (limits.field !== field && error.mentions(/max_completion_tokens/))
-        return retry({ field });
-      if (error.isTooLong) return shrink();
+      const { refusal } = error;
+      if (refusal.kind === 'unknownField' && refusal.field === limits.field)
+        return retry({ field: 'max_completion_tokens' });
+      if (refusal.kind === 'tooLong') return shrink();
       if (!error.isOutage) error.message += ` (model ${model})`;
       throw error;
     }
@@ -168,9 +168,8 @@ export class Summariser {
 
   /** Servers such as llama.cpp and vLLM have one model. */
   async #onlyModel(): Promise<string> {
-    const { data } = await this.#options.upstream.call('/models');
-    const [only, other] = Array.isArray(data) ? data : [];
-    if (typeof only?.id === 'string' && other === undefined) return only.id;
+    const [only, other] = await listModels(this.#options.upstream);
+    if (only !== undefined && other === undefined) return only.id;
     throw new Error('a context has no model: set its model, or FASTPACA_SUMMARY_MODEL');
   }
 }

@@ -5,6 +5,7 @@ import { ApiError } from '../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../base/json.ts';
 import type { Config } from '../config/config.ts';
 import { reportReader, type ReportReader } from '../service/index.ts';
+import { readRefusal, type Refusal } from './refusal.ts';
 
 /** A stream has about 300 bytes for each token. */
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
@@ -14,18 +15,19 @@ const JOINED_BYTES_MAX = 64 * 1024;
 const BROKEN = /^(?:UND_ERR_SOCKET|ECONNRESET|EPIPE|ETIMEDOUT)$/;
 const ERROR_CODE = /^[\w.-]{1,64}$/;
 const RETRY_AFTER_MS_MAX = 3_600_000;
-/** No two servers word this refusal alike. */
-const CONTEXT_FULL = /context.{0,20}(?:length|size|window)|request too large/i;
-const TOO_LONG = /too (?:long|large|many tokens)|maximum.{0,40}tokens/i;
+/** A shorter key is a placeholder, and may be part of any word. */
+const SECRET_CHARS_MIN = 5;
 
 /** Its message has no text of the upstream, which may quote a key or a conversation. */
 export class UpstreamError extends Error {
-  /** 0: no answer came. */
+  /** 0: no answer came. 200: the error was within an answer. */
   readonly status: number;
+  readonly refusal: Refusal;
+  /** The code in the body, as a record may have it. */
+  readonly code: string;
   readonly retryAfterMs: number;
   /** The upstream has not refused the request, so its model may have been paid. */
   readonly mayHaveWorked: boolean;
-  readonly #body: string;
 
   constructor(
     message: string,
@@ -33,36 +35,26 @@ export class UpstreamError extends Error {
   ) {
     super(message);
     this.status = status;
+    this.refusal = readRefusal(status, body);
+    this.code = errorCodeIn(body);
     this.retryAfterMs = retryAfterMs;
     this.mayHaveWorked = mayHaveWorked;
-    this.#body = body;
-  }
-
-  match(pattern: RegExp): RegExpExecArray | null {
-    return pattern.exec(this.#body);
-  }
-
-  mentions(pattern: RegExp): boolean {
-    return pattern.test(this.#body);
-  }
-
-  /** The code in the body, as a record may have it. */
-  get code(): string {
-    const body = parseOr(this.#body, null);
-    if (!isObject(body)) return '';
-    return errorCodeOf(isObject(body['error']) ? body['error'] : body);
-  }
-
-  get isTooLong(): boolean {
-    // A timeout or a rate limit may use the vaguer words too.
-    const isRefusal = [400, 422].includes(this.status) && this.mentions(TOO_LONG);
-    return isRefusal || this.status === 413 || this.mentions(CONTEXT_FULL);
   }
 
   /** Whether other requests would fail too. */
   get isOutage(): boolean {
-    return this.status >= 500 || [0, 401, 402, 408, 429].includes(this.status);
+    return this.refusal.kind === 'outage' || this.refusal.kind === 'crowded';
   }
+}
+
+/** For an error that came with status 200, in place of an answer or within its stream. */
+export function errorWithin(error: JsonObject, { mayHaveWorked = false } = {}): UpstreamError {
+  const body = JSON.stringify(error);
+  return new UpstreamError('the upstream answered with an error', {
+    status: 200,
+    body,
+    mayHaveWorked,
+  });
 }
 
 export interface UpstreamAnswer {
@@ -73,6 +65,8 @@ export interface UpstreamAnswer {
   /** The body of an error, without the key and the URL's query. */
   readonly text: string;
   readonly error: UpstreamError | null;
+  /** Takes the same out of an error that comes within the body. */
+  readonly withoutSecrets: (text: string) => string;
 }
 
 interface SentBody {
@@ -113,7 +107,7 @@ export class Upstream {
       'accept-encoding': 'identity',
       ...(key !== null && { authorization: `Bearer ${key}` }),
     };
-    this.#secrets = [key ?? '', this.#base.search.slice(1)].filter((secret) => secret !== '');
+    this.#secrets = [key ?? '', this.#base.search.slice(1)];
     this.#agent = new Agent({
       headersTimeout: timeoutMs,
       bodyTimeout: timeoutMs,
@@ -149,6 +143,7 @@ export class Upstream {
       );
     if (text instanceof UpstreamError) throw text;
     const answer = parseOr(text, null);
+    if (isObject(answer) && isObject(answer['error'])) throw errorWithin(answer['error']);
     if (isObject(answer)) return answer;
     throw new UpstreamError('the upstream answered without JSON: check FASTPACA_UPSTREAM_URL');
   }
@@ -165,16 +160,16 @@ export class Upstream {
       body: body && contentOf(body, length ?? 0),
       signal,
     });
-    if (status < 300) return { ...answer, status, text: '', error: null };
-    const given = await answer.body.text();
-    const text = this.#secrets.reduce((rest, secret) => rest.replaceAll(secret, '***'), given);
+    const withoutSecrets = (given: string) => masked(given, this.#secrets);
+    if (status < 300) return { ...answer, status, text: '', error: null, withoutSecrets };
+    const text = withoutSecrets(await answer.body.text());
     const retryAfterMs = delayOf(String(answer.headers['retry-after']));
     const error = new UpstreamError(`the upstream answered ${status}${adviceFor(status)}`, {
       status,
       body: text,
       retryAfterMs,
     });
-    return { ...answer, status, text, error };
+    return { ...answer, status, text, error, withoutSecrets };
   }
 }
 
@@ -190,8 +185,19 @@ function contentOf({ pieces, onSent }: SentBody, length: number): Buffer | Reada
   });
 }
 
-/** The code of an error object; '' if it has none. Its other texts can quote the conversation. */
-export function errorCodeOf({ code, type }: JsonObject): string {
+function masked(text: string, secrets: readonly string[]): string {
+  // Some servers write a slash in JSON with a backslash.
+  const spellings = secrets.flatMap((secret) => [secret, secret.replaceAll('/', '\\/')]);
+  return spellings
+    .filter(({ length }) => length >= SECRET_CHARS_MIN)
+    .reduce((rest, secret) => rest.replaceAll(secret, '***'), text);
+}
+
+/** The code of an error; '' if it has none. Its other texts can quote the conversation. */
+function errorCodeIn(text: string): string {
+  const body = parseOr(text, null);
+  if (!isObject(body)) return '';
+  const { code, type } = isObject(body['error']) ? body['error'] : body;
   const name = [code, type].find((each) => typeof each === 'string' && ERROR_CODE.test(each));
   // OpenRouter's errors have only a number.
   return String(name ?? (Number.isSafeInteger(code) ? code : ''));

@@ -1,7 +1,8 @@
 /** The budget of a conversation: the size of its model, less the answer and the tools. */
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { loadPricePackage } from '../../service/index.ts';
-import type { Upstream, UpstreamError } from '../upstream.ts';
+import type { TooLong } from '../refusal.ts';
+import type { Upstream } from '../upstream.ts';
 import type { Turn } from './call.ts';
 
 type Request = Pick<Turn, 'protocol' | 'body'>;
@@ -20,9 +21,6 @@ const SIZE_FIELDS = [
   'max_context_length',
   'n_ctx',
 ];
-const LIMIT = /(?:"n_ctx":\s*|maximum context length is |context size \(|limit of |> )(\d+)/i;
-const SENT =
-  /(?:"n_prompt_tokens":\s*|resulted in |request has |you requested (?:about )?|too long: )(\d+)/i;
 
 export class Budgets {
   readonly #upstream: Upstream;
@@ -62,11 +60,8 @@ export class Budgets {
 }
 
 /** The budget that a refusal as too long implies, and the tokens that were sent; each if it tells. */
-export function afterRefusal(error: UpstreamError, request: Request) {
-  const [limit, sent] = [LIMIT, SENT].map(
-    (pattern) => Number(error.match(pattern)?.[1]) || undefined,
-  );
-  return { budget: limit && budgetWithin(limit, request), sent };
+export function afterRefusal({ limit, sent }: TooLong, request: Request) {
+  return { budget: limit && budgetWithin(limit, request), sent: sent ?? undefined };
 }
 
 function budgetWithin(size: number, { protocol, body }: Request): number {

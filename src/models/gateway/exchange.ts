@@ -16,7 +16,8 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { readReport, type StoredMessage, type WindowFields } from '../../service/index.ts';
 import type { CallOutcome } from '../call-meter.ts';
 import type { OpenCall } from '../open-call.ts';
-import type { UpstreamAnswer, UpstreamError } from '../upstream.ts';
+import { SHRINK, type TooLong } from '../refusal.ts';
+import type { UpstreamAnswer } from '../upstream.ts';
 import { beginCall, type OpenTurn } from './begin.ts';
 import { afterRefusal } from './budgets.ts';
 import type { ModelCall } from './call.ts';
@@ -37,8 +38,6 @@ import { StoredConversation } from './stored-conversation.ts';
 
 /** Statuses with which an upstream refuses the messages themselves. */
 const REFUSALS = [400, 413, 422];
-/** A refusal as too long that names no size leaves this share of the window. */
-const SHRINK = 0.6;
 
 /** The upstream's answer to a turn, or the error of a turn that got none. */
 interface Asked {
@@ -139,8 +138,8 @@ export class Exchange {
     this.#abort.signal.throwIfAborted();
     turn.open.meter.start();
     const asked = { answer: await this.#send(), version, isShortened: false };
-    const refusal = asked.answer instanceof ApiError ? null : asked.answer.error;
-    if (refusal?.isTooLong !== true) return asked;
+    const refusal = asked.answer instanceof ApiError ? null : asked.answer.error?.refusal;
+    if (refusal?.kind !== 'tooLong') return asked;
     // If the store fails now, the program gets the upstream's refusal.
     const answer = await this.#askShorter(turn, refusal).catch(() => null);
     return answer === null ? asked : { answer, version, isShortened: true };
@@ -156,13 +155,13 @@ export class Exchange {
   }
 
   /** Tries once more after "context too long", and lowers the budget. Null if the window cannot be shorter. */
-  async #askShorter(turn: OpenTurn, refusal: UpstreamError): Promise<Asked['answer'] | null> {
+  async #askShorter(turn: OpenTurn, refusal: TooLong): Promise<Asked['answer'] | null> {
     const { context, rights } = this.#call;
     const { isShorter, room } = await this.#shorten(turn, refusal);
     const answer = isShorter ? await this.#send() : null;
     const hasHelped = answer !== null && !(answer instanceof ApiError) && answer.error === null;
     // Other things can be too long too, such as max_tokens, and the budget outlasts this call.
-    const isCause = hasHelped || refusal.mentions(/context|prompt is too long/i);
+    const isCause = hasHelped || refusal.limit !== null;
     if (isCause && room < turn.budget && rights.includes('write')) {
       await this.#parts.store.put(context, { tokenBudget: room }).catch(() => undefined);
     }
@@ -170,7 +169,7 @@ export class Exchange {
   }
 
   /** Puts a shorter window into the request. `room`: the budget that the refusal implies. */
-  async #shorten({ conversation, budget }: OpenTurn, refusal: UpstreamError) {
+  async #shorten({ conversation, budget }: OpenTurn, refusal: TooLong) {
     const { protocol, body, context } = this.#call;
     const refused = await conversation.window(protocol.format);
     const { used_tokens: used, version } = refused.fields;

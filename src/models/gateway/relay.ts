@@ -6,7 +6,7 @@ import { createParser } from 'eventsource-parser';
 import { ApiError } from '../../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../../base/json.ts';
 import { brokenOff, completed, refused, type CallMeter, type CallOutcome } from '../call-meter.ts';
-import { errorCodeOf, failureOf, type UpstreamAnswer } from '../upstream.ts';
+import { errorWithin, failureOf, type UpstreamAnswer } from '../upstream.ts';
 import type { Respond } from './call.ts';
 import type { Accumulator, Protocol, ServerEvent, Vendor } from './protocol.ts';
 
@@ -224,7 +224,7 @@ function failed({ status }: UpstreamAnswer, error: JsonObject, response: JsonObj
   return {
     status: 'failed',
     isRefused: false,
-    error: { status, code: errorCodeOf(error) },
+    error: { status, code: errorWithin(error).code },
     response,
   };
 }

@@ -38,8 +38,8 @@ export class Sender {
     const { vendor, changes, usageRequest, isNeeded } = sending;
     const { body } = call;
     const shrink = () => body?.shrink(isNeeded);
-    const asked = Object.keys(usageRequest);
-    if (body === null || asked.length === 0) return this.#open(call, sending, shrink);
+    if (body === null || Object.keys(usageRequest).length === 0)
+      return this.#open(call, sending, shrink);
 
     const model = vendor.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
     const hasAccepted = this.#accepting.get(model) === true;
@@ -51,9 +51,13 @@ export class Sender {
     );
     if (answer instanceof ApiError) return answer;
     if (answer.error === null) this.#accepting.keep(model, true);
-    const isNamed = asked.some((member) => answer.error?.mentions(new RegExp(member)));
+    const refusal = answer.error?.refusal;
+    const isNamed = refusal?.kind === 'unknownField' && refusal.field in usageRequest;
     const isSuspect =
-      sending.mayBeRefusedUnnamed === true && !hasAccepted && INVALID.includes(answer.status);
+      sending.mayBeRefusedUnnamed === true &&
+      !hasAccepted &&
+      refusal?.kind === 'refused' &&
+      INVALID.includes(answer.status);
     if (isNamed || isSuspect) {
       this.#accepting.delete(model);
       if (body.isWhole) return this.#open(call, sending, shrink);

@@ -1,0 +1,40 @@
+/** Reads the upstream's list of models. */
+import { isObject, type JsonObject } from '../base/json.ts';
+import type { Upstream } from './upstream.ts';
+
+/** Members in the lists of vLLM, LiteLLM, OpenRouter, Groq, Mistral and llama.cpp. */
+const SIZE_FIELDS = [
+  'max_model_len',
+  'max_input_tokens',
+  'context_length',
+  'context_window',
+  'max_context_length',
+  'n_ctx',
+];
+
+export interface ListedModel {
+  readonly id: string;
+  /** The tokens that it takes; null if the list does not say. */
+  readonly size: number | null;
+}
+
+/** Throws UpstreamError. */
+export async function listModels(
+  upstream: Pick<Upstream, 'call'>,
+  signal?: AbortSignal,
+): Promise<ListedModel[]> {
+  const { data } = await upstream.call('/models', undefined, signal);
+  const entries = Array.isArray(data) ? data.filter(isObject) : [];
+  return entries.flatMap((entry) => {
+    const { id } = entry;
+    return typeof id === 'string' ? [{ id, size: sizeOf(entry) }] : [];
+  });
+}
+
+function sizeOf(entry: JsonObject): number | null {
+  const fields = { ...(isObject(entry['meta']) && entry['meta']), ...entry };
+  const sizes = SIZE_FIELDS.map((field) => fields[field]);
+  return (
+    sizes.find((size): size is number => Number.isSafeInteger(size) && Number(size) > 0) ?? null
+  );
+}

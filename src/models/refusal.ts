@@ -1,0 +1,151 @@
+/**
+ * Reads what an upstream means by an error. No other file matches an error's text.
+ * test/models/refusals.ts has the words of real servers.
+ */
+import { isObject, parseOr } from '../base/json.ts';
+
+export interface TooLong {
+  readonly kind: 'tooLong';
+  /** The tokens that the server takes, and those that it counted; each if it says so. */
+  readonly limit: number | null;
+  readonly sent: number | null;
+  /** False: the bound is a key's rate or a proxy's, or it may pass. Then it teaches nothing. */
+  readonly isOfModel: boolean;
+  /** The words that say so. They are the user's if the request has them too. */
+  readonly words: string;
+}
+
+export type Refusal =
+  | TooLong
+  /** Other requests fill the server's memory. The same request will fit when they have ended. */
+  | { readonly kind: 'crowded' }
+  /** The server does not know a member that the store has chosen. */
+  | { readonly kind: 'unknownField'; readonly field: 'stream_options' | 'max_tokens' }
+  /** Of this request. */
+  | { readonly kind: 'refused' }
+  /** Other requests would fail too. */
+  | { readonly kind: 'outage' };
+
+/** After a refusal as too long that names no size, the next try has this share of the tokens. */
+export const SHRINK = 0.6;
+
+const OUTAGES = [0, 401, 402, 408, 429];
+/** Codes that stand for an outage where an error has no status of its own. */
+const OUTAGE_CODE = /rate_limit|overloaded|server_error|insufficient_quota|unavailable|timeout/i;
+const CHARS_MAX = 4096;
+const DEPTH_MAX = 8;
+/** Members in which validators repeat the request. */
+const QUOTING = new Set(['input', 'body', 'request', 'messages', 'failed_generation']);
+/** The same within a text that Python has printed. */
+const QUOTED = /(?:'input':|input_value=).*/s;
+
+/** llama.cpp, whose slots share one context. */
+const CROWDED = /context size has been exceeded|failed to find (?:a memory slot|free space)/i;
+/** One request is above a limit for each minute, so waiting would not help. */
+const ABOVE_RATE = /request too large for .{0,200}?limit:? (\d+), requested:? (\d+)/i;
+const ABOVE_BYTES =
+  /(?:entity|payload|request)[ _]too[ _]large|'(?:messages|input)': array too long/i;
+const CONTEXT_FULL = /context.{0,20}?(?:length|size|window|limit|overflow)/i;
+const CODE_OF_MODEL = /context_length_exceeded|ContextWindowExceeded|exceed_context_size/i;
+/** Vaguer words, which a rate limit or a timeout may use too. */
+const INPUT_TOO_LONG = anyOf(
+  /\b(?:prompt|input|messages?|conversation)(?: token)?(?: length)?(?: is| are| was)? ?(?:too long|too large|超长)/,
+  /\b(?:prompt|inputs?|messages?)\W{1,2}(?:token|length).{0,80}?(?:exceed|(?:must|should) (?:be|have)|too long)/,
+  /\b(?:prompt|input) exceeds/,
+  /max(?:imum)?[ _](?:allowed )?(?:prompt|input|model|seq(?:uence)?)[ _](?:len|tokens)/,
+  /reduce the length of the (?:messages|prompt|input)/,
+  /too many (?:input )?tokens|token limit|more than max tokens|exceed max message tokens/,
+);
+
+/** Each has a number, in the order in which they are believed. */
+const LIMITS = [
+  /\bn_ctx\W{1,4}#/,
+  /# maximum context length/,
+  /(?:context.(?:length|size|window)|model length|(?:prompt|input) length|token limit)(?: is| of)?(?: only)?\W{1,2}#(?![\d,]*\W+(?:tokens\W+)?(?:is|exceeds))/,
+  /(?:limit of|limit is|tokens allowed|max_model_len|max input tokens|max size)\W{1,2}#/,
+  /(?:tokens|\d) > #/,
+  /(?:must be <=|less than|should be \[1,) #/,
+].map(withNumber);
+const SENT = [
+  /\bn_prompt_tokens\W{1,4}#/,
+  /# (?:in (?:the|your) (?:messages|prompt)|input tokens|`inputs` tokens|of text input)/,
+  /(?:resulted in|(?:request|prompt) (?:has|contains)|requested:?(?: about)?|too long:|current length is) #/,
+  /(?:token count(?: of)?|input length|input|request) \(?#/,
+].map(withNumber);
+
+/** `status`: 200 for an error within an answer. `text`: the body, or the JSON of that error. */
+export function readRefusal(status: number, text: string): Refusal {
+  const body = parseOr(text, text);
+  const words = ownWordsOf(body);
+  const meant = status === 200 ? statusWithin(body) : status;
+  if (CROWDED.test(words)) return { kind: 'crowded' };
+  const tooLong = tooLongIn(words, meant);
+  if (tooLong !== null) return tooLong;
+  if (words.includes('stream_options')) return { kind: 'unknownField', field: 'stream_options' };
+  if (words.includes('max_completion_tokens')) return { kind: 'unknownField', field: 'max_tokens' };
+  return { kind: isOutage(meant) ? 'outage' : 'refused' };
+}
+
+function tooLongIn(text: string, status: number): TooLong | null {
+  const rate = ABOVE_RATE.exec(text);
+  if (rate !== null) {
+    const [words, limit, sent] = rate;
+    return { kind: 'tooLong', limit: Number(limit), sent: Number(sent), isOfModel: false, words };
+  }
+  if (OUTAGES.includes(status)) return null;
+  const limit = numberIn(text, LIMITS);
+  const said =
+    CONTEXT_FULL.exec(text) ?? (status < 500 || limit !== null ? INPUT_TOO_LONG.exec(text) : null);
+  if (said === null) {
+    const isAboveBytes = status === 413 || ABOVE_BYTES.test(text);
+    if (!isAboveBytes) return null;
+    return { kind: 'tooLong', limit: null, sent: null, isOfModel: false, words: '' };
+  }
+  return {
+    kind: 'tooLong',
+    limit: limit?.number ?? null,
+    sent: numberIn(text, SENT)?.number ?? null,
+    isOfModel: status < 500 || limit !== null || CODE_OF_MODEL.test(text),
+    words: limit?.words ?? said[0],
+  };
+}
+
+/** The error's text, without what it repeats of the request. */
+function ownWordsOf(body: unknown, depth = 0): string {
+  if (typeof body !== 'object' || body === null)
+    return String(body).slice(0, CHARS_MAX).replace(QUOTED, '');
+  if (depth === DEPTH_MAX) return '';
+  const own = Object.entries(body).filter(([name]) => !QUOTING.has(name));
+  const lines = own.map(([name, value]) => `${name}: ${ownWordsOf(value, depth + 1)}`);
+  return lines.join('\n').slice(0, CHARS_MAX);
+}
+
+/** OpenRouter, llama.cpp and vLLM put the status into `code`. */
+function statusWithin(error: unknown): number {
+  const { code, type } = isObject(error) ? error : { code: null, type: null };
+  if (Number(code) >= 400 && Number(code) < 600) return Number(code);
+  if (/rate_limit/.test(`${code} ${type}`)) return 429;
+  return OUTAGE_CODE.test(`${code} ${type}`) ? 500 : 400;
+}
+
+function isOutage(status: number): boolean {
+  return status >= 500 || OUTAGES.includes(status);
+}
+
+function numberIn(text: string, patterns: readonly RegExp[]) {
+  for (const pattern of patterns) {
+    const [words = '', digits = ''] = pattern.exec(text) ?? [];
+    const number = Number(digits.replaceAll(',', ''));
+    if (number > 0) return { number, words };
+  }
+  return null;
+}
+
+/** Puts a number such as 131072 or 131,072 in the place of `#`. */
+function withNumber({ source }: RegExp): RegExp {
+  return new RegExp(source.replace('#', String.raw`\b(\d{1,3}(?:,\d{3}){1,2}|\d{1,9})\b`), 'i');
+}
+
+function anyOf(...patterns: RegExp[]): RegExp {
+  return new RegExp(patterns.map(({ source }) => source).join('|'), 'i');
+}
