@@ -4,7 +4,7 @@
  * nodes of the previous version keep writing during a rolling upgrade.
  */
 import type { Client } from 'pg';
-import { CALL_SOURCES, CALLS_SCHEMA } from './model-calls.ts';
+import { CALL_CHARGES, CALL_SOURCES, CALLS_SCHEMA } from './model-calls.ts';
 import { ArchiveSetupError } from './postgres.ts';
 import { LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
 import { TOOL_VIEWS, VIEWS } from './views.ts';
@@ -94,7 +94,7 @@ ALTER TABLE contexts ADD incarnation bigint NOT NULL DEFAULT 0;
 COMMENT ON COLUMN contexts.incarnation IS 'Time of the last purge or restore of this id, in milliseconds. Older writes are refused'`;
 
 /** The index + 1 is the schema version. Version 3 changed only the tool views. */
-export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, `${TOOL_VIEWS};${CALL_SOURCES}`];
+export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, `${TOOL_VIEWS};${CALL_SOURCES}`, CALL_CHARGES];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
 

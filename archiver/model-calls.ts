@@ -1,5 +1,6 @@
 /** Model calls in the archive: their table and view, and the calls that it lacks of a context. */
 import {
+  chargeOf,
   CostRows,
   hourTokensOf,
   isMeasured,
@@ -64,25 +65,33 @@ COMMENT ON COLUMN model_calls.model IS 'Of the report, else of the context at th
 CREATE ${callsView('coalesce(k.model, c.model) AS model', '')};
 COMMENT ON VIEW model_call_messages IS 'Each call with its question and the first message of its answer, removed or not'`;
 
+const SOURCES = ', k.call_id, k.provider, k.service_tier, k.cache_write_1h_tokens, k.unmeasured';
+
 export const CALL_SOURCES = `
 ALTER TABLE model_calls ADD call_id text, ADD provider text, ADD service_tier text,
   ADD cache_write_1h_tokens bigint, ADD unmeasured boolean NOT NULL DEFAULT false;
 COMMENT ON COLUMN model_calls.cache_write_1h_tokens IS 'Among cache_write_tokens. Null if the report does not say';
 COMMENT ON COLUMN model_calls.unmeasured IS 'The size of the call is unknown, and its counts are 0';
-CREATE OR REPLACE ${callsView('k.model', ', k.call_id, k.provider, k.service_tier, k.cache_write_1h_tokens, k.unmeasured')}`;
+CREATE OR REPLACE ${callsView('k.model', SOURCES)}`;
+
+export const CALL_CHARGES = `
+ALTER TABLE model_calls ADD charged_usd numeric;
+COMMENT ON COLUMN model_calls.charged_usd IS 'As the upstream of the gateway said. Null if it did not';
+CREATE OR REPLACE ${callsView('k.model', `${SOURCES}, k.charged_usd`)}`;
 
 /** The columns that a later report with the same id replaces. */
 const REPORTED =
-  'model, step, input_tokens, cached_tokens, cache_write_tokens, output_tokens, call_id, provider, service_tier, cache_write_1h_tokens, unmeasured';
+  'model, step, input_tokens, cached_tokens, cache_write_tokens, output_tokens, call_id, provider, service_tier, cache_write_1h_tokens, unmeasured, charged_usd';
 
 /** Part of the writer's statement, whose `touched` has the contexts that are not purged. */
 export const INSERT_CALLS = `
   INSERT INTO model_calls AS old (context_id, version, ordinal, called_at, last_seq, ${REPORTED})
   SELECT k.context_id, k.version, k.ordinal, to_timestamp(k.stamp_ms / 1000.0), k.last_seq,
-    k.model, k.step, k.input, k.cached, k.written, k.output, k.call_id, k.provider, k.tier, nullif(k.hour, -1), k.measured = 0
+    k.model, k.step, k.input, k.cached, k.written, k.output, k.call_id, k.provider, k.tier, nullif(k.hour, -1), k.measured = 0,
+    trim_scale(nullif(k.nanos, -1) * 0.000000001)
   FROM unnest($38::text[], $39::text[], $40::int8[], $41::int8[], $42::int8[], $43::int8[], $44::int8[], $45::int8[], $46::int8[], $47::int8[], $48::int8[],
-      $49::text[], $50::text[], $51::text[], $52::int8[], $53::int8[])
-    AS k(context_id, model, version, ordinal, stamp_ms, last_seq, step, input, cached, written, output, call_id, provider, tier, hour, measured)
+      $49::text[], $50::text[], $51::text[], $52::int8[], $53::int8[], $54::int8[])
+    AS k(context_id, model, version, ordinal, stamp_ms, last_seq, step, input, cached, written, output, call_id, provider, tier, hour, measured, nanos)
   JOIN touched ON touched.id = k.context_id
   ON CONFLICT (context_id, version, ordinal) DO UPDATE SET (${REPORTED}) = (${REPORTED.replaceAll(/\w+/g, 'excluded.$&')})
   WHERE excluded.input_tokens + excluded.output_tokens > old.input_tokens + old.output_tokens`;
@@ -140,6 +149,7 @@ export function callColumns(calls: readonly ArchiveCall[]): Buffer[] {
     texts(({ usage }) => nameOf(usage.details?.billing?.tier)),
     integers(({ usage }) => hourTokensOf(usage) ?? -1),
     integers(({ usage }) => Number(isMeasured(usage))),
+    integers(({ usage }) => chargeOf(usage) ?? -1),
   ];
 }
 

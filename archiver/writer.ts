@@ -38,7 +38,7 @@ WITH touched AS (
   INSERT INTO contexts AS c (id, ${STATE_COLUMNS.join(', ')}, tombstoned_at)
   SELECT id, status, version, config_revision, last_seq, token_budget, trigger_ratio, policy::jsonb, model, metadata::jsonb, window_tokens,
     to_timestamp(created_ms / 1000.0), to_timestamp(updated_ms / 1000.0), incarnation, CASE status WHEN 'tombstoned' THEN to_timestamp(updated_ms / 1000.0) END
-  FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[], $5::int8[], $6::int8[], $7::float8[], $8::text[], $9::text[], $10::text[], $11::int8[], $12::int8[], $13::int8[], $54::int8[])
+  FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[], $5::int8[], $6::int8[], $7::float8[], $8::text[], $9::text[], $10::text[], $11::int8[], $12::int8[], $13::int8[], $55::int8[])
     AS s(id, status, version, config_revision, last_seq, token_budget, trigger_ratio, policy, model, metadata, window_tokens, created_ms, updated_ms, incarnation)
   ON CONFLICT (id) DO UPDATE SET
     ${STATE_COLUMNS.map((column) => `${column} = CASE WHEN ${IS_NEWER} THEN excluded.${column} ELSE c.${column} END`).join(',\n    ')},

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import type { ApiError } from '../base/errors.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
 import { resultOf, withResult, type CallResult, type Usage } from '../contexts/index.ts';
+import { readCharge } from '../service/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { Upstream, UpstreamError } from './upstream.ts';
 
@@ -77,9 +78,15 @@ export class CallMeter {
 
   /** `version`: of the window that was sent; null if it was none, or not whole. */
   async report({ response, ...outcome }: CallOutcome, version: number | null): Promise<Usage> {
-    const result = { ...outcome, firstTokenMs: this.#firstTokenMs, durationMs: this.#elapsedMs() };
     const { isAside } = this.#call;
     const { model, service_tier: tier, usage } = response;
+    const chargedNanos = isObject(usage) ? readCharge(usage) : undefined;
+    const result = {
+      ...outcome,
+      firstTokenMs: this.#firstTokenMs,
+      durationMs: this.#elapsedMs(),
+      ...(chargedNanos !== undefined && { chargedNanos }),
+    };
     const fields = {
       id: this.id,
       model: typeof model === 'string' && model !== '' ? model : this.#call.model,

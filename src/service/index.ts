@@ -21,6 +21,7 @@ export type TenantApi = Pick<Tenants, 'assertSupported' | 'count' | 'erase'>;
 export type ExportApi = ReturnType<typeof messageExporter>;
 export { withTextsAndLinks } from './attachments.ts';
 export { Bill } from './bill/bill.ts';
+export { readCharge } from './bill/charges.ts';
 export { loadPricePackage } from './bill/prices.ts';
 export { readReport, reportReader, USAGE_BODY, type ReportReader } from './bill/report.ts';
 export { isTurnDraft, TURN_PREFIX } from './calls/attention.ts';

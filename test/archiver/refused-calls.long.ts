@@ -36,3 +36,14 @@ test('SQL counts the calls that the API sums', async () => {
   const { text } = await call(`${context}/costs?include=failed`);
   assert.match(text, /"status":"failed","error":\{"status":429,"code":"rate_limit_exceeded"\}/);
 });
+
+test('SQL has the amount that the upstream charged', async () => {
+  const choices = [{ index: 0, message: { role: 'assistant', content: 'A' } }];
+  const usage = { prompt_tokens: 20, completion_tokens: 5, cost: 0.0114 };
+  model.next.push((seen) => json(seen, { choices, usage }));
+  await call(`${context}/chat/completions`, 'POST', { model: 'own', messages: [user('three')] });
+  const archived = () =>
+    queryOnce(database.url, 'SELECT charged_usd FROM model_call_messages ORDER BY version');
+  await until('the second paid call', async () => (await archived()).length === 2);
+  assert.deepEqual(await archived(), [{ charged_usd: null }, { charged_usd: '0.0114' }]);
+});

@@ -58,7 +58,7 @@ const CALL_DETAILS = record({
 export const PASS = record({ model: STRING, units: list(record({ name: STRING, count: DOUBLE })) });
 export interface Pass extends ValueOf<typeof PASS> {}
 /** The end of a call that a node made. Needs CALL_FORMAT. */
-const CALL_RESULT = record({
+const BASE_RESULT = record({
   status: oneOf('completed', 'stopped', 'failed', 'lost'),
   /** The upstream did not take the call. It cost nothing, and is in no sum. */
   isRefused: BOOL,
@@ -68,6 +68,8 @@ const CALL_RESULT = record({
   firstTokenMs: UINT_OR_NONE,
   durationMs: UINT_OR_NONE,
 });
+/** `chargedNanos`: billionths of a dollar, if the upstream said what it charged. */
+const CALL_RESULT = withOptional(BASE_RESULT, 'chargedNanos', UINT);
 export interface CallResult extends ValueOf<typeof CALL_RESULT> {}
 /** Needs LIFE_FORMAT. Texts are '' where the client does not say. */
 const BASE_BILLING = record({

@@ -3,16 +3,18 @@
  * on or their context was purged. Each group has a row for a tenant and a day. It holds no id.
  *
  * Prices are applied when the sums are read. So an entry sums only calls that have the same rates,
- * and costs as much as that many calls of its average size.
+ * and costs as much as that many calls of its average size. Calls whose upstream said what it
+ * charged have entries of their own, with the sum of those charges.
  *
  * A further row of the tenant is the index: it counts the calls in each span of 32 days. Calls are
  * only added, so a reader's cached sums of a span are current while the span's count is the same.
  */
-import { BOOL, decoded, list, record, row, STRING, UINT, type ValueOf } from '../../base/codec.ts';
+import { BOOL, decoded, list, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
+import type { ValueOf } from '../../base/codec.ts';
 import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import { PASS, type Pass, type Usage } from './budget.ts';
 import type { CommandOf } from './commands.ts';
-import { isMeasured, isRefused } from './model-calls.ts';
+import { chargeOf, isMeasured, isRefused } from './model-calls.ts';
 import { answer, type Outcome } from './outcome.ts';
 import type { Rows, Write } from './tables.ts';
 import { storedId, tenantOf } from './tenants.ts';
@@ -27,7 +29,7 @@ const SPAN_DAYS = 32;
 /** Above every day. */
 const INDEX_KEY = 2 ** 32;
 
-const ENTRY = record({
+const BASE_ENTRY = record({
   provider: STRING,
   model: STRING,
   tier: STRING,
@@ -42,6 +44,7 @@ const ENTRY = record({
   cacheWriteTokens: UINT,
   passes: list(PASS),
 });
+const ENTRY = withOptional(BASE_ENTRY, 'chargedNanos', UINT);
 export interface LedgerEntry extends ValueOf<typeof ENTRY> {}
 export const LEDGER_ROW = row(record({ entries: list(ENTRY), tags: list(UINT) }));
 
@@ -133,6 +136,7 @@ function withCall(entries: readonly LedgerEntry[], call: LedgerCall): readonly L
 
 function entryOf({ usage, contextModel = '', ttlSeconds = 0 }: LedgerCall): LedgerEntry {
   const { inputTokens, outputTokens, cachedTokens, details } = usage;
+  const chargedNanos = chargeOf(usage);
   return {
     provider: details?.billing?.provider ?? '',
     model: details?.model || contextModel,
@@ -145,6 +149,8 @@ function entryOf({ usage, contextModel = '', ttlSeconds = 0 }: LedgerCall): Ledg
     cachedTokens,
     cacheWriteTokens: details?.cacheWriteTokens ?? 0,
     passes: details?.billing?.passes ?? [],
+    // No rate applies, so calls of all sizes share an entry.
+    ...(chargedNanos !== undefined && { chargedNanos, sizeClass: 1, passes: [] }),
   };
 }
 
@@ -164,6 +170,7 @@ function unnamed(entry: LedgerEntry): LedgerEntry {
 function hasSameRates(a: LedgerEntry, b: LedgerEntry): boolean {
   if (a.model !== b.model || a.provider !== b.provider || a.tier !== b.tier) return false;
   if (a.sizeClass !== b.sizeClass || a.hasHourCache !== b.hasHourCache) return false;
+  if ((a.chargedNanos === undefined) !== (b.chargedNanos === undefined)) return false;
   return shapeOf(a.passes) === shapeOf(b.passes);
 }
 
@@ -188,5 +195,6 @@ function sumOf(a: LedgerEntry, b: LedgerEntry): LedgerEntry {
     cachedTokens: add(a.cachedTokens, b.cachedTokens),
     cacheWriteTokens: add(a.cacheWriteTokens, b.cacheWriteTokens),
     passes,
+    ...(a.chargedNanos !== undefined && { chargedNanos: add(a.chargedNanos, b.chargedNanos) }),
   };
 }

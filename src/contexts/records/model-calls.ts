@@ -60,9 +60,15 @@ export function tokensOf({ inputTokens, outputTokens }: Usage): number {
   return inputTokens + outputTokens;
 }
 
-/** False for a call of unknown size. */
+/** False for a call of which neither the size nor the charge is known. */
 export function isMeasured(usage: Usage): boolean {
-  return tokensOf(usage) > 0 || (usage.details?.billing?.passes.length ?? 0) > 0;
+  const hasCounts = tokensOf(usage) > 0 || (usage.details?.billing?.passes.length ?? 0) > 0;
+  return hasCounts || chargeOf(usage) !== undefined;
+}
+
+/** Billionths of a dollar; undefined unless the upstream said what it charged. */
+export function chargeOf(usage: Usage): number | undefined {
+  return resultOf(usage)?.chargedNanos;
 }
 
 /** Undefined unless a node made the call. */

@@ -90,7 +90,8 @@ export class LedgerSums {
         sum.unmeasured = (sum.unmeasured ?? 0) + calls;
         continue;
       }
-      const nanos = this.#prices.nanosOf(model, averageCall(day, entry), calls);
+      const nanos =
+        entry.chargedNanos ?? this.#prices.nanosOf(model, averageCall(day, entry), calls);
       if (nanos !== null) {
         sum.nanos += nanos;
         continue;

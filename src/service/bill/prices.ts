@@ -1,13 +1,13 @@
 /**
- * Prices of model calls: the operator's, else those bundled with genai-prices. The package finds a
- * model, and prices its rare units such as searches and audio. Tokens are priced here, because its
- * arithmetic takes many times as long as reading a call.
+ * Prices of model calls: the upstream's charge, else the operator's price, else that bundled with
+ * genai-prices. The package finds a model, and prices its rare units such as searches and audio.
+ * Tokens are priced here, because its arithmetic takes many times as long as reading a call.
  */
 import type { ConditionalPrice, ModelInfo, PriceVariant } from '@pydantic/genai-prices';
 import { LruCache } from '../../base/lru-cache.ts';
 import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import type { OwnPrices, Rate, Rates } from '../../config/prices-file.ts';
-import type { ModelCall } from '../../contexts/index.ts';
+import { chargeOf, type ModelCall } from '../../contexts/index.ts';
 import { providerId, type PricePackage, type Units } from './read-usage.ts';
 
 const MODELS_MAX = 10_000;
@@ -75,6 +75,8 @@ export class Prices {
 
   /** Billionths of a dollar for `count` such calls; null if the price is unknown. */
   nanosOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall, count = 1): number | null {
+    const charged = chargeOf(usage);
+    if (charged !== undefined) return charged * count;
     const { provider = '', tier = '', passes = [] } = usage.details?.billing ?? {};
     const plain = {
       input_tokens: usage.inputTokens,
