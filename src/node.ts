@@ -78,13 +78,14 @@ export class Node {
       cluster = new ClusterNode({ ...base, address, fatal, restart });
       cluster.checkFormats();
       const access = await openAccess(base, cluster);
-      const models = config.upstream === null ? null : await import('./models/index.ts');
-      const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster), models) };
+      const openModels = await loadModels(config);
+      const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster), openModels) };
       metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
       await services.ingest.warmUp();
       const app = await serve(base, cluster, services);
       logger.info({ type: 'listening', host: config.host, port: config.port, advertise: address, generation: identity.generation }, 'listening');
       const node = new Node(base, cluster, services, app);
+      void node.logUpstream();
       await cluster.open();
       return node;
     } catch (error) {
@@ -101,6 +102,14 @@ export class Node {
   /** Stops in order: readiness, leaderships, requests, links, storage. */
   close(): Promise<void> {
     return (this.closing ??= this.stopAll());
+  }
+
+  /** The start does not wait for this, because an upstream may be slow or down. */
+  private async logUpstream(): Promise<void> {
+    const report = await this.services.checkUpstream?.();
+    if (report === undefined || this.closing !== null) return;
+    const { ok, summary } = report;
+    this.base.logger[ok ? 'info' : 'warn']({ type: 'upstream_checked', ok, summary }, 'upstream checked');
   }
 
   private async stopAll(): Promise<void> {
@@ -185,7 +194,7 @@ async function openAccess({ config, logger, metrics, identity }: Base, { keys, v
 }
 
 /** Step 3: the service room, streams and background jobs. */
-function buildServices({ config, logger, metrics, storage, identity, prices }: Base, cluster: ClusterNode, archive: Archive | null, models: typeof Models | null) {
+function buildServices({ config, logger, metrics, storage, identity, prices }: Base, cluster: ClusterNode, archive: Archive | null, openModels: OpenModels | null) {
   const { host, router, links: network, machine, clock, view } = cluster;
   const leads = (group: number): boolean => host.isLeader(group);
   const now = (): number => clock.now();
@@ -237,7 +246,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archive?.reader ?? null, logger });
   const expiry = new Expiry({ host, storage, router, logger, now });
-  const { summaries = null, gateway = null } = (config.upstream && models?.openModels(config.upstream, { store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) })) ?? {};
+  const { summaries = null, gateway = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) }) ?? {};
   const jobs = () => [archive?.flushes.job.report() ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
   machine.subscribe({
@@ -279,7 +288,17 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, erasure, expiry };
+  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, checkUpstream, erasure, expiry };
+}
+
+type OpenModels = (parts: Models.Parts) => ReturnType<typeof Models.openModels>;
+
+/** A node without an upstream does not load the code that calls models. */
+async function loadModels({ upstream: settings }: Config): Promise<OpenModels | null> {
+  if (settings === null) return null;
+  const { openModels, openUpstream } = await import('./models/index.ts');
+  const upstream = await openUpstream(settings);
+  return (parts) => openModels(settings, parts, upstream);
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */

@@ -86,6 +86,20 @@ async function main(): Promise<void> {
   console.log(walkthrough());
   for (const node of nodes) console.log(`  ${node.name}  pid ${node.child?.pid ?? '-'}  log ${shown(node.logFile)}`);
   console.log('\nKill one (kill -9 PID) and the others go on. Ctrl-C stops all.');
+  if (process.env['FASTPACA_UPSTREAM_URL']) await reportUpstream();
+}
+
+/** Prints nothing if the node needs a key that this process does not have. Its log has the same. */
+async function reportUpstream(): Promise<void> {
+  const key = process.env['FASTPACA_API_KEY']?.split(',')[0]?.trim();
+  const headers = key === undefined ? {} : { authorization: `Bearer ${key}` };
+  try {
+    const response = await fetch(`${nodes[0]?.url}/v1/cluster/upstream`, { headers });
+    const { summary } = (await response.json()) as { readonly summary: string };
+    if (response.ok) console.log(`\nUpstream ${summary}`);
+  } catch {
+    // The node has ended, which died() reports.
+  }
 }
 
 function readOptions(): Options {

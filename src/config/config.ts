@@ -40,6 +40,9 @@ type ArchiverConfig = ArchiveOptions['config'];
 
 const MiB = 1024 * 1024;
 
+/** In place of the upstream's URL: the built-in stand-in for a model server. */
+export const ECHO = 'echo';
+
 export interface Variable {
   /** '': unset. */
   readonly defaultText: string;
@@ -108,7 +111,7 @@ export const VARIABLES = {
   FASTPACA_TLS_CLIENT_AUTH: { defaultText: 'none', meaning: 'Whether clients need a certificate from FASTPACA_TLS_CA: none or require. /health never needs one.' },
   FASTPACA_COMPACTION_WEBHOOK: { defaultText: '', meaning: 'http or https URL that gets a POST when a window needs compaction. Unset: none.', isSecret: true },
   FASTPACA_COMPACTION_WEBHOOK_SECRET: { defaultText: '', meaning: 'Key that signs webhook calls, 16 characters or more. Required with the webhook.', isSecret: true, refuseEmpty: true },
-  FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1. It writes summaries and answers the gateway. Unset: the node calls no model.", isSecret: true },
+  FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1, or echo for a built-in stand-in. It writes summaries and answers the gateway. Unset: the node calls no model.", isSecret: true },
   FASTPACA_UPSTREAM_KEY: { defaultText: '', meaning: 'Key of the upstream. A node that has it, and no keys of its own, starts only on loopback.', isSecret: true, refuseEmpty: true },
   FASTPACA_UPSTREAM_HEADERS: { defaultText: '', meaning: 'Comma-separated names of further request headers that the gateway passes on to the upstream. Headers of credentials and of the connection are refused.' },
   FASTPACA_UPSTREAM_TIMEOUT_MS: { defaultText: '600000', meaning: 'Longest silence of the upstream. A call of the gateway may last six times as long.' },
@@ -205,6 +208,11 @@ export function isOpen({ apiKeys, keysFile, jwt }: Pick<Config, 'apiKeys' | 'key
   return apiKeys.length === 0 && keysFile === null && jwt === null;
 }
 
+/** Without the URL's path and query, which may have a key. */
+export function upstreamName({ url }: { readonly url: string }): string {
+  return url === ECHO ? ECHO : new URL(url).origin;
+}
+
 function tokenModel(from: Reader): string {
   const allowed = `tiktoken:MODEL with one of these, or a model of their families, for MODEL: ${KNOWN_MODELS.join(', ')}`;
   const model = from.matching('FASTPACA_TOKEN_ESTIMATOR', /^tiktoken:./, allowed).slice('tiktoken:'.length);
@@ -269,8 +277,8 @@ function otlpEndpoint(from: Reader): string | null {
 }
 
 function upstreamConfig(from: Reader) {
-  const allowed = 'a URL that starts with http:// or https://, without a user name';
-  const url = from.optional('FASTPACA_UPSTREAM_URL', /^https?:\/\/[^\s#]+$/, allowed);
+  const allowed = `${ECHO}, or a URL that starts with http:// or https://, without a user name`;
+  const url = from.optional('FASTPACA_UPSTREAM_URL', /^(?:echo|https?:\/\/[^\s#]+)$/, allowed);
   const key = from.optional('FASTPACA_UPSTREAM_KEY', /^(?!["'])[!-~]+$/, 'visible ASCII characters without spaces');
   const summaryModel = from.optional('FASTPACA_SUMMARY_MODEL', /^(?!["'])[!-~]{1,256}$/, 'the name of a model, without spaces');
   const summaryConcurrency = from.integer('FASTPACA_SUMMARY_CONCURRENCY', 1, 1024);
@@ -280,7 +288,8 @@ function upstreamConfig(from: Reader) {
   if (url === null && headers.length > 0) throw missing('FASTPACA_UPSTREAM_URL', 'FASTPACA_UPSTREAM_HEADERS');
   if (url === null && (key ?? summaryModel) !== null) throw missing('FASTPACA_UPSTREAM_URL', key === null ? 'FASTPACA_SUMMARY_MODEL' : 'FASTPACA_UPSTREAM_KEY');
   if (url === null) return null;
-  if (!URL.canParse(url) || new URL(url).username !== '' || new URL(url).password !== '') throw from.bad('FASTPACA_UPSTREAM_URL', allowed);
+  const parsed = URL.parse(url);
+  if (url !== ECHO && (parsed === null || parsed.username !== '' || parsed.password !== '')) throw from.bad('FASTPACA_UPSTREAM_URL', allowed);
   return Object.freeze({ url, key, headers, summaryModel, summaryConcurrency, timeoutMs, callsMax });
 }
 

@@ -35,6 +35,7 @@ import { mountClusterRoutes, mountNodeRoutes } from './routes/operator-routes.ts
 import { mountRecallRoutes } from './routes/recall-routes.ts';
 import { limitTenants } from './hooks/tenant-limits.ts';
 import { shareTime } from './hooks/tenant-shares.ts';
+import { mountUpstreamRoutes } from './routes/upstream-routes.ts';
 import { mountWindowRoutes } from './routes/window-routes.ts';
 
 export interface AppDeps extends RouteDeps {
@@ -115,7 +116,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
   api.register(async (v1) => {
     const typed = v1.withTypeProvider<SchemaTypes>();
-    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes]) mount(typed, routeDeps);
+    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
     streams?.mount(v1, record);
   }, { prefix: '/v1' });
 }

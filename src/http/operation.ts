@@ -10,7 +10,7 @@ import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, shorten, type Schema, type ValueOf } from '../base/validation.ts';
 import { SETTINGS_BODY_BYTES_MAX } from '../ingest/index.ts';
 import type { BillApi, ExportApi, ListingApi, ReadAnswer, RecallApi, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
-import type { Gateway } from '../models/index.ts';
+import type { Gateway, UpstreamReport } from '../models/index.ts';
 import type { Config } from '../config/config.ts';
 import type { ErrorCode } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
@@ -175,6 +175,7 @@ export interface RouteDeps {
   readonly logger: Logger;
   /** Absent without an upstream. */
   readonly gateway?: Gateway | null;
+  readonly checkUpstream?: (() => Promise<UpstreamReport>) | null;
 }
 
 /** Dependencies of routes behind the hooks of the API. */

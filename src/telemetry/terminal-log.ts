@@ -7,6 +7,7 @@ import { createLogger, type NodeLogger } from './log.ts';
 const LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'silent'];
 /** The greeting or standard error reports these. */
 const REPORTED = ['no_api_key', 'console', 'start_refused'];
+const NO_UPSTREAM = 'none: the gateway needs --upstream URL, or --upstream echo for a trial';
 
 interface Line extends Record<string, unknown> {
   readonly level: string;
@@ -25,11 +26,17 @@ export function localUrl({ host, port, tls }: Pick<Config, 'host' | 'port' | 'tl
 /** Prints the greeting once the node is ready, and lines of the level `shown` and above. */
 export function createTerminalLogger(config: Config, shown: Config['logLevel']): NodeLogger {
   let hasGreeted = false;
+  // The greeting's last row. It follows later if the upstream is slow.
+  let lastRow = config.upstream === null ? upstreamRow(NO_UPSTREAM) : '';
   const textOf = (line: Line): string => {
     const isReadiness = line.type === 'readiness';
     if (isReadiness && line['status'] === 'ready' && !hasGreeted) {
       hasGreeted = true;
-      return greeting(config);
+      return greeting(config) + lastRow;
+    }
+    if (line.type === 'upstream_checked') {
+      lastRow = upstreamRow(String(line['summary']));
+      return hasGreeted ? lastRow : '';
     }
     // A node that waits for others must say so.
     const isAwaited = isReadiness && config.clusterSeeds.length > 0;
@@ -50,8 +57,11 @@ function greeting(config: Config): string {
   API      ${url}/v1
   Data     ${resolve(config.dataDir)}
   Access   ${accessOf(config)}
-
 `;
+}
+
+function upstreamRow(summary: string): string {
+  return `  Upstream ${summary}\n\n`;
 }
 
 function accessOf(config: Config): string {

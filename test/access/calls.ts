@@ -167,6 +167,7 @@ export const CALLS: readonly Example[] = [
       ['getClusterEvents', 'GET /cluster/events', 200],
       ['getClusterHistory', 'GET /cluster/history', 200],
       ['getClusterJobs', 'GET /cluster/jobs', 200],
+      ['getUpstream', 'GET /cluster/upstream', 200],
       ['drainNode', 'POST /cluster/nodes/node-1/drain', 409],
       ['undrainNode', 'DELETE /cluster/nodes/node-1/drain', 200],
       ['removeNode', 'DELETE /cluster/nodes/node-9', 404],

@@ -45,6 +45,12 @@ describe('the server\'s command line', () => {
     assert.deepEqual([good.code, open.code, JSON.stringify([good, open]).includes('hunter2')], [0, 1, false]);
   });
 
+  test('--check accepts the upstream echo', async () => {
+    const { code, out } = await server(['--check', '--upstream', 'echo'], {});
+    assert.match(out, /^note: the upstream is echo; it was not called$/m);
+    assert.equal(code, 0);
+  });
+
   test('--check verifies the TLS files and the name in the certificate', async () => {
     const authority = await Authority.create(directory, 'authority');
     const pair = await authority.issue('node', { names: 'DNS:node-1.example' });

@@ -165,8 +165,9 @@ test('the upstream needs a URL, and no error repeats its key or query', () => {
   assert.deepEqual(loadConfig(env).upstream, { url, key: null, summaryModel: null, summaryConcurrency: 8, ...limits });
   const all = { ...env, FASTPACA_UPSTREAM_KEY: 'hunter2', FASTPACA_SUMMARY_MODEL: 'org/small:8b', FASTPACA_SUMMARY_CONCURRENCY: '1' };
   assert.deepEqual(loadConfig(all).upstream, { url, key: 'hunter2', summaryModel: 'org/small:8b', summaryConcurrency: 1, ...limits });
+  assert.equal(loadConfig({ FASTPACA_UPSTREAM_URL: 'echo' }).upstream?.url, 'echo');
   const bad = {
-    FASTPACA_UPSTREAM_URL: ['', 'models.example?key=hunter2', 'https://me:hunter2@models.example', 'http://[?key=hunter2', `"${url}"`],
+    FASTPACA_UPSTREAM_URL: ['', 'echo/v1', 'models.example?key=hunter2', 'https://me:hunter2@models.example', 'http://[?key=hunter2', `"${url}"`],
     FASTPACA_UPSTREAM_KEY: ['', 'Bearer hunter2', '"hunter2"'],
     FASTPACA_SUMMARY_MODEL: ['gpt 5', "'gpt-5'"],
     FASTPACA_SUMMARY_CONCURRENCY: ['0', '1025'],

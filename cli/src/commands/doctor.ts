@@ -33,14 +33,15 @@ export function doctor(program: Command): void {
 It finds:
   tool results without their call, and calls that the conversation went on without an answer to
   messages that repeat the one before within a minute, as after a retry; messages without content
-  with an operator's key, why no summaries are written; without conversations, it checks only that
+  with an operator's key, whether the upstream answers, which models it lists, and why no summaries
+  are written; without conversations, it checks only these
 
 --fix keeps calls and results, which windows mend for providers, and what a user repeats.`,
     )
     .action(async (ids: readonly string[], { all, fix }: { readonly all?: true; readonly fix?: true }) => {
       if (ids.length === 0 && all !== true && fix !== true) {
         const session = await authorize(command);
-        if (session.access.operator) return checkSummaries(command, session, null);
+        if (session.access.operator) return checkModels(command, session, null);
       }
       if ((ids.length > 0) === (all === true)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all');
       const { client, access } = await authorize(command, { rights: ['read'], patient: true });
@@ -83,8 +84,24 @@ It finds:
           process.exitCode = ExitCode.refused;
         });
       }
-      if (access.operator) await checkSummaries(command, { client, access }, waiting);
+      if (access.operator) await checkModels(command, { client, access }, waiting);
     });
+}
+
+async function checkModels(command: Command, session: Session, waiting: number | null): Promise<void> {
+  await checkUpstream(command, session);
+  await checkSummaries(command, session, waiting);
+}
+
+async function checkUpstream(command: Command, { client }: Session): Promise<void> {
+  try {
+    const { ok, summary } = await client.request<{ ok: boolean; summary: string }>({ path: '/cluster/upstream' });
+    (isJson(command) ? note : print)(`Upstream ${summary}`);
+    if (!ok) process.exitCode = ExitCode.refused;
+  } catch (error) {
+    // The node has no upstream, or is of an earlier release.
+    if (!hasCode(error, 'not_found')) throw error;
+  }
 }
 
 /** `waiting`: conversations whose summary is due; null: none were checked. */

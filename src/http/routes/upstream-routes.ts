@@ -1,0 +1,29 @@
+/** The operator's check of the upstream. The calls that reach a model are in gateway-routes.ts. */
+import { ApiError } from '../../base/errors.ts';
+import { closed } from '../../base/validation.ts';
+import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
+import { count, listOf, text } from './schemas.ts';
+
+const MODEL = closed({
+  id: text,
+  size: { ...count, type: ['integer', 'null'], description: 'In tokens. Null if not listed.' },
+});
+const REPORT = closed({
+  ok: { type: 'boolean', description: 'False if calls of a model would fail too.' },
+  summary: { ...text, description: 'One line for a person, without credentials.' },
+  models: listOf(MODEL),
+});
+
+export function mountUpstreamRoutes(api: Api, { checkUpstream, sender }: ApiRouteDeps): void {
+  const getUpstream = operation({
+    call: { name: 'getUpstream', on: 'cluster', rights: ['admin'] },
+    tag: 'cluster',
+    summary: "Whether this node's upstream answers, and which models it lists",
+    success: { 200: REPORT },
+    errors: ['not_found'],
+  });
+  api.get('/cluster/upstream', { schema: getUpstream }, async (_request, reply) => {
+    if (checkUpstream) return sender.sendValue(reply, 200, await checkUpstream());
+    throw new ApiError('not_found', 'This node has no upstream. Set FASTPACA_UPSTREAM_URL.');
+  });
+}
