@@ -1,4 +1,4 @@
-/** The code of the README, run as printed against a real node and a real llama-server. */
+/** The code of the README, run as printed against a real node, with echo and with a real llama-server. */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -60,34 +60,38 @@ function block(start: string): string {
   return blocks.find((code) => code.startsWith(start)) ?? assert.fail(`no block "${start}"`);
 }
 
-test('the code of the README', async (t) => {
-  const model = await serveModel(t, SMOLLM);
-  const start = block('npm ci && ').replace('npm ci && ', '').trim();
-  const node = await startNode(t, start.replace('http://localhost:8080', model));
+const START = block('npm ci && ').replace('npm ci && ', '').trim();
 
-  // Stands in for the clone, in which the reader saves the programs.
+/** Saves the programs in a folder that stands in for the clone. */
+function savePrograms(t: TestContext, url: string) {
   const cwd = mkdtempSync(join(tmpdir(), 'fastpaca-readme-'));
   t.after(() => rmSync(cwd, { recursive: true }));
   symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
-  const local = (first: string) =>
-    block(first).replaceAll('localhost:4000', new URL(node.url).host);
+  const local = (first: string) => block(first).replaceAll('localhost:4000', new URL(url).host);
+  writeFileSync(join(cwd, 'chat.mjs'), local('import OpenAI'));
+  writeFileSync(join(cwd, 'chat.py'), local('import os'));
   const env = { PATH: `${dirname(tool('python3', 'python'))}:${PATH}` };
   const run = async (script: string) =>
     (await promisify(execFile)('bash', ['-ec', script], { cwd, env })).stdout;
+  return { local, run };
+}
 
-  await t.test('each program remembers what the other one said', async () => {
-    writeFileSync(join(cwd, 'chat.mjs'), local('import OpenAI'));
-    writeFileSync(join(cwd, 'chat.py'), local('import os'));
-    assert.equal(await run(block('node chat.mjs').repeat(2)), `${TEXT}\n`.repeat(4));
+/** The inline code that starts with these words. */
+function span(start: string): string {
+  return new RegExp(`\`(${start}[^\`]*)\``).exec(README)?.[1] ?? assert.fail(`no code "${start}"`);
+}
 
-    let counts: number[] = [];
-    await until('the bill has each call', async () => {
-      const { calls } = await post(`${node.url}/v1/contexts/chat-1/costs`);
-      counts = calls.map((one: Json) => one.input_tokens);
-      return counts.length === 4;
-    });
-    // The counts are the model server's. Equal questions differ only by the history before them.
-    assert.equal(new Set(counts).size, 4, String(counts));
+test('the code of the README', async (t) => {
+  const node = await startNode(t, START);
+  const { local, run } = savePrograms(t, node.url);
+
+  await t.test('the second answer is the one that is printed', async () => {
+    const output = await run(block('node chat.mjs'));
+    assert.ok(output.endsWith(`\n${block('This is echo')}`), output);
+  });
+
+  await t.test('the program in Python continues the conversation', async () => {
+    assert.match(await run(span('python3 chat.py')), /5 messages.*Rex/s);
   });
 
   await t.test('REST appends a message, and reads the window', async () => {
@@ -100,4 +104,22 @@ test('the code of the README', async (t) => {
   await t.test('a SIGTERM to npx alone stops the node in order', async () => {
     assert.match(await node.stop(), /"type":"stopped"/);
   });
+});
+
+test('with llama.cpp in place of echo, each program gets what the other one said', async (t) => {
+  const model = await serveModel(t, SMOLLM);
+  const upstream = span('http://localhost:8080').replace('http://localhost:8080', model);
+  const node = await startNode(t, START.replace('--upstream echo', `--upstream ${upstream}`));
+  const { run } = savePrograms(t, node.url);
+  const script = `${block('node chat.mjs')}${span('python3 chat.py')}\n`;
+  assert.equal(await run(script.repeat(2)), `${TEXT}\n`.repeat(6));
+
+  let counts: number[] = [];
+  await until('the bill has each call', async () => {
+    const { calls } = await post(`${node.url}/v1/contexts/chat-1/costs`);
+    counts = calls.map((one: Json) => one.input_tokens);
+    return counts.length === 6;
+  });
+  // The counts are the model server's. Equal questions differ only by the history before them.
+  assert.equal(new Set(counts).size, 6, String(counts));
 });
