@@ -107,20 +107,21 @@ export function parseMessagePatch(body: Buffer, limits: { readonly depthMax: num
  * follows trigger_ratio down. Throws ApiError invalid_request if one that it sets is above trigger_ratio.
  */
 export function mergeSettings(current: ContextConfig | null, settings: PutSettings): ContextConfig {
-  const tokenBudget = settings.tokenBudget ?? (current ?? DEFAULT_CONFIG).tokenBudget;
+  const tokenBudget = settings.tokenBudget ?? (current?.givenBudget || (current ?? DEFAULT_CONFIG).tokenBudget);
   // Released clients return the whole history only if a context has the default budget and a limit of 400.
   const isPlain = tokenBudget === DEFAULT_CONFIG.tokenBudget && (settings.policy ?? DEFAULT_POLICY).strategy === DEFAULT_POLICY.strategy;
   const before = current ?? (isPlain ? DEFAULT_CONFIG : { ...DEFAULT_CONFIG, policy: { ...DEFAULT_POLICY, limit: POLICY_LIMIT_MAX } });
   // Clients send their settings again and again. That must not change a stored limit of 400.
   const keepsLimit = settings.hasDefaultLimit === true && before.policy.limit === DEFAULT_POLICY.limit;
   const policy = settings.policy === undefined ? before.policy : { ...settings.policy, ...(keepsLimit && { limit: before.policy.limit }) };
-  if ((settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
+  if ((settings.policy?.summary?.tokens ?? 0) >= (tokenBudget || Infinity)) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
   // With `cache` the server chooses when to cut, anywhere within the budget.
   const isFree = current === null && settings.policy?.savings?.cache != null;
   const triggerRatio = settings.triggerRatio ?? (isFree ? 1 : before.triggerRatio);
   const dialect = settings.dialect ?? before.dialect;
   return {
     ...(dialect === undefined ? {} : { dialect }),
+    ...(settings.fit === undefined ? {} : { fit: settings.fit }),
     tokenBudget,
     triggerRatio,
     policy: fitTarget(policy, triggerRatio, settings.policy !== undefined && settings.targetRatioGiven === true),

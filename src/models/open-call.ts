@@ -1,5 +1,5 @@
 /** A call of the upstream in a context, from the command that begins it to the one that ends it. */
-import { ApiError } from '../base/errors.ts';
+import { ApiError, type ErrorCode } from '../base/errors.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { reasonOf, type JobLog } from '../base/job.ts';
 import { resultOf, withResult, type Usage } from '../contexts/index.ts';
@@ -15,6 +15,8 @@ import { StepwiseCall } from '../service/index.ts';
 import { CallMeter, type CallOutcome, type MeteredCall, type MeterParts } from './call-meter.ts';
 import { DraftWriter } from './draft-writer.ts';
 import { persist } from './persist.ts';
+
+const OF_FORM: readonly ErrorCode[] = ['invalid_request', 'invalid_json', 'payload_too_large'];
 
 export interface CallParts extends MeterParts {
   readonly store: ContextService;
@@ -32,8 +34,8 @@ type Plan = Omit<Beginning, keyof CallName | 'report'>;
 
 /** The changes with which a call ends. */
 export interface Closing extends Partial<Pick<Ending, 'messages' | 'key' | 'takeBack'>> {
-  /** Of the window that the model got, if it got it whole. */
-  readonly version?: number | null;
+  /** Stored in place of messages that are beyond the store's limits. */
+  readonly plainer?: () => Ending['messages'];
 }
 
 export class OpenCall {
@@ -87,12 +89,16 @@ export class OpenCall {
     this.release();
   }
 
+  /** Stores the record of a call aside. */
+  async end(outcome: CallOutcome): Promise<void> {
+    await this.endWith(await this.meter.report(outcome, null), {});
+  }
+
   /** Stores the answer and the record. Throws ApiError if there are messages and they were not stored. */
-  async end(outcome: CallOutcome, closing: Closing = {}): Promise<void> {
-    const report = await this.meter.report(outcome, closing.version ?? null);
+  async endWith(report: Usage, closing: Closing): Promise<void> {
     const ending = this.#ending(report, closing);
     try {
-      this.meter.count(report, await persist(() => this.#writes.end(ending)));
+      this.meter.count(report, await this.#write(ending, closing));
     } catch (error) {
       const hasAnswer = ending.messages.length > 0;
       const record = hasAnswer ? withoutAnswer(report) : report;
@@ -129,6 +135,22 @@ export class OpenCall {
   #ending(report: Usage | null, { messages = [], key = null, takeBack = null }: Closing): Ending {
     const chunks = this.#draft?.writer.lastWrites() ?? [];
     return { ...this.#name, report, chunks, model: this.#contextModel, messages, key, takeBack };
+  }
+
+  async #write(ending: Ending, { plainer }: Closing): Promise<{ wasLost: boolean }> {
+    try {
+      return await persist(() => this.#writes.end(ending));
+    } catch (error) {
+      const isOfForm = error instanceof ApiError && OF_FORM.includes(error.code);
+      if (!isOfForm || plainer === undefined) throw error;
+      const fields = { type: 'answer_stored_as_text', code: error.code };
+      this.#parts.logger.warn(
+        fields,
+        "a model's answer is beyond the limits of messages, so only its text is stored",
+      );
+      const plain = { ...ending, messages: plainer(), key: null };
+      return persist(() => this.#writes.end(plain));
+    }
   }
 
   /** If this end fails too, the call expires and is recorded as lost. */

@@ -11,8 +11,8 @@ export interface TooLong {
   readonly sent: number | null;
   /** False: the bound is a key's rate or a proxy's, or it may pass. Then it teaches nothing. */
   readonly isOfModel: boolean;
-  /** The words that say so. They are the user's if the request has them too. */
-  readonly words: string;
+  /** The words that state the limit. They are a user's if the request has them too. */
+  readonly limitWords: string;
 }
 
 export type Refusal =
@@ -86,27 +86,40 @@ export function readRefusal(status: number, text: string): Refusal {
   return { kind: isOutage(meant) ? 'outage' : 'refused' };
 }
 
+/** The limit that a refusal states, unless it only quotes one of these texts of the request. */
+export function statedLimit(
+  { limit, limitWords }: TooLong,
+  ...texts: (string | Buffer)[]
+): number | null {
+  return texts.some((text) => text.includes(limitWords)) ? null : limit;
+}
+
 function tooLongIn(text: string, status: number): TooLong | null {
   const rate = ABOVE_RATE.exec(text);
   if (rate !== null) {
-    const [words, limit, sent] = rate;
-    return { kind: 'tooLong', limit: Number(limit), sent: Number(sent), isOfModel: false, words };
+    const [limitWords, limit, sent] = rate;
+    return {
+      kind: 'tooLong',
+      limit: Number(limit),
+      sent: Number(sent),
+      isOfModel: false,
+      limitWords,
+    };
   }
   if (OUTAGES.includes(status)) return null;
   const limit = numberIn(text, LIMITS);
-  const said =
-    CONTEXT_FULL.exec(text) ?? (status < 500 || limit !== null ? INPUT_TOO_LONG.exec(text) : null);
-  if (said === null) {
+  const isPlainRefusal = status < 500 || limit !== null;
+  if (!CONTEXT_FULL.test(text) && !(isPlainRefusal && INPUT_TOO_LONG.test(text))) {
     const isAboveBytes = status === 413 || ABOVE_BYTES.test(text);
     if (!isAboveBytes) return null;
-    return { kind: 'tooLong', limit: null, sent: null, isOfModel: false, words: '' };
+    return { kind: 'tooLong', limit: null, sent: null, isOfModel: false, limitWords: '' };
   }
   return {
     kind: 'tooLong',
     limit: limit?.number ?? null,
     sent: numberIn(text, SENT)?.number ?? null,
-    isOfModel: status < 500 || limit !== null || CODE_OF_MODEL.test(text),
-    words: limit?.words ?? said[0],
+    isOfModel: isPlainRefusal || CODE_OF_MODEL.test(text),
+    limitWords: limit?.words ?? '',
   };
 }
 

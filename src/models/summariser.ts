@@ -9,7 +9,7 @@ import { brokenOff, completed, refused } from './call-meter.ts';
 import { listModels } from './model-list.ts';
 import { OpenCall, type CallParts } from './open-call.ts';
 import { persist } from './persist.ts';
-import { SHRINK } from './refusal.ts';
+import { SHRINK, statedLimit } from './refusal.ts';
 import { UpstreamError, type Upstream } from './upstream.ts';
 
 /** Bounds of a call in counted tokens. Half is for new messages, and a quarter for each summary. */
@@ -92,9 +92,11 @@ export class Summariser {
       this.#limits.keep(`${named} ${context}`, { ...limits, ...change, expiresAt });
       return true;
     };
-    const shrink = (): true => {
+    const shrink = (stated: number | null = null): true => {
       if (limits.callTokens === CALL_TOKENS_MIN) throw failure(model, 'takes too few tokens');
-      const smaller = Math.floor(SHRINK * Math.min(size, limits.callTokens));
+      const smaller = Math.floor(
+        Math.min(SHRINK * size, SHRINK * limits.callTokens, stated ?? Infinity),
+      );
       return retry({ callTokens: Math.max(CALL_TOKENS_MIN, smaller) });
     };
     let answer: JsonObject & Completion;
@@ -105,7 +107,7 @@ export class Summariser {
       const { refusal } = error;
       if (refusal.kind === 'unknownField' && refusal.field === limits.field)
         return retry({ field: 'max_completion_tokens' });
-      if (refusal.kind === 'tooLong') return shrink();
+      if (refusal.kind === 'tooLong') return shrink(statedLimit(refusal, JSON.stringify(body)));
       if (!error.isOutage) error.message += ` (model ${model})`;
       throw error;
     }

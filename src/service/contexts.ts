@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { CALL_FORMAT, encodeCommand, encodeConfig, FLOOR_FORMAT, formatOf, LIFE_FORMAT, quotedId, SAVINGS_FORMAT, storedId, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { CALL_FORMAT, encodeCommand, encodeConfig, withSettings, FLOOR_FORMAT, formatOf, LIFE_FORMAT, quotedId, SAVINGS_FORMAT, storedId, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
@@ -125,7 +125,7 @@ export class ContextService {
     const hasBudget = settings.tokenBudget !== undefined;
     return this.changeSettings(id, (current) => {
       const merged = mergeSettings(current, settings);
-      if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(merged)) !== 0) {
+      if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(withSettings(current, changedSettings(settings, merged)))) !== 0) {
         throw new ApiError('forbidden', 'This context exists. To change its settings or metadata needs the right "write".');
       }
       const choosesModel = this.options.summariesUseContextModel === true && merged.policy.strategy === 'summary' && merged.model !== current?.model;
@@ -523,7 +523,7 @@ function runningMax(values: readonly number[]): number[] {
 /** The fields that the call names, so that concurrent changes of others remain. The ratios in the policy depend on triggerRatio. */
 function changedSettings(settings: PutSettings, merged: ContextConfig): Partial<ContextConfig> {
   const { policy, triggerRatio } = settings;
-  const names = ['tokenBudget', 'triggerRatio', 'metadataText', 'model', 'dialect', 'ttlSeconds'] as const;
+  const names = ['tokenBudget', 'triggerRatio', 'metadataText', 'model', 'dialect', 'ttlSeconds', 'fit'] as const;
   const named = Object.fromEntries(names.filter((name) => settings[name] !== undefined).map((name) => [name, settings[name]]));
   return policy === undefined && triggerRatio === undefined ? named : { ...named, policy: merged.policy };
 }

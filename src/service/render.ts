@@ -1,6 +1,6 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
 import { decoded } from '../base/codec.ts';
-import { CALIBRATION_ONE, decodeMessageRow, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
+import { CALIBRATION_ONE, NO_BUDGET, decodeMessageRow, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
 import { savingsJson, tokenizerOf } from '../ingest/index.ts';
 import { itemsOfMessage, type ItemMessage } from '../providers/index.ts';
 
@@ -98,13 +98,20 @@ function tokenizerField(model: string): string {
   return tokenizer.source === 'listed' ? '' : `,"tokenizer":${JSON.stringify(tokenizer)}`;
 }
 
+/** Empty unless the gateway has fitted the context to its model. */
+function fitField({ fit, givenBudget }: ContextConfig): string {
+  if (fit === undefined) return '';
+  const { model, size, learntAt, budget } = fit;
+  return `,"model_fit":${JSON.stringify({ model, size: size || null, learnt_at: learntAt === 0 ? null : timestamp(learntAt), budget, is_budget_set: givenBudget !== NO_BUDGET })}`;
+}
+
 /** The context as `GET /v1/contexts/:id` returns it. */
 export function renderContext(id: string, config: ContextConfig, header: ContextHeader, needsCompaction: boolean): Buffer {
   const text = (value: unknown): string => JSON.stringify(value);
   const { forkedFrom } = header;
   return Buffer.concat([
     Buffer.from(
-      `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.tokenBudget},"trigger_ratio":${config.triggerRatio},` +
+      `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.givenBudget || config.tokenBudget}${fitField(config)},"trigger_ratio":${config.triggerRatio},` +
         `"policy":${policyText(config.policy)},"model":${config.model === '' ? 'null' : text(config.model) + tokenizerField(config.model)}${config.dialect ? `,"dialect":${text(config.dialect)}` : ''},"metadata":`,
     ),
     config.metadataText,

@@ -17,6 +17,14 @@ export interface ContextInfo {
   readonly last_seq: number;
   readonly model?: string | null;
   readonly token_budget: number;
+  readonly fixed_tokens: number;
+  readonly model_fit?: {
+    readonly model: string;
+    readonly size: number | null;
+    readonly learnt_at: string | null;
+    readonly budget: number;
+    readonly is_budget_set: boolean;
+  };
   readonly policy: { readonly strategy: Strategy; readonly config?: JsonObject };
 }
 
@@ -36,6 +44,7 @@ export interface WindowFields {
   readonly version: number;
   readonly instructions?: string | null;
   readonly used_tokens: number;
+  readonly token_budget: number;
   readonly truncated: boolean;
   readonly segments: readonly {
     readonly type: string;

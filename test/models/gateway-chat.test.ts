@@ -232,30 +232,6 @@ test('a history beyond the budget is cut, keeps its system prompt, and is stored
   assert.deepEqual(await stored('long'), textsOf(messages));
 });
 
-test('after "context too long" the gateway cuts, tries once more, and keeps the size', async () => {
-  const history = Array.from({ length: 41 }, (_, i) => ({
-    role: i % 2 ? 'assistant' : 'user',
-    content: `${i} ${'word '.repeat(100)}`,
-  }));
-  const message =
-    'maximum context length is 2000 tokens. However, your messages resulted in 4400 tokens.';
-  model.next.push((seen) => json(seen, { error: { message } }, 400));
-  assert.equal((await post('cut', { model: 'gpt-4o', messages: history })).status, 200);
-  assert.ok(textsOf(last().body['messages']).length < 15);
-  assert.ok(Number((await get('cut'))['token_budget']) <= 1500);
-  assert.equal((await stored('cut')).length, 42);
-});
-
-test('a refusal that no cut mends leaves the budget as it is', async () => {
-  await post('kept', ask('Q'));
-  const { token_budget } = await get('kept');
-  const refuse = (seen: Seen) => json(seen, { error: { message: 'max_tokens is too large' } }, 400);
-  model.next.push(refuse, refuse);
-  assert.equal((await post('kept', ask('Next', { max_tokens: 1e6 }))).status, 400);
-  model.next.length = 0;
-  assert.equal((await get('kept'))['token_budget'], token_budget);
-});
-
 test('a system prompt that is added to a long conversation loses none of it', async () => {
   const messages = Array.from({ length: 1010 }, (_, i) => ({
     role: i % 2 ? 'assistant' : 'user',

@@ -59,7 +59,7 @@ function requestOf(words: string, more: Partial<TurnRequest>): TurnRequest {
     digest: 'r',
     key: undefined,
     isRetry: false,
-    arrivalSeq: 100,
+    arrivalSeq: 2,
     ...more,
   };
 }
@@ -130,6 +130,13 @@ const TABLE: readonly [
   ['a retry of half an answer', 'Q1 A1:r?', 'Q1', 'rewind to 1, | (whole)', retry('r')],
   ['a first attempt that its retry has overtaken', 'Q1 A1:r!', 'Q1', 'replay 2', { arrivalSeq: 1 }],
   ['the same words after a retry', 'Q1 A1:r!', 'Q1', '| Q1'],
+  [
+    'the retry of the same words after they were taken back',
+    'Q1 A1:r',
+    'Q1',
+    '| Q1',
+    { isRetry: true, arrivalSeq: 3 },
+  ],
   ['the same words from two programs at once', 'Q1 A1:r', 'Q1', '| Q1', { arrivalSeq: 1 }],
   ['a new turn after half an answer', 'Q1 A1:r?', 'Q2', '| Q2'],
   ['a reference to an item', 'Q1 A1', 'Q1 &A1 Q2', '| Q2 (whole)'],

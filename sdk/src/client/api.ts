@@ -91,6 +91,17 @@ export interface components {
             updated_at: string;
             /** Present if it was set. */
             dialect?: string;
+            /** Present if the gateway has fitted the context to its model. With a size, windows get the smaller of budget and token_budget. */
+            model_fit?: {
+                model: string;
+                /** Tokens that the model takes; null: they are guessed. */
+                size: number | null;
+                /** When a call showed that size. */
+                learnt_at: string | null;
+                budget: number;
+                /** False: token_budget follows the model. */
+                is_budget_set: boolean;
+            };
             /** Present if the server does not list the model: the encoding that counts for it, and why. */
             tokenizer?: {
                 encoding: string;

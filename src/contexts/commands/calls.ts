@@ -11,7 +11,7 @@
  */
 import { equalBytes } from '../../base/codec.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
-import { countedBudget, type CallResult, type Usage } from '../records/budget.ts';
+import { countedBudget, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
 import { removalOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
 import { isVisible, type ContextHeader } from '../records/context-record.ts';
 import { copiesWrite } from '../records/copies.ts';
@@ -44,7 +44,7 @@ export function beginCall(tx: Transaction, command: Begin): Outcome {
     absenceOf(tx.header) ?? (turn === null ? listCallAside(tx, call) : takeTurn(tx, call, turn));
   if (refusal !== null) return answer(refusal);
   const target = tx.target();
-  const { version, lastSeq } = target.header;
+  const { version, lastSeq, window } = target.header;
   const draft = { ...newDraft(command, target.stampMs), call: { ...command.report, version } };
   tx.add({ writes: [draftWrite(context, call, draft)] });
   return tx.outcome({
@@ -52,6 +52,8 @@ export function beginCall(tx: Transaction, command: Begin): Outcome {
     type: 'call_begin',
     version,
     lastSeq,
+    countedTokens: window.tokens,
+    usedTokens: usedTokens(window.tokens, target.header),
     isWindowWhole: isWindowWhole(target),
   });
 }

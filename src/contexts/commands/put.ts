@@ -5,6 +5,7 @@ import type { CommandOf } from '../records/commands.ts';
 import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { indexWrites } from '../records/metadata-index.ts';
+import { withSettings } from '../records/model-fit.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { ContextEvent, Outcome, Target } from '../records/outcome.ts';
 import { mayLeaveRoom } from '../window/refill.ts';
@@ -15,7 +16,7 @@ import { revisionWrite } from '../records/window-history.ts';
 export function create(rows: Rows, stampMs: number, { context, settings, ifConfigRevision, mustExist }: CommandOf<'put'>, format: number): Outcome {
   if (mustExist) return refuse('context_not_found');
   if (ifConfigRevision > 0) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 });
-  const config = { ...DEFAULT_CONFIG, ...settings };
+  const config = withSettings(DEFAULT_CONFIG, settings);
   if (!validConfig(config)) return refuse('invalid_command');
   const header = { ...newHeader(stampMs), ...(format < FLOOR_FORMAT ? {} : { rules: NEW_RULES }) };
   const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config.metadataText)];
@@ -26,7 +27,7 @@ export function changeSettings({ rows, context, header: before, config, stampMs 
   const { configRevision, window } = before;
   const expectsNone = format >= FLOOR_FORMAT && ifConfigRevision === 0 && !mustExist;
   if (expectsNone || (ifConfigRevision >= 0 && ifConfigRevision !== configRevision)) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision });
-  const next = { ...config, ...settings };
+  const next = withSettings(config, settings);
   if (!validConfig(next)) return refuse('invalid_command');
   const reply = { ok: true, type: 'put', created: false } as const;
   if (equalBytes(encodeConfig({ dialect: '', ...config }), encodeConfig({ dialect: '', ...next }))) return answer(reply);

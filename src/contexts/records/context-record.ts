@@ -4,6 +4,7 @@
  */
 import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import type { Pace } from './budget.ts';
+import { MODEL_FIT } from './model-fit.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
@@ -21,12 +22,12 @@ const FIELDS = {
   /** 0: never expires. */
   ttlSeconds: UINT,
 };
-/** `dialect`: of provider formats; absent or '': that of the model. From FLOOR_FORMAT on. */
-export const CONFIG = withOptional(record(FIELDS), 'dialect', STRING);
+/** `dialect`: of provider formats; absent or '': that of the model. From FLOOR_FORMAT on. `fit` and `givenBudget`: see model-fit.ts. */
+export const CONFIG = withOptional(withOptional(withOptional(record(FIELDS), 'dialect', STRING), 'fit', MODEL_FIT, 1), 'givenBudget', UINT, 2);
 export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
 /** The settings that a `put` names. */
-export const SETTINGS = partial({ ...FIELDS, dialect: STRING });
+export const SETTINGS = partial({ ...FIELDS, dialect: STRING, fit: MODEL_FIT });
 
 export const DEFAULT_CONFIG: ContextConfig = {
   tokenBudget: 8000,

@@ -23,6 +23,7 @@ export { currentMessage, formerMessages, isNewest, messageAt, Removals } from '.
 export { isReasoning, marked, marksOf } from './part-marks.ts';
 export * from './metadata-index.ts';
 export * from './model-calls.ts';
+export * from './model-fit.ts';
 export * from './summary.ts';
 export { listing, ERASED_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, StoredRow, Write } from './tables.ts';

@@ -30,7 +30,7 @@ export type Reply =
   | { readonly ok: true; readonly type: 'draft'; /** After the chunks of the command. */ readonly offset: number; readonly isStopped: boolean }
   | { readonly ok: true; readonly type: 'draft_end'; /** More rows are due to be deleted: repeat the command. */ readonly isLeft: boolean }
   | { readonly ok: true; readonly type: 'attach'; /** Number of the piece to send next. */ readonly next: number; readonly isWhole: boolean }
-  | { readonly ok: true; readonly type: 'call_begin'; readonly version: number; readonly lastSeq: number; /** The window has every current message, unchanged and within the budget. */ readonly isWindowWhole: boolean }
+  | { readonly ok: true; readonly type: 'call_begin'; readonly version: number; readonly lastSeq: number; /** Of the window, as counted and as the provider would. */ readonly countedTokens: number; readonly usedTokens: number; /** The window has every current message, unchanged and within the budget. */ readonly isWindowWhole: boolean }
   | { readonly ok: false; readonly code: Refusal }
   /** A call with this Idempotency-Key has ended. `seq`: the last message of its answer. */
   | { readonly ok: false; readonly code: 'call_answered'; readonly seq: number }

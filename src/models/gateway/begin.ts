@@ -41,7 +41,7 @@ const WAIT_MS_MAX = 60_000;
 const POLL_MS = 100;
 
 /** A turn whose question is stored. It keeps no message, because it may wait for long. */
-export interface OpenTurn extends Pick<Begun, 'version' | 'isWindowWhole'> {
+export interface OpenTurn extends Pick<Begun, 'version' | 'countedTokens'> {
   readonly kind: 'turn';
   readonly open: OpenCall;
   readonly conversation: StoredConversation;
@@ -49,6 +49,8 @@ export interface OpenTurn extends Pick<Begun, 'version' | 'isWindowWhole'> {
   readonly firstSeq: number;
   readonly question: Ending['takeBack'];
   readonly budget: number;
+  /** True: the window has all messages, and fits that budget. False: only reading it tells. */
+  readonly isWindowWhole: boolean;
   /** The request may go on as it came if the window has so many messages. Null: it may not. */
   readonly wholeCount: number | null;
   readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history'>;
@@ -177,7 +179,7 @@ class CallStart {
   /** A title may be asked for before the first question, and its record needs the context. */
   async #beginAside(info: ContextInfo | null): Promise<Beginning> {
     const { create } =
-      info === null ? await settingsFor(this.#call, null, this.#parts.budgets) : { create: null };
+      info === null ? await settingsFor(this.#call, null, this.#parts.sizes) : { create: null };
     const open = await this.#prepare({ prefix: 'gateway-aside-', isAside: true });
     await this.#begin(open, { create, model: '', turn: null });
     return { kind: 'aside', open };
@@ -191,7 +193,7 @@ class CallStart {
     if ((plan.edits.length > 0 || plan.rewindTo !== null) && !call.rights.includes('write')) {
       throw new ApiError('forbidden', 'Changing stored messages needs the right "write".');
     }
-    const settings = await settingsFor(call, info, this.#parts.budgets);
+    const settings = await settingsFor(call, info, this.#parts.sizes);
     const open = await this.#prepare({ prefix: TURN_PREFIX, isAside: false });
     const { edits, rewindTo } = plan;
     const changes = { replaces, key: this.#key, settings: settings.change, edits, rewindTo };
@@ -205,11 +207,8 @@ class CallStart {
     if (outcome.kind === 'overtaken') return null;
     if (outcome.kind === 'answered') return { kind: 'replay', last: await this.#answerAt(outcome) };
     const firstSeq = (info?.last_seq ?? 0) + 1;
-    const { version, lastSeq, isWindowWhole } = await this.#storeRest(open, outcome, {
-      plan,
-      settings,
-      firstSeq,
-    });
+    const begun = await this.#storeRest(open, outcome, { plan, settings, firstSeq });
+    const { version, lastSeq, countedTokens } = begun;
     this.#conversation.reached(version);
     const { digest, key, isRetry } = this.#request;
     const mayPass = settings.isTransparent && !this.#request.messages.some(isReference);
@@ -218,7 +217,8 @@ class CallStart {
       open,
       conversation: this.#conversation,
       version,
-      isWindowWhole,
+      countedTokens,
+      isWindowWhole: begun.isWindowWhole && begun.usedTokens <= settings.budget,
       firstSeq,
       question: questionOf(plan, { firstSeq, lastSeq }),
       budget: settings.budget,

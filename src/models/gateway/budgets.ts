@@ -1,72 +1,80 @@
-/** The budget of a conversation: the size of its model, less the answer and the tools. */
-import { isObject, type JsonObject } from '../../base/json.ts';
-import { loadPricePackage } from '../../service/index.ts';
-import type { TooLong } from '../refusal.ts';
-import type { Upstream } from '../upstream.ts';
+/** Fits a context to the model of a request: its budget is the model's size, less the answer and the tools. */
+import { isDeepStrictEqual } from 'node:util';
+import type { ModelFit } from '../../contexts/index.ts';
+import type { ContextInfo } from '../../service/index.ts';
 import type { Turn } from './call.ts';
+import type { ModelSizes } from './sizes.ts';
 
 type Request = Pick<Turn, 'protocol' | 'body'>;
 
-/** Of a model that nobody lists. The first "context too long" corrects it. */
-const SIZE_DEFAULT = 128_000;
 const ANSWER_TOKENS_MAX = 16_384;
+/** A request that names no length for its answer leaves it this share of the size. */
+const ANSWER_SHARE = 1 / 6;
 const CHARS_PER_TOKEN = 4;
-const LIST_MS = 300_000;
-const LIST_WAIT_MS = 3000;
-/** Members of the model lists of vLLM, OpenRouter, Groq, Mistral and llama.cpp. */
-const SIZE_FIELDS = [
-  'max_model_len',
-  'context_length',
-  'context_window',
-  'max_context_length',
-  'n_ctx',
-];
+const MODEL_CHARS_MAX = 256;
+/** A budget that differs by less than this share stays, so that instructions with a date change none. */
+const SLACK = 0.02;
+/** The size of these models includes room for an answer, which their input may never use. */
+const KEEPS_ROOM = { models: /(?:^|\/)gpt-[5-9]/, fromSize: 400_000, tokens: 128_000 };
 
-export class Budgets {
-  readonly #upstream: Upstream;
-  #list: { readonly models: Promise<JsonObject[]>; readonly expiresAt: number } | undefined;
-
-  constructor(upstream: Upstream) {
-    this.#upstream = upstream;
-  }
-
-  async of(request: Request): Promise<number> {
-    const name = request.protocol.modelOf(request.body.fields);
-    const models = await this.#models();
-    const listed = models.find(({ id }) => id === name) ?? (models.length === 1 ? models[0] : {});
-    const fields = { ...(isObject(listed?.['meta']) && listed['meta']), ...listed };
-    const told = SIZE_FIELDS.map((field) => fields[field]).find(
-      (size): size is number => Number.isSafeInteger(size) && Number(size) > 0,
-    );
-    if (told !== undefined) return budgetWithin(told, request);
-    const { calcPrice } = await loadPricePackage();
-    const known =
-      calcPrice({}, name, { providerApiUrl: this.#upstream.url }) ?? calcPrice({}, name);
-    return budgetWithin(known?.model.context_window ?? SIZE_DEFAULT, request);
-  }
-
-  #models(): Promise<JsonObject[]> {
-    if (this.#list === undefined || this.#list.expiresAt < Date.now()) {
-      const models = this.#upstream
-        .call('/models', undefined, AbortSignal.timeout(LIST_WAIT_MS))
-        .then(
-          ({ data }) => (Array.isArray(data) ? data.filter(isObject) : []),
-          () => [],
-        );
-      this.#list = { models, expiresAt: Date.now() + LIST_MS };
-    }
-    return this.#list.models;
-  }
+/** `info` null: the context does not exist. */
+export async function fitOf(
+  request: Request,
+  info: ContextInfo | null,
+  sizes: ModelSizes,
+): Promise<ModelFit> {
+  const model = sizedName(request);
+  const stored = storedFit(info);
+  const isKept = stored?.model === model && stored.learntAt > 0;
+  const kept = isKept ? { tokens: stored.size, learntAt: stored.learntAt } : null;
+  const { tokens, source, learntAt } = await sizes.of(model, kept);
+  const size = source === 'learnt' || source === 'listed' ? tokens : 0;
+  const fit = {
+    model,
+    size,
+    learntAt,
+    budget: budgetWithin(tokens, request, info?.fixed_tokens ?? 0),
+  };
+  if (stored === null) return fit;
+  // A name that nobody knows may be mistyped, and must not cut a long conversation.
+  const isTooVague = source === 'default' && fit.budget < stored.budget;
+  const isNear = Math.abs(fit.budget - stored.budget) <= SLACK * fit.budget;
+  return isTooVague || isNear ? { ...fit, budget: stored.budget } : fit;
 }
 
-/** The budget that a refusal as too long implies, and the tokens that were sent; each if it tells. */
-export function afterRefusal({ limit, sent }: TooLong, request: Request) {
-  return { budget: limit && budgetWithin(limit, request), sent: sent ?? undefined };
+export function hasFit(info: ContextInfo, fit: ModelFit): boolean {
+  return isDeepStrictEqual(storedFit(info), fit);
 }
 
-function budgetWithin(size: number, { protocol, body }: Request): number {
+/** The name under which the size of a request's model is known. */
+export function sizedName({ protocol, body }: Request): string {
+  return protocol.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
+}
+
+function storedFit(info: ContextInfo | null): ModelFit | null {
+  if (info?.model_fit === undefined) return null;
+  const { model, size, learnt_at: at, budget } = info.model_fit;
+  return { model, size: size ?? 0, learntAt: at === null ? 0 : Date.parse(at), budget };
+}
+
+/** `fixedTokens`: of the context. Once it has learnt them, its windows count the tools themselves. */
+export function budgetWithin(
+  size: number,
+  { protocol, body }: Request,
+  fixedTokens: number,
+): number {
   const { answerTokens, fixedChars } = protocol.roomOf(body.fields);
-  const answer = answerTokens ?? Math.min(ANSWER_TOKENS_MAX, size / 4);
-  const room = size - answer - fixedChars / CHARS_PER_TOKEN;
-  return Math.ceil(Math.min(100_000_000, Math.max(size / 4, room)));
+  // Some programs ask for more than any model gives.
+  const isMeant = answerTokens !== null && answerTokens < size;
+  const answer = isMeant ? answerTokens : Math.min(ANSWER_TOKENS_MAX, size * ANSWER_SHARE);
+  const keepsRoom =
+    size >= KEEPS_ROOM.fromSize && KEEPS_ROOM.models.test(protocol.modelOf(body.fields));
+  const input = keepsRoom
+    ? Math.min(size - answer, size - KEEPS_ROOM.tokens - ANSWER_TOKENS_MAX)
+    : size - answer;
+  const tools = fixedChars / CHARS_PER_TOKEN;
+  const messages = input - tools;
+  // The fixed part gets half of a budget at most.
+  const budget = messages + Math.min(fixedTokens, tools, Math.max(0, messages));
+  return Math.ceil(Math.min(100_000_000, Math.max(size / 4, budget)));
 }

@@ -3,7 +3,6 @@ import { MODEL_ANSWERS_MS } from '../../base/constants.ts';
 import { ApiError, stopping } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { within } from '../../base/pause.ts';
-import { Budgets } from './budgets.ts';
 import type { Call, ModelCall } from './call.ts';
 import { chatCompletions } from './chat-completions.ts';
 import { Exchange } from './exchange.ts';
@@ -13,6 +12,7 @@ import type { Protocol } from './protocol.ts';
 import { receiptOf } from './receipt.ts';
 import { responses } from './responses.ts';
 import { Sender } from './sender.ts';
+import { ModelSizes } from './sizes.ts';
 import { StoredConversation } from './stored-conversation.ts';
 
 const PROTOCOLS = [chatCompletions, responses];
@@ -21,7 +21,7 @@ const TOTAL_FACTOR = 6;
 /** Time to store what was shown of the answers that a stop has ended. */
 const LAST_WRITES_MS = 1500;
 
-export interface GatewayOptions extends Omit<GatewayParts, 'sender' | 'budgets'> {
+export interface GatewayOptions extends Omit<GatewayParts, 'sender' | 'sizes'> {
   readonly callsMax: number;
 }
 
@@ -37,7 +37,7 @@ export class Gateway {
     const bounds = { running, runningPerClient: Math.ceil(running / 2) };
     const noWaiting = { waiting: 0, waitingPerClient: 0 };
     this.#queue = new FairQueue({ what: 'calls of the model', ...bounds, ...noWaiting });
-    this.#parts = { ...options, sender: new Sender(upstream), budgets: new Budgets(upstream) };
+    this.#parts = { ...options, sender: new Sender(upstream), sizes: new ModelSizes(upstream) };
   }
 
   /** Lets calls finish, and ends those that take too long. Never rejects. */

@@ -2,6 +2,15 @@
 import { isObject, type JsonObject } from '../../base/json.ts';
 import type { Protocol } from './protocol.ts';
 
+/** A quotation mark within a string has a backslash, so only a member matches. */
+const UNCOUNTED = /"(?:file_url|file_id|file_data|video_url|input_audio)":/;
+/** Tokenizers split a text at least into these pieces. */
+const PIECE =
+  /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}]{1,4}|[^\s\p{L}\p{N}]?[\p{L}\p{M}']+|\p{N}+|[^\s\p{L}\p{N}]+/gu;
+/** Templates leave out the thoughts of earlier answers. */
+const THOUGHTS = /^.*<\/think>/s;
+const OPENING = /^response\.(?:created|in_progress|queued)$/;
+
 export const openai = {
   credentialHeaders: ['authorization', 'openai-organization', 'openai-project'],
   answerHeaders:
@@ -9,8 +18,9 @@ export const openai = {
   modelOf: ({ model }) => (typeof model === 'string' ? model : ''),
   errorOf({ error }: JsonObject) {
     if (!error) return null;
-    return isObject(error) ? error : {};
+    return isObject(error) ? error : { message: error };
   },
+  hasOutput: ({ choices, output = choices }) => Array.isArray(output) && output.length > 0,
   userOf({ user, safety_identifier }) {
     const id = user ?? safety_identifier;
     return typeof id === 'string' ? id : null;
@@ -21,5 +31,26 @@ export const openai = {
     const fixedChars = JSON.stringify([tools, instructions]).length;
     return { answerTokens: asked > 0 ? asked : null, fixedChars };
   },
+  hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
+  leastTokensOf({ context_management: editing }, window) {
+    if (editing != null) return 0;
+    const items: JsonObject[] = JSON.parse(String(window));
+    // The provider reads nothing before its own compaction.
+    const read = items.slice(items.findLastIndex(({ type }) => type === 'compaction') + 1);
+    const texts = read.filter(({ type }) => type !== 'reasoning').flatMap(textsOf);
+    return texts.reduce(
+      (sum, text) => sum + (text.replace(THOUGHTS, '').match(PIECE)?.length ?? 0),
+      0,
+    );
+  },
+  isOpening: ({ type }) => type === undefined || OPENING.test(String(type)),
   isLast: ({ data }) => data === '[DONE]',
 } satisfies Partial<Protocol>;
+
+/** Of a message, or of the output of a call. */
+function textsOf({ content, output }: JsonObject): string[] {
+  const parts: unknown[] = [content ?? output].flat();
+  return parts
+    .map((part) => (isObject(part) ? part['text'] : part))
+    .filter((text) => typeof text === 'string');
+}

@@ -2,14 +2,14 @@
 import { ApiError } from '../../base/errors.ts';
 import type { CallParts } from '../open-call.ts';
 import type { Upstream } from '../upstream.ts';
-import type { Budgets } from './budgets.ts';
 import type { Call } from './call.ts';
 import type { Sender } from './sender.ts';
+import type { ModelSizes } from './sizes.ts';
 
 export interface GatewayParts extends CallParts {
   readonly upstream: Upstream;
   readonly sender: Sender;
-  readonly budgets: Budgets;
+  readonly sizes: ModelSizes;
 }
 
 export function programLeft(): ApiError {

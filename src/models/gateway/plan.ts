@@ -124,6 +124,8 @@ function earlierAnswer({ messages }: LogEnd, request: TurnRequest): StoredMessag
     const newest = messages.at(-1);
     const receipt = receiptOf(newest);
     if (newest === undefined || receipt?.request !== digest) return undefined;
+    // A question was taken back since that answer, and the retry is that question's.
+    if (newest.seq < arrivalSeq) return undefined;
     // A retry can overtake its first attempt, which then finds an answer that is newer than itself.
     const wasOvertaken = receipt.isRetry === true && newest.seq > arrivalSeq;
     return isRetry || wasOvertaken ? newest : undefined;

@@ -45,6 +45,8 @@ export interface Vendor {
   modelOf(request: JsonObject): string;
   /** The error in a response or a chunk that came with status 200; null if there is none. */
   errorOf(response: JsonObject): JsonObject | null;
+  /** Whether a whole response has anything that the model wrote. */
+  hasOutput(response: JsonObject): boolean;
 }
 
 export interface Protocol extends Vendor {
@@ -65,6 +67,11 @@ export interface Protocol extends Vendor {
     readonly fixedChars: number;
   };
 
+  /** Whether the JSON of a window has files whose tokens the store cannot tell. */
+  hasUncounted(window: Buffer): boolean;
+  /** The fewest tokens that any model counts when it reads this window whole. */
+  leastTokensOf(request: JsonObject, window: Buffer): number;
+
   /** Members that the upstream gets otherwise in a conversation; undefined removes one. */
   changesOf(request: JsonObject): JsonObject;
   /** Members that ask for the usage. Some servers refuse them. */
@@ -77,6 +84,8 @@ export interface Protocol extends Vendor {
   /** The response as the program gets it; the same object if that is the upstream's. */
   withOwn(response: JsonObject, own: JsonObject): JsonObject;
   accumulator(request: JsonObject, own: JsonObject): Accumulator;
+  /** Whether a chunk before the first output is one that opens any answer. */
+  isOpening(chunk: JsonObject): boolean;
   /** Whether this event is the last of its stream. */
   isLast(event: ServerEvent): boolean;
   errorEvent(error: { readonly code: string; readonly message: string }): ServerEvent;

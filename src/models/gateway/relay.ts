@@ -1,26 +1,26 @@
 /** Passes an answer of the upstream on to the program, and holds back its end until it is stored. */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { finished } from 'node:stream';
-import { StringDecoder } from 'node:string_decoder';
-import { createParser } from 'eventsource-parser';
 import { ApiError } from '../../base/errors.ts';
-import { isObject, parseOr, type JsonObject } from '../../base/json.ts';
+import { isObject, type JsonObject } from '../../base/json.ts';
 import { brokenOff, completed, refused, type CallMeter, type CallOutcome } from '../call-meter.ts';
+import type { Refusal } from '../refusal.ts';
 import { errorWithin, failureOf, type UpstreamAnswer } from '../upstream.ts';
 import type { Respond } from './call.ts';
-import type { Accumulator, Protocol, ServerEvent, Vendor } from './protocol.ts';
+import { EventRelay, eventText, type EventRelayOptions } from './event-relay.ts';
+import { ProgramStream, STREAM_HEADERS } from './program-stream.ts';
+import type { Protocol, Vendor } from './protocol.ts';
 
-export const STREAM_HEADERS = {
-  'content-type': 'text/event-stream; charset=utf-8',
-  'cache-control': 'no-cache, no-transform',
-  'x-accel-buffering': 'no',
-};
+/** The events before the first output wait so long for a refusal. */
+const HOLD_MS = 2000;
 /** Time for the upstream to end its response after the last event, which keeps its connection usable. */
 const LINGER_MS = 1000;
 
 /** An answer of which the program has all but the end. */
 export interface Relayed {
   readonly outcome: CallOutcome;
+  /** Present if the upstream has refused the request before any output. */
+  readonly refusal?: Refusal;
   /** Gives the program the end, or `failure` in its place. Throws an error that is to be the whole answer. */
   readonly finish: (failure?: ApiError) => void;
 }
@@ -46,7 +46,7 @@ export function relayFailure(failure: ApiError, response: JsonObject | null = nu
 export function relayRefusal(answer: UpstreamAnswer, { vendor, respond }: Relay): Relayed | null {
   if (answer.error === null) return null;
   const finish = () => void respond(answer.status, headersOf(answer, vendor)).end(answer.text);
-  return { outcome: refused(answer.error), finish };
+  return { outcome: refused(answer.error), refusal: answer.error.refusal, finish };
 }
 
 /** `read` returns the response in a body, and the body that the program gets. It throws ApiError. */
@@ -57,15 +57,20 @@ export async function relayWhole(
 ): Promise<Relayed> {
   const { vendor, respond, meter, signal } = relay;
   try {
-    const { response, shown } = read(Buffer.from(await answer.body.arrayBuffer()));
-    const outcome = outcomeOf(answer, vendor, response);
-    if (outcome.status === 'completed') meter.noteOutput();
+    const body = Buffer.from(await answer.body.arrayBuffer());
+    const given = read(body);
+    // An error may quote the upstream's key.
+    const isError = vendor.errorOf(given.response) !== null;
+    const { response, shown } = isError
+      ? read(Buffer.from(answer.withoutSecrets(String(body))))
+      : given;
+    if (!isError) meter.noteOutput();
     const finish = (failure?: ApiError): void => {
       if (failure !== undefined) throw failure;
       const headers = { ...headersOf(answer, vendor), 'content-length': Buffer.byteLength(shown) };
       respond(answer.status, headers).end(shown);
     };
-    return { outcome, finish };
+    return { ...outcomeOf(vendor, response), finish };
   } catch (error) {
     return relayFailure(error instanceof ApiError ? error : failureOf(error, signal), {});
   }
@@ -79,6 +84,7 @@ export async function relayBytes(
 ): Promise<Relayed> {
   const { vendor, respond, meter, signal } = relay;
   const out = respond(answer.status, headersOf(answer, vendor));
+  if (answer.body.readableLength === 0) out.flushHeaders();
   const pieces: Buffer[] = [];
   const reader = {
     isOver: false,
@@ -89,45 +95,59 @@ export async function relayBytes(
     },
   };
   try {
-    await pump(answer.body, reader, out);
+    await pump(answer.body, reader, (bytes) => (out.write(bytes) ? null : out));
   } catch (error) {
     // Only a broken connection tells the program that a body is incomplete.
     return { outcome: brokenOff(failureOf(error, signal), {}), finish: () => void out.destroy() };
   }
   return {
-    outcome: outcomeOf(answer, vendor, read(Buffer.concat(pieces))),
+    ...outcomeOf(vendor, read(Buffer.concat(pieces))),
     finish: () => void out.end(),
   };
 }
 
-function outcomeOf(answer: UpstreamAnswer, vendor: Vendor, response: JsonObject): CallOutcome {
+function outcomeOf(vendor: Vendor, response: JsonObject): Omit<Relayed, 'finish'> {
   const error = vendor.errorOf(response);
-  return error === null ? completed(response) : failed(answer, error, response);
+  if (error === null) return { outcome: completed(response) };
+  return failedWithin(error, response, { hasOutput: vendor.hasOutput(response) });
 }
 
-interface StreamRelay extends Relay {
-  readonly protocol: Protocol;
-  readonly accumulator: Accumulator;
-  /** No answer is stored: chunks are shown as they came and when they came, or not at all. */
-  readonly isVerbatim?: boolean;
-  readonly onChunk?: (json: string) => void;
+interface StreamRelay
+  extends Omit<EventRelayOptions, 'withoutSecrets' | 'stream'>, Pick<Relay, 'respond' | 'signal'> {
+  /** Absent: the call has this attempt alone. */
+  readonly stream?: ProgramStream;
 }
 
 export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): Promise<Relayed> {
-  const { protocol, accumulator, respond, signal } = relay;
-  const out = respond(answer.status, headersOf(answer, protocol));
-  const events = new EventRelay(relay);
-  const failure = await pump(answer.body, events, out).catch((error: unknown) =>
+  const { protocol, accumulator, respond, signal, stream = new ProgramStream(respond) } = relay;
+  const events = new EventRelay({ ...relay, stream, withoutSecrets: answer.withoutSecrets });
+  const out = () => stream.begin(headersOf(answer, protocol));
+  const write = (text: Buffer | string): ServerResponse | null => {
+    const response = out();
+    if (text.length === 0) response.flushHeaders();
+    return text.length === 0 || stream.write(text) ? null : response;
+  };
+  const holding = setTimeout(
+    () => {
+      if (events.ending.kind === 'none') write(events.release());
+    },
+    relay.isVerbatim === true ? 0 : HOLD_MS,
+  );
+  const failure = await pump(answer.body, events, write).catch((error: unknown) =>
     failureOf(error, signal),
   );
+  clearTimeout(holding);
   const { ending } = events;
   const response = accumulator.response(ending.kind === 'complete');
   const finish = (error?: ApiError): void => {
-    if (error === undefined) out.end(events.held);
-    else out.end(eventText(protocol.errorEvent({ code: error.code, message: error.message })));
+    out();
+    stream.end(error === undefined ? events.rest() : events.release() + errorText(protocol, error));
   };
   if (ending.kind === 'complete') return { outcome: completed(response), finish };
-  if (ending.kind === 'error') return { outcome: failed(answer, ending.error, response), finish };
+  if (ending.kind === 'error') {
+    const { hasOutput } = accumulator;
+    return { ...failedWithin(ending.error, response, { hasOutput }), finish };
+  }
   const broken =
     failure ??
     new ApiError('upstream_failed', 'The upstream ended its stream before the end of the answer.');
@@ -137,96 +157,68 @@ export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): P
   };
 }
 
-/** Resolves at the last event or at the end of the body. The program's pace holds the upstream back. */
+interface BodyReader {
+  /** Nothing more is due. */
+  readonly isOver: boolean;
+  readonly ending?: { readonly kind: string };
+  /** Returns what the program gets now. */
+  read(bytes: Buffer): Buffer | string;
+}
+
+/**
+ * Resolves at the last event or at the end of the body. `write` returns the response of a program
+ * that is behind, whose pace then holds the upstream back.
+ */
 function pump(
   body: UpstreamAnswer['body'],
-  events: { readonly isOver: boolean; read(bytes: Buffer): Buffer | string },
-  out: ServerResponse,
+  reader: BodyReader,
+  write: (text: Buffer | string) => ServerResponse | null,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
+    let linger: NodeJS.Timeout | undefined;
     const onData = (bytes: Buffer): void => {
       try {
-        const text = events.read(bytes);
-        if (text.length > 0 && !out.write(text)) body.pause();
+        const text = reader.read(bytes);
+        const behind = text.length === 0 ? null : write(text);
+        behind?.once('drain', () => body.resume());
+        if (behind !== null) body.pause();
       } catch (error) {
         body.destroy(error as Error);
       }
-      if (!events.isOver) return;
+      if (!reader.isOver && reader.ending?.kind !== 'error') return;
+      linger ??= setTimeout(() => body.destroy(), LINGER_MS);
+      if (!reader.isOver) return;
       body.off('data', onData).resume();
-      const linger = setTimeout(() => body.destroy(), LINGER_MS);
-      body.once('close', () => clearTimeout(linger));
       resolve();
     };
-    // Headers go with the first events if those have come with them.
-    if (body.readableLength === 0) out.flushHeaders();
-    out.on('drain', () => body.resume());
-    finished(body.on('data', onData), (error) => (error ? reject(error) : resolve()));
+    finished(body.on('data', onData), (error) => {
+      clearTimeout(linger);
+      if (error) reject(error);
+      else resolve();
+    });
   });
 }
 
-/** Sorts the events of a stream: the program gets them at once until the answer ends, and the rest after it is stored. */
-class EventRelay {
-  ending: { kind: 'none' } | { kind: 'complete' } | { kind: 'error'; error: JsonObject } = {
-    kind: 'none',
-  };
-  /** No further event is due. */
-  isOver = false;
-  held = '';
-  #shown = '';
-  readonly #relay: StreamRelay;
-  readonly #decoder = new StringDecoder();
-  readonly #parser = createParser({
-    onComment: (comment) => void (this.#shown += `: ${comment}\n\n`),
-    onEvent: (event) => this.#add(event),
-  });
-
-  constructor(relay: StreamRelay) {
-    this.#relay = relay;
-  }
-
-  /** Returns the text that the program gets now. */
-  read(bytes: Buffer): string {
-    this.#shown = '';
-    this.#parser.feed(this.#decoder.write(bytes));
-    return this.#shown;
-  }
-
-  #add(event: ServerEvent): void {
-    const { protocol, accumulator } = this.#relay;
-    this.isOver ||= protocol.isLast(event);
-    const chunk = this.isOver ? null : objectIn(event.data);
-    const data = chunk === null ? event.data : this.#dataOf(chunk, event.data);
-    const error = chunk && protocol.errorOf(chunk);
-    if (error !== null) this.ending = { kind: 'error', error };
-    else if (this.ending.kind === 'none' && (this.isOver || accumulator.isComplete))
-      this.ending = { kind: 'complete' };
-    if (data === null) return;
-    const text = eventText({ event: event.event, data });
-    const isHeld = this.#relay.isVerbatim === true ? this.isOver : this.ending.kind !== 'none';
-    if (isHeld) this.held += text;
-    else this.#shown += text;
-  }
-
-  /** Null: the program does not get the chunk. */
-  #dataOf(chunk: JsonObject, given: string): string | null {
-    const { accumulator, meter, isVerbatim, onChunk } = this.#relay;
-    const shown = accumulator.add(chunk);
-    if (accumulator.hasOutput) meter.noteOutput();
-    if (shown === null) return null;
-    const data = shown === chunk || isVerbatim === true ? given : JSON.stringify(shown);
-    onChunk?.(data.replaceAll('\n', ' '));
-    return data;
-  }
-}
-
-/** The outcome of an answer with status 200 that holds an error. The model may have worked before it. */
-function failed({ status }: UpstreamAnswer, error: JsonObject, response: JsonObject): CallOutcome {
+/** For an error that came with status 200. Before the first output it is a refusal. */
+function failedWithin(
+  given: JsonObject,
+  response: JsonObject,
+  { hasOutput }: { hasOutput: boolean },
+): Omit<Relayed, 'finish'> {
+  const { usage } = response;
+  const isBilled = isObject(usage) && Object.values(usage).some((count) => Number(count) > 0);
+  const error = errorWithin(given, { mayHaveWorked: hasOutput || isBilled });
   return {
-    status: 'failed',
-    isRefused: false,
-    error: { status, code: errorWithin(error).code },
-    response,
+    outcome: { ...refused(error), response },
+    ...(!hasOutput && { refusal: error.refusal }),
   };
+}
+
+export function errorText(
+  protocol: Protocol,
+  { code, message }: { code: string; message: string },
+): string {
+  return eventText(protocol.errorEvent({ code, message }));
 }
 
 export function isStream({ headers }: UpstreamAnswer): boolean {
@@ -236,13 +228,4 @@ export function isStream({ headers }: UpstreamAnswer): boolean {
 export function headersOf(answer: UpstreamAnswer, { answerHeaders }: Vendor): OutgoingHttpHeaders {
   const passed = Object.entries(answer.headers).filter(([name]) => answerHeaders.test(name));
   return { ...Object.fromEntries(passed), ...(isStream(answer) && STREAM_HEADERS) };
-}
-
-export function eventText({ event, data }: ServerEvent): string {
-  return `${event === undefined ? '' : `event: ${event}\n`}data: ${data.replaceAll('\n', '\ndata: ')}\n\n`;
-}
-
-export function objectIn(text: string): JsonObject | null {
-  const value = parseOr(text, null);
-  return isObject(value) ? value : null;
 }

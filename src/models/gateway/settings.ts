@@ -1,9 +1,16 @@
 /** The settings that a call gives its context. */
-import { DEFAULT_CONFIG, POLICY_LIMIT_MAX } from '../../contexts/index.ts';
+import {
+  DEFAULT_CONFIG,
+  fittedBudget,
+  NO_BUDGET,
+  POLICY_LIMIT_MAX,
+  type ModelFit,
+} from '../../contexts/index.ts';
 import { parsePut, type PutSettings } from '../../ingest/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
-import type { Budgets } from './budgets.ts';
+import { fitOf, hasFit } from './budgets.ts';
 import type { Turn } from './call.ts';
+import type { ModelSizes } from './sizes.ts';
 
 const MODEL_NAME = /^[!-~]{1,128}$/;
 /** The settings here are of our own making. */
@@ -13,8 +20,9 @@ export interface CallSettings {
   /** For a context that does not exist. */
   readonly create: PutSettings | null;
   readonly change: PutSettings | null;
-  /** These hold afterwards. */
+  /** The context's model afterwards. */
   readonly model: string;
+  /** Of this call's window. A call that may not write can leave the context a larger one. */
   readonly budget: number;
   /** The policy shows messages as they are. */
   readonly isTransparent: boolean;
@@ -24,59 +32,70 @@ export interface CallSettings {
 export async function settingsFor(
   turn: Turn,
   info: ContextInfo | null,
-  budgets: Budgets,
+  sizes: ModelSizes,
 ): Promise<CallSettings> {
-  if (info === null) return firstSettings(turn, budgets);
-  const changes = turn.rights.includes('write') ? await changesOf(turn, info, budgets) : {};
+  const fit = await fitOf(turn, info, sizes);
+  if (info === null) return firstSettings(turn, fit);
+  const mayWrite = turn.rights.includes('write');
+  const changes = mayWrite ? changesOf(turn, info) : {};
+  const given = changes.tokenBudget ?? givenBudgetOf(info);
+  const budget = fittedBudget(given, fit);
+  const hasChanges = Object.keys(changes).length > 0;
+  const needsFit = budget !== given || info.model_fit !== undefined;
+  const storesFit = mayWrite && needsFit && (hasChanges || !hasFit(info, fit));
+  const change = storesFit ? { ...changes, fit } : changes;
   return {
     create: null,
-    change: Object.keys(changes).length === 0 ? null : parse(changes),
+    change: hasChanges || storesFit ? change : null,
     model: changes.model ?? info.model ?? '',
-    budget: changes.token_budget ?? info.token_budget,
-    isTransparent: isTransparent(changes.policy ?? info.policy),
+    budget,
+    isTransparent: isTransparent(mayWrite ? policyAfter(turn, info) : info.policy),
   };
 }
 
-async function firstSettings(turn: Turn, budgets: Budgets): Promise<CallSettings> {
+function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
   const { protocol, body, settings } = turn;
+  const { token_budget: given = NO_BUDGET, policy } = settings;
   const user = protocol.userOf(body.fields);
   const model = modelOf(turn);
-  const budget = settings.token_budget ?? (await budgets.of(turn));
   const metadata = user === null ? {} : { user_id: user };
+  const budget = fittedBudget(given, fit);
+  const others = parse({ trigger_ratio: 1, model, metadata, policy });
   return {
-    create: parse({ trigger_ratio: 1, model, metadata, ...settings, token_budget: budget }),
+    create: { ...others, tokenBudget: given, ...(budget !== given && { fit }) },
     change: null,
     model: model ?? '',
     budget,
-    isTransparent: settings.policy === undefined || isTransparent(settings.policy),
+    isTransparent: policy === undefined || isTransparent(policy),
   };
 }
 
 type Policy = { readonly strategy: string } & Pick<ContextInfo['policy'], 'config'>;
 
-interface Changes {
-  model?: string;
-  token_budget?: number;
-  trigger_ratio?: number;
-  policy?: Policy;
+function changesOf(turn: Turn, info: ContextInfo): PutSettings {
+  const isUnsized = lacksSize(turn, info);
+  const model = modelOf(turn);
+  const policy = policyAfter(turn, info);
+  const named = {
+    ...(isUnsized && { trigger_ratio: 1 }),
+    ...(model !== undefined && model !== info.model && { model }),
+    ...(policy !== info.policy && { policy }),
+  };
+  const changes = Object.keys(named).length === 0 ? {} : parse(named);
+  const { token_budget: budget = isUnsized ? NO_BUDGET : givenBudgetOf(info) } = turn.settings;
+  return budget === givenBudgetOf(info) ? changes : { ...changes, tokenBudget: budget };
 }
 
-async function changesOf(turn: Turn, info: ContextInfo, budgets: Budgets): Promise<Changes> {
-  const { token_budget: budget, policy } = turn.settings;
-  const model = modelOf(turn);
-  const changes: Changes = {};
-  if (lacksSize(turn, info)) {
-    changes.token_budget = await budgets.of(turn);
-    changes.trigger_ratio = 1;
-    changes.policy = {
-      strategy: 'last_n',
-      config: { ...info.policy.config, limit: POLICY_LIMIT_MAX },
-    };
-  }
-  if (model !== undefined && model !== info.model) changes.model = model;
-  if (budget !== undefined && budget !== info.token_budget) changes.token_budget = budget;
-  if (policy !== undefined && policy.strategy !== info.policy.strategy) changes.policy = policy;
-  return changes;
+/** The context's own object if the call does not change it. */
+function policyAfter(turn: Turn, info: ContextInfo): Policy {
+  const { policy } = turn.settings;
+  if (policy !== undefined && policy.strategy !== info.policy.strategy) return policy;
+  if (!lacksSize(turn, info)) return info.policy;
+  return { strategy: 'last_n', config: { ...info.policy.config, limit: POLICY_LIMIT_MAX } };
+}
+
+function givenBudgetOf({ token_budget, model_fit }: ContextInfo): number {
+  return model_fit?.is_budget_set === false ? NO_BUDGET : token_budget;
 }
 
 /** The Conversations API creates a context before its model is known. */

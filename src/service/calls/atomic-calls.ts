@@ -119,8 +119,7 @@ export class AtomicCalls implements CallStore {
       return { kind: 'answered', seq: reply.seq, error: replyError(context, reply) };
     }
     if (!reply.ok && turn !== null && OVERTAKEN.has(reply.code)) return { kind: 'overtaken' };
-    const { version, lastSeq, isWindowWhole } = accepted(context, 'call_begin', reply);
-    return { kind: 'begun', version, lastSeq, isWindowWhole };
+    return { ...accepted(context, 'call_begin', reply), kind: 'begun' };
   }
 
   async #changesOf(beginning: Beginning, turn: TurnWrite) {

@@ -54,6 +54,9 @@ export interface Begun {
   readonly kind: 'begun';
   readonly version: number;
   readonly lastSeq: number;
+  /** Of the window, as counted and as the provider would; 0 if they are unknown. */
+  readonly countedTokens: number;
+  readonly usedTokens: number;
   /** True: the window has all messages. False: only reading it tells. */
   readonly isWindowWhole: boolean;
 }

@@ -4,7 +4,8 @@
  * Records have no result, and neither keys nor copies are remembered.
  */
 import { nullOn } from '../../base/errors.ts';
-import type { Usage } from '../../contexts/index.ts';
+import { NO_BUDGET, type Usage } from '../../contexts/index.ts';
+import type { PutSettings } from '../../ingest/index.ts';
 import type { ContextService } from '../contexts.ts';
 import {
   CALL_TTL_SECONDS,
@@ -35,7 +36,8 @@ export class StepwiseCall implements CallStore {
     const store = this.#store;
     // Without `write`, the put is refused if another call has just created the context.
     const onlyCreating = rights.filter((right) => right !== 'write');
-    if (create !== null) await store.put(context, create, onlyCreating).catch(nullOn('forbidden'));
+    if (create !== null)
+      await store.put(context, withoutFit(create), onlyCreating).catch(nullOn('forbidden'));
     if (turn !== null) {
       this.#metadataText = jsonOf({ request });
       if (turn.replaces !== null) await store.drafts.remove(context, turn.replaces);
@@ -47,7 +49,14 @@ export class StepwiseCall implements CallStore {
       if (!isWritten) return store.drafts.remove(context, call).then(() => ({ kind: 'overtaken' }));
     }
     const { version, last_seq: lastSeq } = await store.typed.info(context, 'linearizable');
-    return { kind: 'begun', version, lastSeq, isWindowWhole: false };
+    return {
+      kind: 'begun',
+      version,
+      lastSeq,
+      countedTokens: 0,
+      usedTokens: 0,
+      isWindowWhole: false,
+    };
   }
 
   async write(name: CallName & Pick<Ending, 'isAside'>, chunks: ChunkWrite): Promise<boolean> {
@@ -92,7 +101,7 @@ export class StepwiseCall implements CallStore {
     const store = this.#store;
     const { ifVersion, settings, edits, rewindTo, messages } = turn;
     if ((await store.typed.info(context, 'linearizable')).version !== ifVersion) return false;
-    if (settings !== null) await store.put(context, settings, rights);
+    if (settings !== null) await store.put(context, withoutFit(settings), rights);
     for (const { seq, message } of edits) {
       if (message === null) await store.removeMessage(context, { seq, id: '' }, REMOVAL);
       else await store.replaceMessage(context, { seq, id: '' }, jsonOf({ message }), client);
@@ -117,4 +126,10 @@ function withoutResult(report: Usage): Usage | null {
   if (details?.billing === undefined) return report;
   const { result, ...billing } = details.billing;
   return result?.isRefused === true ? null : { ...report, details: { ...details, billing } };
+}
+
+/** Nodes of an earlier release cannot read a fit. Its budget then counts as one that was set. */
+function withoutFit({ fit, ...settings }: PutSettings): PutSettings {
+  const follows = fit !== undefined && settings.tokenBudget === NO_BUDGET;
+  return follows ? { ...settings, tokenBudget: fit.budget } : settings;
 }

@@ -69,6 +69,8 @@ export async function serveModel(
   t: TestContext,
   { template, script }: Model,
   contextTokens = CONTEXT_TOKENS,
+  // With one slot and no second cache, only the previous prompt can be a hit.
+  slots = ['--parallel', '1'],
 ): Promise<string> {
   const folder = await mkdtemp(join(tmpdir(), 'fastpaca-model-'));
   t.after(() => rm(folder, { recursive: true }));
@@ -76,14 +78,13 @@ export async function serveModel(
   const file = template === undefined ? null : modelFile(`templates/${template}.jinja`);
   const markers = file === null ? [] : ((await readFile(file, 'utf8')).match(MARKER) ?? []);
   await python(['scripted_model.py', modelFile('tokenizer'), model], { markers, script });
-  const options = ['--model', model, '--ctx-size', String(contextTokens)];
+  const options = ['--model', model, '--ctx-size', String(contextTokens), ...slots];
   return serve(t, [...options, ...(file === null ? [] : ['--chat-template-file', file])]);
 }
 
 async function serve(t: TestContext, options: readonly string[]): Promise<string> {
   const port = await freePort();
-  // One slot and no second cache: only the previous prompt can be a hit.
-  const fixed = `--host 127.0.0.1 --port ${port} --parallel 1 --cache-ram 0 --threads 1 --temp 0`;
+  const fixed = `--host 127.0.0.1 --port ${port} --cache-ram 0 --threads 1 --temp 0`;
   const server = spawn(tool('llama-server', 'llama'), [...fixed.split(' '), ...options], {
     env: { OMP_NUM_THREADS: '1' },
     stdio: ['ignore', 'ignore', 'pipe'],

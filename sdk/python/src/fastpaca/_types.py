@@ -123,6 +123,7 @@ class _Context(TypedDict):
 
 class ContextInfo(_Context, total=False):
     tokenizer: dict[str, str]
+    model_fit: dict[str, Any]
     forked_from: dict[str, Any]
     imported_seq: int
     erasing: bool

@@ -1,0 +1,52 @@
+/**
+ * The stream that a program gets. It outlasts the attempts at the upstream, and is never quiet for
+ * so long that a load balancer would close it.
+ */
+import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { Respond } from './call.ts';
+
+export const STREAM_HEADERS = {
+  'content-type': 'text/event-stream; charset=utf-8',
+  'cache-control': 'no-cache, no-transform',
+  'x-accel-buffering': 'no',
+};
+const QUIET_MS = 20_000;
+
+export class ProgramStream {
+  /** The events before an answer's first output that the program has got: none, those that open any answer, or more. */
+  shown: 'nothing' | 'opening' | 'more' = 'nothing';
+  readonly #respond: Respond;
+  readonly #heartbeat: NodeJS.Timeout;
+  #out: ServerResponse | null = null;
+
+  /** `close` must follow. */
+  constructor(respond: Respond) {
+    this.#respond = respond;
+    this.#heartbeat = setTimeout(() => this.write(': keep-alive\n\n'), QUIET_MS);
+  }
+
+  /** Its status is sent, so any error must come as an event. */
+  get hasBegun(): boolean {
+    return this.#out !== null;
+  }
+
+  /** Only the first call sets headers. */
+  begin(headers: OutgoingHttpHeaders = {}): ServerResponse {
+    return (this.#out ??= this.#respond(200, { ...headers, ...STREAM_HEADERS }));
+  }
+
+  /** Takes whole events. False: the program is behind. */
+  write(text: Buffer | string): boolean {
+    this.#heartbeat.refresh();
+    return this.begin().write(text);
+  }
+
+  end(text: string): void {
+    this.close();
+    this.begin().end(text);
+  }
+
+  close(): void {
+    clearTimeout(this.#heartbeat);
+  }
+}

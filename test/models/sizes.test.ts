@@ -1,0 +1,93 @@
+/** How the size of a model corrects itself, with a clock that the tests move. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { ModelSizes } from '../../src/models/gateway/sizes.ts';
+import { UpstreamError } from '../../src/models/upstream.ts';
+
+const HOUR_MS = 3_600_000;
+
+function start(listed: number | null) {
+  const server = { listed, status: 200, lists: 0, now: HOUR_MS };
+  const call = async () => {
+    server.lists++;
+    if (server.status !== 200) throw new UpstreamError('', { status: server.status });
+    return { data: [{ id: 'm', max_model_len: server.listed }, { id: 'other' }] };
+  };
+  const sizes = new ModelSizes({ url: 'http://models.example/v1', call }, () => server.now);
+  const sizeAfter = async (ms = 0) => {
+    server.now += ms;
+    await sizes.of('m');
+    await setImmediate();
+    const { tokens, source } = await sizes.of('m');
+    return `${tokens} ${source}`;
+  };
+  return { server, sizes, sizeAfter };
+}
+
+test('a learnt size holds for an hour', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.stated('m', 4096);
+  assert.equal(await sizeAfter(HOUR_MS), '4096 learnt');
+  assert.equal(await sizeAfter(1), '128000 default');
+});
+
+test('a learnt size overrules the list, until the list changes', async () => {
+  const { server, sizes, sizeAfter } = start(8192);
+  assert.equal(await sizeAfter(), '8192 listed');
+  sizes.stated('m', 2048);
+  assert.equal(await sizeAfter(10_000), '2048 learnt');
+  server.listed = 32_768;
+  assert.equal(await sizeAfter(10_000), '32768 listed');
+});
+
+test('a larger call that succeeds raises a learnt size', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.stated('m', 2048);
+  sizes.took('m', 5000);
+  assert.equal(await sizeAfter(), '5000 learnt');
+});
+
+test('a context brings a learnt size to a node that lacks it', async () => {
+  const { server, sizes, sizeAfter } = start(null);
+  await sizes.of('m', { tokens: 4096, learntAt: server.now - 1000 });
+  assert.equal(await sizeAfter(), '4096 learnt');
+});
+
+test('against the list, only a second refusal in a row teaches', async () => {
+  const { sizes, sizeAfter } = start(100_000);
+  await sizeAfter();
+  sizes.tookOnly('m', { taken: 2000, sent: 3000 });
+  sizes.took('m', 3100);
+  sizes.tookOnly('m', { taken: 2000, sent: 3000 });
+  assert.equal(await sizeAfter(), '100000 listed');
+  sizes.tookOnly('m', { taken: 2100, sent: 3200 });
+  assert.equal(await sizeAfter(), '2100 learnt');
+});
+
+test('a size that no model has is not learnt', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.stated('m', 8);
+  sizes.tookOnly('m', { taken: 30, sent: 60 });
+  assert.equal(await sizeAfter(), '128000 default');
+});
+
+test('the list is asked for again until the upstream is up, and outlasts its outage', async () => {
+  const { server, sizeAfter } = start(8192);
+  server.status = 503;
+  assert.equal(await sizeAfter(), '128000 default');
+  server.status = 200;
+  assert.equal(await sizeAfter(), '8192 listed');
+  server.status = 503;
+  assert.equal(await sizeAfter(10_000), '8192 listed');
+});
+
+test('a server without a list is not asked for it by every call', async () => {
+  const { server, sizes, sizeAfter } = start(null);
+  server.status = 500;
+  await sizes.of('m');
+  sizes.took('m', 10);
+  await sizeAfter(10_000);
+  await sizeAfter(1000);
+  assert.equal(server.lists, 2);
+});
