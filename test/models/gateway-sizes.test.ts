@@ -1,4 +1,4 @@
-/** What calls teach about a model's size, and which budget their contexts get. Each test has a model of its own. */
+/** The sizes that calls teach, and the budgets that their contexts get. Each test has a model of its own. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { call } from '../support/processes.ts';

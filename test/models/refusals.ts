@@ -1,4 +1,4 @@
-/** What model servers say when they refuse, as their users and their sources report it. */
+/** The words with which model servers refuse, as their users and their sources report them. */
 
 /** Server, status, body, and what it means: a kind, or a size as `limit/sent`, with `?` for what it does not say. */
 type Row = readonly [server: string, status: number, body: unknown, meaning: string];

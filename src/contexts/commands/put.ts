@@ -2,10 +2,9 @@
 import { needsCompaction } from '../records/budget.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules } from '../records/context-record.ts';
+import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules, withSettings } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { indexWrites } from '../records/metadata-index.ts';
-import { withSettings } from '../records/model-fit.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { ContextEvent, Outcome, Target } from '../records/outcome.ts';
 import { mayLeaveRoom } from '../window/refill.ts';

@@ -4,7 +4,7 @@
  */
 import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import type { Pace } from './budget.ts';
-import { MODEL_FIT } from './model-fit.ts';
+import { fittedBudget, MODEL_FIT, NO_BUDGET } from './model-fit.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
@@ -38,6 +38,16 @@ export const DEFAULT_CONFIG: ContextConfig = {
   model: '',
   ttlSeconds: 0,
 };
+
+/** The settings after a change. A new budget or model ends the bound that a fit puts on a given budget. */
+export function withSettings(config: ContextConfig, change: Partial<ContextConfig>): ContextConfig {
+  const { fit: former, givenBudget = config.tokenBudget, ...others } = config;
+  const { tokenBudget: given = givenBudget, model = config.model } = change;
+  const holds = given === givenBudget && (given === NO_BUDGET || model === config.model);
+  const fit = change.fit ?? (holds ? former : undefined);
+  if (fit === undefined) return { ...others, ...change, tokenBudget: given };
+  return { ...others, ...change, fit, givenBudget: given, tokenBudget: fittedBudget(given, fit) };
+}
 
 /** The last millisecond that can be written as a date. */
 export const STAMP_MAX = 8_640_000_000_000_000;

@@ -3,7 +3,6 @@
  * fit, and windows are cut to the smaller of the two. Needs CALL_FORMAT.
  */
 import { record, STRING, UINT, type ValueOf } from '../../base/codec.ts';
-import type { ContextConfig } from './context-record.ts';
 
 export const MODEL_FIT = record({
   model: STRING,
@@ -26,14 +25,4 @@ export function fittedBudget(
 ): number {
   if (given === NO_BUDGET) return budget;
   return size === 0 ? given : Math.min(given, budget);
-}
-
-/** The settings after a change. A new budget or model ends the bound that a fit puts on a given budget. */
-export function withSettings(config: ContextConfig, change: Partial<ContextConfig>): ContextConfig {
-  const { fit: former, givenBudget = config.tokenBudget, ...others } = config;
-  const { tokenBudget: given = givenBudget, model = config.model } = change;
-  const holds = given === givenBudget && (given === NO_BUDGET || model === config.model);
-  const fit = change.fit ?? (holds ? former : undefined);
-  if (fit === undefined) return { ...others, ...change, tokenBudget: given };
-  return { ...others, ...change, fit, givenBudget: given, tokenBudget: fittedBudget(given, fit) };
 }
