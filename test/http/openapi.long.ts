@@ -30,6 +30,7 @@ const CHECKS = [
 /** They need further nodes, an archive, or an upstream. */
 const NEVER_SUCCEED = [
   'drainNode',
+  'getUpstream',
   'removeNode',
   'searchMessages',
   ...GATEWAY_CALLS.map(({ name }) => name),
