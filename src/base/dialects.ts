@@ -89,6 +89,8 @@ export interface Dialect extends Traits {
   readonly isTextOnly: boolean;
   /** Of a read with `ui_steps`: steps of the AI SDK's UI messages are not translated. */
   readonly keepsUiSteps?: true;
+  /** Of the gateway's reads: messages that were spelt for the format are not translated. */
+  readonly keepsSpelling?: true;
 }
 
 export const NO_DIALECT: Dialect = { name: 'none', isTextOnly: false };

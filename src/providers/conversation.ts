@@ -8,6 +8,7 @@ import type { MessageRow } from '../contexts/index.ts';
 import type { Dialect } from '../base/dialects.ts';
 import type { FileLimits } from './file-limits.ts';
 import type { JsonObject, StoredPart } from './json.ts';
+import type { SpeltMessage } from './spelling/outline.ts';
 import type { MessagePart } from './stored-parts.ts';
 
 /** Never blank. */
@@ -20,6 +21,8 @@ interface TextContent {
   readonly part: StoredPart | null;
   /** It stands for a file that is above the limits of a request. */
   readonly isChanged?: true;
+  /** It is the JSON of an unknown part that was spelt for this format, and goes as that part. */
+  readonly isPart?: true;
 }
 
 /** An image, a document or a recording. One of `data`, `url` and `fileIds` is not empty. */
@@ -132,7 +135,12 @@ export interface Call {
 
 export type AssistantItem = Answered<Content | ReasoningContent | VerbatimContent | Call>;
 
-export interface SystemTurn {
+interface AnyTurn {
+  /** In a window that keeps spellings: the messages that it is made of. */
+  passage?: Passage | undefined;
+}
+
+export interface SystemTurn extends AnyTurn {
   readonly role: 'system';
   readonly texts: string[];
   /** It was stored with OpenAI's role `developer`. */
@@ -141,7 +149,7 @@ export interface SystemTurn {
   readonly isNote: boolean;
 }
 
-export interface UserTurn {
+export interface UserTurn extends AnyTurn {
   readonly role: 'user';
   readonly content: Content[];
 }
@@ -154,7 +162,7 @@ export interface UiStep {
 }
 
 /** Text and calls of the assistant. Each call has its results. */
-export interface AssistantTurn {
+export interface AssistantTurn extends AnyTurn {
   readonly role: 'assistant';
   readonly items: AssistantItem[];
   /**
@@ -200,12 +208,40 @@ export class Sent {
   }
 }
 
+export interface Source extends SpeltMessage {
+  readonly seq: number;
+}
+
+/** A run of turns with the stored messages that it is made of (spelling/passages.ts). */
+export interface Passage {
+  readonly turns: Turn[];
+  readonly sources: Source[];
+  /** The sources are all its messages, with all their parts. */
+  isWhole: boolean;
+  /** A policy has masked or shortened a result. */
+  isShortened: boolean;
+}
+
+/** The rules of one API for messages that were spelt for it. */
+export interface Speller {
+  /** The `for` of its spellings. */
+  readonly name: string;
+  /** The type of the part that a string in `content` is stored as. */
+  readonly textType: (role: string) => string;
+  /** Whether a message holds only for the request that it ends. */
+  readonly isTransient?: (message: JsonObject) => boolean;
+  /** The messages of a whole passage. Null if the API would refuse them in this place. */
+  readonly messagesOf: (passage: Passage, sent: Sent, dialect: Dialect) => string[] | null;
+}
+
 /** One provider's request format. */
 export interface ProviderFormat {
   /** Names of the system text and of the messages in a request. */
   readonly members: { readonly system: string; readonly messages: string };
   /** Renders turns. The result for two runs of turns in a row is the result for both, if TurnBuilder.settle parts them. */
   readonly render: (turns: readonly Turn[], sent: Sent, dialect: Dialect) => Rendering;
+  /** Absent: all messages are translated. */
+  readonly speller?: Speller;
   /** Stands between system texts: in the JSON string or list that holds them. */
   readonly systemSeparator: string;
   /** Stand before and behind the system texts, if they are more than a quote or a bracket. */
@@ -240,6 +276,8 @@ export interface Rendering {
   readonly system: string | null;
   /** Elements of `messages`. Empty when the window holds nothing for the model but system text. */
   readonly messages: readonly string[];
+  /** In a window that keeps spellings: indexes of the messages that are not as they were spelt. */
+  readonly changed?: readonly number[];
 }
 
 /** White space in JavaScript or in Python. */

@@ -103,6 +103,7 @@ class Alternating {
   readonly #dialect: Dialect;
   readonly #sent: Sent;
   readonly #system: string[] = [];
+  #systemPassage: Turn['passage'];
   readonly #turns: Turn[] = [];
   /** The last answer, while it has no calls and another one can join it. */
   #joinable: AssistantTurn | undefined;
@@ -114,10 +115,11 @@ class Alternating {
   }
 
   add(turn: Turn): void {
-    if (turn.role === 'user') return this.#addUser(turn.content);
+    if (turn.role === 'user') return this.#addUser(turn.content, turn.passage);
     if (turn.role === 'assistant') return this.#addAnswer(turn);
-    if (turn.isNote || this.#sent.has('user')) this.#addUser(turn.texts.map(noteText));
-    else this.#system.push(turn.texts.join('\n\n'));
+    if (turn.isNote || this.#sent.has('user')) return this.#addUser(turn.texts.map(noteText));
+    this.#systemPassage = this.#system.length === 0 ? turn.passage : undefined;
+    this.#system.push(turn.texts.join('\n\n'));
   }
 
   done(): Turn[] {
@@ -127,10 +129,11 @@ class Alternating {
     });
     if (this.#system.length === 0) return turns;
     const texts = [this.#system.join('\n\n')];
-    return [{ role: 'system', texts, isDeveloper: false, isNote: false }, ...turns];
+    const passage = this.#systemPassage;
+    return [{ role: 'system', texts, isDeveloper: false, isNote: false, passage }, ...turns];
   }
 
-  #addUser(content: readonly Content[]): void {
+  #addUser(content: readonly Content[], passage?: Turn['passage']): void {
     this.#sent.set('user');
     this.#joinable = undefined;
     let last = this.#turns.at(-1);
@@ -138,10 +141,11 @@ class Alternating {
       const call = last?.role === 'assistant' ? last.items.find(isClientCall) : undefined;
       if (call !== undefined && this.#dialect.answersResults === true) {
         const items = [{ ...textContent(FILLER), origin: call.origin }];
-        this.#turns.push({ ...call.turn, items, next: 'user' });
+        this.#turns.push({ ...call.turn, items, next: 'user', passage: undefined });
       }
       this.#turns.push((last = { role: 'user', content: [] }));
     }
+    last.passage = passage ?? last.passage;
     for (const item of content) last.content.push(this.#shown(item));
   }
 
@@ -222,11 +226,17 @@ function hidesText(last: AssistantTurn | undefined, items: readonly AssistantIte
   return items.some(isClientCall) && last.items[0]?.origin.run !== items[0]?.origin.run;
 }
 
+function isJoinable<Item extends Content | AssistantItem>(
+  item: Item | undefined,
+): item is Item & { readonly type: 'text'; readonly text: string } {
+  return item?.type === 'text' && item.isPart !== true;
+}
+
 function joinTexts<Item extends Content | AssistantItem>(items: readonly Item[]): Item[] {
   const joined: Item[] = [];
   for (const item of items) {
     const last = joined.at(-1);
-    if (last?.type !== 'text' || item.type !== 'text') joined.push(item);
+    if (!isJoinable(last) || !isJoinable(item)) joined.push(item);
     else joined[joined.length - 1] = { ...last, ...textContent(`${last.text}\n\n${item.text}`) };
   }
   return joined;

@@ -14,4 +14,7 @@ export { Prompts } from './prompts.ts';
 export { omittedFor, PROVIDERS, ProviderWindow } from './provider-formats.ts';
 export type { Provider } from './provider-formats.ts';
 export { shownRow } from './result-notes.ts';
+export { SPELLING, spellingOf, speltMessageOf } from './spelling/outline.ts';
+export type { SpeltMessage } from './spelling/outline.ts';
+export { isPlainMessage } from './spelling/passages.ts';
 export { UNANSWERED } from './tools.ts';

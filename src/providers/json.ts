@@ -101,7 +101,7 @@ const ESCAPES = /\\\\|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}
 const HALF_UNITS = '\\ud800'.length;
 
 /** Replaces lone surrogates, escaped or not. */
-function wellFormed(text: string): string {
+export function wellFormed(text: string): string {
   const whole = text.isWellFormed() ? text : text.toWellFormed();
   if (!whole.includes('\\ud') && !whole.includes('\\uD')) return whole;
   return whole.replace(ESCAPES, (match) => (match.length === HALF_UNITS ? '\\ufffd' : match));

@@ -12,7 +12,9 @@ import { omissionsOf, type Omission } from './omissions.ts';
 import { openai } from './formats/openai.ts';
 import { openaiResponses } from './formats/openai-responses.ts';
 import { signaturesOf, type Prompts } from './prompts.ts';
-import { shownRow } from './result-notes.ts';
+import { shownRow, withFileNotes } from './result-notes.ts';
+import { sourceOf } from './spelling/passages.ts';
+import { renderSpelt } from './spelling/render-spelt.ts';
 
 const FORMATS = { openai, anthropic, 'ai-sdk': aiSdk, 'openai-responses': openaiResponses, gemini, bedrock } satisfies Record<string, ProviderFormat>;
 
@@ -40,21 +42,33 @@ export function omittedFor(provider: Provider, elements: readonly WindowElement[
 
 function arranged(format: ProviderFormat, dialect: Dialect, elements: readonly WindowElement[], history: History): TurnBuilder {
   const builder = new TurnBuilder(format, dialect);
-  for (const element of elements) addTo(builder, element, history);
+  for (const element of elements) addTo(builder, shownIn(builder, element), history);
   return builder;
 }
 
 function render(builder: TurnBuilder, turns: readonly Turn[], sent: Sent): Rendering {
-  return builder.format.render(inDialect(turns, builder, sent), sent, builder.dialect);
+  const { format, dialect } = builder;
+  const shown = inDialect(turns, builder, sent);
+  return dialect.keepsSpelling === true ? renderSpelt(shown, builder, sent) : format.render(shown, sent, dialect);
 }
 
-function addTo(builder: TurnBuilder, element: WindowElement, history: History): void {
-  const row = shownRow(element, builder.format);
-  const unchanged = builder.thinkingLayout === undefined ? NONE : history.unchanged(element.seq, element.row);
+/** An element with the row that the window shows, and the row as it is stored. */
+type Shown = WindowElement & { readonly stored: WindowElement['row'] };
+
+function shownIn({ format, dialect }: TurnBuilder, element: WindowElement): Shown {
+  const speller = dialect.keepsSpelling === true ? format.speller : undefined;
+  if (speller === undefined) return { ...element, row: shownRow(element, format), stored: element.row };
+  const whole = { ...element, row: shownRow(element), stored: element.row };
+  const spelt = sourceOf(whole, speller);
+  return spelt === null ? { ...whole, row: withFileNotes(whole, format) } : { ...whole, spelt };
+}
+
+function addTo(builder: TurnBuilder, element: Shown, history: History): void {
+  const unchanged = builder.thinkingLayout === undefined ? NONE : history.unchanged(element.seq, element.stored);
   const first = element.shrunk?.[0];
   // Thinking behind a result in its own message may have been written with all of that result.
   const valid = first === undefined ? unchanged : new Set([...unchanged].filter((index) => index < first.index));
-  builder.add(row === element.row ? element : { ...element, row }, valid, history.read);
+  builder.add(element, valid, history.read);
 }
 
 /** A window in one provider's format. Elements are added as the log grows; messages that cannot change are rendered once. */
@@ -63,6 +77,11 @@ export class ProviderWindow {
   /** System text of settled turns. */
   private system: string | null = null;
   private readonly sent = new Sent();
+  /** Messages at the window's end that hold only for the request that they end. */
+  private transient: string[] = [];
+  private settledCount = 0;
+  /** Indexes of the settled messages that are not as they were spelt. */
+  private readonly changed: number[] = [];
 
   constructor(provider: Provider, dialect = NO_DIALECT) {
     this.builder = new TurnBuilder(FORMATS[provider], dialect);
@@ -74,20 +93,31 @@ export class ProviderWindow {
 
   /** Throws what reading rows throws, before anything is added. */
   add(element: WindowElement, history = APPENDED): void {
-    addTo(this.builder, element, history);
+    const shown = shownIn(this.builder, element);
+    const message = shown.spelt?.message;
+    if (message !== undefined && this.builder.format.speller?.isTransient?.(message) === true) {
+      this.transient = [JSON.stringify(message)];
+      return;
+    }
+    addTo(this.builder, shown, history);
+    this.transient = [];
   }
 
   /**
    * The window's system text, messages that are final since the last call, and the messages behind them, which may still
    * change. Null if a new element changes a message that was final: the window must be rendered from its first element.
    */
-  take(): { readonly system: string | null; readonly settled: readonly string[]; readonly open: readonly string[] } | null {
+  take(): { readonly system: string | null; readonly settled: readonly string[]; readonly open: readonly string[]; readonly changed?: readonly number[] } | null {
     const final = this.builder.settle();
     if (this.builder.isStale) return null;
     const settled = render(this.builder, final, this.sent);
     this.system = this.joined(this.system, settled.system);
     const open = render(this.builder, this.builder.turns, new Sent(this.sent));
-    return { system: this.joined(this.system, open.system), settled: settled.messages, open: open.messages };
+    const taken = { system: this.joined(this.system, open.system), settled: settled.messages, open: [...open.messages, ...this.transient] };
+    if (open.changed === undefined) return taken;
+    for (const index of settled.changed ?? []) this.changed.push(this.settledCount + index);
+    this.settledCount += settled.messages.length;
+    return { ...taken, changed: [...this.changed, ...open.changed.map((index) => this.settledCount + index)] };
   }
 
   private joined(system: string | null, more: string | null): string | null {

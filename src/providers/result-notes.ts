@@ -50,13 +50,18 @@ export interface ShownElement extends Pick<
 
 /** Without `format`: for the window as stored. Throws what reading rows throws. */
 export function shownRow(element: ShownElement, format?: ProviderFormat): MessageRow {
-  const { kept, texts, isLegacy } = element;
+  const { kept, texts } = element;
   const short = splicedRow(element.row, shrunkOutputs(element));
   const parts = kept === null ? [] : rowParts(short);
   const isShown = ({ start }: LargeText): boolean =>
     kept === null || kept.includes(parts.findIndex(({ end }) => start < end));
   const row = texts?.inlineParts(short, isShown) ?? short;
-  return format === undefined || isLegacy === true ? row : splicedRow(row, fileNotes(row, format));
+  return format === undefined ? row : withFileNotes({ ...element, row }, format);
+}
+
+/** For a row that is shown as stored. */
+export function withFileNotes({ row, isLegacy }: ShownElement, format: ProviderFormat): MessageRow {
+  return isLegacy === true ? row : splicedRow(row, fileNotes(row, format));
 }
 
 function shrunkOutputs({ row, shrunk = [], texts, isLegacy }: ShownElement): Splice[] {

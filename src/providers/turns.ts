@@ -15,7 +15,7 @@ import { speakerNamed, type Speaker } from '../base/roles.ts';
 import { NO_ID } from '../base/parts/tool-parts.ts';
 import { PartRole, RoleKind, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isBlank, isClientCall, isSigned, noteText, textContent } from './conversation.ts';
-import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
+import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, Source, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import type { Dialect } from '../base/dialects.ts';
 import { CallIds } from './ids.ts';
@@ -27,12 +27,16 @@ import { Origins } from './origins.ts';
 import { RequestFiles, retype, type Slot } from './request-files.ts';
 import type { ShownElement } from './result-notes.ts';
 import { SignedThinking } from './signed-thinking.ts';
+import { joinPassages } from './spelling/passages.ts';
 import { partAt, roleOf, speakerOf } from './stored-parts.ts';
 import type { MessagePart } from './stored-parts.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
 import { isHosted, NO_STEPS, sawUiSteps, uiSteps, withoutLostItems } from './ui-steps.ts';
 
-export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'> & ShownElement;
+export type WindowElement = Pick<ProjectionElement, 'source' | 'seq' | 'position' | 'row' | 'kept' | 'shrunk' | 'isLegacy'> & ShownElement & {
+  /** The message as it was spelt for the window's format, if the window keeps that. */
+  readonly spelt?: Source | null;
+};
 
 /** The message that is being added. */
 interface Message {
@@ -41,6 +45,7 @@ interface Message {
   readonly isDeveloper: boolean;
   readonly isOfClaude: boolean;
   readonly isLegacy: boolean;
+  readonly isSpelt: boolean;
   readonly read: WindowRead | undefined;
   /** It tells where each of the model's answers begins. */
   readonly hasSteps: boolean;
@@ -85,6 +90,10 @@ export class TurnBuilder {
   private ownsLast = false;
   /** Messages of one append have the same stamp. */
   private writtenMs = -1;
+  /** Turns that the current message has added to. */
+  private readonly touched = new Set<Turn>();
+  /** The current message has a part that is invalid in its place. */
+  private isMended = false;
 
   constructor(format: ProviderFormat, dialect: Dialect) {
     this.format = format;
@@ -96,7 +105,10 @@ export class TurnBuilder {
   }
 
   /** `unchanged`: see Prompts.unchanged. */
-  add({ source, seq, position, row, kept, isLegacy = false }: WindowElement, unchanged: ReadonlySet<number>, read?: WindowRead): void {
+  add(element: WindowElement, unchanged: ReadonlySet<number>, read?: WindowRead): void {
+    const { source, seq, position, row, kept, isLegacy = false } = element;
+    this.touched.clear();
+    this.isMended = false;
     this.opening.beginMessage(seq, row, read);
     if (row.roleKind === RoleKind.user) this.step.clear();
     const infos = rowParts(row);
@@ -112,6 +124,7 @@ export class TurnBuilder {
       isDeveloper: speaker === 'system' && roleOf(row) === 'developer',
       isOfClaude: speaker === 'assistant' && isAnswerOfClaude(parts),
       isLegacy,
+      isSpelt: element.spelt != null,
       read,
       hasSteps,
       steps: hasSteps && keepsSteps && speaker === 'assistant' ? uiSteps(parts, shown, row) : NO_STEPS,
@@ -129,9 +142,24 @@ export class TurnBuilder {
       if (shown?.has(part.index) === false) this.skipPart(part);
       else if (part.role !== PartRole.none || !isUnsent(part.kind)) this.addPart(message, part, this.origins.next(part, speaker, row));
     }
+    if (this.dialect.keepsSpelling === true) this.addSource(message, element);
     // Versions of earlier releases stay as they were shown. Their files leave with the next message.
     if (!isLegacy) this.fitFiles();
     if (this.thinking.takeFirstChanged() < this.firstUnsettled) this.isStale = true;
+  }
+
+  private addSource(message: Message, { spelt = null, kept, shrunk = [] }: WindowElement): void {
+    if (this.touched.size === 0) {
+      if (spelt === null || kept !== null) return;
+      // A message of which no translation shows anything needs a turn too.
+      if (message.speaker === 'assistant') this.touched.add(this.assistantTurn());
+      else if (message.speaker === 'system') this.systemTurn(message, this.opening.isNote);
+      else this.userTurn();
+    }
+    const passage = joinPassages(this.touched);
+    if (spelt !== null) passage.sources.push(spelt);
+    passage.isWhole &&= spelt !== null && kept === null && !this.isMended;
+    passage.isShortened ||= shrunk.length > 0;
   }
 
   /**
@@ -154,6 +182,7 @@ export class TurnBuilder {
   }
 
   private changesSpeaker(before: Turn | undefined, turn: AssistantTurn): boolean {
+    if (turn.passage !== undefined && turn.passage === before?.passage) return false;
     const isAnswered = before?.role === 'user' || (before?.role === 'assistant' && sentItems(before, this.format).some(isClientCall));
     return isAnswered && sentItems(turn, this.format).length > 0;
   }
@@ -185,7 +214,7 @@ export class TurnBuilder {
     this.thinking.follow(part, message);
     const isAnswer = message.speaker === 'assistant' || part.isItem === true;
     // The id of an mcp_call names an approval, and its result is in the part itself.
-    const isUnpaired = role === PartRole.none || isApproval(kind) || kind === 'mcp_call';
+    const isUnpaired = role === PartRole.none || isApproval(kind) || kind === 'mcp_call' || (this.dialect.keepsSpelling === true && isServedWithoutId(part));
     if (isAnswer && isUnpaired && this.format.isVerbatim?.(part) === true && !(kind === 'mcp_call' && origin.isDetached)) {
       this.push(message, { type: 'verbatim', part, origin });
     } else if (kind === 'mcp_call') {
@@ -233,7 +262,7 @@ export class TurnBuilder {
       if (item.type === 'reasoning') this.push(message, Object.assign(item, { origin }, this.judged(item)));
       else if (speaker === 'assistant') this.push(message, Object.assign(item, { origin }));
       else if (speaker === 'tool' && item.type === 'text') this.userTurn().content.push(textContent(`[tool message without its call] ${item.text}`));
-      else if (speaker !== 'system' || item.type === 'media') this.addUserContent(message, item);
+      else if (speaker !== 'system' || item.type === 'media') this.addUserContent(message, message.isSpelt && item.type === 'text' && item.text === part.text ? { ...item, isPart: true } : item);
       else this.addSystemText(message, item.text);
     }
   }
@@ -259,6 +288,7 @@ export class TurnBuilder {
     const step = message.steps.get(item.origin.index);
     if (step !== turn.step) turn.step = turn.items.length === 0 ? step : undefined;
     turn.items.push(item);
+    this.touched.add(turn);
     this.ownsLast = true;
     if (item.type === 'media' || item.type === 'verbatim') this.followFile(message, { items: turn.items, index: turn.items.length - 1, turn: turn.number });
   }
@@ -272,11 +302,12 @@ export class TurnBuilder {
   private addOutput(message: Message, { outputs, turn }: Call, result: StoredPart): void {
     const output = readOutput(result);
     outputs.push(output);
+    this.touched.add(turn);
     if (output.form === 'content') for (const index of output.content.keys()) this.followFile(message, { items: output.content, index, turn: turn.number });
   }
 
-  private followFile({ isLegacy, read }: Message, slot: Slot): void {
-    if (!isLegacy && retype(slot)) this.thinking.rewrite();
+  private followFile({ isLegacy, isSpelt, read }: Message, slot: Slot): void {
+    if (!isLegacy && !isSpelt && retype(slot)) this.thinking.rewrite();
     this.files.add(slot, read);
   }
 
@@ -318,6 +349,7 @@ export class TurnBuilder {
     if (call === undefined && part.kind === 'text' && part.callId === NO_ID && !message.links.has(part.index)) return this.addOther(message, part, origin);
     if (call === undefined) {
       this.isStale ||= this.firstUnsettled > 0;
+      this.isMended = true;
       this.thinking.alter();
       this.userTurn().content.push(textContent(`[tool result without its call] ${part.text}`));
       return;
@@ -421,6 +453,7 @@ export class TurnBuilder {
     if (last?.role === 'assistant') last.next = turn.role;
     if (turn.role !== 'system') this.opening.close();
     this.turns.push(turn);
+    this.touched.add(turn);
     this.ownsLast = true;
     return turn;
   }
@@ -428,6 +461,11 @@ export class TurnBuilder {
 
 function isOpen({ results }: Call): boolean {
   return results.length === 0;
+}
+
+/** xAI gives the calls that it has run itself an empty `call_id`. */
+function isServedWithoutId({ kind, value }: StoredPart): boolean {
+  return value['call_id'] === '' && kind.endsWith('_call') && kind !== 'function_call' && kind !== 'custom_tool_call';
 }
 
 /** Approvals say whether a call may run. They are not part of a request. */

@@ -24,6 +24,8 @@ export interface WindowSelection extends ProjectionQuery {
   readonly dialect?: string | undefined;
   /** An older node ignores it in a forwarded read, which its answer shows. */
   readonly uiSteps?: boolean | undefined;
+  /** Messages that were spelt for the format keep their spelling. An older node translates them. */
+  readonly asSpelt?: boolean;
 }
 
 export interface WindowQuery extends WindowSelection {

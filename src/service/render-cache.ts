@@ -94,7 +94,7 @@ class StoredWindow {
     this.messages.push(message);
   }
 
-  take(): { readonly system: null; readonly settled: readonly Buffer[]; readonly open: readonly Buffer[] } {
+  take(): { readonly system: null; readonly settled: readonly Buffer[]; readonly open: readonly Buffer[]; readonly changed?: undefined } {
     const settled = this.messages;
     this.messages = settled.splice(-1);
     return { system: null, settled, open: this.messages };
@@ -112,6 +112,8 @@ export interface WindowText {
   /** SHA-256 over the system text and all messages but the newest, without cache marks. */
   readonly prefixHash: string;
   readonly overheadTokens: number | null;
+  /** As in Rendering. */
+  readonly changed?: readonly number[] | undefined;
 }
 
 /** A window's messages in one format. */
@@ -159,7 +161,7 @@ export class RenderedWindow {
   text(request: MarkRequest | null = null): WindowText | null {
     const taken = this.format.take();
     if (taken === null) return null;
-    const { system, settled, open } = taken;
+    const { system, settled, open, changed } = taken;
     if (system !== this.system) {
       this.system = system;
       this.prefix = createHash('sha256').update(system ?? '');
@@ -171,7 +173,7 @@ export class RenderedWindow {
     const prefix = this.prefix.copy();
     for (const message of open.slice(0, -1)) prefix.update(message);
     const marks = request === null ? { system, messages: UNCHANGED } : marksFor(this.unmarked(open), request);
-    return { members: this.membersOf(open, marks), prefixHash: prefix.digest('hex'), overheadTokens: this.format.overheadTokens(this.settled.count + open.length) };
+    return { members: this.membersOf(open, marks), prefixHash: prefix.digest('hex'), overheadTokens: this.format.overheadTokens(this.settled.count + open.length), changed };
   }
 
   private unmarked(open: readonly (Buffer | string)[]): UnmarkedWindow {
@@ -305,7 +307,7 @@ class NewestMessages {
 /** Cached texts of one context. */
 class RenderedContext {
   newest: NewestMessages | null = null;
-  readonly windows = new Map<Provider | null, WholeWindow>();
+  readonly windows = new Map<string | null, WholeWindow>();
   /** Latest answer that is not made of `windows`. */
   answer: { readonly etag: string; readonly body: Buffer } | null = null;
 
@@ -339,15 +341,16 @@ export class RenderCache {
   /** The window of `view`, which leaves nothing out; null if it is too large to cache. Throws what reading rows throws. */
   window(rows: Rows, id: string, view: WindowView, provider: Provider | null, marks: MarkRequest | null = null, dialect = NO_DIALECT): (WindowText & { readonly segments: readonly Segment[] }) | null {
     const context = this.contextOf(id);
+    const shape = dialect.keepsSpelling === true ? `${provider} as spelt` : provider;
     try {
       for (;;) {
-        const before = context.windows.get(provider);
+        const before = context.windows.get(shape);
         const whole = before?.isBeginningOf(view.window, dialect) === true ? before : new WholeWindow(provider, view.window, dialect);
-        context.windows.set(provider, whole);
+        context.windows.set(shape, whole);
         const isSmall = whole.extend(rows, id, view, before);
         const text = isSmall ? whole.text(marks) : null;
         if (text !== null) return { ...text, segments: whole.segments };
-        context.windows.delete(provider);
+        context.windows.delete(shape);
         if (!isSmall) return null;
       }
     } finally {

@@ -43,6 +43,9 @@ export interface StoredMessage extends ItemMessage {
 export interface WindowFields {
   readonly version: number;
   readonly instructions?: string | null;
+  readonly dialect?: string;
+  /** Indexes of the messages that are not as they were spelt. An older node translates all. */
+  readonly changed?: readonly number[];
   readonly used_tokens: number;
   readonly token_budget: number;
   readonly truncated: boolean;
@@ -122,14 +125,14 @@ export class TypedReads {
     return { messages, mayHaveFiles: answer.mayHaveAttachments === true };
   }
 
-  /** `budgetTokens` null: the context's budget. */
+  /** The window with its messages as they were spelt. `budgetTokens` null: the context's budget. */
   async windowParts(
     id: string,
     { format, budgetTokens }: { format: WindowFormat; budgetTokens: number | null },
     { freshness, client }: Reading,
   ): Promise<WindowParts> {
     const present = { full: false, ifVersion: null, atVersion: null, ifNoneMatch: null };
-    const query = { provider: format, budgetTokens, ...present };
+    const query = { provider: format, budgetTokens, asSpelt: true, ...present };
     const answer = await this.#reads.read(id, { verb: 'window', query }, freshness, client);
     const body = await bytesOf(this.#attachments.render(id, answer, 'inline'));
     // A quotation mark within a string has a backslash, and no later field has this name.

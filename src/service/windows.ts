@@ -41,6 +41,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
 
 function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
   const dialect = dialectOf(settings.model, query.dialect ?? settings.dialect);
+  if (query.asSpelt === true) return { ...dialect, keepsSpelling: true };
   return query.uiSteps === true && dialect.hasTemplate !== true ? { ...dialect, keepsUiSteps: true } : dialect;
 }
 
@@ -58,6 +59,7 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
     (shown.turns === undefined ? '' : `,"turns":[${shown.turns.join()}]`) +
     (shown.dialect.name === 'none' ? '' : `,"dialect":"${shown.dialect.name}"`) +
     (shown.dialect.keepsUiSteps === true ? ',"ui_steps":true' : '') +
+    (shown.changed === undefined ? '' : `,"changed":[${shown.changed.join()}]`) +
     (shown.cacheKey === null ? '' : `,"prompt_cache_key":"${shown.cacheKey}"`) +
     `${shown.overheadTokens === null ? '' : `,"overhead_tokens":${shown.overheadTokens}`}}\n`;
   const body = Buffer.concat([Buffer.from(head), ...shown.members, Buffer.from(rest)]);
@@ -117,7 +119,7 @@ function scopeOf(id: string, { restored }: ContextHeader): string {
 /** Covers all that the answer depends on. A version read by at_version has the tag that it had when it was made. */
 function etagOf(scope: string, view: WindowView, query: WindowQuery, dialect: Dialect): string {
   const stored = query.asItems === true ? '-items' : '';
-  const shape = query.provider === null ? stored : `-${query.provider}${dialect.keepsUiSteps === true ? '-ui' : ''}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
+  const shape = query.provider === null ? stored : `-${query.provider}${dialect.keepsUiSteps === true ? '-ui' : ''}${dialect.keepsSpelling === true ? '-spelt' : ''}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
   const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
   return `"${scope}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${shape}${marks}"`;
 }

@@ -244,11 +244,12 @@ test('a system prompt that is added to a long conversation loses none of it', as
   assert.deepEqual([status, (await stored('added'))[0]], [400, '0']);
 });
 
-test('a stream of a form that cannot be stored ends with an error', async () => {
+test('a stream of an odd form ends well, and its words are stored', async () => {
   const { seen, rest } = await begin('odd');
   delta(seen, { tool_calls: [null] });
   endChat(seen);
-  await assert.rejects(rest());
+  await rest();
+  assert.deepEqual(await stored('odd'), ['Q', 'Hel']);
 });
 
 test('a system prompt replaces the stored one, is added in front, or holds', async () => {

@@ -116,30 +116,68 @@ function isEmpty(value: unknown): boolean {
   return typeof value === 'object' && Object.keys(value).length === 0;
 }
 
-/** Throws ApiError invalid_request. */
+/** Whether a value has any text or number in it. Some servers write every field, with nothing in it. */
+export function hasValue(value: unknown): boolean {
+  if (typeof value === 'object' && value !== null) return Object.values(value).some(hasValue);
+  return Boolean(value);
+}
+
+const isString = (value: unknown): boolean => typeof value === 'string';
+const isCall = (call: unknown): boolean =>
+  isObject(call) &&
+  isString(call['id'] ?? '') &&
+  isObject(call[call['type'] === 'custom' ? 'custom' : 'function']);
+
+interface Rule {
+  readonly isValid: (value: unknown) => boolean;
+  readonly what: string;
+}
+
+const STRING: Rule = { isValid: isString, what: 'a string' };
+const LIST: Rule = { isValid: Array.isArray, what: 'a list' };
+const RULES = new Map<string, Rule>([
+  [
+    'content',
+    {
+      isValid: (value) => isString(value) || Array.isArray(value),
+      what: 'a string, a list or null',
+    },
+  ],
+  ['name', STRING],
+  ['refusal', STRING],
+  ['reasoning_content', STRING],
+  ['reasoning', STRING],
+  ['images', LIST],
+  ['reasoning_details', LIST],
+  ['thinking_blocks', LIST],
+  ['function_call', { isValid: isObject, what: 'null. Send tool_calls, which replace it' }],
+  [
+    'tool_calls',
+    {
+      isValid: (value) => Array.isArray(value) && value.every(isCall),
+      what: 'a list of calls, each with a "function" and a string as "id"',
+    },
+  ],
+  ['tool_call_id', { isValid: isString, what: 'the id of a call' }],
+]);
+
+/** A field that has no rule is valid. */
+export function isValidField(field: string, value: unknown): boolean {
+  return value == null || RULES.get(field)?.isValid(value) !== false;
+}
+
+/** For an append, which takes no legacy `function_call`. Throws ApiError invalid_request. */
 export function assertChatMessage(message: JsonObject, path: string): void {
-  const check = (field: string, isValid: (value: unknown) => boolean, what: string): void => {
-    const value = message[field];
-    if (value != null && !isValid(value))
-      throw invalid(`${path}.${field}`, `${field} must be ${what}.`);
-  };
-  const isString = (value: unknown): boolean => typeof value === 'string';
-  check('content', (value) => isString(value) || Array.isArray(value), 'a string, a list or null');
   if (
     message['content'] == null &&
     message['role'] !== 'assistant' &&
     message['tool_call_id'] == null
   )
     throw invalid(`${path}.content`, 'content is missing. Only the assistant may send none.');
-  for (const field of ['name', 'refusal', ...REASONING_TEXTS]) check(field, isString, 'a string');
-  for (const field of ['images', 'reasoning_details', 'thinking_blocks'])
-    check(field, Array.isArray, 'a list');
-  check('function_call', () => false, 'null. Send tool_calls, which replace it');
-  const isCall = (call: unknown): boolean =>
-    isObject(call) &&
-    isString(call['id'] ?? '') &&
-    isObject(call[call['type'] === 'custom' ? 'custom' : 'function']);
-  const isCalls = (value: unknown): boolean => Array.isArray(value) && value.every(isCall);
-  check('tool_calls', isCalls, 'a list of calls, each with a "function" and a string as "id"');
-  check('tool_call_id', isString, 'the id of a call');
+  for (const [field, { what }] of RULES) {
+    const value = message[field];
+    const isLegacy = field === 'function_call' && value != null;
+    if (isLegacy || !isValidField(field, value))
+      throw invalid(`${path}.${field}`, `${field} must be ${what}.`);
+  }
 }

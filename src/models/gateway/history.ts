@@ -15,6 +15,8 @@ const FILE = '\ufffc';
 export interface Item {
   readonly key: string;
   readonly isAnswer: boolean;
+  /** Of a call or a result. */
+  readonly callId: unknown;
   /** Index of its message. */
   readonly owner: number;
 }
@@ -26,11 +28,18 @@ export function itemsOf(messages: readonly ItemMessage[]): Item[] {
     // Reasoning and hosted tools are messages of their own in the Responses API.
     const isEmpty = keys.length === 0 && message.parts.every(({ type }) => /text/.test(`${type}`));
     const isAnswer = speaker === 'assistant';
-    return (isEmpty ? [speaker] : keys).map((key) => ({ key, isAnswer, owner }));
+    return (isEmpty ? [{ key: speaker }] : keys).map(({ key, callId }: Keyed) => ({
+      key,
+      callId,
+      isAnswer,
+      owner,
+    }));
   });
 }
 
-function keysOf(message: ItemMessage, speaker: string): string[] {
+type Keyed = Pick<Item, 'key'> & Partial<Item>;
+
+function keysOf(message: ItemMessage, speaker: string): Keyed[] {
   const [part, second] = message.parts;
   // The same key as below, without making the item. Nearly all messages are one plain text.
   if (
@@ -40,9 +49,11 @@ function keysOf(message: ItemMessage, speaker: string): string[] {
     Object.keys(part).length === 2
   ) {
     const text = typeof part['text'] === 'string' ? part['text'].trim() : '';
-    if (text !== '') return [`${speaker}: ${text}`];
+    if (text !== '') return [{ key: `${speaker}: ${text}` }];
   }
-  return itemsOfMessage(message, { isPlain: true }).map(keyOf).filter(Boolean);
+  return itemsOfMessage(message, { isPlain: true })
+    .map((item) => ({ key: keyOf(item), callId: item['call_id'] }))
+    .filter(({ key }) => key !== '');
 }
 
 function keyOf({ role, content, output, call_id: id, name }: JsonObject): string {
@@ -62,6 +73,19 @@ function textOf(content: unknown): string {
 export interface Overlap {
   readonly kept: number;
   readonly known: number;
+}
+
+/**
+ * Whether a request has only new messages, though the program has written some for the assistant:
+ * it opens with the result of an open call, or it ends with the first words of the next answer.
+ */
+export function goesOn(log: readonly Item[], sent: readonly Item[]): boolean {
+  const [first] = sent;
+  if (first === undefined || first.isAnswer) return false;
+  if (first.callId !== undefined)
+    return log.findLast(({ callId }) => callId === first.callId)?.isAnswer === true;
+  const isPrefilled = sent.findIndex(({ isAnswer }) => isAnswer) === sent.length - 1;
+  return isPrefilled && !log.some(({ key }) => key === first.key);
 }
 
 /** For a request that has only new messages. Those that end the log without an answer are a retry. */

@@ -15,7 +15,9 @@ import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import type { Turn } from './call.ts';
 import { copiesAmong, copyOf } from './copies.ts';
 import * as history from './history.ts';
-import { receiptOf } from './receipt.ts';
+import { itemId, namedId } from './item-references.ts';
+import { echoPlaces, receiptOf, type Echo } from './receipt.ts';
+import { withSpelling, type SentMessage } from './spelling.ts';
 
 /** A history that begins further back is not found. */
 const SEARCHED_MAX = 50_000;
@@ -32,7 +34,7 @@ export interface LogEnd {
 }
 
 export interface TurnRequest {
-  readonly messages: readonly ItemMessage[];
+  readonly messages: readonly SentMessage[];
   readonly mode: Turn['mode'];
   /** The last message of the response that the request goes on from. */
   readonly afterSeq: number | null;
@@ -51,6 +53,8 @@ export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messa
   readonly kind: 'write';
   /** So many of the last `messages` are taken back if the model refuses them. */
   readonly questionCount: number;
+  /** The tools and instructions that an earlier answer has stored. */
+  readonly echo: Echo;
   /** Null unless the request has all that the log then has. */
   readonly whole: {
     /** Messages of the request after its system prompt. */
@@ -86,8 +90,9 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const log =
     brokenCount > 0 ? { ...stored, messages: stored.messages.slice(0, -brokenCount) } : stored;
 
-  const sent = withReferencesResolved(log, request.messages);
-  if (!Array.isArray(sent)) return sent;
+  const resolved = withReferencesResolved(log, request.messages);
+  if ('kind' in resolved) return resolved;
+  const { sent, isFilledIn } = resolved;
   const { afterSeq, mode } = request;
   if (afterSeq !== null && !log.isWhole && (log.messages[0]?.seq ?? 0) > afterSeq) {
     return { kind: 'readMore', count: 4 * stored.messages.length };
@@ -101,9 +106,11 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const shared = sharedMessages(log, messages, request);
   if (shared === null) return { kind: 'readMore', count: SEARCHED_MAX };
   const comparison = { stored, prompt, messages, ...shared };
-  return prompt.length > log.prompt.length
-    ? withLongerPrompt(comparison)
-    : withSamePlaces(comparison);
+  const plan =
+    prompt.length > log.prompt.length ? withLongerPrompt(comparison) : withSamePlaces(comparison);
+  if (plan.kind === 'readMore') return plan;
+  const whole = isFilledIn ? null : plan.whole;
+  return { ...plan, messages: plan.messages.map(withSpelling), whole };
 }
 
 /** A program that always sends its history, and now sends none, asks for something else, such as a title. */
@@ -138,23 +145,34 @@ function earlierAnswer({ messages }: LogEnd, request: TurnRequest): StoredMessag
   );
 }
 
-/** Replaces each `item_reference` by its item. */
-function withReferencesResolved(
-  log: LogEnd,
-  sent: readonly ItemMessage[],
-): ItemMessage[] | ReadMore {
-  if (!sent.some(isReference)) return [...sent];
-  const byId = new Map(log.messages.map((message) => [message.id, message]));
-  const unknown = sent.findIndex((message) => isReference(message) && !byId.has(message.id));
-  if (unknown !== -1 && !isSearched(log)) return { kind: 'readMore', count: SEARCHED_MAX };
+interface Resolved {
+  readonly sent: readonly SentMessage[];
+  /** The log has filled in an item other than an `item_reference`. */
+  readonly isFilledIn: boolean;
+}
+
+/** Fills in the items that are named by their ids. The upstream may know one that the log lacks. */
+function withReferencesResolved(log: LogEnd, sent: readonly SentMessage[]): Resolved | ReadMore {
+  const ids = sent.map(namedId);
+  if (ids.every((id) => id === undefined)) return { sent, isFilledIn: false };
+  const byId = new Map(log.messages.map((message) => [itemId(message), message]));
+  const items = ids.map((id) => (id === undefined ? undefined : byId.get(id)));
+  const isMissing = (i: number) => ids[i] !== undefined && items[i] === undefined;
+  if (!isSearched(log) && ids.some((_, i) => isMissing(i)))
+    return { kind: 'readMore', count: SEARCHED_MAX };
+  const unknown = sent.findIndex((message, i) => isReference(message) && items[i] === undefined);
   if (unknown !== -1) {
     const path = `input[${unknown}]`;
     throw invalid(path, `The item_reference ${path} names no item of this conversation.`);
   }
-  return sent.map((message) => {
-    const item = isReference(message) ? byId.get(message.id) : undefined;
-    return item === undefined ? message : copyOf(item);
+  const filled = sent.map((message, i) => {
+    const item = items[i];
+    const addsNothing =
+      item === undefined || (!isReference(message) && namedId(item) !== undefined);
+    return addsNothing ? message : copyOf(item);
   });
+  const isFilledIn = sent.some((message, i) => message !== filled[i] && !isReference(message));
+  return { sent: filled, isFilledIn };
 }
 
 /** Whether the log has gone on from this message otherwise than the request does. */
@@ -187,11 +205,22 @@ function sharedMessages(
   const overlap = overlapOf(log, { stored, sent }, request);
   if (overlap === null) return null;
   const { kept, known } = overlap;
-  return {
-    keptCount: kept === stored.length ? log.messages.length : (stored[kept - 1]?.owner ?? -1) + 1,
-    knownCount: (sent[known - 1]?.owner ?? -1) + 1,
-    hasAllKept: log.isWhole && kept === known,
-  };
+  const keptCount = (stored[kept - 1]?.owner ?? -1) + 1;
+  const knownCount = (sent[known - 1]?.owner ?? -1) + 1;
+  const hasAllKept = log.isWhole && kept === known;
+  if (kept < stored.length) return { keptCount, knownCount, hasAllKept };
+  // Reasoning and hosted calls are no items of a history, and the log may end with them.
+  const next = messages.slice(knownCount, sent[known]?.owner);
+  const repeated = repeatedCount(log.messages.slice(keptCount), next);
+  return { keptCount: log.messages.length, knownCount: knownCount + repeated, hasAllKept };
+}
+
+/** So many of the first messages of `sent` are among `stored`. */
+function repeatedCount(stored: readonly ItemMessage[], sent: readonly ItemMessage[]): number {
+  const nameOf = (message: ItemMessage) => itemId(message) ?? JSON.stringify(message.parts);
+  const names = new Set(stored.map(nameOf));
+  const firstNew = sent.findIndex((message) => !names.has(nameOf(message)));
+  return firstNew === -1 ? sent.length : firstNew;
 }
 
 function overlapOf(
@@ -212,6 +241,7 @@ function overlapOf(
   const tail = mode === 'whole' ? null : history.overlapOfTail(stored, sent);
   if (tail !== null && !isBack) return tail;
   if (!isSearched(log)) return null;
+  if (mode === 'any' && history.goesOn(stored, sent)) return { kept: stored.length, known: 0 };
   if (mode === 'whole' || (isBack && history.opensLog(stored, sent)))
     return history.overlapFrom(stored, sent, 0);
   return tail ?? history.overlapOfChanged(stored, sent);
@@ -243,6 +273,7 @@ function withSamePlaces(comparison: Comparison): WritePlan {
     messages: added,
     copies: copiesAmong(removed, added),
     questionCount: added.length,
+    echo: echoPlaces(stored.messages.slice(0, keptCount)),
     whole: hasAllKept && hasPrompt ? whole : null,
   };
 }
@@ -260,7 +291,7 @@ function promptEdits(
     const message = sent[i] ?? null;
     const isSame =
       message?.role === role && JSON.stringify(message.parts) === JSON.stringify(parts);
-    return isSame ? [] : [{ seq, message }];
+    return isSame ? [] : [{ seq, message: message && withSpelling(message) }];
   });
 }
 
@@ -288,6 +319,7 @@ function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
     messages: all,
     copies: copiesAmong(removed, all),
     questionCount: removed.length === 0 ? all.length : added.length,
+    echo: {},
     whole: hasAllKept ? { sent: messages.length, stored: all.length } : null,
   };
 }

@@ -2,6 +2,7 @@
 import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { WindowFormat, WindowParts } from '../../service/index.ts';
+import type { SentMessage } from './spelling.ts';
 
 export interface ServerEvent {
   readonly event?: string | undefined;
@@ -12,6 +13,8 @@ export interface ServerEvent {
 export interface Answer {
   readonly messages: readonly ItemMessage[];
   readonly head: JsonObject;
+  /** Members that repeat the request, such as its tools. They take the place of those in `head`. */
+  readonly echo?: JsonObject;
 }
 
 /** Follows the events of one stream. */
@@ -22,7 +25,7 @@ export interface Accumulator {
   readonly hasOutput: boolean;
   /** The upstream has ended its answer. The program must not see that before the answer is stored. */
   readonly isComplete: boolean;
-  /** Of an incomplete answer, only the texts: half a call would spoil every later request. */
+  /** Of an incomplete answer, only the words: half a call would spoil every later request. */
   response(isComplete: boolean): JsonObject;
 }
 
@@ -56,7 +59,7 @@ export interface Protocol extends Vendor {
   readonly member: string;
 
   /** Throws ApiError invalid_request. */
-  messagesOf(request: JsonObject): ItemMessage[];
+  messagesOf(request: JsonObject): SentMessage[];
   /** Throws ApiError. */
   stateOf(request: JsonObject): RequestState;
   userOf(request: JsonObject): string | null;
@@ -90,7 +93,7 @@ export interface Protocol extends Vendor {
   isLast(event: ServerEvent): boolean;
   errorEvent(error: { readonly code: string; readonly message: string }): ServerEvent;
 
-  /** Null if it is no response of this API. */
+  /** Null if it is no response of this API. Never throws. */
   answerOf(response: JsonObject): Answer | null;
   responseOf(answer: Answer): JsonObject;
   /** A stream that has the response. */

@@ -1,9 +1,22 @@
 /** The receipt: metadata of the last message of an answer, by which the answer is found and given again. */
+import { hash } from 'node:crypto';
 import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import type { StoredMessage } from '../../service/index.ts';
 import type { Answer } from './protocol.ts';
 
 const RECEIPT = 'fastpaca_answer';
+const DIGEST_CHARS = 16;
+
+/** A member of a response that repeats the request, such as its tools. It is stored when it changes. */
+interface Echoed {
+  readonly digest: string;
+  /** One of the two: the value, or the message whose receipt has it. */
+  readonly value?: unknown;
+  readonly seq?: number;
+}
+
+export type Echo = Readonly<Record<string, Echoed>>;
 
 export interface Receipt {
   /** Digest of the request. */
@@ -18,6 +31,8 @@ export interface Receipt {
   readonly count: number;
   readonly isComplete: boolean;
   readonly head: JsonObject;
+  /** By member. Among the facts of a new answer: the places of those that the log has. */
+  readonly echo?: Echo | undefined;
 }
 
 export function receiptOf(message: ItemMessage | undefined): Receipt | undefined {
@@ -26,15 +41,40 @@ export function receiptOf(message: ItemMessage | undefined): Receipt | undefined
 
 /** The messages to store. An answer that broke off before its first word has none. */
 export function withReceipt(
-  { messages, head }: Answer,
+  { messages, head, echo }: Answer,
   facts: Omit<Receipt, 'count' | 'head'>,
 ): ItemMessage[] {
   if (!facts.isComplete && messages.every(({ parts }) => parts.length === 0)) return [];
   const last = messages.at(-1) ?? { role: 'assistant', parts: [] };
-  const { isComplete, ...names } = facts;
-  const receipt: Receipt = { ...names, count: Math.max(1, messages.length), isComplete, head };
+  const { isComplete, echo: stored, ...names } = facts;
+  const count = Math.max(1, messages.length);
+  const receipt: Receipt = {
+    ...names,
+    count,
+    isComplete,
+    head,
+    echo: stored && echoOf(echo ?? {}, stored),
+  };
   return [
     ...messages.slice(0, -1),
     { ...last, metadata: { ...last.metadata, [RECEIPT]: receipt } },
   ];
+}
+
+function echoOf(members: JsonObject, stored: Echo): Echo | undefined {
+  const entries = Object.entries(members).map(([name, value]): [string, Echoed] => {
+    const digest = hash('sha256', JSON.stringify(value), 'base64url').slice(0, DIGEST_CHARS);
+    const known = stored[name];
+    return [name, known?.digest === digest ? known : { digest, value }];
+  });
+  return entries.length === 0 ? undefined : Object.fromEntries(entries);
+}
+
+/** The places of the values that the newest of these answers has or refers to. */
+export function echoPlaces(messages: readonly StoredMessage[]): Echo {
+  const newest = messages.findLast((message) => receiptOf(message)?.echo);
+  const entries = Object.entries(receiptOf(newest)?.echo ?? {});
+  return Object.fromEntries(
+    entries.map(([name, { digest, seq = newest?.seq ?? 0 }]) => [name, { digest, seq }]),
+  );
 }

@@ -1,13 +1,26 @@
 /** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
 import { ApiError } from '../../base/errors.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
+import { hasValue } from '../../base/parts/chat-messages.ts';
 import { newResponseId, placeOfResponse } from '../../base/response-ids.ts';
 import { invalid } from '../../base/validation.ts';
-import { itemsOfMessage, messageOfItem } from '../../providers/index.ts';
+import {
+  isPlainMessage,
+  itemsOfMessage,
+  messageOfItem,
+  speltMessageOf,
+  type ItemMessage,
+} from '../../providers/index.ts';
+import { isAbridged } from './item-references.ts';
 import { openai } from './openai.ts';
-import type { Accumulator, Protocol, RequestState } from './protocol.ts';
+import type { Protocol, RequestState } from './protocol.ts';
+import { ResponseAccumulator, withOwn } from './responses-stream.ts';
+import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
+import { windowMessages } from './window-messages.ts';
 
-const LAST_EVENT = /^response\.(?:completed|incomplete|failed)$/;
+const FORMAT = 'openai-responses';
+/** Members of a response that repeat its request, each with its empty value. */
+const ECHOED = { tools: [], instructions: null };
 const REASONING = 'reasoning.encrypted_content';
 /** OpenAI refuses to include reasoning for its other models. */
 const THINKS = /^(?:o\d|gpt-[5-9])(?!.*chat)/;
@@ -17,16 +30,16 @@ type TypedEvent = JsonObject & { readonly type: string };
 export const responses: Protocol = {
   ...openai,
   path: '/responses',
-  format: 'openai-responses',
+  format: FORMAT,
   member: 'input',
   messagesOf({ input = [] }) {
     const items = typeof input === 'string' ? [{ role: 'user', content: input }] : input;
     if (!Array.isArray(items)) throw invalid('input', 'input must be a string or a list of items.');
-    return items.map((item, i) => {
-      const message = messageOfItem(item);
-      if (message !== null) return message;
-      throw invalid(`input[${i}]`, `input[${i}] must have a role and content, or another type.`);
-    });
+    const odd = items.findIndex(
+      (item) => !isObject(item) || !(item['type'] ?? item['role'] ?? item['id']),
+    );
+    if (odd === -1) return messagesOf(items, { isAnswer: undefined });
+    throw invalid(`input[${odd}]`, `input[${odd}] must have a role and content, or another type.`);
   },
   stateOf,
   changesOf({ model, include }) {
@@ -36,7 +49,12 @@ export const responses: Protocol = {
     return needsReasoning ? { ...stateless, include: [...given, REASONING] } : stateless;
   },
   usageRequestOf: () => ({}),
-  withWindow({ instructions: given }, { messages: input, fields }) {
+  withWindow({ input: items, ...others }, window) {
+    const { fields } = window;
+    const given = others['instructions'];
+    // The window has the whole of an item that the request only names.
+    const sent = Array.isArray(items) && items.some(isAbridged) ? undefined : items;
+    const input = windowMessages(window, { sent, others, messageOf });
     if (!fields.instructions) return { input };
     const both = typeof given === 'string' ? [given, fields.instructions] : [fields.instructions];
     return { input, instructions: Buffer.from(JSON.stringify(both.join('\n\n'))) };
@@ -55,20 +73,16 @@ export const responses: Protocol = {
   withOwn,
   answerOf({ output, ...head }) {
     if (!Array.isArray(output)) return null;
-    const items: JsonObject[] = output.filter((item) => messageOfItem(item) !== null);
-    // The outline has the order of each item's members, and the id that a message may have lost.
-    const outline = items.map((item) => ({
-      ...Object.fromEntries(Object.keys(item).map((name) => [name, null])),
-      id: item['id'],
-    }));
-    const messages = items.flatMap((item) => messageOfItem(item) ?? []);
-    return { messages, head: { ...head, output: outline } };
+    const messages = messagesOf(output.filter(isObject), { isAnswer: true }).map(withSpelling);
+    const echoed = Object.entries(ECHOED).filter(([name]) => hasValue(head[name]));
+    const echo = Object.fromEntries(echoed.map(([name]) => [name, head[name]]));
+    return { messages, head: { ...head, ...Object.fromEntries(echoed), output: [] }, echo };
   },
-  responseOf: ({ messages, head }) => ({
+  responseOf: ({ messages, head, echo }) => ({
     ...head,
-    output: messages
-      .flatMap((message) => itemsOfMessage(message))
-      .map((item, i) => ({ ...Object(head['output'])[i], ...item })),
+    ...echo,
+    // Earlier releases kept the order of each item's members here, and its id.
+    output: messages.flatMap(itemsOf).map((item, i) => ({ ...Object(head['output'])[i], ...item })),
   }),
   eventsOf(response) {
     const started = { ...response, status: 'in_progress', output: [], usage: null };
@@ -112,7 +126,8 @@ function stateOf(request: JsonObject): RequestState {
 }
 
 function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {
-  const parts: JsonObject[] = item['type'] === 'message' ? Object(item['content']) : [];
+  const parts: JsonObject[] =
+    item['type'] === 'message' ? [item['content']].flat().filter(isObject) : [];
   const texts = parts.flatMap((part, content_index): TypedEvent[] => {
     const at = { item_id: item['id'], output_index, content_index };
     if (part['type'] !== 'output_text')
@@ -128,68 +143,37 @@ function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {
   return [added, ...texts, done];
 }
 
-function withOwn(response: JsonObject, own: JsonObject): JsonObject {
-  const { output } = response;
-  return { ...response, ...(Array.isArray(output) && { output: output.map(withId) }), ...own };
+function messagesOf(
+  items: readonly JsonObject[],
+  { isAnswer }: { readonly isAnswer: true | undefined },
+): SentMessage[] {
+  let followsReasoning: true | undefined;
+  return items.map((item) => {
+    const stored = messageOf(item);
+    if (stored.role !== 'assistant') followsReasoning = undefined;
+    const spelt = { for: FORMAT, message: item, isAnswer, followsReasoning };
+    if (item['type'] === 'reasoning') followsReasoning = true;
+    return !isAnswer && isPlainMessage(item) ? stored : { ...stored, spelt };
+  });
 }
 
-/** llama.cpp's calls have no id, which the AI SDK requires. */
-function withId(item: JsonObject): JsonObject {
-  return item?.['call_id'] && !item['id'] ? { ...item, id: item['call_id'] } : item;
+function itemsOf(stored: ItemMessage): JsonObject[] {
+  const spelt = speltMessageOf(stored.metadata, stored.parts);
+  return spelt === null ? itemsOfMessage(stored) : [spelt.message];
 }
 
-/** Adds the members that llama.cpp leaves out of its events, and that clients require. */
-class ResponseAccumulator implements Accumulator {
-  hasOutput = false;
-  isComplete = false;
-  readonly #own: JsonObject;
-  readonly #items: unknown[] = [];
-  readonly #indexes = new Map<unknown, number>();
-  readonly #defaults: JsonObject;
-  #response: JsonObject = {};
-  #text = '';
-
-  constructor(model: unknown, own: JsonObject) {
-    this.#defaults = { created_at: Math.floor(Date.now() / 1000), model, output: [] };
-    this.#own = own;
-  }
-
-  add(given: JsonObject): JsonObject {
-    const chunk = 'output_index' in given ? given : this.#placed(given);
-    const { type, response, delta, item } = chunk;
-    if (type === 'response.output_text.delta') this.#text += String(delta);
-    if (type === 'response.output_item.done') this.#items.push(item);
-    this.hasOutput ||= delta !== undefined || this.#items.length > 0;
-    if (!isObject(response)) return chunk;
-    this.isComplete ||= LAST_EVENT.test(String(type));
-    this.#response = { ...this.#defaults, ...withOwn(response, this.#own) };
-    return { ...chunk, response: this.#response };
-  }
-
-  #placed(chunk: JsonObject): JsonObject {
-    const item = isObject(chunk['item']) ? withId(chunk['item']) : undefined;
-    const id = item?.['id'] ?? chunk['item_id'];
-    if (id === undefined) return chunk;
-    if (!this.#indexes.has(id)) this.#indexes.set(id, this.#indexes.size);
-    // No event announces the part that takes the deltas of reasoning.
-    const isBare = item?.['type'] === 'reasoning' && chunk['type'] === 'response.output_item.added';
-    const shown = isBare ? { ...item, content: [{ type: 'reasoning_text', text: '' }] } : item;
-    const inner = item ? { item: shown } : { content_index: chunk['content_index'] ?? 0 };
-    return { ...chunk, output_index: this.#indexes.get(id), ...inner };
-  }
-
-  response(isComplete: boolean): JsonObject {
-    const { output, status } = this.#response;
-    if (isComplete) {
-      // Some servers leave the items out of their last event.
-      return {
-        ...this.#response,
-        output: Array.isArray(output) && output.length > 0 ? output : this.#items,
-      };
+/** Takes any object: the upstream judges it. */
+function messageOf(item: JsonObject): ItemMessage {
+  const { type, role, content } = item;
+  const stored = role === '' ? null : messageOfItem(item);
+  if (stored !== null) return { ...stored, parts: stored.parts.map(typedPart) };
+  if (type != null && type !== 'message') return { role: 'assistant', parts: [typedPart(item)] };
+  const speaker = typeof role === 'string' && role !== '' ? role : 'assistant';
+  const parts = [content ?? []].flat().map(typedPart);
+  return (
+    messageOfItem({ ...item, type: 'message', role: speaker, content: parts }) ?? {
+      role: speaker,
+      parts,
     }
-    const content = [{ type: 'output_text', text: this.#text, annotations: [] }];
-    const said = { type: 'message', role: 'assistant', status: 'incomplete', content };
-    const ending = status === 'failed' ? status : 'incomplete';
-    return { ...this.#response, status: ending, output: this.#text === '' ? [] : [said] };
-  }
+  );
 }

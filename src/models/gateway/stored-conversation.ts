@@ -1,9 +1,11 @@
 /** Reads the conversation of a call: the end of its log, its window, and the answers in it. */
 import { ApiError, nullOn } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
+import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import { plainId } from '../../contexts/index.ts';
+import { SPELLING } from '../../providers/index.ts';
 import type {
   ContextInfo,
   ContextService,
@@ -94,7 +96,28 @@ export class StoredConversation {
   async answerEndingWith(last: StoredMessage): Promise<Answer> {
     const { count = 1, head = {} } = receiptOf(last) ?? {};
     const { messages } = await this.#tail({ toSeq: last.seq, limit: count, files: 'inline' });
-    return { head, messages: messages.filter(({ parts }) => parts.length > 0) };
+    // An answer without messages has an empty one for its receipt.
+    const own = messages.filter(
+      ({ parts, metadata = {} }) => parts.length > 0 || SPELLING in metadata,
+    );
+    return { head, messages: own, echo: await this.#echoOf(messages.at(-1)) };
+  }
+
+  /** A member is missing if the answer that stored it was erased, or is in an archive that is down. */
+  async #echoOf(last: StoredMessage | undefined): Promise<JsonObject> {
+    const members: Record<string, unknown> = {};
+    for (const [name, own] of Object.entries(receiptOf(last)?.echo ?? {})) {
+      const holder =
+        own.seq === undefined ? own : receiptOf(await this.#first(own.seq))?.echo?.[name];
+      if (holder?.digest === own.digest && 'value' in holder) members[name] = holder.value;
+    }
+    return members;
+  }
+
+  /** The first content of a message, even if it was removed. */
+  async #first(fromSeq: number): Promise<StoredMessage | undefined> {
+    const page = this.#page({ fromSeq, limit: 1, files: 'inline', all: true });
+    return (await page.catch(nullOn('archive_unavailable')))?.messages[0];
   }
 
   /** The last message of a response, and the seqs of its input and its output. Throws ApiError not_found. */

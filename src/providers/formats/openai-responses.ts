@@ -27,6 +27,7 @@ import { LAYOUT, isItem, itemPrefix, messagePart } from '../items.ts';
 import { isObject, objectOf, objectsOf, partOf, quote, stringOf, withMembers } from '../json.ts';
 import type { JsonObject, StoredPart } from '../json.ts';
 import { sentItems } from '../omissions.ts';
+import { responsesSpeller } from '../spelling/responses-speller.ts';
 import { metadataOf, speakerOf } from '../stored-parts.ts';
 import type { MessagePart } from '../stored-parts.ts';
 import { contentOf, outcomeOf } from '../tools.ts';
@@ -64,6 +65,7 @@ export const openaiResponses: ProviderFormat = {
     const messages = start === -1 ? [] : turns.slice(start).flatMap((turn) => inputOf(turn, sent));
     return { system: system.length === 0 ? null : quote(system.join('\n\n')), messages };
   },
+  speller: responsesSpeller,
   systemSeparator: '\\n\\n',
   hasSystemMessages: true,
   idUnitsMax: 64,
@@ -341,14 +343,14 @@ function message(role: string, content: string): string {
 /** One text goes as a string. */
 function inputContent(content: readonly Content[]): string {
   const [only] = content;
-  return content.length === 1 && only?.type === 'text'
+  return content.length === 1 && only?.type === 'text' && only.isPart !== true
     ? quote(only.text)
     : `[${content.map(inputPart).join(',')}]`;
 }
 
 function inputPart(item: Content): string {
   const textPart = (text: string): string => `{"type":"input_text","text":${quote(text)}}`;
-  if (item.type === 'text') return textPart(item.text);
+  if (item.type === 'text') return item.isPart === true ? item.text : textPart(item.text);
   const { data, name } = item;
   if (!isReadable(item)) return textPart(fileText(item) ?? mediaNote(item));
   return JSON.stringify(

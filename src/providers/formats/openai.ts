@@ -4,10 +4,12 @@ import { IMAGES, fileText, gatewaySeal } from '../content.ts';
 import { mediaNote, returnedBy } from '../conversation.ts';
 import type { AssistantTurn, Call, Content, MediaContent, ProviderFormat, ReasoningContent, Turn } from '../conversation.ts';
 import type { Dialect } from '../../base/dialects.ts';
+import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
 import { OPENAI_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
-import { isObject, memberText, quote, textBlock } from '../json.ts';
+import { isObject, memberText, quote, textBlock, withMembers } from '../json.ts';
 import { sentItems } from '../omissions.ts';
+import { chatSpeller, unknownFields } from '../spelling/chat-speller.ts';
 import { contentOf, outcomeOf, resultText } from '../tools.ts';
 
 /** Published for the chat models (OpenAI Cookbook, "How to count tokens with tiktoken"): per message, and for the reply. */
@@ -23,6 +25,7 @@ const SEPARATORS: ReadonlyMap<string, string> = new Map([['[', ','], ['"', '\\n\
 export const openai: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
   render: (turns, _sent, dialect) => ({ system: null, messages: turns.flatMap((turn) => messagesOf(turn, dialect)) }),
+  speller: chatSpeller,
   systemSeparator: '',
   hasSystemMessages: true,
   overheadTokens: (messages) => messages * MESSAGE_TOKENS + REPLY_TOKENS,
@@ -41,16 +44,16 @@ function messagesOf(turn: Turn, dialect: Dialect): string[] {
     case 'system':
       return [`{"role":"system","content":${oneOrMany(turn.texts.map(textBlock), turn.texts)}}`];
     case 'user':
-      return [userMessage(turn.content)];
+      return [userMessage(turn.content, unknownFields(turn))];
     case 'assistant':
       return assistantMessages(turn, dialect);
   }
 }
 
-function userMessage(content: readonly Content[]): string {
+function userMessage(content: readonly Content[], fields = ''): string {
   const only = content.length === 1 ? content[0] : undefined;
-  const text = only?.type === 'text' ? [only.text] : [];
-  return `{"role":"user","content":${oneOrMany(content.map(userPart), text)}${nameField(content)}}`;
+  const text = only?.type === 'text' && only.isPart !== true ? [only.text] : [];
+  return `{"role":"user","content":${oneOrMany(content.map(userPart), text)}${nameField(content)}${fields}}`;
 }
 
 function nameField(items: readonly Pick<Content, 'part'>[]): string {
@@ -98,7 +101,7 @@ function assistantMessages(turn: AssistantTurn, dialect: Dialect): string[] {
   const parts = [...chunks, ...texts.map(textBlock)];
   // Templates fail on null.
   const said = parts.length > 0 ? oneOrMany(parts, texts) : dialect.hasTemplate === true ? '""' : 'null';
-  const content = `${said}${nameField(items)}${thoughts.length === 0 ? '' : reasoningMembers(thoughts, dialect)}`;
+  const content = `${said}${nameField(items)}${thoughts.length === 0 ? '' : reasoningMembers(thoughts, dialect)}${unknownFields(turn)}`;
   if (calls.length === 0) return [`{"role":"assistant","content":${content}}`];
   const messages = [`{"role":"assistant","content":${content},"tool_calls":[${calls.map(toolCall).join(',')}]}`];
   const shown: Content[] = [];
@@ -127,7 +130,7 @@ function oneOrMany(parts: readonly string[], texts: readonly string[]): string {
 }
 
 function userPart(item: Content): string {
-  if (item.type === 'text') return textBlock(item.text);
+  if (item.type === 'text') return item.isPart === true ? withMembers(item.text, (name, json) => (name === CHAT_FIELDS ? null : json)) : textBlock(item.text);
   return userMedia(item) ?? textBlock(fileText(item) ?? mediaNote(item));
 }
 

@@ -1,0 +1,31 @@
+/** Makes a message of any form storable, with the spelling by which it returns as it came. */
+import { isObject, type JsonObject } from '../../base/json.ts';
+import { exceeds, PART_TYPE_BYTES_MAX } from '../../base/message-limits.ts';
+import {
+  SPELLING,
+  spellingOf,
+  type ItemMessage,
+  type SpeltMessage,
+} from '../../providers/index.ts';
+
+/** A message of a request. Most are stored already, so only the new ones get a spelling. */
+export interface SentMessage extends ItemMessage {
+  /** Absent for a plain message, which needs none. */
+  readonly spelt?: SpeltMessage | undefined;
+}
+
+/** The message as an append takes it. */
+export function withSpelling({ spelt, ...message }: SentMessage): ItemMessage {
+  if (spelt === undefined) return message;
+  const metadata = { ...message.metadata, [SPELLING]: spellingOf(spelt, message.parts) };
+  return { ...message, metadata };
+}
+
+/** An append takes only parts that have a type. */
+export function typedPart(value: unknown): JsonObject {
+  if (typeof value === 'string') return { type: 'text', text: value };
+  if (!isObject(value)) return { type: 'unknown', value };
+  const { type, text } = value;
+  if (typeof type === 'string' && !exceeds(type, PART_TYPE_BYTES_MAX)) return value;
+  return { ...value, type: typeof text === 'string' ? 'text' : 'unknown' };
+}
