@@ -23,6 +23,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'live',
       'memory',
       'recall',
+      'recordings',
       'recovery',
       'rolling',
       'scale',
