@@ -76,6 +76,10 @@ upstream:
   existingSecretKey: upstream-key
   # Empty: each context's model, or else the server's only one.
   summaryModel: ""
+  # Names of further request headers that the gateway passes on: docs/gateway/upstream.md.
+  headers: []
+  # Name of a Secret whose key ca.crt has the authority of its certificate. Sets NODE_EXTRA_CA_CERTS.
+  caSecret: ""
 
 # Encrypted backups to a restic repository: docs/off-site.md.
 backup:

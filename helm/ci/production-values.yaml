@@ -22,7 +22,7 @@ archiver:
   enabled: true
   databaseUrl: postgres://fastpaca:p%40ss@db.example:5432/fastpaca
   caSecret: postgres-ca
-upstream: {url: "https://models.example.com:8443/v1", key: the-key-of-the-upstream, summaryModel: small}
+upstream: {url: "https://models.example.com:8443/v1", key: the-key-of-the-upstream, summaryModel: small, headers: [x-team, X-Project]}
 backup:
   enabled: true
   existingSecret: fastpaca-backup

@@ -34,6 +34,9 @@ FASTPACA_AUDIT: stdout
 {{- with (.Values.upstream | default dict).url }}
 FASTPACA_UPSTREAM_URL: {{ . | quote }}
 {{- end }}
+{{- with (.Values.upstream | default dict).headers }}
+FASTPACA_UPSTREAM_HEADERS: {{ join "," . | quote }}
+{{- end }}
 {{- with (.Values.upstream | default dict).summaryModel }}
 FASTPACA_SUMMARY_MODEL: {{ . | quote }}
 {{- end }}
@@ -62,7 +65,7 @@ FASTPACA_SUMMARY_MODEL: {{ . | quote }}
 {{- if and $upstream.key $upstream.existingSecret }}{{ fail "give upstream.key or upstream.existingSecret, not both" }}{{ end }}
 {{- /* Secrets of configSecrets may have the URL, or keys. */}}
 {{- if not .Values.configSecrets }}
-{{- if and (or $hasKey $upstream.summaryModel) (not $upstream.url) }}{{ fail "upstream.key, existingSecret and summaryModel need upstream.url" }}{{ end }}
+{{- if and (or $hasKey $upstream.headers $upstream.summaryModel) (not $upstream.url) }}{{ fail "upstream.key, existingSecret, headers and summaryModel need upstream.url" }}{{ end }}
 {{- if and $hasKey (include "fastpaca.isOpen" .) }}{{ fail "anyone could spend the upstream's key: set auth.enabled, auth.keysSecret or auth.jwt" }}{{ end }}
 {{- end }}
 {{- range $name, $_ := include "fastpaca.accessVariables" . | fromYaml }}

@@ -123,6 +123,10 @@ spec:
             - name: DATABASE_URL
               valueFrom: {secretKeyRef: {name: {{ include "fastpaca.databaseSecret" . }}, key: {{ include "fastpaca.databaseKey" . }}}}
             {{- end }}
+            {{- if $upstream.caSecret }}
+            - name: NODE_EXTRA_CA_CERTS
+              value: /upstream-ca/ca.crt
+            {{- end }}
             {{- if $databaseCa }}
             - name: PGSSLROOTCERT
               value: /database-ca/ca.crt
@@ -176,6 +180,11 @@ spec:
               mountPath: /database-ca
               readOnly: true
             {{- end }}
+            {{- if $upstream.caSecret }}
+            - name: upstream-ca
+              mountPath: /upstream-ca
+              readOnly: true
+            {{- end }}
             {{- /* No subPath: Kubernetes would not update the file. */}}
             {{- if .Values.auth.keysSecret }}
             - name: keys
@@ -187,7 +196,7 @@ spec:
               mountPath: /jwks
               readOnly: true
             {{- end }}
-      {{- if or .Values.tls.existingSecret $databaseCa .Values.auth.keysSecret $jwt.jwksSecret }}
+      {{- if or .Values.tls.existingSecret $databaseCa $upstream.caSecret .Values.auth.keysSecret $jwt.jwksSecret }}
       volumes:
         {{- if .Values.tls.existingSecret }}
         - name: tls
@@ -201,6 +210,12 @@ spec:
           secret:
             secretName: {{ $databaseCa | quote }}
             # Only this key: the Secret of a database operator may also hold the authority's private key.
+            items: [{key: ca.crt, path: ca.crt}]
+        {{- end }}
+        {{- with $upstream.caSecret }}
+        - name: upstream-ca
+          secret:
+            secretName: {{ . | quote }}
             items: [{key: ca.crt, path: ca.crt}]
         {{- end }}
         {{- with .Values.auth.keysSecret }}

@@ -179,6 +179,14 @@ test('references between objects resolve: labels, ports, volumes, Secrets', asyn
   assert.equal(chart.appVersion, manifest.version, 'the chart starts the image of this version');
 });
 
+test('NODE_EXTRA_CA_CERTS names the mounted ca.crt of upstream.caSecret', async () => {
+  const manifests = await render({ set: ['upstream.url=https://models', 'upstream.caSecret=company-ca'] });
+  const { volumes, containers } = podSpec(manifests);
+  const volume = volumes?.find(({ secret }) => secret?.secretName === 'company-ca');
+  const mount = containers[0]?.volumeMounts?.find(({ name }) => name === volume?.name);
+  assert.equal(podEnv(manifests, 0)['NODE_EXTRA_CA_CERTS'], `${mount?.mountPath}/ca.crt`);
+});
+
 test('PGSSLROOTCERT names the mounted ca.crt of archiver.caSecret', async () => {
   const set = ['archiver.enabled=true', 'archiver.databaseUrl=postgres://db/chat', 'archiver.caSecret=postgres-ca'];
   const manifests = await render({ set });
@@ -222,7 +230,7 @@ test('every rendered environment is a valid configuration', async () => {
     for (const name of Object.keys(env)) assert.ok(name in VARIABLES || /^(OTEL_|PGSSLROOTCERT$)/.test(name), `${values}: ${name}`);
     const config = loadConfig(env);
     assert.equal(config.advertise, 'demo-fastpaca-0.demo-fastpaca-peers.chat.svc.cluster.local:4000');
-    if (values.includes('production')) assert.deepEqual(config.upstream, { url: 'https://models.example.com:8443/v1', key: 'the-key-of-the-upstream', summaryModel: 'small', summaryConcurrency: 8, timeoutMs: 600_000, callsMax: 2048 });
+    if (values.includes('production')) assert.deepEqual(config.upstream, { url: 'https://models.example.com:8443/v1', key: 'the-key-of-the-upstream', headers: ['x-team', 'x-project'], summaryModel: 'small', summaryConcurrency: 8, timeoutMs: 600_000, callsMax: 2048 });
     if (values.includes('production')) assert.equal(config.traces.variables['OTEL_TRACES_SAMPLER_ARG'], '0.05');
     if (values.includes('production')) assert.deepEqual([config.rateLimit, config.apiKeys, config.archiver !== null], [6_000_000, ['the-new-key-of-clients', 'the-old-key-of-clients'], true]);
   }
