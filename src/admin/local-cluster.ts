@@ -11,6 +11,7 @@ import { join, relative, resolve } from 'node:path';
 import { isSea } from 'node:sea';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
+import { Agent, fetch } from 'undici';
 import { takeSettings } from '../config/setting-options.ts';
 import { VARIABLES } from '../config/config.ts';
 import { MODEL_ANSWERS_MS } from '../base/constants.ts';
@@ -55,6 +56,8 @@ interface Node {
   child: ChildProcess | null;
 }
 
+/** No proxy of the environment could reach the nodes. */
+const direct = new Agent();
 const options = readOptions();
 const nodes = describeNodes(options);
 let stopping = false;
@@ -94,7 +97,7 @@ async function reportUpstream(): Promise<void> {
   const key = process.env['FASTPACA_API_KEY']?.split(',')[0]?.trim();
   const headers = key === undefined ? {} : { authorization: `Bearer ${key}` };
   try {
-    const response = await fetch(`${nodes[0]?.url}/v1/cluster/upstream`, { headers });
+    const response = await fetch(`${nodes[0]?.url}/v1/cluster/upstream`, { headers, dispatcher: direct });
     const { summary } = (await response.json()) as { readonly summary: string };
     if (response.ok) console.log(`\nUpstream ${summary}`);
   } catch {
@@ -235,7 +238,7 @@ async function allReady(): Promise<boolean> {
 /** null when ready, else why not. */
 async function readiness(node: Node): Promise<string | null> {
   try {
-    const response = await fetch(`${node.url}/health/ready`, { signal: AbortSignal.timeout(2000) });
+    const response = await fetch(`${node.url}/health/ready`, { signal: AbortSignal.timeout(2000), dispatcher: direct });
     const body = await response.text();
     return response.ok ? null : body;
   } catch {

@@ -22,6 +22,7 @@ export const ERROR_STATUS = {
   would_lose_quorum: 409,
   payload_too_large: 413,
   unsupported_media_type: 415,
+  upgrade_required: 426,
   rate_limited: 429,
   overloaded: 429,
   raft_unavailable: 503,

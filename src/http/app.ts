@@ -37,6 +37,7 @@ import { limitTenants } from './hooks/tenant-limits.ts';
 import { shareTime } from './hooks/tenant-shares.ts';
 import { mountUpstreamRoutes } from './routes/upstream-routes.ts';
 import { mountWindowRoutes } from './routes/window-routes.ts';
+import { routedUrl } from './upstream-calls.ts';
 
 export interface AppDeps extends RouteDeps {
   readonly streams?: Pick<StreamServer, 'max' | 'mount' | 'revoke'>;
@@ -145,7 +146,7 @@ function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connecti
     forceCloseConnections: 'idle',
     // No id is longer, so one that is too long is refused as an id and not as an unknown path.
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
-    rewriteUrl: (request) => encodeConversationId({ url: withContextInPath(request) }),
+    rewriteUrl: (request) => encodeConversationId({ url: routedUrl(withContextInPath(request)) }),
     frameworkErrors: onError,
     clientErrorHandler: answerClientError,
     serverFactory: (handler) => {

@@ -6,12 +6,14 @@ import { randomUUID } from 'node:crypto';
 import type { ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyError, FastifyReply, FastifyRequest } from 'fastify';
+import { webSocketRefusal } from '../base/base-urls.ts';
 import { ApiError } from '../base/errors.ts';
 import { loggedUrl, type Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { EMPTY_STREAM_HEADERS, isEventSource } from '../streams/index.ts';
 import { credentialOf } from './hooks/callers.ts';
 import { isMcpUrl } from './hooks/rights.ts';
+import { isGatewayUrl } from './upstream-calls.ts';
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
 const CONTEXT_PATH = '/v1/contexts/';
@@ -41,7 +43,7 @@ export function sendError(error: unknown, request: FastifyRequest, reply: Fastif
 
 /** Errors of the Conversations API and of the gateway have the form that OpenAI's packages read. */
 export function hasOpenAiErrors(url: string): boolean {
-  return /^\/v1\/(?:conversations|(?:contexts\/[^/?]+\/)?(?:chat\/completions|responses|models|embeddings))(?:[/?]|$)/.test(url);
+  return /^\/v1\/conversations(?:[/?]|$)/.test(url) || isGatewayUrl(url);
 }
 
 function textOf(error: ApiError, url = ''): string {
@@ -85,8 +87,10 @@ function isFrameworkError(error: unknown): error is FastifyError {
   return error instanceof Error && 'code' in error && typeof error.code === 'string';
 }
 
-export function unknownCall({ method }: FastifyRequest): ApiError {
-  return new ApiError('not_found', `There is no ${method} at this path. GET /openapi.json lists every call.`);
+export function unknownCall({ method, url, headers }: FastifyRequest): ApiError {
+  // A proxy in front may have removed the header Upgrade.
+  const refusal = headers['sec-websocket-key'] === undefined ? null : webSocketRefusal(url);
+  return refusal ?? new ApiError('not_found', `There is no ${method} at this path. GET /openapi.json lists every call.`);
 }
 
 export function unsupportedMediaType(): ApiError {

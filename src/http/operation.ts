@@ -33,6 +33,8 @@ interface OperationOptions<P, Q, R> {
   readonly params?: P;
   /** Query parameters; others are refused. A name that ends in `.KEY` stands for all with any key in its place. Lists may be repeated. */
   readonly query?: Q;
+  /** Any query is accepted, because it is for the upstream. */
+  readonly isQueryOpen?: true;
   /** Query parameters that must be sent. One with a default may still be absent, for clients that were written before. */
   readonly required?: readonly R[];
   readonly headers?: Properties;
@@ -58,7 +60,7 @@ export function operation<const P extends Properties = {}, const Q extends Prope
     ...(description === undefined ? {} : { description }),
     tags: [tag],
     params: { type: 'object' as const, properties: params ?? ({} as P), required: Object.keys(params ?? {}) as unknown as readonly (keyof P)[] },
-    querystring: closed(query ?? ({} as Q), required),
+    querystring: { ...closed(query ?? ({} as Q), required), ...(options.isQueryOpen && { 'x-open': true }) },
     ...(headers === undefined ? {} : { headers: { type: 'object', properties: headers } as unknown }),
     ...(body === undefined ? {} : { body: body as unknown }),
     response: successResponses(options),
@@ -93,7 +95,7 @@ export type Api = FastifyInstance<RawServerDefault, IncomingMessage, ServerRespo
 
 /** Makes fastify's validators from the schemas of `operation`. */
 export const compileValidator: FastifySchemaCompiler<Schema> = ({ schema, httpPart }) => {
-  if (httpPart === 'querystring') return queryReader(schema);
+  if (httpPart === 'querystring' && !('x-open' in schema)) return queryReader(schema);
   return () => true;
 };
 

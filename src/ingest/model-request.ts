@@ -16,7 +16,18 @@ export interface ModelRequestOptions {
   readonly onShrink: (bytes: number) => void;
 }
 
-export class ModelRequest {
+/** A body as the gateway sends it. ModelRequest describes the members. */
+export interface ModelBody {
+  /** Its Content-Type. */
+  readonly type: string;
+  readonly fields: JsonObject;
+  readonly isWhole: boolean;
+  pieces(changes: JsonObject): Buffer[];
+  shrink(isNeeded: (name: string) => boolean): void;
+}
+
+export class ModelRequest implements ModelBody {
+  readonly type = 'application/json';
   /** Equal for a request and its retries. */
   readonly digest: string;
   readonly #options: ModelRequestOptions;

@@ -5,7 +5,7 @@ import { isObject, type JsonObject } from '../base/json.ts';
 import { resultOf, withResult, type CallResult, type Usage } from '../contexts/index.ts';
 import { readCharge } from '../service/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
-import type { Upstream, UpstreamError } from './upstream.ts';
+import type { Upstream, UpstreamAnswer, UpstreamError } from './upstream.ts';
 
 export interface MeterParts {
   readonly upstream: Pick<Upstream, 'reader'>;
@@ -52,6 +52,7 @@ export class CallMeter {
   readonly #call: MeteredCall;
   #startedAt = performance.now();
   #firstTokenMs = -1;
+  #chargedUsd: number | null = null;
 
   constructor(parts: MeterParts, call: MeteredCall) {
     this.id = `${call.prefix}${randomUUID()}`;
@@ -68,6 +69,11 @@ export class CallMeter {
     if (this.#firstTokenMs === -1) this.#firstTokenMs = this.#elapsedMs();
   }
 
+  /** The charge in an answer's header goes before that in its usage. */
+  noteCharge({ chargedUsd }: Pick<UpstreamAnswer, 'chargedUsd'>): void {
+    this.#chargedUsd = chargedUsd;
+  }
+
   /** The record of a call of which nothing more becomes known. */
   async unmeasured(): Promise<Usage> {
     const { model, isAside } = this.#call;
@@ -80,7 +86,8 @@ export class CallMeter {
   async report({ response, ...outcome }: CallOutcome, version: number | null): Promise<Usage> {
     const { isAside } = this.#call;
     const { model, service_tier: tier, usage } = response;
-    const chargedNanos = isObject(usage) ? readCharge(usage) : undefined;
+    const charge = this.#chargedUsd === null ? usage : { cost: this.#chargedUsd };
+    const chargedNanos = isObject(charge) ? readCharge(charge) : undefined;
     const result = {
       ...outcome,
       firstTokenMs: this.#firstTokenMs,

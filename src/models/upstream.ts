@@ -1,18 +1,16 @@
 /** Client of the operator's model server, which has OpenAI's API. */
 import { Readable } from 'node:stream';
-import { Agent, type Dispatcher } from 'undici';
+import type { Dispatcher } from 'undici';
 import { ApiError } from '../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../base/json.ts';
 import type { Config } from '../config/config.ts';
 import { reportReader, type ReportReader } from '../service/index.ts';
+import { decompressed, type AnswerBody } from './answer-body.ts';
+import { createDispatcher, explainFailure, type ConnectionSettings } from './connection.ts';
 import { readRefusal, type Refusal } from './refusal.ts';
 
-/** A stream has about 300 bytes for each token. */
-const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
 /** A larger body is sent in pieces, which undici does not keep. */
 const JOINED_BYTES_MAX = 64 * 1024;
-/** Causes of a connection that broke after it was made. */
-const BROKEN = /^(?:UND_ERR_SOCKET|ECONNRESET|EPIPE|ETIMEDOUT)$/;
 const ERROR_CODE = /^[\w.-]{1,64}$/;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** A shorter key is a placeholder, and may be part of any word. */
@@ -61,7 +59,11 @@ export interface UpstreamAnswer {
   readonly status: number;
   readonly headers: Dispatcher.ResponseData['headers'];
   /** Unread, unless the answer is an error. */
-  readonly body: Dispatcher.ResponseData['body'];
+  readonly body: AnswerBody;
+  /** The URL that was called, without its query. */
+  readonly address: string;
+  /** Dollars, if a header says what the call has cost. */
+  readonly chargedUsd: number | null;
   /** The body of an error, without the key and the URL's query. */
   readonly text: string;
   readonly error: UpstreamError | null;
@@ -70,6 +72,7 @@ export interface UpstreamAnswer {
 }
 
 interface SentBody {
+  readonly type: string;
   /** Emptied as they are sent. */
   readonly pieces: Buffer[];
   /** Called once a large body has been sent. */
@@ -79,11 +82,18 @@ interface SentBody {
 interface Sending {
   /** Null: a GET. */
   readonly body: SentBody | null;
-  readonly credentials?: Readonly<Record<string, string>>;
+  readonly headers?: Readonly<Record<string, string>>;
+  /** Parameters as they stand in a URL. Those of the upstream's own URL replace them. */
+  readonly query?: readonly string[];
   readonly signal: AbortSignal;
 }
 
-type UpstreamSettings = Pick<NonNullable<Config['upstream']>, 'url' | 'key' | 'timeoutMs'>;
+type UpstreamSettings = Pick<NonNullable<Config['upstream']>, 'url' | 'key'> & ConnectionSettings;
+
+/** An error of a connection, with the address that was called. */
+interface CallFailure extends Error {
+  upstreamAddress?: string;
+}
 
 export class Upstream {
   readonly url: string;
@@ -94,25 +104,21 @@ export class Upstream {
   readonly #headers: Readonly<Record<string, string>>;
   /** Texts that no answer may show. */
   readonly #secrets: readonly string[];
-  readonly #agent: Agent;
+  readonly #agent: Dispatcher;
   #reader: Promise<ReportReader> | undefined;
 
-  constructor({ url, key, timeoutMs }: UpstreamSettings) {
+  constructor(settings: UpstreamSettings) {
+    const { url, key, timeoutMs } = settings;
     this.url = url;
     this.timeoutMs = timeoutMs;
     this.#base = new URL(url);
     this.#headers = {
-      'content-type': 'application/json',
-      // Without this header a server may choose any encoding, and undici decodes none.
+      // A compressor may hold back the events of a stream.
       'accept-encoding': 'identity',
       ...(key !== null && { authorization: `Bearer ${key}` }),
     };
     this.#secrets = [key ?? '', this.#base.search.slice(1)];
-    this.#agent = new Agent({
-      headersTimeout: timeoutMs,
-      bodyTimeout: timeoutMs,
-      maxResponseSize: ANSWER_BYTES_MAX,
-    });
+    this.#agent = createDispatcher(settings);
   }
 
   /** Reads the usage that this server reports. */
@@ -131,37 +137,67 @@ export class Upstream {
     json?: object,
     signal = AbortSignal.timeout(this.timeoutMs),
   ): Promise<JsonObject> {
-    const body = json === undefined ? null : { pieces: [Buffer.from(JSON.stringify(json))] };
-    const text = await this.open(path, { body, signal })
-      .then(async (answer) => answer.error ?? answer.body.text())
-      .catch(
-        (error: unknown) =>
-          new UpstreamError(
-            `the upstream did not answer (${causeOf(error)}): check FASTPACA_UPSTREAM_URL`,
-            { mayHaveWorked: BROKEN.test(causeOf(error)) },
-          ),
-      );
-    if (text instanceof UpstreamError) throw text;
-    const answer = parseOr(text, null);
+    const body = json === undefined ? null : jsonBody(json);
+    const unanswered = (error: unknown): never => {
+      const { cause, remedy, mayHaveWorked } = explainFailure(error);
+      const advice = remedy === null ? ': check FASTPACA_UPSTREAM_URL' : `. ${remedy}`;
+      const message = `the upstream did not answer (${cause}) at ${this.#addressOf(path)}${advice}`;
+      throw new UpstreamError(message, { mayHaveWorked });
+    };
+    const opened = await this.open(path, { body, signal }).catch(unanswered);
+    if (opened.error !== null) throw opened.error;
+    const answer = parseOr(await opened.body.text().catch(unanswered), null);
     if (isObject(answer) && isObject(answer['error'])) throw errorWithin(answer['error']);
-    if (isObject(answer)) return answer;
+    if (isObject(answer)) return withCharge(answer, opened.chargedUsd);
     throw new UpstreamError('the upstream answered without JSON: check FASTPACA_UPSTREAM_URL');
   }
 
   /** Resolves with the headers of the answer. Throws the errors of undici. */
-  async open(path: string, { body, credentials, signal }: Sending): Promise<UpstreamAnswer> {
-    const { origin, pathname, search } = this.#base;
+  async open(path: string, sending: Sending): Promise<UpstreamAnswer> {
+    const address = this.#addressOf(path);
+    const locate = (error: CallFailure): void => void (error.upstreamAddress = address);
+    try {
+      const { statusCode: status, headers, body: raw } = await this.#request(path, sending);
+      const body = (await decompressed({ headers, body: raw })).on('error', locate);
+      return await this.#answerOf({ status, headers, body, address });
+    } catch (error) {
+      if (error instanceof Error) locate(error);
+      throw error;
+    }
+  }
+
+  #request(path: string, { body, headers, query = [], signal }: Sending) {
+    const { origin, search, searchParams } = this.#base;
+    const isFree = (parameter: string): boolean =>
+      [...new URLSearchParams(parameter).keys()].every((name) => !searchParams.has(name));
+    const parameters = [search.slice(1), ...query.filter(isFree)].filter(Boolean).join('&');
     const length = body?.pieces.reduce((sum, piece) => sum + piece.length, 0);
-    const { statusCode: status, ...answer } = await this.#agent.request({
+    const ofBody = body && { 'content-type': body.type, 'content-length': String(length) };
+    return this.#agent.request({
       origin,
-      path: `${pathname.replace(/\/*$/, path)}${search}`,
+      path: `${this.#pathOf(path)}${parameters && `?${parameters}`}`,
       method: body === null ? 'GET' : 'POST',
-      headers: { ...credentials, ...this.#headers, 'content-length': length?.toString() },
+      headers: { ...headers, ...this.#headers, ...ofBody },
       body: body && contentOf(body, length ?? 0),
       signal,
     });
+  }
+
+  #pathOf(path: string): string {
+    return `${this.#base.pathname.replace(/\/+$/, '')}${path}`;
+  }
+
+  #addressOf(path: string): string {
+    return `${this.#base.origin}${this.#pathOf(path)}`;
+  }
+
+  async #answerOf(
+    head: Pick<UpstreamAnswer, 'status' | 'headers' | 'body' | 'address'>,
+  ): Promise<UpstreamAnswer> {
+    const { status } = head;
     const withoutSecrets = (given: string) => masked(given, this.#secrets);
-    if (status < 300) return { ...answer, status, text: '', error: null, withoutSecrets };
+    const answer = { ...head, chargedUsd: chargeIn(head.headers), withoutSecrets };
+    if (status < 300) return { ...answer, text: '', error: null };
     const text = withoutSecrets(await answer.body.text());
     const retryAfterMs = delayOf(String(answer.headers['retry-after']));
     const error = new UpstreamError(`the upstream answered ${status}${adviceFor(status)}`, {
@@ -169,8 +205,23 @@ export class Upstream {
       body: text,
       retryAfterMs,
     });
-    return { ...answer, status, text, error, withoutSecrets };
+    return { ...answer, text, error };
   }
+}
+
+function jsonBody(json: object): SentBody {
+  return { type: 'application/json', pieces: [Buffer.from(JSON.stringify(json))] };
+}
+
+/** LiteLLM's header. It is 0 for a model whose price LiteLLM does not know. */
+function chargeIn(headers: UpstreamAnswer['headers']): number | null {
+  const usd = Number(headers['x-litellm-response-cost']);
+  return usd > 0 ? usd : null;
+}
+
+function withCharge(response: JsonObject, cost: number | null): JsonObject {
+  const { usage } = response;
+  return cost === null || !isObject(usage) ? response : { ...response, usage: { ...usage, cost } };
 }
 
 /** undici keeps a buffer until the answer has ended, but not the pieces of a stream. */
@@ -206,27 +257,22 @@ function errorCodeIn(text: string): string {
 /** The error for a program whose call of the upstream has failed. */
 export function failureOf(error: unknown, signal: AbortSignal): ApiError {
   if (signal.aborted) return signal.reason;
-  const cause = causeOf(error);
+  const { cause, remedy, mayHaveWorked } = explainFailure(error);
+  const address = (error as CallFailure | null)?.upstreamAddress;
+  const upstream = address === undefined ? 'upstream' : `upstream at ${address}`;
   if (/^UND_ERR_(?:HEADERS|BODY)_TIMEOUT$/.test(cause)) {
     return new ApiError(
       'upstream_timeout',
-      'The upstream was silent for longer than FASTPACA_UPSTREAM_TIMEOUT_MS.',
+      `The ${upstream} was silent for longer than FASTPACA_UPSTREAM_TIMEOUT_MS.`,
     );
   }
-  const isEndless = cause === 'UND_ERR_RES_EXCEEDED_MAX_SIZE';
+  const advice =
+    remedy ?? 'Check that the model server runs at the URL of --upstream or FASTPACA_UPSTREAM_URL.';
   return new ApiError(
     'upstream_failed',
-    isEndless
-      ? `The upstream's answer has more than ${ANSWER_BYTES_MAX} bytes.`
-      : `The connection to the upstream failed (${cause}). Check that the model server runs at the URL of --upstream or FASTPACA_UPSTREAM_URL.`,
-    BROKEN.test(cause) ? { outcome: 'unknown' } : {},
+    `The call of the ${upstream} failed (${cause}). ${advice}`,
+    mayHaveWorked ? { outcome: 'unknown' } : {},
   );
-}
-
-/** Not the message, which may have the URL. */
-function causeOf(error: unknown): string {
-  const { code, name } = Object(error);
-  return typeof code === 'string' ? code : String(name);
 }
 
 function adviceFor(status: number): string {

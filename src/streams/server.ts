@@ -10,6 +10,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { WebSocketServer, type WebSocket } from 'ws';
 import { isVisible, type ContextHeader } from '../contexts/index.ts';
 import { contextNotFound } from '../service/index.ts';
+import { webSocketRefusal } from '../base/base-urls.ts';
 import { groupOf } from '../base/constants.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { loggedUrl, type Logger } from '../telemetry/log.ts';
@@ -136,7 +137,7 @@ export class StreamServer {
   handleUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
     socket.on('error', () => socket.destroy());
     if (request.method !== 'GET' || streamTarget(request.url ?? '') === null) {
-      return this.refuseUpgrade(request, socket, new ApiError('not_found', 'There is no WebSocket at this path. Streams are at GET /v1/contexts/:id/stream.'));
+      return this.refuseUpgrade(request, socket, webSocketRefusal(request.url ?? '') ?? new ApiError('not_found', 'There is no WebSocket at this path. Streams are at GET /v1/contexts/:id/stream.'));
     }
     if (this.route === null) throw new Error('mount must be called before the first upgrade');
     this.upgrades.set(request, head);

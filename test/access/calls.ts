@@ -53,6 +53,21 @@ const needing = (needs: Example['needs'], rows: readonly Row[]): Example[] =>
 
 const chat = { model: 'gpt-4o', messages: [message] };
 const response = { model: 'gpt-4o', input: 'new', store: false };
+const PASSED_ON = {
+  createEmbeddings: '/embeddings',
+  createCompletion: '/completions',
+  createModeration: '/moderations',
+  rerank: '/rerank',
+  compactResponse: '/responses/compact',
+  countInputTokens: '/responses/input_tokens',
+  countMessageTokens: '/messages/count_tokens',
+  createSpeech: '/audio/speech',
+  createTranscription: '/audio/transcriptions',
+  createTranslation: '/audio/translations',
+  createImage: '/images/generations',
+  createImageEdit: '/images/edits',
+  createImageVariation: '/images/variations',
+};
 
 /** With a context they are side requests, which do not wait for its open draft. */
 export const GATEWAY_CALLS: readonly Example[] = [
@@ -63,8 +78,12 @@ export const GATEWAY_CALLS: readonly Example[] = [
       ['createResponse', 'POST /responses', 200, response],
       ['listModels', 'GET /models', 200],
       ['listModelsInContext', 'GET ~/models', 200],
-      ['createEmbeddings', 'POST /embeddings', 200, response],
-      ['createEmbeddingsInContext', 'POST ~/embeddings', 200, response],
+      ['getModel', 'GET /models/gpt-4o', 200],
+      ['getModelInContext', 'GET ~/models/gpt-4o', 200],
+      ...Object.entries(PASSED_ON).flatMap(([name, path]): Row[] => [
+        [name, `POST ${path}`, 200, response],
+        [`${name}InContext`, `POST ~${path}`, 200, response],
+      ]),
     ],
   ),
   ...needing(

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { parse } from 'yaml';
 import { VARIABLES } from '../../src/config/config.ts';
 import type { Variable } from '../../src/config/config.ts';
+import { BASE_URLS } from '../../src/base/base-urls.ts';
 import { ERROR_STATUS } from '../../src/base/errors.ts';
 import { FILE_TOKENS } from '../../src/contexts/index.ts';
 import { MEDIA_TYPES, NESTED_MEDIA_CHARS } from '../../src/ingest/tokenizer/estimate.ts';
@@ -28,7 +29,8 @@ test('docs/api.md lists exactly the error codes of the catalogue, with their sta
 test('docs/api.md lists exactly the calls that exist, with their success statuses', async (t) => {
   const { app } = await startApp();
   t.after(() => app.close());
-  const documented = [...page('docs/api.md').matchAll(/^\| `(\/\S+)` \| (.+) \|$/gm)].flatMap(([, path, methods = '']) =>
+  const rows = page('docs/api.md').replace(/^\| `BASE(.+)$/gm, (_row, rest) => BASE_URLS.map((base) => `| \`/v1${base}${rest}`).join('\n'));
+  const documented = [...rows.matchAll(/^\| `(\/\S+)` \| (.+) \|$/gm)].flatMap(([, path, methods = '']) =>
     [...methods.matchAll(/([A-Z]+)(?: \((.+?)\))?/g)].map(([, method, statuses = '200']) => `${method} ${path} ${statuses}`),
   );
   const openapi: { paths: Record<string, Record<string, { responses: Record<string, unknown> }>> } = (await app.inject('/openapi.json')).json();

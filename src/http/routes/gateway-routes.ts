@@ -1,19 +1,26 @@
-/** The gateway's calls: OpenAI's paths, alone and below a context, whose URL is thus a base URL. */
+/** The gateway's routes: each call of upstream-calls.ts below each base URL, and stored responses. */
 import { hash, randomUUID } from 'node:crypto';
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { setImmediate } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { BASE_URLS, type BaseUrl } from '../../base/base-urls.ts';
 import { ApiError, type ErrorCode } from '../../base/errors.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
-import type { Right } from '../../base/rights.ts';
 import { invalid, validate } from '../../base/validation.ts';
 import { plainId } from '../../contexts/index.ts';
-import { ModelRequest, POLICIES, PUT_BODY } from '../../ingest/index.ts';
+import {
+  ModelRequest,
+  ModelUpload,
+  POLICIES,
+  PUT_BODY,
+  type ModelBody,
+} from '../../ingest/index.ts';
 import type { Call, Gateway, Protocol, Turn } from '../../models/index.ts';
+import { unsupportedMediaType } from '../error-answers.ts';
 import { clip } from '../hooks/audit-details.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { SMALL_BYTES } from '../hooks/memory-limits.ts';
-import { assertRight, isReading, prefixToCreate } from '../hooks/rights.ts';
+import { assertRight, isReading, prefixToCreate, type DeclaredCall } from '../hooks/rights.ts';
 import {
   bodyOf,
   operation,
@@ -22,8 +29,10 @@ import {
   type Api,
   type ApiRouteDeps,
 } from '../operation.ts';
+import { MODEL_PATH, UPSTREAM_CALLS, type UpstreamCall } from '../upstream-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
+import { modelPathOf, passedParts } from './passed-request.ts';
 import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
 
 const NAMED_CALL = /^\/v1\/(?:chat\/completions|responses)(?:\?|$)/;
@@ -50,19 +59,27 @@ const HEADERS = {
   },
   'Fastpaca-Task': { type: 'string', description: 'Names a side request. Empty: a turn.' },
 } as const;
-/** Calls that do not converse are passed on. */
-const CALLS = [
-  { method: 'POST', path: '/chat/completions', name: 'createChatCompletion', converses: true },
-  { method: 'POST', path: '/responses', name: 'createResponse', converses: true },
-  { method: 'GET', path: '/models', name: 'listModels', converses: false },
-  { method: 'POST', path: '/embeddings', name: 'createEmbeddings', converses: false },
-] as const;
+const FORM = 'multipart/form-data';
+const MODEL = { model: { type: 'string', description: 'Model id. It may have slashes.' } } as const;
 const CONVERSING = {
   description: 'Without a context in the path, the header Fastpaca-Context may name one.',
   headers: { ...HEADERS, ...IDEMPOTENCY_KEY },
   mediaTypes: ['application/json', 'text/event-stream'],
   errors: [...WRITE_ERRORS, ...UPSTREAM_ERRORS, 'conflict', 'idempotency_conflict'],
 } as const;
+const PASSED = { mediaTypes: ['application/json', '*/*'], errors: UPSTREAM_ERRORS } as const;
+
+/** The rights and the path parameters of a call at each base URL. */
+const AT_BASE: Record<BaseUrl, (call: UpstreamCall) => { call: DeclaredCall; params: object }> = {
+  '': ({ name }) => ({ call: { name, on: 'prefix', rights: ['generate'] }, params: {} }),
+  '/contexts/:id': ({ name, kind }) => ({
+    call: {
+      name: `${name}InContext`,
+      rights: kind === 'turn' ? ['generate', 'read', 'append'] : ['generate'],
+    },
+    params: CONTEXT,
+  }),
+};
 
 /** A header or a response's id names the context as a path does, so that all hooks see it. */
 export function withContextInPath({ url = '', headers }: IncomingMessage): string {
@@ -74,33 +91,73 @@ export function withContextInPath({ url = '', headers }: IncomingMessage): strin
 }
 
 export function mountGatewayRoutes(api: Api, deps: ApiRouteDeps): void {
-  for (const { method, path, name, converses } of CALLS) {
-    const described = {
+  for (const call of UPSTREAM_CALLS) if (call.kind !== 'upload') mountCall(api, call, deps);
+  // In a scope of their own, so that no other call accepts a form.
+  api.register(async (uploads: Api) => {
+    uploads.addContentTypeParser(FORM, { parseAs: 'buffer' }, ({ headers }, body, done) => {
+      const isPlain = (headers['content-encoding'] ?? 'identity') === 'identity';
+      done(isPlain ? null : unsupportedMediaType(), body);
+    });
+    for (const call of UPSTREAM_CALLS) if (call.kind === 'upload') mountCall(uploads, call, deps);
+  });
+  mountResponses(api, deps);
+}
+
+function mountCall(api: Api, upstreamCall: UpstreamCall, deps: ApiRouteDeps): void {
+  const { path, kind } = upstreamCall;
+  const method = kind === 'read' ? 'GET' : 'POST';
+  const handler = (request: FastifyRequest, reply: FastifyReply) =>
+    answer(reply, path === MODEL_PATH ? modelPathOf(request) : path, deps).catch(
+      (error: unknown) => {
+        if (error instanceof ApiError) noteFailure(reply, error, deps);
+        throw error;
+      },
+    );
+  for (const base of BASE_URLS) {
+    const { call, params } = AT_BASE[base](upstreamCall);
+    const described = operation({
+      call,
       summary: `Call ${method} ${path} of the upstream (OpenAI)`,
+      params: { ...params, ...(path === MODEL_PATH && MODEL) },
+      isQueryOpen: true,
       success: { 200: anyObject },
       ...(method === 'POST' && { body: anyObject }),
-      ...(converses ? CONVERSING : { errors: UPSTREAM_ERRORS }),
-    };
-    const handler = (request: FastifyRequest, reply: FastifyReply) => {
-      const gateway = gatewayOf(deps);
-      const call = callOf(request, reply, deps);
-      const protocol = gateway.protocolAt(path);
-      const turn = protocol && call.body && turnOf(request, protocol, call.body);
-      if (turn === null) return gateway.passOn(path, call);
-      return gateway.answer({ ...call, ...turn }).catch((error: unknown) => {
-        const isFinal = error instanceof ApiError && FINAL_ERRORS.includes(error.code);
-        if (isFinal) reply.header('x-should-retry', 'false');
-        throw error;
-      });
-    };
-    const alone = operation({ call: { name, on: 'prefix', rights: ['generate'] }, ...described });
-    api.route({ method, url: path, handler, schema: alone });
-    const rights: Right[] = converses ? ['generate', 'read', 'append'] : ['generate'];
-    const call = { name: `${name}InContext`, rights };
-    const named = operation({ call, params: CONTEXT, ...described });
-    api.route({ method, url: `/contexts/:id${path}`, handler, schema: named });
+      ...(kind === 'turn' ? CONVERSING : PASSED),
+    });
+    const forms = kind === 'upload' && { consumes: ['application/json', FORM] };
+    api.route({ method, url: `${base}${path}`, handler, schema: { ...described, ...forms } });
   }
-  mountResponses(api, deps);
+}
+
+/** `path`: at the upstream. */
+async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Promise<void> {
+  const { request } = reply;
+  const gateway = gatewayOf(deps);
+  const call = callOf(request, reply, deps);
+  const { body } = call;
+  const protocol = gateway.protocolAt(path);
+  const turn = protocol && body instanceof ModelRequest ? turnOf(request, protocol, body) : null;
+  if (turn !== null) return gateway.answer({ ...call, ...turn });
+  if (body !== null && path.startsWith('/responses/')) assertStateless(body);
+  return gateway.passOn(path, call);
+}
+
+/** The upstream knows none of the store's conversations. Throws ApiError invalid_request. */
+function assertStateless({ fields }: ModelBody): void {
+  const { conversation, previous_response_id: previous } = fields;
+  const isStored = typeof previous === 'string' && placeOfResponse(previous) !== null;
+  if (!isStored && !conversation) return;
+  const name = isStored ? 'previous_response_id' : 'conversation';
+  throw invalid(
+    name,
+    `This call is only passed on, and the upstream does not know ${name}. Send the items as input.`,
+  );
+}
+
+function noteFailure(reply: FastifyReply, { code, message }: ApiError, deps: ApiRouteDeps): void {
+  if (FINAL_ERRORS.includes(code)) reply.header('x-should-retry', 'false');
+  if (code === 'upstream_failed' || code === 'upstream_timeout')
+    deps.logger.warn({ type: 'upstream_failed', reason: message }, 'a call of the upstream failed');
 }
 
 function mountResponses(api: Api, deps: ApiRouteDeps): void {
@@ -165,14 +222,12 @@ function gatewayOf({ gateway }: ApiRouteDeps): Gateway {
 
 function callOf(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps): Call {
   const { config, clientOf, metrics, record } = deps;
-  const { grant, headers } = request;
   const { raw } = reply;
-  const isOwn = grant.via === 'open' && config.upstream?.key === null;
   return {
     client: () => clientOf(request),
-    tenant: grant.tenant,
-    body: isReading(request.method) ? null : modelRequestOf(request),
-    credential: (name) => (isOwn && headers[name] ? String(headers[name]) : undefined),
+    tenant: request.grant.tenant,
+    body: isReading(request.method) ? null : modelBodyOf(request),
+    ...passedParts(request, config),
     onLeave: (left) =>
       raw.closed ? left() : void raw.once('close', () => raw.writableEnded || left()),
     hasLeft: async () => {
@@ -191,14 +246,18 @@ function callOf(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps
   };
 }
 
-function modelRequestOf(request: FastifyRequest): ModelRequest {
+function modelBodyOf(request: FastifyRequest): ModelBody {
   // Without Content-Length, the body has been counted with the largest size.
   request.shrinkBody?.(bodyOf(request).length);
   const onShrink = (bytes: number): void => {
     request.body = NO_BODY;
     request.shrinkBody?.(bytes);
   };
-  const body = new ModelRequest(bodyOf(request), { smallBytes: SMALL_BYTES, onShrink });
+  const options = { smallBytes: SMALL_BYTES, onShrink };
+  const type = request.headers['content-type'] ?? '';
+  const body = type.toLowerCase().startsWith(FORM)
+    ? new ModelUpload(bodyOf(request), type, options)
+    : new ModelRequest(bodyOf(request), options);
   const { model } = body.fields;
   if (typeof model === 'string') request.audited = { model: clip(model) };
   return body;

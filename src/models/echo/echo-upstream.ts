@@ -12,7 +12,7 @@ export class EchoUpstream extends Upstream {
   readonly #server: FastifyInstance;
 
   private constructor(settings: Settings, server: FastifyInstance) {
-    super(settings);
+    super({ ...settings, isInProcess: true });
     this.#server = server;
   }
 

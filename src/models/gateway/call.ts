@@ -2,7 +2,7 @@
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { ClientName } from '../../base/fair-queue.ts';
 import type { Right } from '../../base/rights.ts';
-import type { ModelRequest } from '../../ingest/index.ts';
+import type { ModelBody, ModelRequest } from '../../ingest/index.ts';
 import type { Protocol } from './protocol.ts';
 
 /** Begins the answer to the program. Errors that are thrown before it become its answer. */
@@ -13,9 +13,11 @@ export interface Call {
   /** '': none. */
   readonly tenant: string;
   /** Null for a GET. */
-  readonly body: ModelRequest | null;
-  /** The program's own value of a header, if its credentials apply at the upstream. */
-  readonly credential: (header: string) => string | undefined;
+  readonly body: ModelBody | null;
+  /** Those of the request that the upstream gets. */
+  readonly headers: Readonly<Record<string, string>>;
+  /** Parameters of the request that the upstream gets, as they were written. */
+  readonly query: readonly string[];
   /** Calls `left` if the program leaves before the end of its answer. */
   readonly onLeave: (left: () => void) => void;
   /** Resolves to true if the program has closed its connection by now, even if the node has not noticed. */

@@ -1,13 +1,16 @@
 /** A call without a conversation. The gateway only asks for its usage, and keeps only its numbers. */
 import { randomInt } from 'node:crypto';
+import { createParser } from 'eventsource-parser';
 import { ApiError } from '../../base/errors.ts';
-import { membersOf, parseOr, type JsonObject } from '../../base/json.ts';
+import { isObject, membersOf, parseOr, type JsonObject } from '../../base/json.ts';
 import { within } from '../../base/pause.ts';
+import { isMeasured } from '../../contexts/index.ts';
 import { CallMeter, type CallOutcome } from '../call-meter.ts';
 import { warnUnrecorded } from '../open-call.ts';
 import { persist } from '../persist.ts';
 import type { UpstreamAnswer } from '../upstream.ts';
 import type { Call } from './call.ts';
+import { maskedAnswer } from './masked-answer.ts';
 import { openai } from './openai.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import type { Protocol } from './protocol.ts';
@@ -25,6 +28,7 @@ import {
 const RECORD_WAIT_MS = 1000;
 /** The members of a response that its record is made of. Embeddings beside them can take megabytes. */
 const RECORDED = ['model', 'service_tier', 'usage', 'error'];
+const BEGINNING_BYTES = 4096;
 const TAG_MAX = 2 ** 47;
 
 export interface Passing {
@@ -61,12 +65,18 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
     signal,
   };
   const answer = await parts.sender.send(call, sending);
+  if (!(answer instanceof ApiError)) meter.noteCharge(answer);
   const relay = { vendor, respond: call.respond, meter, signal };
   const { outcome, finish } =
     answer instanceof ApiError ? relayFailure(answer) : await relayAnswer(answer, relay, stream);
   // A GET, such as for the list of models, makes nothing.
   if (call.body !== null) {
-    const recording = record(parts, { tenant: call.tenant, meter, outcome });
+    const recording = record(parts, {
+      tenant: call.tenant,
+      meter,
+      outcome,
+      mayBeFree: protocol === null,
+    });
     later(recording);
     await within(RECORD_WAIT_MS, recording, undefined);
   }
@@ -84,10 +94,35 @@ async function relayAnswer(
   if (refusal !== null) return refusal;
   if (stream !== null && isStream(answer))
     return relayStream(answer, { ...relay, ...stream, isVerbatim: true });
-  return relayBytes(answer, relay, recordedMembers);
+  return relayBytes(maskedAnswer(answer), relay, (body) =>
+    withInputTokens(isStream(answer) ? lastUsageEvent(body) : recordedMembers(body)),
+  );
 }
 
+function lastUsageEvent(body: Buffer): JsonObject {
+  let last: JsonObject = {};
+  const parser = createParser({
+    onEvent: ({ data }) => {
+      const event = /"(?:usage|error)"/.test(data) ? parseOr(data, null) : null;
+      if (isObject(event) && (event['usage'] || event['error'])) last = { ...last, ...event };
+    },
+  });
+  parser.feed(`${String(body)}\n\n`);
+  return last;
+}
+
+/** Servers that rerank or embed may count only a total, all of which is input. */
+function withInputTokens(response: JsonObject): JsonObject {
+  const { usage } = response;
+  if (!isObject(usage)) return response;
+  const counts = Object.keys(usage).filter((name) => name.endsWith('_tokens'));
+  if (counts.join() !== 'total_tokens') return response;
+  return { ...response, usage: { ...usage, prompt_tokens: usage['total_tokens'] } };
+}
+
+/** Empty for a body that is no JSON object, such as audio. */
 function recordedMembers(body: Buffer): JsonObject {
+  if (!/^\s*\{/.test(body.toString('latin1', 0, BEGINNING_BYTES))) return {};
   const spans = membersOf(body, { start: 0, end: body.length });
   return Object.fromEntries(
     RECORDED.map((name) => {
@@ -97,16 +132,26 @@ function recordedMembers(body: Buffer): JsonObject {
   );
 }
 
+interface Recording {
+  readonly tenant: string;
+  readonly meter: CallMeter;
+  readonly outcome: CallOutcome;
+  /** Without a usage or a charge it is not billed, such as a count of tokens. */
+  readonly mayBeFree: boolean;
+}
+
 /** Never rejects. */
 async function record(
   { store, logger }: GatewayParts,
-  { tenant, meter, outcome }: { tenant: string; meter: CallMeter; outcome: CallOutcome },
+  { tenant, meter, outcome, mayBeFree }: Recording,
 ): Promise<void> {
   try {
     const report = await meter.report(outcome, null);
     meter.count(report);
+    const hasUsage = isObject(outcome.response['usage']) || isMeasured(report);
+    if (outcome.isRefused || (mayBeFree && !hasUsage)) return;
     const call = { report, atMs: Date.now(), tag: randomInt(TAG_MAX) };
-    if (!outcome.isRefused) await persist(() => store.addToLedger(tenant, call));
+    await persist(() => store.addToLedger(tenant, call));
   } catch (error) {
     warnUnrecorded(logger, error);
   }

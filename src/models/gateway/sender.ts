@@ -68,17 +68,13 @@ export class Sender {
 
   #open(
     call: Call,
-    { path, vendor, changes, signal }: Sending,
+    { path, changes, signal }: Sending,
     onSent: () => void,
   ): Promise<UpstreamAnswer | ApiError> {
-    const credentials: Record<string, string> = {};
-    for (const name of vendor.credentialHeaders) {
-      const value = call.credential(name);
-      if (value !== undefined) credentials[name] = value;
-    }
-    const body = call.body && { pieces: call.body.pieces(changes), onSent };
+    const { headers, query } = call;
+    const body = call.body && { type: call.body.type, pieces: call.body.pieces(changes), onSent };
     return this.#upstream
-      .open(path, { body, credentials, signal })
+      .open(path, { body, headers, query, signal })
       .catch((error: unknown) => failureOf(error, signal));
   }
 }

@@ -1,0 +1,85 @@
+/** The parts of a program's request that reach the upstream beside its body: path, query and headers. */
+import { unescape } from 'node:querystring';
+import type { FastifyRequest } from 'fastify';
+import { splitAtBase } from '../../base/base-urls.ts';
+import { invalid } from '../../base/validation.ts';
+import type { Config } from '../../config/config.ts';
+import type { Call } from '../../models/index.ts';
+import { credentialOf } from '../hooks/callers.ts';
+
+/** A list, because a proxy in front of the store adds its users' identities and tokens. */
+const HEADERS = [
+  // Features.
+  'openai-beta',
+  'anthropic-version',
+  'anthropic-beta',
+  'x-codex-beta-features',
+  'x-openai-internal-codex-responses-lite',
+  // Sessions, by which a router finds the server that has the prompt cache.
+  'session-id',
+  'session_id',
+  'thread-id',
+  'x-session-id',
+  'x-parent-session-id',
+  'x-session-affinity',
+  'x-claude-code-session-id',
+  'x-codex-turn-state',
+  'x-codex-window-id',
+  'x-grok-conv-id',
+  // The names of the program and of its request.
+  'originator',
+  'x-openai-subagent',
+  'x-client-request-id',
+  'http-referer',
+  'x-title',
+];
+/** Passed on only by a node that has neither keys nor a key for the upstream. */
+const CREDENTIALS = [
+  'authorization',
+  'api-key',
+  'x-api-key',
+  'openai-organization',
+  'openai-project',
+];
+/** A segment of dots, or a character that a server may take for a separator or decode again. */
+const LEAVES_MODELS = /(?:^|\/)[. ]+(?:\/|$)|[%\\?#;\p{Cc}]/u;
+
+export function passedParts(
+  request: FastifyRequest,
+  { upstream }: Config,
+): Pick<Call, 'headers' | 'query'> {
+  const isOpen = request.grant.via === 'open';
+  const credential = isOpen ? '' : credentialOf(request);
+  // Some programs repeat their key in other places.
+  const isHarmless = (text: string): boolean => credential === '' || !text.includes(credential);
+  const own = isOpen && upstream?.key === null ? CREDENTIALS : [];
+  const headers: Record<string, string> = {};
+  for (const name of [...HEADERS, ...own, ...(upstream?.headers ?? [])]) {
+    const value = request.headers[name];
+    if (typeof value === 'string' && isHarmless(value)) headers[name] = value;
+  }
+  const query = parametersOf(request.url).filter((parameter) => {
+    const text = unescape(parameter);
+    return !/^access_token(?:=|$)/.test(text) && isHarmless(text);
+  });
+  return { headers, query };
+}
+
+function parametersOf(url: string): string[] {
+  const query = /\?([^#]*)/.exec(url)?.[1] ?? '';
+  return query.split('&').filter((parameter) => parameter !== '');
+}
+
+/** Keeps the program's spelling: servers differ on whether a slash is encoded. Throws ApiError. */
+export function modelPathOf({ params, originalUrl }: FastifyRequest): string {
+  const { model } = params as { readonly model: string };
+  if (LEAVES_MODELS.test(model)) {
+    throw invalid(
+      'model',
+      'The id of a model cannot have a segment of dots, a control character, or one of % \\ ? # ;',
+    );
+  }
+  const written = splitAtBase(originalUrl)?.path ?? '';
+  const isSame = unescape(written) === `/models/${model}`;
+  return isSame ? written : `/models/${encodeURIComponent(model)}`;
+}

@@ -1,0 +1,66 @@
+/** The body of an upstream's answer, decompressed. Some servers compress whatever they are asked for. */
+import { once } from 'node:events';
+import { pipeline, Transform, Readable } from 'node:stream';
+import { arrayBuffer, text } from 'node:stream/consumers';
+import zlib from 'node:zlib';
+import { errors, type Dispatcher } from 'undici';
+
+/** A stream has about 300 bytes for each token. */
+export const ANSWER_BYTES_MAX = 64 * 1024 * 1024;
+/** Each takes memory. An answer with more stays unreadable. */
+const ENCODINGS_MAX = 2;
+/** The low bits of the first byte of RFC 1950. */
+const ZLIB_METHOD = 8;
+
+const DECODERS = new Map<string, () => Transform>([
+  ['gzip', zlib.createGunzip],
+  ['x-gzip', zlib.createGunzip],
+  ['deflate', zlib.createInflate],
+  ['br', zlib.createBrotliDecompress],
+  ['zstd', zlib.createZstdDecompress],
+]);
+
+type RawAnswer = Pick<Dispatcher.ResponseData, 'headers' | 'body'>;
+export type AnswerBody = Readable & Pick<RawAnswer['body'], 'text' | 'arrayBuffer'>;
+
+/** An unknown encoding counts as none, as in browsers. Destroying the result ends the call. */
+export async function decompressed({ headers, body }: RawAnswer): Promise<AnswerBody> {
+  const encodings = String(headers['content-encoding'] ?? '').toLowerCase();
+  const decoders = encodings
+    .split(',')
+    .flatMap((name) => DECODERS.get(name.trim()) ?? [])
+    .toReversed()
+    .slice(0, ENCODINGS_MAX);
+  if (decoders.length === 0) return body;
+  const first = await firstByteOf(body);
+  if (first === undefined) return withReaders(Readable.from([]));
+  // Some servers send deflate without its wrapper.
+  const isRaw = decoders[0] === zlib.createInflate && first % 16 !== ZLIB_METHOD;
+  if (isRaw) decoders[0] = zlib.createInflateRaw;
+  const steps = decoders.flatMap((decoder) => [decoder(), bounded()]);
+  // Its reader gets the error from the last step.
+  pipeline([body, ...steps], () => undefined);
+  return withReaders(steps.at(-1) ?? body);
+}
+
+export function withReaders(body: Readable): AnswerBody {
+  return Object.assign(body, { text: () => text(body), arrayBuffer: () => arrayBuffer(body) });
+}
+
+/** Leaves the byte in the stream. Undefined for an empty body. */
+async function firstByteOf(body: Readable): Promise<number | undefined> {
+  await Promise.race([once(body, 'readable'), once(body, 'end')]);
+  const bytes: Buffer | null = body.read();
+  if (bytes !== null) body.unshift(bytes);
+  return bytes?.[0];
+}
+
+function bounded(): Transform {
+  let size = 0;
+  return new Transform({
+    transform(bytes: Buffer, _encoding, done) {
+      size += bytes.length;
+      done(size > ANSWER_BYTES_MAX ? new errors.ResponseExceededMaxSizeError() : null, bytes);
+    },
+  });
+}
