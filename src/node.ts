@@ -1,6 +1,7 @@
 /** Composition root: builds a node in four steps (disk, cluster, services, HTTP) and closes it in reverse. */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyInstance } from 'fastify';
 import { ColdReads, type Archive } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
@@ -25,6 +26,9 @@ import type { OtlpTraces } from './telemetry/tracing.ts';
 const SCRUB_ROWS_PER_SECOND = 1000;
 /** Delay before applied state is written, so that several changes of a row are one write. */
 const STATE_FLUSH_MS = 500;
+const READY_POLL_MS = 100;
+/** Time for a model server or a proxy that is started with the node, before the node checks it. */
+const UPSTREAM_GRACE_MS = 1000;
 
 interface NodeHooks {
   /** The process must end; called at most once. */
@@ -106,9 +110,13 @@ export class Node {
 
   /** The start does not wait for this, because an upstream may be slow or down. */
   private async logUpstream(): Promise<void> {
-    const report = await this.services.checkUpstream?.();
-    if (report === undefined || this.closing !== null) return;
-    const { ok, summary } = report;
+    const { checkUpstream } = this.services;
+    if (checkUpstream === null) return;
+    while (this.closing === null && !this.cluster.health.ready().ready) await sleep(READY_POLL_MS, undefined, { ref: false });
+    await sleep(UPSTREAM_GRACE_MS, undefined, { ref: false });
+    if (this.closing !== null) return;
+    const { ok, summary } = await checkUpstream();
+    if (this.closing !== null) return;
     this.base.logger[ok ? 'info' : 'warn']({ type: 'upstream_checked', ok, summary }, 'upstream checked');
   }
 
