@@ -35,6 +35,7 @@ export interface OpenDraft {
 
 export interface StoredMessage extends ItemMessage {
   readonly seq: number;
+  readonly version: number;
   readonly inserted_at: string;
   /** Only in a page with `all`: the message is no longer current. */
   readonly replaced_at_version?: number;
@@ -65,6 +66,14 @@ export interface WindowParts {
 /** The member that has the messages, by the format of a window. */
 const MEMBERS = { openai: 'messages', 'openai-responses': 'input' } as const;
 export type WindowFormat = keyof typeof MEMBERS;
+
+interface WindowChoice {
+  readonly format: WindowFormat;
+  /** Null: the context's budget. */
+  readonly budgetTokens: number | null;
+  /** Null: the present one. */
+  readonly atVersion: number | null;
+}
 
 export interface Reading {
   readonly freshness: Freshness;
@@ -125,13 +134,13 @@ export class TypedReads {
     return { messages, mayHaveFiles: answer.mayHaveAttachments === true };
   }
 
-  /** The window with its messages as they were spelt. `budgetTokens` null: the context's budget. */
+  /** The window with its messages as they were spelt. */
   async windowParts(
     id: string,
-    { format, budgetTokens }: { format: WindowFormat; budgetTokens: number | null },
+    { format, budgetTokens, atVersion }: WindowChoice,
     { freshness, client }: Reading,
   ): Promise<WindowParts> {
-    const present = { full: false, ifVersion: null, atVersion: null, ifNoneMatch: null };
+    const present = { full: false, ifVersion: null, atVersion, ifNoneMatch: null };
     const query = { provider: format, budgetTokens, asSpelt: true, ...present };
     const answer = await this.#reads.read(id, { verb: 'window', query }, freshness, client);
     const body = await bytesOf(this.#attachments.render(id, answer, 'inline'));

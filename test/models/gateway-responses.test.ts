@@ -151,3 +151,28 @@ test('store: false is passed on, and background is refused by name', async () =>
     param: 'background',
   });
 });
+
+test('a turn with store: false gets its conversation, and is billed but not kept', async () => {
+  const call = { type: 'function_call', id: 'fc_1', call_id: 'c1', name: 'pin', arguments: '{}' };
+  model.next.push((seen) => respond(seen, [call]));
+  const { data: first, response } = await openai.responses
+    .create({ model: 'gpt-4o', input: '1' })
+    .withResponse();
+  const context = response.headers.get('fastpaca-context') ?? '';
+  const output = (text: string) => ({ type: 'function_call_output', call_id: 'c1', output: text });
+  await turn('', 'Kept', { previous_response_id: first.id, input: [output('0000')] });
+
+  const unkept = await turn('', 'B', {
+    previous_response_id: first.id,
+    input: [output('1234')],
+    store: false,
+  });
+  assert.deepEqual(sent(), {
+    model: 'gpt-4o',
+    input: [user('1'), call, output('1234')],
+    store: false,
+  });
+  await assert.rejects(openai.responses.retrieve(unkept.id), { status: 404 });
+  assert.doesNotMatch(JSON.stringify(await get(`${context}/messages?include=all`)), /"1234"/);
+  assert.equal(Object((await get(`${context}/costs`))['calls']).length, 3);
+});

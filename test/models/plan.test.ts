@@ -44,6 +44,7 @@ function logOf(words: string): LogEnd {
   const all = messagesOf(words.replace('…', '')).map((message, i) => ({
     ...message,
     seq: i + (isWhole ? 1 : 11),
+    version: 0,
     inserted_at: '',
   }));
   const prompt = promptOf(all);

@@ -267,9 +267,9 @@ function modelBodyOf(request: FastifyRequest): ModelBody {
 function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest): Turn | null {
   const { id: named = null } = request.params as { readonly id?: string };
   const { grant, headers } = request;
-  const { previous, conversation, beginsContext } = protocol.stateOf(body.fields);
+  const { previous, conversation, isKept } = protocol.stateOf(body.fields);
   const asked = conversation ?? placeOfResponse(previous)?.context;
-  if (named === null && asked === undefined && !beginsContext) return null;
+  if (named === null && asked === undefined && !isKept) return null;
   const key = idempotencyKey(headers['idempotency-key']);
   // A retry with a key finds the context of its first attempt.
   const nameOf = (more: string): string => {

@@ -4,8 +4,10 @@
  */
 import { hash } from 'node:crypto';
 import { ApiError } from '../../base/errors.ts';
+import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { pause } from '../../base/pause.ts';
+import { plainId } from '../../contexts/index.ts';
 import {
   contextNotFound,
   TURN_PREFIX,
@@ -18,6 +20,7 @@ import {
   type StoredMessage,
 } from '../../service/index.ts';
 import { OpenCall } from '../open-call.ts';
+import { CHARS_PER_TOKEN } from './budgets.ts';
 import type { ModelCall } from './call.ts';
 import { withReturning } from './copies.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
@@ -59,8 +62,8 @@ export interface OpenTurn extends Pick<Begun, 'version' | 'countedTokens'> {
 
 export type Beginning =
   | OpenTurn
-  /** A side request, which is billed and not stored. */
-  | { readonly kind: 'aside'; readonly open: OpenCall }
+  /** A call that is billed and not stored. `own`: members of its response that are ours. */
+  | { readonly kind: 'aside'; readonly open: OpenCall; readonly own: JsonObject }
   | Extract<Plan, { kind: 'replay' | 'branch' }>;
 
 /** Throws ApiError. */
@@ -117,6 +120,9 @@ class CallStart {
       this.#arrival = { isKnown: true, version: info?.version ?? 0, lastSeq: info?.last_seq ?? 0 };
     }
     if (isAside === true) return this.#beginAside(info);
+    const { protocol, body, previous, isNamed } = this.#call;
+    if (info !== null && previous !== null && !isNamed && !protocol.stateOf(body.fields).isKept)
+      return this.#beginUnkept(info, previous);
     const log =
       info === null ? EMPTY_LOG : await conversation.logEnd(this.#request.messages.length + SLACK);
     if (isAside === null && mode === 'whole' && isSideRequest(log, this.#request))
@@ -177,12 +183,30 @@ class CallStart {
   }
 
   /** A title may be asked for before the first question, and its record needs the context. */
-  async #beginAside(info: ContextInfo | null): Promise<Beginning> {
+  async #beginAside(info: ContextInfo | null, own: JsonObject = {}): Promise<Beginning> {
     const { create } =
       info === null ? await settingsFor(this.#call, null, this.#parts.sizes) : { create: null };
     const open = await this.#prepare({ prefix: 'gateway-aside-', isAside: true });
     await this.#begin(open, { create, model: '', turn: null });
-    return { kind: 'aside', open };
+    return { kind: 'aside', open, own };
+  }
+
+  /** The model gets the conversation up to the response `previous`, and then the request's messages. */
+  async #beginUnkept(info: ContextInfo, previous: string): Promise<Beginning> {
+    const { protocol, body, context } = this.#call;
+    const { last } = await this.#conversation.response(previous);
+    const { budget } = await settingsFor(this.#call, info, this.#parts.sizes);
+    const room =
+      budget - JSON.stringify(body.fields[protocol.member] ?? '').length / CHARS_PER_TOKEN;
+    const atVersion = last.seq === info.last_seq ? null : last.version;
+    const window = await this.#conversation.window(
+      protocol.format,
+      Math.max(1, Math.floor(room)),
+      atVersion,
+    );
+    body.replace(protocol.afterWindow?.(body.fields, window) ?? {});
+    const place = { context: plainId(context), seq: info.last_seq + 1 };
+    return this.#beginAside(info, protocol.ownOf(body.fields, place));
   }
 
   async #beginTurn(

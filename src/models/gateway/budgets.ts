@@ -10,7 +10,7 @@ type Request = Pick<Turn, 'protocol' | 'body'>;
 const ANSWER_TOKENS_MAX = 16_384;
 /** A request that names no length for its answer leaves it this share of the size. */
 const ANSWER_SHARE = 1 / 6;
-const CHARS_PER_TOKEN = 4;
+export const CHARS_PER_TOKEN = 4;
 const MODEL_CHARS_MAX = 256;
 /** A budget that differs by less than this share stays, so that instructions with a date change none. */
 const SLACK = 0.02;

@@ -25,7 +25,7 @@ export const chatCompletions: Protocol = {
     }
     throw invalid('messages', 'messages must be a list with at least one message.');
   },
-  stateOf: () => ({ previous: null, conversation: null, beginsContext: false }),
+  stateOf: () => ({ previous: null, conversation: null, isKept: false }),
   changesOf: () => ({}),
   usageRequestOf(request) {
     if (!openai.isStreamed(request) || asksForUsage(request)) return {};

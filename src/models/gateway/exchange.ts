@@ -10,6 +10,7 @@
  */
 import type { OutgoingHttpHeaders } from 'node:http';
 import { ApiError } from '../../base/errors.ts';
+import type { JsonObject } from '../../base/json.ts';
 import { plainId, type Usage } from '../../contexts/index.ts';
 import { headOf, type StoredMessage } from '../../service/index.ts';
 import type { CallOutcome } from '../call-meter.ts';
@@ -48,7 +49,9 @@ export class Exchange {
       case 'turn':
         return this.#answerTurn(beginning).finally(() => beginning.open.release());
       case 'aside':
-        return this.#answerAside(beginning.open).finally(() => beginning.open.release());
+        return this.#answerAside(beginning.open, beginning.own).finally(() =>
+          beginning.open.release(),
+        );
       case 'replay':
         return this.#replay(beginning.last);
       case 'branch':
@@ -73,9 +76,9 @@ export class Exchange {
     });
   }
 
-  #answerAside(open: OpenCall): Promise<void> {
+  #answerAside(open: OpenCall, own: JsonObject): Promise<void> {
     return this.#replying(open, null, async (reply) => {
-      const { outcome, finish } = await reply.relay(await this.#send(), {});
+      const { outcome, finish } = await reply.relay(await this.#send(), own);
       await open.end(outcome);
       finish();
     });

@@ -35,8 +35,8 @@ export interface RequestState {
   readonly previous: string | null;
   /** The id of a context. */
   readonly conversation: string | null;
-  /** If it names none, it begins one. Else it is only passed on. */
-  readonly beginsContext: boolean;
+  /** The server is to keep its turn. If it names no conversation, it then begins one. */
+  readonly isKept: boolean;
 }
 
 /** The headers and the errors of a family of APIs. */
@@ -81,6 +81,8 @@ export interface Protocol extends Vendor {
   usageRequestOf(request: JsonObject): JsonObject;
   /** The JSON of the members that a window replaces. */
   withWindow(request: JsonObject, window: WindowParts): Record<string, Buffer>;
+  /** The same for a request whose messages are not stored, and follow the window. Only an API with `previous` has it. */
+  afterWindow?(request: JsonObject, window: WindowParts): Record<string, Buffer>;
 
   /** Members of the response that are the gateway's. `seq`: at or before its first message. */
   ownOf(request: JsonObject, place: { readonly context: string; readonly seq: number }): JsonObject;

@@ -1,6 +1,7 @@
 /** The reply to one call in a conversation. It relays each attempt in the form that the upstream has chosen. */
 import { ApiError } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
+import type { CallMeter } from '../call-meter.ts';
 import type { UpstreamAnswer } from '../upstream.ts';
 import type { Turn } from './call.ts';
 import { eventText, objectIn } from './event-relay.ts';
@@ -17,6 +18,7 @@ import {
 } from './relay.ts';
 
 interface ReplyOptions extends Omit<Relay, 'vendor'> {
+  readonly meter: CallMeter;
   readonly onChunk: (json: string) => void;
 }
 
@@ -44,6 +46,7 @@ export class Reply {
   async relay(answer: UpstreamAnswer | ApiError, own: JsonObject): Promise<Relayed> {
     const { protocol, body } = this.#call;
     if (answer instanceof ApiError) return this.#orEvent(relayFailure(answer), answer);
+    this.#options.meter.noteCharge(answer);
     const relay = { ...this.#options, vendor: protocol };
     const refused = relayRefusal(answer, relay);
     if (refused !== null) return this.#orEvent(refused, this.#errorOf(answer));

@@ -1,6 +1,6 @@
 /** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
 import { ApiError } from '../../base/errors.ts';
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { elementTexts, isObject, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
 import { newResponseId, placeOfResponse } from '../../base/response-ids.ts';
 import { invalid } from '../../base/validation.ts';
@@ -59,6 +59,22 @@ export const responses: Protocol = {
     const both = typeof given === 'string' ? [given, fields.instructions] : [fields.instructions];
     return { input, instructions: Buffer.from(JSON.stringify(both.join('\n\n'))) };
   },
+  afterWindow({ input = [], ...others }, window) {
+    const added: JsonObject[] =
+      typeof input === 'string'
+        ? [{ role: 'user', content: input }]
+        : [input].flat().filter(isObject);
+    const answered = new Set(added.filter(isOutput).map((item) => item['call_id']));
+    // A window has a stand-in for the output of each call that is still open.
+    const earlier = elementTexts(String(window.messages)).filter((text) => {
+      const item: JsonObject = JSON.parse(text);
+      return !isOutput(item) || !answered.has(item['call_id']);
+    });
+    const messages = Buffer.from(
+      `[${[...earlier, ...added.map((item) => JSON.stringify(item))].join(',')}]`,
+    );
+    return responses.withWindow(others, { ...window, messages });
+  },
   ownOf({ previous_response_id = null, conversation, store = true }, { context, seq }) {
     const named = conversation == null ? {} : { conversation: { id: context } };
     return { id: newResponseId(context, seq), previous_response_id, store, ...named };
@@ -102,6 +118,10 @@ export const responses: Protocol = {
   }),
 };
 
+function isOutput({ type }: JsonObject): boolean {
+  return String(type).endsWith('_output');
+}
+
 function stateOf(request: JsonObject): RequestState {
   const { previous_response_id: previous = null, conversation: given, store, background } = request;
   const conversation = (isObject(given) ? given['id'] : given) ?? null;
@@ -122,7 +142,7 @@ function stateOf(request: JsonObject): RequestState {
       path: 'previous_response_id',
     });
   }
-  return { previous, conversation, beginsContext: store !== false };
+  return { previous, conversation, isKept: store !== false };
 }
 
 function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {

@@ -70,8 +70,16 @@ export class StoredConversation {
   }
 
   /** `budgetTokens` null: the context's budget. */
-  window(format: WindowFormat, budgetTokens: number | null = null): Promise<WindowParts> {
-    return this.#reads.windowParts(this.#context, { format, budgetTokens }, this.#reading);
+  window(
+    format: WindowFormat,
+    budgetTokens: number | null = null,
+    atVersion: number | null = null,
+  ): Promise<WindowParts> {
+    return this.#reads.windowParts(
+      this.#context,
+      { format, budgetTokens, atVersion },
+      this.#reading,
+    );
   }
 
   /** The removed ones among the last MESSAGES_MAX messages; none if they are in an archive that is down. */
