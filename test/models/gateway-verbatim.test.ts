@@ -266,3 +266,11 @@ test('the cut windows of a tool loop have whole steps, as they were spelt', asyn
     steps.push(...output, ...input);
   }
 });
+
+test('a history with a large file in an unknown part is stored once', async () => {
+  const video = { type: 'input_video', video_url: VIDEO.video_url.url };
+  const question = { role: 'user', content: [video] };
+  await ask('video', [question], [said('msg_1')]);
+  await ask('video', [question, said('msg_1'), user('2')], [said('msg_2')]);
+  assert.equal((await get('video'))['last_seq'], 4);
+});

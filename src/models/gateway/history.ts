@@ -4,12 +4,18 @@
  * layout, and a program may drop reasoning or respell arguments.
  */
 import type { JsonObject } from '../../base/json.ts';
+import { ATTACHMENT_CHARS_MIN } from '../../base/message-limits.ts';
 import { speakerNamed } from '../../base/roles.ts';
 import { itemsOfMessage, type ItemMessage } from '../../providers/index.ts';
 
 /** Comparisons for each item that a search may take. Repeated texts would make it quadratic. */
 const WORK_FACTOR = 64;
 const FILE = '\ufffc';
+/** In the JSON of an unknown part: the log's link to a file, or a string that may be that file. */
+const FILE_IN_JSON = new RegExp(
+  `"(?:/v1/contexts/[^"/]+/attachments/[^"]+|(?=[^" ]{${ATTACHMENT_CHARS_MIN}})[^" ]+)"`,
+  'g',
+);
 
 /** One text, call or result. */
 export interface Item {
@@ -49,7 +55,7 @@ function keysOf(message: ItemMessage, speaker: string): Keyed[] {
     Object.keys(part).length === 2
   ) {
     const text = typeof part['text'] === 'string' ? part['text'].trim() : '';
-    if (text !== '') return [{ key: `${speaker}: ${text}` }];
+    if (text !== '' && !text.startsWith('{')) return [{ key: `${speaker}: ${text}` }];
   }
   return itemsOfMessage(message, { isPlain: true })
     .map((item) => ({ key: keyOf(item), callId: item['call_id'] }))
@@ -65,8 +71,10 @@ function keyOf({ role, content, output, call_id: id, name }: JsonObject): string
 /** The log has references in place of large files, so files are not compared. */
 function textOf(content: unknown): string {
   const parts: JsonObject[] = Array.isArray(content) ? content : [{ text: content }];
-  const text = parts.map((part) => part['text'] ?? part['refusal'] ?? FILE).join('');
-  return text.trim();
+  const texts = parts.map((part) => String(part['text'] ?? part['refusal'] ?? FILE));
+  const withoutFiles = (text: string) =>
+    text.startsWith('{') ? text.replace(FILE_IN_JSON, FILE) : text;
+  return texts.map(withoutFiles).join('').trim();
 }
 
 /** The first `known` items of the request are stored. The log keeps its first `kept` items. */
