@@ -1,4 +1,5 @@
 /** The client that a command uses, from the options that all commands take and their variables. */
+import { globalAgent } from 'node:https';
 import { readFile } from 'node:fs/promises';
 import { InvalidArgumentError, Option, type Command } from 'commander';
 import { messageOf } from '../../src/base/errors.ts';
@@ -118,7 +119,9 @@ export async function connectionOf(command: Command): Promise<Connection> {
   if (!/^[\x21-\x7e]*$/.test(apiKey)) throw new CliError(ExitCode.usage, 'the API key has characters that no key may have; copy it again');
   const files = { ca, cert, key };
   waiting.watchRequests();
-  return { urls, apiKey, fetch: ca === undefined && cert === undefined ? undefined : await fetchWith(files) };
+  // Node's own fetch would ask the proxy for this machine.
+  const avoidsProxy = globalAgent.options.proxyEnv !== undefined && urls.every((url) => /^(?:localhost|127\.[\d.]+|\[::1\])$/.test(new URL(url).hostname));
+  return { urls, apiKey, fetch: ca === undefined && cert === undefined && !avoidsProxy ? undefined : await fetchWith(files) };
 }
 
 /** Node's own fetch takes no certificates. */

@@ -43,6 +43,7 @@ export const TOO_LONG: readonly Row[] = [
   ['Ollama', 400, error('prompt too long; exceeded max context length by 900 tokens'), '?/?'],
   ['a server with a configured size', 400, error('Prompt has 9,000 tokens, but the configured context size is 8,192 tokens'), '8192/9000'],
   ['LiteLLM', 400, error('litellm.ContextWindowExceededError: Context Window exceeded for given call. Model=m, Max Input Tokens=8192, Got=9000', { code: '400' }), '8192/?'],
+  ['LiteLLM before llama.cpp', 400, error('litellm.ContextWindowExceededError: OpenAIException - request (5824 tokens) exceeds the available context size (3000 tokens), try increasing it\nmodel=own. context_window_fallbacks=None.', { code: '400', provider_specific_fields: { n_prompt_tokens: 5824, n_ctx: 3000 } }), '3000/5824'],
   ['a proxy that answers 500', 500, error('upstream error', exceeded), '?/?'],
 ];
 

@@ -56,6 +56,16 @@ for (const [i, [name, usage, usd]] of CHARGES.entries()) {
   });
 }
 
+test("LiteLLM's header is the price of a turn unless it is 0, and reaches the program", async () => {
+  for (const cost of ['0.01006', '0.0']) {
+    charge({}, { 'x-litellm-response-cost': cost });
+    const request = { ...ask, messages: [user(cost)] };
+    const { headers } = await client('header').chat.completions.create(request).asResponse();
+    assert.equal(headers.get('x-litellm-response-cost'), cost);
+  }
+  assert.deepEqual(await usdOf('header'), [0.01006, LISTED]);
+});
+
 test('a stream has its charge in its last usage, also for a model without a price', async () => {
   model.next.push((seen: Seen) => {
     delta(seen, { role: 'assistant', content: 'A' }, 'stop');

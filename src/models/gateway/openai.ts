@@ -12,9 +12,8 @@ const THOUGHTS = /^.*<\/think>/s;
 const OPENING = /^response\.(?:created|in_progress|queued)$/;
 
 export const openai = {
-  credentialHeaders: ['authorization', 'openai-organization', 'openai-project'],
   answerHeaders:
-    /^(?:x-ratelimit-|retry-after|x-should-retry$|x-request-id$|openai-(?:version|model|processing-ms)$|content-type$)/,
+    /^(?:x-ratelimit-|retry-after|x-should-retry$|(?:x-|apim-)?request-id$|anthropic-ratelimit-|x-litellm-(?:call-id|response-cost)$|x-codex-turn-state$|openai-(?:version|model|processing-ms)$|content-(?:type|disposition)$)/,
   modelOf: ({ model }) => (typeof model === 'string' ? model : ''),
   errorOf({ error }: JsonObject) {
     if (!error) return null;

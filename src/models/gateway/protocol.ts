@@ -41,8 +41,6 @@ export interface RequestState {
 
 /** The headers and the errors of a family of APIs. */
 export interface Vendor {
-  /** Request headers with the caller's own credentials. */
-  readonly credentialHeaders: readonly string[];
   /** Headers of an answer that reach the program. */
   readonly answerHeaders: RegExp;
   modelOf(request: JsonObject): string;

@@ -67,7 +67,7 @@ export class Reply {
       if (given === null) {
         throw new ApiError(
           'upstream_failed',
-          'The upstream answered without JSON. An operator must check FASTPACA_UPSTREAM_URL.',
+          `The upstream at ${answer.address} answered without JSON. An operator must check FASTPACA_UPSTREAM_URL.`,
         );
       }
       const response = protocol.withOwn(given, own);
