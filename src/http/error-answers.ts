@@ -90,6 +90,7 @@ function isFrameworkError(error: unknown): error is FastifyError {
 export function unknownCall({ method, url, headers }: FastifyRequest): ApiError {
   // A proxy in front may have removed the header Upgrade.
   const refusal = headers['sec-websocket-key'] === undefined ? null : webSocketRefusal(url);
+  if (method !== 'POST' && url.startsWith('/v1/responses/')) return new ApiError('not_found', 'There is no such response. Its id was not made by this store, or the response was not stored.');
   return refusal ?? new ApiError('not_found', `There is no ${method} at this path. GET /openapi.json lists every call.`);
 }
 

@@ -11,7 +11,7 @@ import { checkUpstream } from './upstream-check.ts';
 import { Upstream } from './upstream.ts';
 
 export type { Call, Turn } from './gateway/call.ts';
-export type { Protocol } from './gateway/protocol.ts';
+export type { Protocol } from './gateway/protocols/protocol.ts';
 export type { UpstreamReport } from './upstream-check.ts';
 export type { Gateway };
 

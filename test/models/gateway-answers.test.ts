@@ -1,8 +1,8 @@
 /** An answer of any form reaches the program, and is stored with every word that it was shown. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { chatCompletions } from '../../src/models/gateway/chat-completions.ts';
-import { responses } from '../../src/models/gateway/responses.ts';
+import { chatCompletions } from '../../src/models/gateway/protocols/chat-completions.ts';
+import { responses } from '../../src/models/gateway/protocols/responses.ts';
 import { call } from '../support/processes.ts';
 import { json, startGateway, user } from './gateway-setup.ts';
 

@@ -176,3 +176,39 @@ test('a turn with store: false gets its conversation, and is billed but not kept
   assert.doesNotMatch(JSON.stringify(await get(`${context}/messages?include=all`)), /"1234"/);
   assert.equal(Object((await get(`${context}/costs`))['calls']).length, 3);
 });
+
+test('a compaction and a count of tokens get the conversation that they name', async () => {
+  const { id: conversation } = await openai.conversations.create();
+  const first = await turn('1', 'A', { conversation });
+  await turn('2', 'B', { conversation });
+  await openai.responses.compact({ model: 'gpt-4o', previous_response_id: first.id, input: '3' });
+  assert.deepEqual(
+    [Object.keys(sent()), textsOf(sent()['input'])],
+    [
+      ['model', 'input'],
+      ['1', 'A', '3'],
+    ],
+  );
+  await openai.responses.inputTokens.count({ conversation });
+  assert.deepEqual(
+    [Object.keys(sent()), textsOf(sent()['input'])],
+    [['input'], ['1', 'A', '2', 'B']],
+  );
+});
+
+test('an event names its response by our id, and an id of another server names none', async () => {
+  model.next.push((seen) => {
+    event(seen, {
+      type: 'response.output_text.delta',
+      response_id: 'r',
+      output_index: 0,
+      delta: 'A',
+    });
+    say(seen, 'A');
+  });
+  const events = await Array.fromAsync(
+    await openai.responses.create({ model: 'gpt-4o', input: '1', stream: true }),
+  );
+  assert.equal(Object(events[0]).response_id, Object(events.at(-1)).response.id);
+  await assert.rejects(openai.responses.retrieve('resp_other'), /no such response/);
+});

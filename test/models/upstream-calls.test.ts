@@ -154,17 +154,6 @@ test('only an answer with a usage or a charge is billed', async () => {
   }
 });
 
-test('a call that is only passed on cannot name a stored conversation', async () => {
-  upstream.next.push(answering({ id: 'r', object: 'response', status: 'completed', output: [] }));
-  const { responses } = client(null);
-  const { id } = await responses.create({ model: 'm', input: 'Q' });
-  await assert.rejects(responses.compact({ model: 'm', previous_response_id: id }), {
-    status: 400,
-    param: 'previous_response_id',
-  });
-  await assert.rejects(responses.inputTokens.count({ conversation: 'c' }), { status: 400 });
-});
-
 test("an error with status 200 does not show the upstream's key", async () => {
   const error = { error: { message: `Bad key ${UPSTREAM_KEY} é` } };
   const masked = JSON.stringify(error).replace(UPSTREAM_KEY, '***');

@@ -138,20 +138,23 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const protocol = gateway.protocolAt(path);
   const turn = protocol && body instanceof ModelRequest ? turnOf(request, protocol, body) : null;
   if (turn !== null) return gateway.answer({ ...call, ...turn });
-  if (body !== null && path.startsWith('/responses/')) assertStateless(body);
+  const ofResponses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
+  const after =
+    ofResponses && body instanceof ModelRequest ? storedBefore(request, ofResponses, body) : null;
+  if (after !== null) return gateway.passOnAfter(path, { ...call, ...after });
   return gateway.passOn(path, call);
 }
 
-/** The upstream knows none of the store's conversations. Throws ApiError invalid_request. */
-function assertStateless({ fields }: ModelBody): void {
-  const { conversation, previous_response_id: previous } = fields;
-  const isStored = typeof previous === 'string' && placeOfResponse(previous) !== null;
-  if (!isStored && !conversation) return;
-  const name = isStored ? 'previous_response_id' : 'conversation';
-  throw invalid(
-    name,
-    `This call is only passed on, and the upstream does not know ${name}. Send the items as input.`,
-  );
+/** The stored conversation that a call such as a compaction goes on from; null if it names none. Throws ApiError. */
+function storedBefore(
+  request: FastifyRequest,
+  protocol: Protocol,
+  body: ModelRequest,
+): Turn | null {
+  const { conversation, previous_response_id: previous } = body.fields;
+  if (!conversation && placeOfResponse(previous) === null) return null;
+  assertRight(request.grant, 'read');
+  return turnOf(request, protocol, body);
 }
 
 function noteFailure(reply: FastifyReply, { code, message }: ApiError, deps: ApiRouteDeps): void {

@@ -20,7 +20,6 @@ import {
   type StoredMessage,
 } from '../../service/index.ts';
 import { OpenCall } from '../open-call.ts';
-import { CHARS_PER_TOKEN } from './budgets.ts';
 import type { ModelCall } from './call.ts';
 import { withReturning } from './copies.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
@@ -36,6 +35,7 @@ import {
 import { receiptOf, type Receipt } from './receipt.ts';
 import { settingsFor, type CallSettings } from './settings.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
+import { prependWindow } from './unkept.ts';
 
 /** Messages that are read beyond the number of those in the request. */
 const SLACK = 16;
@@ -122,7 +122,7 @@ class CallStart {
     if (isAside === true) return this.#beginAside(info);
     const { protocol, body, previous, isNamed } = this.#call;
     if (info !== null && previous !== null && !isNamed && !protocol.stateOf(body.fields).isKept)
-      return this.#beginUnkept(info, previous);
+      return this.#beginUnkept(info);
     const log =
       info === null ? EMPTY_LOG : await conversation.logEnd(this.#request.messages.length + SLACK);
     if (isAside === null && mode === 'whole' && isSideRequest(log, this.#request))
@@ -191,20 +191,9 @@ class CallStart {
     return { kind: 'aside', open, own };
   }
 
-  /** The model gets the conversation up to the response `previous`, and then the request's messages. */
-  async #beginUnkept(info: ContextInfo, previous: string): Promise<Beginning> {
+  async #beginUnkept(info: ContextInfo): Promise<Beginning> {
     const { protocol, body, context } = this.#call;
-    const { last } = await this.#conversation.response(previous);
-    const { budget } = await settingsFor(this.#call, info, this.#parts.sizes);
-    const room =
-      budget - JSON.stringify(body.fields[protocol.member] ?? '').length / CHARS_PER_TOKEN;
-    const atVersion = last.seq === info.last_seq ? null : last.version;
-    const window = await this.#conversation.window(
-      protocol.format,
-      Math.max(1, Math.floor(room)),
-      atVersion,
-    );
-    body.replace(protocol.afterWindow?.(body.fields, window) ?? {});
+    await prependWindow(this.#call, { conversation: this.#conversation, info }, this.#parts.sizes);
     const place = { context: plainId(context), seq: info.last_seq + 1 };
     return this.#beginAside(info, protocol.ownOf(body.fields, place));
   }

@@ -3,7 +3,7 @@ import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { ClientName } from '../../base/fair-queue.ts';
 import type { Right } from '../../base/rights.ts';
 import type { ModelBody, ModelRequest } from '../../ingest/index.ts';
-import type { Protocol } from './protocol.ts';
+import type { Protocol } from './protocols/protocol.ts';
 
 /** Begins the answer to the program. Errors that are thrown before it become its answer. */
 export type Respond = (status: number, headers: OutgoingHttpHeaders) => ServerResponse;

@@ -19,13 +19,13 @@ import type { UpstreamAnswer } from '../upstream.ts';
 import { Attempts } from './attempts.ts';
 import { beginCall, type OpenTurn } from './begin.ts';
 import type { ModelCall } from './call.ts';
-import { eventText } from './event-relay.ts';
+import { eventText } from './relay/event-relay.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
-import { STREAM_HEADERS } from './program-stream.ts';
-import type { Answer } from './protocol.ts';
+import { STREAM_HEADERS } from './relay/program-stream.ts';
+import type { Answer } from './protocols/protocol.ts';
 import { withReceipt } from './receipt.ts';
-import type { Relayed } from './relay.ts';
-import { Reply } from './reply.ts';
+import type { Relayed } from './relay/relay.ts';
+import { Reply } from './relay/reply.ts';
 import { StoredConversation } from './stored-conversation.ts';
 
 /** They fit the default limit of a message in any script. */

@@ -2,18 +2,21 @@
 import { MODEL_ANSWERS_MS } from '../../base/constants.ts';
 import { ApiError, stopping } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
+import type { JsonObject } from '../../base/json.ts';
 import { within } from '../../base/pause.ts';
+import { contextNotFound } from '../../service/index.ts';
 import type { Call, ModelCall } from './call.ts';
-import { chatCompletions } from './chat-completions.ts';
+import { chatCompletions } from './protocols/chat-completions.ts';
 import { Exchange } from './exchange.ts';
 import { programLeft, type GatewayParts } from './parts.ts';
 import { passOn } from './pass-on.ts';
-import type { Protocol } from './protocol.ts';
+import type { Protocol } from './protocols/protocol.ts';
 import { receiptOf } from './receipt.ts';
-import { responses } from './responses.ts';
+import { responses, WITHOUT_STATE } from './protocols/responses.ts';
 import { Sender } from './sender.ts';
 import { ModelSizes } from './sizes.ts';
 import { StoredConversation } from './stored-conversation.ts';
+import { prependWindow } from './unkept.ts';
 
 const PROTOCOLS = [chatCompletions, responses];
 /** A call may last this many times as long as the upstream may be silent. */
@@ -57,11 +60,20 @@ export class Gateway {
   }
 
   /** A call without a conversation. */
-  passOn(path: string, call: Call): Promise<void> {
+  passOn(path: string, call: Call, changes: JsonObject = {}): Promise<void> {
     const later = (work: Promise<unknown>) => void this.#track(work);
     return this.#run(call, ({ signal }) =>
-      passOn(this.#parts, call, { path, protocol: this.protocolAt(path), signal, later }),
+      passOn(this.#parts, call, { path, protocol: this.protocolAt(path), changes, signal, later }),
     );
+  }
+
+  /** A call such as for a count of tokens that names a stored conversation. The upstream gets its window. */
+  async passOnAfter(path: string, call: ModelCall): Promise<void> {
+    const conversation = new StoredConversation(this.#parts.store, call.context, call.client);
+    const info = await conversation.info();
+    if (info === null) throw contextNotFound(call.context);
+    await prependWindow(call, { conversation, info }, this.#parts.sizes);
+    return this.passOn(path, call, WITHOUT_STATE);
   }
 
   answer(call: ModelCall): Promise<void> {

@@ -10,10 +10,10 @@ import { warnUnrecorded } from '../open-call.ts';
 import { persist } from '../persist.ts';
 import type { UpstreamAnswer } from '../upstream.ts';
 import type { Call } from './call.ts';
-import { maskedAnswer } from './masked-answer.ts';
-import { openai } from './openai.ts';
+import { maskedAnswer } from './relay/masked-answer.ts';
+import { openai } from './protocols/openai.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
-import type { Protocol } from './protocol.ts';
+import type { Protocol } from './protocols/protocol.ts';
 import {
   isStream,
   relayBytes,
@@ -22,7 +22,7 @@ import {
   relayStream,
   type Relay,
   type Relayed,
-} from './relay.ts';
+} from './relay/relay.ts';
 
 /** The end of an answer waits so long for its record. These calls are answered without a quorum too. */
 const RECORD_WAIT_MS = 1000;
@@ -35,13 +35,15 @@ export interface Passing {
   readonly path: string;
   /** Null: a call that has no conversation anywhere, such as for embeddings. */
   readonly protocol: Protocol | null;
+  /** Members that the upstream gets otherwise. */
+  readonly changes: JsonObject;
   readonly signal: AbortSignal;
   /** Takes the write of a record that outlasts the answer. */
   readonly later: (work: Promise<unknown>) => void;
 }
 
 export async function passOn(parts: GatewayParts, call: Call, passing: Passing): Promise<void> {
-  const { path, protocol, signal, later } = passing;
+  const { path, protocol, changes, signal, later } = passing;
   const vendor = protocol ?? openai;
   const meter = new CallMeter(parts, {
     prefix: 'passed-',
@@ -58,7 +60,7 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   const sending = {
     path,
     vendor,
-    changes: {},
+    changes,
     usageRequest,
     isNeeded: () => false,
     mayBeRefusedUnnamed: true,

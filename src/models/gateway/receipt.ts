@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage } from '../../service/index.ts';
-import type { Answer } from './protocol.ts';
+import type { Answer } from './protocols/protocol.ts';
 
 const RECEIPT = 'fastpaca_answer';
 const DIGEST_CHARS = 16;

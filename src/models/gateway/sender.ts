@@ -4,7 +4,7 @@ import type { JsonObject } from '../../base/json.ts';
 import { LruCache } from '../../base/lru-cache.ts';
 import { failureOf, type Upstream, type UpstreamAnswer } from '../upstream.ts';
 import type { Call } from './call.ts';
-import type { Vendor } from './protocol.ts';
+import type { Vendor } from './protocols/protocol.ts';
 
 const INVALID = [400, 422];
 const MODELS_MAX = 1000;

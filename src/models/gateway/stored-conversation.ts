@@ -15,7 +15,7 @@ import type {
   WindowParts,
 } from '../../service/index.ts';
 import { isSystem, PROMPT_MAX, promptOf, type LogEnd } from './plan.ts';
-import type { Answer } from './protocol.ts';
+import type { Answer } from './protocols/protocol.ts';
 import { receiptOf } from './receipt.ts';
 
 /** Messages of a first page. Further pages grow to MESSAGES_MAX. */

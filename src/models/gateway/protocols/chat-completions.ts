@@ -1,13 +1,13 @@
 /** OpenAI's Chat Completions in the gateway. Of several choices, the first is stored. */
-import { isObject, type JsonObject } from '../../base/json.ts';
-import { chatParts, hasValue, isValidField } from '../../base/parts/chat-messages.ts';
-import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
-import { invalid } from '../../base/validation.ts';
-import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
+import { isObject, type JsonObject } from '../../../base/json.ts';
+import { chatParts, hasValue, isValidField } from '../../../base/parts/chat-messages.ts';
+import { CHAT_FIELDS } from '../../../base/parts/part-types.ts';
+import { invalid } from '../../../base/validation.ts';
+import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../../providers/index.ts';
 import { ChatAccumulator } from './chat-stream.ts';
 import { openai } from './openai.ts';
 import type { Protocol } from './protocol.ts';
-import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
+import { typedPart, withSpelling, type SentMessage } from '../spelling.ts';
 import { windowMessages } from './window-messages.ts';
 
 type Fields = Record<string, unknown>;

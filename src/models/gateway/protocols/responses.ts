@@ -1,21 +1,21 @@
 /** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
-import { ApiError } from '../../base/errors.ts';
-import { elementTexts, isObject, type JsonObject } from '../../base/json.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
-import { newResponseId, placeOfResponse } from '../../base/response-ids.ts';
-import { invalid } from '../../base/validation.ts';
+import { ApiError } from '../../../base/errors.ts';
+import { elementTexts, isObject, type JsonObject } from '../../../base/json.ts';
+import { hasValue } from '../../../base/parts/chat-messages.ts';
+import { newResponseId, placeOfResponse } from '../../../base/response-ids.ts';
+import { invalid } from '../../../base/validation.ts';
 import {
   isPlainMessage,
   itemsOfMessage,
   messageOfItem,
   speltMessageOf,
   type ItemMessage,
-} from '../../providers/index.ts';
-import { isAbridged } from './item-references.ts';
+} from '../../../providers/index.ts';
+import { isAbridged } from '../item-references.ts';
 import { openai } from './openai.ts';
 import type { Protocol, RequestState } from './protocol.ts';
 import { ResponseAccumulator, withOwn } from './responses-stream.ts';
-import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
+import { typedPart, withSpelling, type SentMessage } from '../spelling.ts';
 import { windowMessages } from './window-messages.ts';
 
 const FORMAT = 'openai-responses';
@@ -24,6 +24,8 @@ const ECHOED = { tools: [], instructions: null };
 const REASONING = 'reasoning.encrypted_content';
 /** OpenAI refuses to include reasoning for its other models. */
 const THINKS = /^(?:o\d|gpt-[5-9])(?!.*chat)/;
+/** Removes the members that name a conversation of the store. */
+export const WITHOUT_STATE = { previous_response_id: undefined, conversation: undefined };
 
 type TypedEvent = JsonObject & { readonly type: string };
 
@@ -45,7 +47,7 @@ export const responses: Protocol = {
   changesOf({ model, include }) {
     const given = Array.isArray(include) ? include : [];
     const needsReasoning = THINKS.test(String(model)) && !given.includes(REASONING);
-    const stateless = { store: false, previous_response_id: undefined, conversation: undefined };
+    const stateless = { store: false, ...WITHOUT_STATE };
     return needsReasoning ? { ...stateless, include: [...given, REASONING] } : stateless;
   },
   usageRequestOf: () => ({}),

@@ -1,15 +1,21 @@
 /** Passes an answer of the upstream on to the program, and holds back its end until it is stored. */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { finished } from 'node:stream';
-import { ApiError } from '../../base/errors.ts';
-import { isObject, type JsonObject } from '../../base/json.ts';
-import { brokenOff, completed, refused, type CallMeter, type CallOutcome } from '../call-meter.ts';
-import type { Refusal } from '../refusal.ts';
-import { errorWithin, failureOf, type UpstreamAnswer } from '../upstream.ts';
-import type { Respond } from './call.ts';
+import { ApiError } from '../../../base/errors.ts';
+import { isObject, type JsonObject } from '../../../base/json.ts';
+import {
+  brokenOff,
+  completed,
+  refused,
+  type CallMeter,
+  type CallOutcome,
+} from '../../call-meter.ts';
+import type { Refusal } from '../../refusal.ts';
+import { errorWithin, failureOf, type UpstreamAnswer } from '../../upstream.ts';
+import type { Respond } from '../call.ts';
 import { EventRelay, eventText, type EventRelayOptions } from './event-relay.ts';
 import { ProgramStream, STREAM_HEADERS } from './program-stream.ts';
-import type { Protocol, Vendor } from './protocol.ts';
+import type { Protocol, Vendor } from '../protocols/protocol.ts';
 
 /** The events before the first output wait so long for a refusal. */
 const HOLD_MS = 2000;

@@ -3,11 +3,11 @@
  * spelt, but a program may spell it otherwise in each request, as when it moves its cache marks.
  * So the request's own spelling counts, as far as the window has the same messages.
  */
-import { elementTexts, isObject, type JsonObject } from '../../base/json.ts';
-import type { ItemMessage } from '../../providers/index.ts';
-import type { WindowParts } from '../../service/index.ts';
-import { itemsOf } from './history.ts';
-import { isSystem } from './plan.ts';
+import { elementTexts, isObject, type JsonObject } from '../../../base/json.ts';
+import type { ItemMessage } from '../../../providers/index.ts';
+import type { WindowParts } from '../../../service/index.ts';
+import { itemsOf } from '../history.ts';
+import { isSystem } from '../plan.ts';
 
 const MARK = 'cache_control';
 /** Claude refuses a request with more, also behind OpenRouter or LiteLLM. */

@@ -7,10 +7,10 @@
  */
 import { StringDecoder } from 'node:string_decoder';
 import { createParser } from 'eventsource-parser';
-import { isObject, parseOr, type JsonObject } from '../../base/json.ts';
-import type { CallMeter } from '../call-meter.ts';
+import { isObject, parseOr, type JsonObject } from '../../../base/json.ts';
+import type { CallMeter } from '../../call-meter.ts';
 import type { ProgramStream } from './program-stream.ts';
-import type { Accumulator, Protocol, ServerEvent } from './protocol.ts';
+import type { Accumulator, Protocol, ServerEvent } from '../protocols/protocol.ts';
 
 export interface EventRelayOptions {
   readonly protocol: Protocol;

@@ -1,7 +1,7 @@
 /** Takes the upstream's key out of an error in a body that is passed on piece by piece. */
 import { pipeline, Transform } from 'node:stream';
-import { withReaders } from '../answer-body.ts';
-import type { UpstreamAnswer } from '../upstream.ts';
+import { withReaders } from '../../answer-body.ts';
+import type { UpstreamAnswer } from '../../upstream.ts';
 
 /** Within a JSON string its quotes would be escaped, so no text of a model matches. */
 const ERROR = /"error"(?!\s*:\s*null)/;

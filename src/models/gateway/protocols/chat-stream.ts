@@ -2,8 +2,8 @@
  * Puts the answer of Chat Completions together from its chunks. The accumulator of the package
  * openai would keep only the last piece of other servers' reasoning.
  */
-import { isObject, type JsonObject } from '../../base/json.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
+import { isObject, type JsonObject } from '../../../base/json.ts';
+import { hasValue } from '../../../base/parts/chat-messages.ts';
 import type { Accumulator } from './protocol.ts';
 
 type Fields = Record<string, unknown>;

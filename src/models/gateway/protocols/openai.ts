@@ -1,5 +1,5 @@
 /** The rules that OpenAI's APIs have in common. */
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { isObject, type JsonObject } from '../../../base/json.ts';
 import type { Protocol } from './protocol.ts';
 
 /** A quotation mark within a string has a backslash, so only a member matches. */

@@ -1,9 +1,9 @@
 /** The reply to one call in a conversation. It relays each attempt in the form that the upstream has chosen. */
-import { ApiError } from '../../base/errors.ts';
-import type { JsonObject } from '../../base/json.ts';
-import type { CallMeter } from '../call-meter.ts';
-import type { UpstreamAnswer } from '../upstream.ts';
-import type { Turn } from './call.ts';
+import { ApiError } from '../../../base/errors.ts';
+import type { JsonObject } from '../../../base/json.ts';
+import type { CallMeter } from '../../call-meter.ts';
+import type { UpstreamAnswer } from '../../upstream.ts';
+import type { Turn } from '../call.ts';
 import { eventText, objectIn } from './event-relay.ts';
 import { ProgramStream } from './program-stream.ts';
 import {

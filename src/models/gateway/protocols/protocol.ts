@@ -1,8 +1,8 @@
 /** All that the gateway knows of a model API. No other file names a member, an event or a header of one. */
-import type { JsonObject } from '../../base/json.ts';
-import type { ItemMessage } from '../../providers/index.ts';
-import type { WindowFormat, WindowParts } from '../../service/index.ts';
-import type { SentMessage } from './spelling.ts';
+import type { JsonObject } from '../../../base/json.ts';
+import type { ItemMessage } from '../../../providers/index.ts';
+import type { WindowFormat, WindowParts } from '../../../service/index.ts';
+import type { SentMessage } from '../spelling.ts';
 
 export interface ServerEvent {
   readonly event?: string | undefined;

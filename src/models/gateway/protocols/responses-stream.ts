@@ -1,6 +1,6 @@
 /** Puts a response together from its events, and adds what llama.cpp leaves out and clients require. */
-import { isObject, type JsonObject } from '../../base/json.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
+import { isObject, type JsonObject } from '../../../base/json.ts';
+import { hasValue } from '../../../base/parts/chat-messages.ts';
 import type { Accumulator } from './protocol.ts';
 
 type Fields = Record<string, unknown>;
@@ -70,7 +70,10 @@ export class ResponseAccumulator implements Accumulator {
     if (subject === 'output_item') this.#addItem(chunk, step);
     else this.#addPiece(chunk, subject, step);
     this.hasOutput ||= hasValue(delta);
-    if (!isObject(response)) return chunk;
+    if (!isObject(response)) {
+      const { id } = this.#own;
+      return 'response_id' in chunk && id !== undefined ? { ...chunk, response_id: id } : chunk;
+    }
     this.isComplete ||= LAST_EVENT.test(String(type));
     this.hasOutput ||= this.isComplete && hasValue(response['output']);
     this.#response = { ...this.#defaults, ...withOwn(response, this.#own) };

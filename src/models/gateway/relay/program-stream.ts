@@ -3,7 +3,7 @@
  * so long that a load balancer would close it.
  */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
-import type { Respond } from './call.ts';
+import type { Respond } from '../call.ts';
 
 export const STREAM_HEADERS = {
   'content-type': 'text/event-stream; charset=utf-8',
