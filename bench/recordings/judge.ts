@@ -16,8 +16,11 @@ function isStream({ contentType }: Exchange): boolean {
   return contentType.startsWith('text/event-stream');
 }
 
+/** Some recordings have status 200, and a body that is no answer. */
 export function isAnswered(exchange: Exchange): boolean {
-  return exchange.status === 200 && (isStream(exchange) || isObject(parseOr(exchange.body, null)));
+  const [body] = objects(parseOr(exchange.body, null));
+  const isAnswer = isStream(exchange) || Array.isArray(body?.['choices'] ?? body?.['output']);
+  return exchange.status === 200 && isAnswer;
 }
 
 function chunksOf(body: string): JsonObject[] {
