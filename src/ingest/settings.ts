@@ -1,6 +1,6 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
 import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
-import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, FLOOR_FORMAT, LIFE_FORMAT, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
+import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, FLOOR_FORMAT, LIFE_FORMAT, NO_BUDGET, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { DIALECTS } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Right } from '../base/rights.ts';
@@ -114,7 +114,7 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   // Clients send their settings again and again. That must not change a stored limit of 400.
   const keepsLimit = settings.hasDefaultLimit === true && before.policy.limit === DEFAULT_POLICY.limit;
   const policy = settings.policy === undefined ? before.policy : { ...settings.policy, ...(keepsLimit && { limit: before.policy.limit }) };
-  if ((settings.policy?.summary?.tokens ?? 0) >= (tokenBudget || Infinity)) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
+  if (tokenBudget !== NO_BUDGET && (settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
   // With `cache` the server chooses when to cut, anywhere within the budget.
   const isFree = current === null && settings.policy?.savings?.cache != null;
   const triggerRatio = settings.triggerRatio ?? (isFree ? 1 : before.triggerRatio);

@@ -11,8 +11,10 @@ export interface TooLong {
   readonly sent: number | null;
   /** False: the bound is a key's rate or a proxy's, or it may pass. Then it teaches nothing. */
   readonly isOfModel: boolean;
-  /** The words that state the limit. They are a user's if the request has them too. */
-  readonly limitWords: string;
+  /** The words that say all this. They are a user's if the request has them too. */
+  readonly words: string;
+  /** Its code says so too, which no user can write. */
+  readonly hasCode: boolean;
 }
 
 export type Refusal =
@@ -45,6 +47,8 @@ const CROWDED = /context size has been exceeded|failed to find (?:a memory slot|
 const ABOVE_RATE = /request too large for .{0,200}?limit:? (\d+), requested:? (\d+)/i;
 const ABOVE_BYTES =
   /(?:entity|payload|request)[ _]too[ _]large|'(?:messages|input)': array too long/i;
+/** Groq names the context in its bound of the answer. */
+const ANSWER_TOO_LONG = /message: `?max_(?:completion_)?tokens`? must be less/i;
 const CONTEXT_FULL = /context.{0,20}?(?:length|size|window|limit|overflow)/i;
 const CODE_OF_MODEL = /context_length_exceeded|ContextWindowExceeded|exceed_context_size/i;
 /** Vaguer words, which a rate limit or a timeout may use too. */
@@ -86,40 +90,36 @@ export function readRefusal(status: number, text: string): Refusal {
   return { kind: isOutage(meant) ? 'outage' : 'refused' };
 }
 
-/** The limit that a refusal states, unless it only quotes one of these texts of the request. */
-export function statedLimit(
-  { limit, limitWords }: TooLong,
-  ...texts: (string | Buffer)[]
-): number | null {
-  return texts.some((text) => text.includes(limitWords)) ? null : limit;
+/** The refusal without what it may only quote from these JSON texts of the request. */
+export function withoutQuotes(refusal: TooLong, ...texts: (string | Buffer)[]): TooLong {
+  const written = JSON.stringify(refusal.words).slice(1, -1);
+  if (!texts.some((text) => text.includes(written))) return refusal;
+  return { ...refusal, limit: null, sent: null, isOfModel: refusal.isOfModel && refusal.hasCode };
 }
 
 function tooLongIn(text: string, status: number): TooLong | null {
+  const otherBound = { kind: 'tooLong', isOfModel: false, hasCode: false } as const;
   const rate = ABOVE_RATE.exec(text);
   if (rate !== null) {
-    const [limitWords, limit, sent] = rate;
-    return {
-      kind: 'tooLong',
-      limit: Number(limit),
-      sent: Number(sent),
-      isOfModel: false,
-      limitWords,
-    };
+    const [words, limit, sent] = rate;
+    return { ...otherBound, limit: Number(limit), sent: Number(sent), words };
   }
-  if (OUTAGES.includes(status)) return null;
+  if (OUTAGES.includes(status) || ANSWER_TOO_LONG.test(text)) return null;
   const limit = numberIn(text, LIMITS);
   const isPlainRefusal = status < 500 || limit !== null;
-  if (!CONTEXT_FULL.test(text) && !(isPlainRefusal && INPUT_TOO_LONG.test(text))) {
+  const said = CONTEXT_FULL.exec(text) ?? (isPlainRefusal ? INPUT_TOO_LONG.exec(text) : null);
+  if (said === null) {
     const isAboveBytes = status === 413 || ABOVE_BYTES.test(text);
-    if (!isAboveBytes) return null;
-    return { kind: 'tooLong', limit: null, sent: null, isOfModel: false, limitWords: '' };
+    return isAboveBytes ? { ...otherBound, limit: null, sent: null, words: '' } : null;
   }
+  const hasCode = CODE_OF_MODEL.test(text);
   return {
     kind: 'tooLong',
     limit: limit?.number ?? null,
     sent: numberIn(text, SENT)?.number ?? null,
-    isOfModel: isPlainRefusal || CODE_OF_MODEL.test(text),
-    limitWords: limit?.words ?? '',
+    isOfModel: isPlainRefusal || hasCode,
+    words: limit?.words ?? said[0],
+    hasCode,
   };
 }
 

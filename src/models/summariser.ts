@@ -9,7 +9,7 @@ import { brokenOff, completed, refused } from './call-meter.ts';
 import { listModels } from './model-list.ts';
 import { OpenCall, type CallParts } from './open-call.ts';
 import { persist } from './persist.ts';
-import { SHRINK, statedLimit } from './refusal.ts';
+import { SHRINK, withoutQuotes } from './refusal.ts';
 import { UpstreamError, type Upstream } from './upstream.ts';
 
 /** Bounds of a call in counted tokens. Half is for new messages, and a quarter for each summary. */
@@ -95,7 +95,7 @@ export class Summariser {
     const shrink = (stated: number | null = null): true => {
       if (limits.callTokens === CALL_TOKENS_MIN) throw failure(model, 'takes too few tokens');
       const smaller = Math.floor(
-        Math.min(SHRINK * size, SHRINK * limits.callTokens, stated ?? Infinity),
+        Math.min(SHRINK * size, SHRINK * limits.callTokens, stated ?? size),
       );
       return retry({ callTokens: Math.max(CALL_TOKENS_MIN, smaller) });
     };
@@ -107,7 +107,8 @@ export class Summariser {
       const { refusal } = error;
       if (refusal.kind === 'unknownField' && refusal.field === limits.field)
         return retry({ field: 'max_completion_tokens' });
-      if (refusal.kind === 'tooLong') return shrink(statedLimit(refusal, JSON.stringify(body)));
+      if (refusal.kind === 'tooLong')
+        return shrink(withoutQuotes(refusal, JSON.stringify(body)).limit);
       if (!error.isOutage) error.message += ` (model ${model})`;
       throw error;
     }

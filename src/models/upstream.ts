@@ -117,7 +117,12 @@ export class Upstream {
       'accept-encoding': 'identity',
       ...(key !== null && { authorization: `Bearer ${key}` }),
     };
-    this.#secrets = [key ?? '', this.#base.search.slice(1)];
+    const parameters = [...this.#base.searchParams].filter(([name]) => !name.includes('version'));
+    this.#secrets = [
+      key ?? '',
+      this.#base.search.slice(1),
+      ...parameters.map(([, value]) => value),
+    ];
     this.#agent = createDispatcher(settings);
   }
 

@@ -157,9 +157,9 @@ test('tools and instructions are not stored with each answer', async () => {
     ids.push(answer.id);
   }
   const log = JSON.stringify(await get('echo/messages'));
-  assert.ok((log.match(/Be brief|find_it/g) ?? []).length <= 2);
+  assert.deepEqual(log.match(/Be brief|find_it/g), ['find_it', 'Be brief']);
   const read = await client('echo').responses.retrieve(ids[2] ?? '');
-  assert.ok(Array.isArray(read.tools) && 'instructions' in read);
+  assert.partialDeepStrictEqual(read, echo);
 });
 
 test('a response that an earlier release stored reads as before', () => {

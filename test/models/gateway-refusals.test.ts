@@ -54,6 +54,16 @@ const FAILURES: Record<string, (seen: Seen) => void> = {
   'an error in a stream that stays open': (seen) => event(seen, { error: { message: 'no' } }),
   'a stream without an end': (seen) =>
     endWith(seen, { choices: [{ delta: { role: 'assistant' } }] }),
+  'a stream with nothing but its end': (seen) => event(seen, '[DONE]'),
+  'an error that stands alone': (seen) => endWith(seen, { object: 'error', message: 'no' }),
+  'an error in a choice': (seen) =>
+    endWith(seen, { choices: [{ delta: {}, finish_reason: 'error', error: { message: 'no' } }] }),
+  'a field named error': ({ out }) =>
+    out
+      .writeHead(200, { 'content-type': 'text/event-stream' })
+      .end('error: {"message":"no"}\n\ndata: [DONE]\n\n'),
+  'a filter': (seen) =>
+    json(seen, { choices: [{ message: { content: null }, finish_reason: 'content_filter' }] }),
   'a crash': ({ out }) => out.destroy(),
 };
 
@@ -190,4 +200,33 @@ test('an answer beyond the limits of messages reaches the program, and its text 
   model.next.push((seen) => json(seen, { choices: [{ message, finish_reason: 'stop' }] }));
   assert.partialDeepStrictEqual(await (await chat('deep', 'Q')).json(), { choices: [{ message }] });
   assert.deepEqual(await stored('deep'), ['Q', 'Paid.']);
+});
+
+test('a stream of the type text/plain that lacks its last blank line is an answer', async () => {
+  const chunk = JSON.stringify({ choices: [{ delta: { content: 'A' }, finish_reason: 'stop' }] });
+  model.next.push(({ out }) =>
+    out.writeHead(200, { 'content-type': 'text/plain' }).end(`data: ${chunk}`),
+  );
+  assert.equal(await (await chat('plain', 'Q', { stream: true })).text(), `data: ${chunk}\n\n`);
+  assert.deepEqual(await stored('plain'), ['Q', 'A']);
+});
+
+test('a redirect is a 502 that says what to do', async () => {
+  model.next.push(({ out }) => out.writeHead(308, { location: '/v2' }).end());
+  const answer = await chat('moved', 'Q');
+  assert.equal(answer.status, 502);
+  assert.match(await answer.text(), /answered 308.*FASTPACA_UPSTREAM_URL/);
+});
+
+test("an error does not show a key from the upstream's query", async () => {
+  const other = await startGateway({
+    upstream: `${model.url}?api-version=2026-01-01&key=in-the-query`,
+  });
+  model.next.push((seen) =>
+    json(seen, { object: 'error', message: '2026-01-01 has no in-the-query' }),
+  );
+  const { text } = await call(`${other.url}/v1/contexts/c/chat/completions`, 'POST', {
+    messages: [user('Q')],
+  });
+  assert.match(text, /2026-01-01 has no \*\*\*/);
 });

@@ -5,6 +5,7 @@ import { call } from '../support/processes.ts';
 import { json, startGateway, textsOf, user, type Seen } from './gateway-setup.ts';
 
 const { model, url, get } = await startGateway();
+const ROOT_KEY = 'a-key-of-thirty-two-characters-or-more';
 const words = (count: number) => 'word '.repeat(count);
 const tokensOf = (messages: unknown) => textsOf(messages).join(' ').split(/ +/).length;
 const budgetOf = async (id: string) => Number((await get(id))['token_budget']);
@@ -181,4 +182,67 @@ test('tools count once, also after the context has learnt their size', async () 
   assert.ok((await budgetOf('tools')) < 2400);
   await ask('tools', 'Q2', {}, { tools });
   assert.ok((await budgetOf('tools')) > 3250);
+});
+
+for (const [i, quoted] of [
+  'Is this context size right? {"n_ctx": 512}',
+  'What is a context window?',
+].entries()) {
+  test(`an error that quotes "${quoted}" from the history teaches nothing`, async () => {
+    const { ask } = serve(`history-${i}`, (seen) =>
+      lastTexts().includes(quoted)
+        ? json(seen, { error: { message: `Bad message: ${quoted}` } }, 400)
+        : answer(seen),
+    );
+    const messages = [
+      user(quoted),
+      ...[400, 700].flatMap((count) => [{ role: 'assistant', content: 'A' }, user(words(count))]),
+    ];
+    await ask(`history-${i}`, '', {}, { messages });
+    assert.ok((await budgetOf(`history-${i}`)) > 100_000);
+  });
+}
+
+test('after a model has shrunk, the next turns still fill its size', async () => {
+  await serve('shrunk', answer).grow('shrunk', 20);
+  const { grow } = serve('shrunk', stating(2500));
+  for (let turn = 0; turn < 3; turn++) {
+    await grow('shrunk', 1);
+    assert.ok(lastTexts().length >= 3, `${lastTexts().length} messages in turn ${turn}`);
+  }
+});
+
+test('a request whose answer takes the whole size is refused once', async () => {
+  await serve('greedy', answer).grow('greedy', 5);
+  const { ask, refusals } = serve(
+    'greedy',
+    takes(
+      0,
+      (sent) =>
+        `The maximum context length is 8000 tokens and your request has ${sent} input tokens.`,
+    ),
+  );
+  assert.equal(await ask('greedy', 'Q', {}, { max_tokens: 8000 }), 400);
+  assert.equal(refusals(), 1);
+});
+
+test("a caller without the right write gets the budget of each call's model", async () => {
+  const guarded = await startGateway({ env: { FASTPACA_API_KEY: ROOT_KEY } });
+  const rights = { rights: ['generate', 'read', 'append'], contexts: ['own'] };
+  const { json: made } = await call(`${guarded.url}/v1/tokens`, 'POST', rights, {
+    authorization: `Bearer ${ROOT_KEY}`,
+  });
+  const headers = { authorization: `Bearer ${made['token']}` };
+  const context = `${guarded.url}/v1/contexts/own`;
+  for (const name of ['small', 'gpt-4o'])
+    await call(
+      `${context}/chat/completions`,
+      'POST',
+      { model: name, messages: [user(name)] },
+      headers,
+    );
+  assert.partialDeepStrictEqual((await call(context, 'GET', undefined, headers)).json, {
+    model: 'small',
+    token_budget: 111_616,
+  });
 });

@@ -65,6 +65,7 @@ export const OTHERS: readonly Row[] = [
   ['Mistral and stream_options', 422, { message: { detail: [{ type: 'extra_forbidden', loc: ['body', 'stream_options'], input: {} }] } }, 'unknownField stream_options'],
   ['OpenAI and max_tokens', 400, error("Unsupported parameter: 'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead."), 'unknownField max_tokens'],
   ['too many tokens for the answer', 400, error('max_tokens is too large: 20000. This model supports at most 16384 completion tokens, whereas you provided 20000.'), 'refused'],
+  ["Groq's bound of the answer", 400, error('`max_tokens` must be less than or equal to `8192`, the maximum value for `max_tokens` is less than the `context_window` for this model'), 'refused'],
   ['a long id', 400, error("Invalid 'messages[1].tool_calls[0].id': string too long. Expected a string with maximum length 40, but got a string with length 46 instead."), 'refused'],
   ['too many tools', 400, error("Invalid 'tools': array too long. Expected an array with maximum length 128."), 'refused'],
   ['a large image', 400, error('messages.0.content.1.image.source.base64: image exceeds 5 MB maximum: 6000000 bytes > 5242880 bytes'), 'refused'],

@@ -57,18 +57,18 @@ test('a context brings a learnt size to a node that lacks it', async () => {
 test('against the list, only a second refusal in a row teaches', async () => {
   const { sizes, sizeAfter } = start(100_000);
   await sizeAfter();
-  sizes.tookOnly('m', { taken: 2000, sent: 3000 });
+  sizes.refused('m', { taken: 2000, sent: 3000, answerTokens: 0 });
   sizes.took('m', 3100);
-  sizes.tookOnly('m', { taken: 2000, sent: 3000 });
+  sizes.refused('m', { taken: 2000, sent: 3000, answerTokens: 0 });
   assert.equal(await sizeAfter(), '100000 listed');
-  sizes.tookOnly('m', { taken: 2100, sent: 3200 });
+  sizes.refused('m', { taken: 2100, sent: 3200, answerTokens: 0 });
   assert.equal(await sizeAfter(), '2100 learnt');
 });
 
 test('a size that no model has is not learnt', async () => {
   const { sizes, sizeAfter } = start(null);
   sizes.stated('m', 8);
-  sizes.tookOnly('m', { taken: 30, sent: 60 });
+  sizes.refused('m', { taken: 30, sent: 60, answerTokens: 0 });
   assert.equal(await sizeAfter(), '128000 default');
 });
 
@@ -90,4 +90,25 @@ test('a server without a list is not asked for it by every call', async () => {
   await sizeAfter(10_000);
   await sizeAfter(1000);
   assert.equal(server.lists, 2);
+});
+
+test('a request far below the refused one shows no size', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.refused('m', { taken: 600, sent: 40_000, answerTokens: 0 });
+  assert.equal(await sizeAfter(), '128000 default');
+});
+
+test('the room for an answer is part of a size', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.refused('m', { taken: 1600, sent: 2400, answerTokens: 30_000 });
+  assert.equal(await sizeAfter(), '31600 learnt');
+});
+
+test('a usage shows a size only if it stays while requests grow', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.truncated('m', { taken: 1100, sent: 6000 });
+  sizes.truncated('m', { taken: 4000, sent: 7000 });
+  assert.equal(await sizeAfter(), '128000 default');
+  sizes.truncated('m', { taken: 3900, sent: 8000 });
+  assert.equal(await sizeAfter(), '4000 learnt');
 });

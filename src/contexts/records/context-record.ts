@@ -22,8 +22,10 @@ const FIELDS = {
   /** 0: never expires. */
   ttlSeconds: UINT,
 };
-/** `dialect`: of provider formats; absent or '': that of the model. From FLOOR_FORMAT on. `fit` and `givenBudget`: see model-fit.ts. */
-export const CONFIG = withOptional(withOptional(withOptional(record(FIELDS), 'dialect', STRING), 'fit', MODEL_FIT, 1), 'givenBudget', UINT, 2);
+/** `dialect`: of provider formats; absent or '': that of the model. From FLOOR_FORMAT on. */
+const OWN_CONFIG = withOptional(record(FIELDS), 'dialect', STRING);
+/** `fit` and `givenBudget`: see model-fit.ts. */
+export const CONFIG = withOptional(withOptional(OWN_CONFIG, 'fit', MODEL_FIT, 1), 'givenBudget', UINT, 2);
 export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
 /** The settings that a `put` names. */

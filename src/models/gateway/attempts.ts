@@ -4,8 +4,8 @@
  */
 import { ApiError } from '../../base/errors.ts';
 import { pause } from '../../base/pause.ts';
-import { readReport, type WindowFields, type WindowParts } from '../../service/index.ts';
-import { SHRINK, statedLimit, type Refusal, type TooLong } from '../refusal.ts';
+import type { WindowFields, WindowParts } from '../../service/index.ts';
+import { SHRINK, withoutQuotes, type Refusal, type TooLong } from '../refusal.ts';
 import type { OpenTurn } from './begin.ts';
 import { budgetWithin, sizedName } from './budgets.ts';
 import type { ModelCall } from './call.ts';
@@ -85,12 +85,12 @@ export class Attempts {
   async learn(read: number): Promise<{ wasTruncated: boolean }> {
     const { sizes } = this.#parts;
     try {
-      const dropped = await this.#tokensIfTruncated(read);
-      if (dropped !== null) sizes.tookOnly(this.#model, { taken: read, sent: dropped });
-      const refused = this.#learnFromRefusals(read);
+      const sent = await this.#tokensIfTruncated(read);
+      if (sent !== null) sizes.truncated(this.#model, { taken: read, sent });
+      this.#learnFromRefusals(read);
       sizes.took(this.#model, read);
-      if (dropped !== null || refused !== null) await this.#refit(refused);
-      return { wasTruncated: dropped !== null };
+      if (sent !== null || this.#refused.length > 0) await this.#refit();
+      return { wasTruncated: sent !== null };
     } catch (error) {
       // The answer must not fail for this. The next call fits the context.
       if (error instanceof ApiError) return { wasTruncated: false };
@@ -108,33 +108,43 @@ export class Attempts {
   async #shorten(given: TooLong): Promise<boolean> {
     const { protocol, body } = this.#call;
     const refused = await this.#window();
-    const limit = statedLimit(given, refused.messages, JSON.stringify(body.fields));
-    const refusal = { ...given, limit, sent: limit === null ? null : given.sent };
-    const { sent, isOfModel } = refusal;
-    if (limit !== null && isOfModel) this.#parts.sizes.stated(this.#model, limit);
+    const refusal = withoutQuotes(given, refused.messages, JSON.stringify(body.fields));
+    if (refusal.limit !== null && refusal.isOfModel)
+      this.#parts.sizes.stated(this.#model, refusal.limit);
     const usedTokens = refused.fields.used_tokens;
     const isUncounted = protocol.hasUncounted(refused.messages);
-    if (this.#refused.push({ refusal, usedTokens, isUncounted }) > SHORTER_MAX) return false;
-    const room = limit === null ? Infinity : budgetWithin(limit, this.#call, 0);
-    const share = room / (sent ?? usedTokens);
-    const shorter = await this.#smallerWindow(
-      Math.floor(usedTokens * (share < 1 ? share : SHRINK)),
-    );
+    const share = this.#shareThatFits(refusal, usedTokens);
+    if (this.#refused.push({ refusal, usedTokens, isUncounted }) > SHORTER_MAX || share <= 0)
+      return false;
+    const shorter = await this.#smallerWindow(Math.floor(usedTokens * share));
     this.#use(shorter);
     return shorter.messages.length < refused.messages.length;
   }
 
-  /** Returns the provider's tokens of the window that was refused first; null unless the model was the cause. */
-  #learnFromRefusals(read: number): number | null {
-    const first = this.#refused[0];
+  /** Of a refused window. 0 or less: the room that the request keeps for its answer leaves none. */
+  #shareThatFits({ limit, sent }: TooLong, usedTokens: number): number {
+    if (limit === null) return SHRINK;
+    // The input alone would fit, so the server counts the answer too.
+    const countsAnswer = sent !== null && sent < limit && this.#answerTokens > 0;
+    const room = countsAnswer ? limit - this.#answerTokens : budgetWithin(limit, this.#call, 0);
+    const share = room / (sent ?? usedTokens);
+    return share < 1 ? share : SHRINK;
+  }
+
+  get #answerTokens(): number {
+    const { protocol, body } = this.#call;
+    return protocol.roomOf(body.fields).answerTokens ?? 0;
+  }
+
+  /** A stated size is known already. */
+  #learnFromRefusals(read: number): void {
     const last = this.#refused.at(-1);
-    if (!first || !last?.refusal.isOfModel || this.#smaller === null) return null;
+    if (last === undefined || this.#smaller === null) return;
+    const { refusal, isUncounted, usedTokens } = last;
+    if (!refusal.isOfModel || refusal.limit !== null || isUncounted) return;
     const taken = read || this.#smaller.usedTokens;
-    const scale = taken / this.#smaller.usedTokens;
-    if (last.refusal.limit === null && !last.isUncounted) {
-      this.#parts.sizes.tookOnly(this.#model, { taken, sent: last.usedTokens * scale });
-    }
-    return first.refusal.sent ?? Math.ceil(first.usedTokens * scale);
+    const sent = (usedTokens * taken) / this.#smaller.usedTokens;
+    this.#parts.sizes.refused(this.#model, { taken, sent, answerTokens: this.#answerTokens });
   }
 
   /** Null unless it is sure that the model has read fewer tokens than it was sent. Ollama does that silently. */
@@ -149,21 +159,13 @@ export class Attempts {
     return read < READ_SHARE_MIN * least ? least : null;
   }
 
-  /** Gives the context the budget that the model's size leaves, and the size of the window that was refused. */
-  async #refit(refusedTokens: number | null): Promise<void> {
+  /** Gives the context the budget that the model's size leaves, so that the answer's append cuts to it. */
+  async #refit(): Promise<void> {
     const { store, sizes } = this.#parts;
-    const { context } = this.#call;
     const info = await this.#turn.conversation.info();
     if (info === null || (await store.atomicCalls()) === null) return;
     const fit = (await settingsFor(this.#call, info, sizes)).change?.fit;
-    if (fit !== undefined) await store.put(context, { fit });
-    if (refusedTokens === null) return;
-    const size = {
-      version: this.#version,
-      input_tokens: Math.min(refusedTokens, 1e9),
-      refused: true,
-    };
-    await store.usage(context, await readReport(size));
+    if (fit !== undefined) await store.put(this.#call.context, { fit });
   }
 
   async #smallerWindow(tokens: number): Promise<WindowParts> {

@@ -56,7 +56,7 @@ export interface OpenTurn extends Pick<Begun, 'version' | 'countedTokens'> {
   readonly isWindowWhole: boolean;
   /** The request may go on as it came if the window has so many messages. Null: it may not. */
   readonly wholeCount: number | null;
-  readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history'>;
+  readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history' | 'echo'>;
   readonly key: CallKey | null;
 }
 
@@ -241,6 +241,7 @@ class CallStart {
         key,
         isRetry: (isRetry && key === undefined) || undefined,
         history: plan.whole?.sent,
+        echo: plan.echo,
       },
       key: this.#key,
     };

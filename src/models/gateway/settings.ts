@@ -22,7 +22,7 @@ export interface CallSettings {
   readonly change: PutSettings | null;
   /** The context's model afterwards. */
   readonly model: string;
-  /** Of this call's window. A call that may not write can leave the context a larger one. */
+  /** Of this call's window. While the cluster is upgraded, the context may keep a larger one. */
   readonly budget: number;
   /** The policy shows messages as they are. */
   readonly isTransparent: boolean;
@@ -42,7 +42,8 @@ export async function settingsFor(
   const budget = fittedBudget(given, fit);
   const hasChanges = Object.keys(changes).length > 0;
   const needsFit = budget !== given || info.model_fit !== undefined;
-  const storesFit = mayWrite && needsFit && (hasChanges || !hasFit(info, fit));
+  // The fit is no setting of the caller's, so it needs no right.
+  const storesFit = needsFit && (hasChanges || !hasFit(info, fit));
   const change = storesFit ? { ...changes, fit } : changes;
   return {
     create: null,

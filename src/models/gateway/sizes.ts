@@ -33,6 +33,12 @@ export interface Size {
 
 export type Learnt = Pick<Size, 'tokens' | 'learntAt'>;
 
+/** The tokens of a request that a model did not take whole, and those that it took instead. */
+interface Shortfall {
+  readonly sent: number;
+  readonly taken: number;
+}
+
 interface Model {
   learnt: Learnt | null;
   /** Its size in the list, and when that last changed. */
@@ -42,8 +48,8 @@ interface Model {
   catalogued: number | null | undefined;
   /** The most tokens of a call that has succeeded. */
   largest: number;
-  /** The tokens of a request that it did not take, although other evidence says that it should. */
-  doubted: number | null;
+  /** A shortfall that counts only if another one follows. */
+  doubted: Shortfall | null;
 }
 
 export class ModelSizes {
@@ -80,7 +86,7 @@ export class ModelSizes {
     const model = this.#model(name);
     this.#isUp = true;
     model.largest = Math.max(model.largest, tokens);
-    if (model.doubted !== null && tokens >= model.doubted) model.doubted = null;
+    if (model.doubted !== null && tokens >= model.doubted.sent) model.doubted = null;
     const learnt = this.#learntOf(model);
     if (learnt !== null && tokens > learnt.tokens) this.#learn(model, tokens);
   }
@@ -93,20 +99,30 @@ export class ModelSizes {
   }
 
   /**
-   * The model has refused or truncated `sent` tokens, and has taken `taken`. Against other evidence
-   * that counts only the second time: a search at the provider, for one, can overflow any request.
+   * The model has refused `sent` tokens, and then taken fewer. Against other evidence that counts
+   * only the second time: a search at the provider, for one, can overflow any request.
    */
-  tookOnly(name: string, { taken, sent }: { taken: number; sent: number }): void {
+  refused(name: string, { taken, sent, answerTokens }: Shortfall & { answerTokens: number }): void {
     const model = this.#model(name);
     const hasTakenMore = model.largest >= sent;
-    const isSaidToTakeMore = (model.listed ?? model.catalogued ?? 0) >= 2 * sent;
-    const largest = hasTakenMore ? taken : Math.max(model.largest, taken);
+    const isSaidToTakeMore = (model.listed ?? model.catalogued ?? 0) >= 2 * (sent + answerTokens);
+    model.largest = hasTakenMore ? taken : Math.max(model.largest, taken);
     if (model.doubted === null && (hasTakenMore || isSaidToTakeMore)) {
-      model.doubted = sent;
-      model.largest = largest;
-    } else if (largest >= 2 * SIZE_MIN) {
-      this.#learn(model, largest);
+      model.doubted = { taken, sent };
+    } else if (model.largest >= Math.max(sent / 2, 2 * SIZE_MIN)) {
+      // The server may count the room for the answer too.
+      this.#learn(model, model.largest + answerTokens);
     }
+  }
+
+  /** The model has read less than it was sent. That is its size if it reads about as much of a larger request. */
+  truncated(name: string, { taken, sent }: Shortfall): void {
+    const model = this.#model(name);
+    const before = model.doubted;
+    const most = Math.max(taken, before?.taken ?? 0);
+    model.doubted = { taken, sent };
+    if (before === null || before.sent >= sent || most > 2 * Math.min(taken, before.taken)) return;
+    this.#learn(model, model.largest < before.sent ? Math.max(model.largest, most) : most);
   }
 
   #learn(model: Model, tokens: number): void {

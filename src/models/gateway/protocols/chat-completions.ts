@@ -47,6 +47,7 @@ export const chatCompletions: Protocol = {
       ...messageOf({ ...answer, tool_call_id: null }),
       spelt: isPlainMessage(answer) ? undefined : { for: FORMAT, message: answer, isAnswer: true },
     });
+    if (finish_reason === 'content_filter' && stored.parts.length === 0) return null;
     return { messages: [stored], head: { ...head, finish_reason } };
   },
   responseOf({ messages, head: { finish_reason, ...head } }) {

@@ -1,5 +1,6 @@
 /** The rules that OpenAI's APIs have in common. */
 import { isObject, type JsonObject } from '../../../base/json.ts';
+import { hasValue } from '../../../base/parts/chat-messages.ts';
 import type { Protocol } from './protocol.ts';
 
 /** A quotation mark within a string has a backslash, so only a member matches. */
@@ -15,11 +16,17 @@ export const openai = {
   answerHeaders:
     /^(?:x-ratelimit-|retry-after|x-should-retry$|(?:x-|apim-)?request-id$|anthropic-ratelimit-|x-litellm-(?:call-id|response-cost)$|x-codex-turn-state$|openai-(?:version|model|processing-ms)$|content-(?:type|disposition)$)/,
   modelOf: ({ model }) => (typeof model === 'string' ? model : ''),
-  errorOf({ error }: JsonObject) {
+  errorOf(response: JsonObject) {
+    // vLLM's errors can stand alone, and OpenRouter's within a choice.
+    if (response['object'] === 'error') return response;
+    const error = response['error'] || firstChoice(response)?.error;
     if (!error) return null;
     return isObject(error) ? error : { message: error };
   },
-  hasOutput: ({ choices, output = choices }) => Array.isArray(output) && output.length > 0,
+  hasOutput(response) {
+    const { role: _, ...said } = { role: '', ...firstChoice(response)?.message };
+    return [response['output'], ...Object.values(said)].some(hasValue);
+  },
   userOf({ user, safety_identifier }) {
     const id = user ?? safety_identifier;
     return typeof id === 'string' ? id : null;
@@ -45,6 +52,12 @@ export const openai = {
   isOpening: ({ type }) => type === undefined || OPENING.test(String(type)),
   isLast: ({ data }) => data === '[DONE]',
 } satisfies Partial<Protocol>;
+
+function firstChoice({
+  choices,
+}: JsonObject): { error?: unknown; message?: JsonObject } | undefined {
+  return Array.isArray(choices) ? choices.find(isObject) : undefined;
+}
 
 /** Of a message, or of the output of a call. */
 function textsOf({ content, output }: JsonObject): string[] {

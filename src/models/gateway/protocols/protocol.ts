@@ -93,7 +93,7 @@ export interface Protocol extends Vendor {
   isLast(event: ServerEvent): boolean;
   errorEvent(error: { readonly code: string; readonly message: string }): ServerEvent;
 
-  /** Null if it is no response of this API. Never throws. */
+  /** Null if it is no answer of this API. Never throws. */
   answerOf(response: JsonObject): Answer | null;
   responseOf(answer: Answer): JsonObject;
   /** A stream that has the response. */

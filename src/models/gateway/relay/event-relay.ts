@@ -49,6 +49,11 @@ export class EventRelay {
   readonly #parser = createParser({
     onComment: (comment) => this.#show({ text: `: ${comment}\n\n`, json: null, kind: 'comment' }),
     onEvent: (event) => this.#add(event),
+    // Older llama.cpp writes an error as a field of its own.
+    onError: ({ field, value }) => {
+      if (field === 'error')
+        this.#add({ data: `{"error":${objectIn(value ?? '') ? value : JSON.stringify(value)}}` });
+    },
   });
 
   constructor(options: EventRelayOptions) {
@@ -61,6 +66,11 @@ export class EventRelay {
   read(bytes: Buffer): string {
     this.#parser.feed(this.#decoder.write(bytes));
     return this.#take();
+  }
+
+  /** The last event of a body may lack its blank line. */
+  readEnd(): void {
+    if (!this.isOver) this.#parser.feed(`${this.#decoder.end()}\n\n`);
   }
 
   /** Stops holding the events before the first output, and returns them. */
@@ -110,7 +120,7 @@ export class EventRelay {
     const data = shown === chunk || isVerbatim === true ? event.data : JSON.stringify(shown);
     const text = eventText({ event: event.event, data });
     const json = chunk && data.replaceAll('\n', ' ');
-    const isHeld = isVerbatim === true ? this.isOver : this.ending.kind !== 'none';
+    const isHeld = this.isOver || (isVerbatim !== true && this.ending.kind !== 'none');
     if (isHeld) {
       this.#last += text;
       if (json !== null && this.#early === null) onChunk?.(json);
@@ -134,10 +144,11 @@ export class EventRelay {
 
   /** The first error counts: it says the most. */
   #noteEnding(error: JsonObject | null): void {
+    const { isComplete, hasOutput } = this.#options.accumulator;
     if (this.ending.kind === 'error') return;
     if (error !== null) {
       this.ending = { kind: 'error', error };
-    } else if (this.isOver || this.#options.accumulator.isComplete) {
+    } else if (isComplete || (this.isOver && hasOutput)) {
       this.ending = { kind: 'complete' };
       this.#release();
     }

@@ -51,6 +51,16 @@ export function relayFailure(failure: ApiError, response: JsonObject | null = nu
 /** Null unless the answer is an error. */
 export function relayRefusal(answer: UpstreamAnswer, { vendor, respond }: Relay): Relayed | null {
   if (answer.error === null) return null;
+  if (answer.status < 400) {
+    const advice =
+      'An operator must set FASTPACA_UPSTREAM_URL to the address that it redirects to.';
+    return relayFailure(
+      new ApiError(
+        'upstream_failed',
+        `The upstream at ${answer.address} answered ${answer.status}. ${advice}`,
+      ),
+    );
+  }
   const finish = () => void respond(answer.status, headersOf(answer, vendor)).end(answer.text);
   return { outcome: refused(answer.error), refusal: answer.error.refusal, finish };
 }
@@ -143,6 +153,7 @@ export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): P
     failureOf(error, signal),
   );
   clearTimeout(holding);
+  if (failure === undefined) events.readEnd();
   const { ending } = events;
   const response = accumulator.response(ending.kind === 'complete');
   const finish = (error?: ApiError): void => {

@@ -50,7 +50,10 @@ export class Reply {
     const relay = { ...this.#options, vendor: protocol };
     const refused = relayRefusal(answer, relay);
     if (refused !== null) return this.#orEvent(refused, this.#errorOf(answer));
-    if (!isStream(answer)) return this.#relayWhole(answer, own);
+    // Some servers and proxies give a stream the type of any text.
+    const isUnnamed =
+      this.#stream !== null && String(answer.headers['content-type']).startsWith('text/plain');
+    if (!isStream(answer) && !isUnnamed) return this.#relayWhole(answer, own);
     this.#stream ??= new ProgramStream(relay.respond);
     const accumulator = protocol.accumulator(body.fields, own);
     return relayStream(answer, { ...relay, protocol, accumulator, stream: this.#stream });
