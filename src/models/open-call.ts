@@ -134,7 +134,16 @@ export class OpenCall {
 
   #ending(report: Usage | null, { messages = [], key = null, takeBack = null }: Closing): Ending {
     const chunks = this.#draft?.writer.lastWrites() ?? [];
-    return { ...this.#name, report, chunks, model: this.#contextModel, messages, key, takeBack };
+    return {
+      ...this.#name,
+      report,
+      chunks,
+      model: this.#contextModel,
+      messages,
+      marks: [],
+      key,
+      takeBack,
+    };
   }
 
   async #write(ending: Ending, { plainer }: Closing): Promise<{ wasLost: boolean }> {

@@ -171,7 +171,8 @@ export class Machine implements StateMachine {
     for (const listener of this.listeners) listener.removed?.(group);
   }
 
-  private rows(group: GroupId): GroupRows {
+  /** Rows of a group, for reads. */
+  rows(group: GroupId): GroupRows {
     let rows = this.groupRows.get(group);
     if (rows === undefined) {
       rows = new GroupRows(this.storage, group, this.cache, this.onDamage);

@@ -1,4 +1,4 @@
-/** Reads that cover all groups, each on a node that has a replica of it. */
+/** Reads that cover many groups, each on a node that has a replica of it. */
 import type { Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
@@ -16,14 +16,23 @@ interface Readers<T> {
 const ALL_GROUPS: Groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
 
 /** Results that together cover the groups: one of this node, and one of each node that hosts others. */
-export async function readAllGroups<T>(
+export function readAllGroups<T>(
   router: GroupRouter,
   deadline: number,
   readers: Readers<T>,
 ): Promise<T[]> {
+  return readGroups(router, { groups: ALL_GROUPS, deadline }, readers);
+}
+
+/** As `readAllGroups`, for some of them. */
+export async function readGroups<T>(
+  router: GroupRouter,
+  { groups: wanted, deadline }: { readonly groups: Groups; readonly deadline: number },
+  readers: Readers<T>,
+): Promise<T[]> {
   const results: T[] = [];
   const failed = new Set<string>();
-  for (let left = ALL_GROUPS; left.length > 0;) {
+  for (let left = wanted; left.length > 0;) {
     // Half of the time left, so that a node that does not answer leaves time for the next one.
     const timeoutMs = Math.floor((deadline - performance.now()) / 2);
     const here = left.filter((group) => router.hosts(group));

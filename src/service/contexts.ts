@@ -15,6 +15,7 @@ import { Attachments } from './attachments.ts';
 import { AtomicCalls } from './calls/atomic-calls.ts';
 import { Attention } from './calls/attention.ts';
 import type { CallStore } from './calls/call-store.ts';
+import { Marks } from './calls/marks.ts';
 import { assertCostsStored } from './costs.ts';
 import { DraftService } from './drafts.ts';
 import { find, type FindQuery } from './search/find.ts';
@@ -73,6 +74,7 @@ export class ContextService {
   readonly summaries: Summaries;
   readonly typed: TypedReads;
   readonly attention: Attention;
+  readonly marks: Marks;
   private readonly calls: AtomicCalls;
   private readonly options: ContextServiceOptions;
   private readonly groupQueues = new Map<number, FairQueue>();
@@ -93,6 +95,7 @@ export class ContextService {
     });
     this.typed = new TypedReads(this.reads, this.attachments);
     this.attention = new Attention(options.network);
+    this.marks = new Marks(options);
     this.calls = new AtomicCalls({
       draftBytesMax: options.drafts.bytesMax,
       metrics: options.metrics,

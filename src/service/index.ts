@@ -12,7 +12,7 @@ import type { Tenants } from './tenants.ts';
 
 export type DraftApi = Pick<DraftService, 'open' | 'add' | 'finish' | 'stop' | 'remove' | 'list'>;
 export type AttachmentApi = Pick<Attachments, 'piece' | 'content' | 'render' | 'renderTail'>;
-export type StoreApi = Omit<ContextService, 'reads' | 'scanner' | 'slice' | 'drafts' | 'assertUpgraded' | 'typed' | 'attention' | 'atomicCalls' | 'addToLedger' | 'draftBytesMax' | 'attachments' | 'summaries'> & { readonly summaries: Pick<Summaries, 'exchange'>; readonly drafts: DraftApi; readonly attachments: AttachmentApi };
+export type StoreApi = Omit<ContextService, 'reads' | 'scanner' | 'slice' | 'drafts' | 'assertUpgraded' | 'typed' | 'attention' | 'marks' | 'atomicCalls' | 'addToLedger' | 'draftBytesMax' | 'attachments' | 'summaries'> & { readonly summaries: Pick<Summaries, 'exchange'>; readonly drafts: DraftApi; readonly attachments: AttachmentApi };
 export type ListingApi = Pick<Listing, 'page'>;
 export type BillApi = Pick<Bill, 'page' | 'priced'>;
 export type RecallApi = Pick<Recall, 'recall' | 'read'>;
@@ -26,6 +26,8 @@ export { loadPricePackage } from './bill/prices.ts';
 export { readReport, reportReader, USAGE_BODY, type ReportReader } from './bill/report.ts';
 export { isTurnDraft, TURN_PREFIX } from './calls/attention.ts';
 export type { Beginning, BeginOutcome, Begun, CallKey, CallName, CallStore, ChunkWrite, Ending, TurnWrite } from './calls/call-store.ts';
+export type { MarkHit } from '../contexts/index.ts';
+export type { MarkQuery, Marks } from './calls/marks.ts';
 export { StepwiseCall } from './calls/stepwise-call.ts';
 export { ContextService } from './contexts.ts';
 export { parseCostsCursor } from './costs.ts';

@@ -126,6 +126,8 @@ const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean 
   summary: { code: 25, isNumeric: false },
   copies: { code: 26, isNumeric: false },
   ledger: { code: 27, isNumeric: true },
+  marked: { code: 28, isNumeric: true },
+  mark: { code: 29, isNumeric: false },
 };
 
 export const TABLES: readonly Table[] = Object.keys(TABLE).filter((name): name is Table => name in TABLE);

@@ -149,8 +149,8 @@ function rangesOf({ group, slot, contexts }: Purge): KeyRange[] {
   return [
     { gte: slotKey(Space.log, group, 0), lt: slotKey(Space.log, group + 1, 0) },
     { gte: slotKey(Space.state, group, 0), lt: slotKey(Space.state, group, slot) },
-    // The index of metadata is ordered by terms, and those of the contexts are not known any more.
-    ...TABLES.map((table) => (table === 'metadata' ? tableRange(group, slot, table) : contextRange(group, slot, table, sorted[0] ?? '', sorted.at(-1)))),
+    // The indexes are ordered by terms and by marks, and those of the contexts are not known any more.
+    ...TABLES.map((table) => (table === 'metadata' || table === 'mark' ? tableRange(group, slot, table) : contextRange(group, slot, table, sorted[0] ?? '', sorted.at(-1)))),
     // After a restart, a new replica can get a lower slot than a deleted one had.
     { gte: slotKey(Space.state, group, slot + 1), lt: slotKey(Space.state, group + 1, 0) },
   ];

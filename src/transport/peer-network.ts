@@ -24,6 +24,8 @@ export const RequestKind = {
   costs: 10,
   /** Somebody follows or stops a model call that the other node may be making. */
   attention: 11,
+  /** The answers in some groups that have certain marks. */
+  marks: 12,
 } as const;
 export type RequestKind = (typeof RequestKind)[keyof typeof RequestKind];
 

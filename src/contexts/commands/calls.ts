@@ -11,6 +11,7 @@
  */
 import { equalBytes } from '../../base/codec.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { markWrites } from '../records/answer-marks.ts';
 import { countedBudget, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
 import { removalOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
 import { isVisible, type ContextHeader } from '../records/context-record.ts';
@@ -184,6 +185,7 @@ export function endCall(tx: Transaction, command: End): Outcome {
   if (!hasReaders) discardCall(tx, call);
   const reply = storeAnswer(tx, command, hasReaders);
   if (!reply.ok) return answer(reply);
+  markAnswer(tx, command);
   const refusal = takeBack === null ? null : takeBackQuestion(tx, takeBack);
   if (refusal !== null) return answer(refusal);
   if (idempotency !== null) rememberKey(tx, idempotency, tx.target().header.lastSeq);
@@ -200,6 +202,13 @@ function storeAnswer(
   if (!hasDraft) return append === null ? ENDED : tx.run({ type: 'append', context, ...append });
   if (append === null) return tx.run({ type: 'draft_end', context, draft, reason: 'deleted' });
   return tx.run({ type: 'draft_finish', context, draft, append });
+}
+
+function markAnswer(tx: Transaction, { marks }: End): void {
+  const { context } = tx;
+  const seq = tx.header?.lastSeq ?? 0;
+  if (marks === undefined || seq === tx.stored.header(context)?.lastSeq) return;
+  tx.add({ writes: markWrites(tx.rows, { context, seq }, marks) });
 }
 
 /** Messages that others have appended meanwhile stay. */

@@ -3,10 +3,12 @@
  *
  *   a call's draft expires or is ended   the call gets its record
  *   an erasure or a purge                ends the open calls, whose answers may repeat erased text
+ *   an erasure or a purge                deletes the context's marks (answer-marks.ts)
  *   an erasure of messages               also erases their copies (copies.ts)
  *   costs are deleted                    they move to the ledger (ledger.ts)
  */
 import type { SeqRanges } from '../../base/seq-ranges.ts';
+import { unmarkWrites } from '../records/answer-marks.ts';
 import { removalOf, type CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT } from '../records/context-record.ts';
 import { copiesOf } from '../records/copies.ts';
@@ -39,7 +41,7 @@ function isErasure({ events }: Outcome): boolean {
 }
 
 /**
- * Only the ledger depends on the command's format. Calls and copies exist only once every replica
+ * Only the ledger depends on the command's format. Calls, copies and marks exist only once every replica
  * knows them, and then a command that an older format has encoded must reach them too.
  */
 export function withEffects(tx: Transaction, { command, outcome, format }: Applied): Outcome {
@@ -53,7 +55,10 @@ export function withEffects(tx: Transaction, { command, outcome, format }: Appli
   if (format >= CALL_FORMAT && tx.header?.wasUnfinished !== true) {
     moveToLedger(tx, deletedCosts(tx, outcome));
   }
-  if (isErasure(outcome)) endOpenCalls(tx);
+  if (isErasure(outcome)) {
+    endOpenCalls(tx);
+    tx.add({ writes: unmarkWrites(tx.rows, tx.context) });
+  }
   // Replicas of earlier releases must get the same writes in the same order, because they compare a hash of them.
   return tx.writeCount === ownCount ? outcome : tx.outcome(outcome.reply);
 }

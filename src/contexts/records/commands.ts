@@ -226,8 +226,8 @@ const COMMANDS = {
     /** null: a call aside, such as for a title or a summary. It stores no message and waits for no draft. */
     turn: nullable(TURN),
   }),
-  /** Ends a call, with its answer and its record. Needs CALL_FORMAT. */
-  call_end: record({
+  /** Ends a call, with its answer and its record. `marks`: of the answer (answer-marks.ts). Needs CALL_FORMAT. */
+  call_end: withOptional(record({
     call: STRING,
     /** null: the model was not called. */
     report: nullable(USAGE),
@@ -238,7 +238,7 @@ const COMMANDS = {
     idempotency: nullable(IDEMPOTENCY),
     /** Messages of the call's question to take back, both included. */
     takeBack: nullable(record({ fromSeq: UINT, toSeq: UINT })),
-  }),
+  }), 'marks', list(STRING)),
   /** Adds a call without a context to the ledger of the tenant of `context`. `tag`: random, the same in a repetition. Needs CALL_FORMAT. */
   ledger_add: record({ report: USAGE, atMs: UINT, tag: UINT }),
 } as const;

@@ -1,4 +1,5 @@
 /** Stored forms of contexts: rows, commands and their codecs. The archiver knows only these. */
+export { findMarks, type MarkHit } from './answer-marks.ts';
 export { MessageHeads } from './apply-caches.ts';
 export {
   ACKS_MAX,

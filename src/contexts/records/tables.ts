@@ -32,6 +32,8 @@ export type Table =
   | 'callId' // key id of a model call. The tokens of its report (model-calls.ts)
   | 'summary' // key ''. The text of a summary that is not in the window yet (summary.ts)
   | 'copies' // key ''. Messages that a model call stored a second time (copies.ts)
+  | 'marked' // key a number up to 9. The marks that the context keeps (answer-marks.ts)
+  | 'mark' // the context is '', the key a mark. The answers that have it (answer-marks.ts)
   | 'ledger' // the context names a tenant, the key is a day. Sums of calls without a context (ledger.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)
 export type RowKey = number | string;

@@ -148,7 +148,7 @@ export class AtomicCalls implements CallStore {
   }
 
   async #end(ending: Ending): Promise<Reply> {
-    const { context, call, client, report, chunks, messages, key, takeBack } = ending;
+    const { context, call, client, report, chunks, messages, marks, key, takeBack } = ending;
     const answer = await this.#append(ending, messages, null);
     const fields = {
       call,
@@ -157,6 +157,8 @@ export class AtomicCalls implements CallStore {
       answer: answer && answer.command,
       idempotency: key,
       takeBack,
+      // An end without its answer may follow an erasure, and must not put marks into the log.
+      ...(answer !== null && marks.length > 0 && { marks }),
     };
     return this.#proposeWithFiles(
       { type: 'call_end', context, ...fields },

@@ -83,6 +83,8 @@ export interface Ending extends CallName {
   readonly model: string;
   /** Empty: there is no answer to store. */
   readonly messages: readonly ItemMessage[];
+  /** At most 3 digests by which `Marks.find` finds the answer. Stored only with `messages`. */
+  readonly marks: readonly string[];
   /** Only with a whole answer. */
   readonly key: CallKey | null;
   readonly takeBack: { readonly fromSeq: number; readonly toSeq: number } | null;

@@ -1,0 +1,69 @@
+/** Finds answers by their marks (src/contexts/records/answer-marks.ts), wherever their groups are. */
+import { CALL_FORMAT, findMarks, type MarkHit } from '../../contexts/index.ts';
+import type { Machine } from '../../replication/index.ts';
+import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
+import { readGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
+import type { Consistency } from '../queries.ts';
+
+export interface MarkQuery {
+  readonly groups: readonly number[];
+  readonly marks: readonly string[];
+}
+
+interface MarksOptions {
+  readonly machine: Pick<Machine, 'rows'>;
+  readonly router: GroupRouter;
+  readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
+  readonly commandFormat: (deadline: number) => number | Promise<number>;
+  readonly timeoutMs: number;
+}
+
+interface MarkRequest extends MarkQuery {
+  readonly consistency: Consistency;
+}
+
+export class Marks {
+  readonly #options: MarksOptions;
+  readonly #requests: PeerRequests<MarkRequest, { readonly hits: MarkHit[] }>;
+
+  constructor(options: MarksOptions) {
+    this.#options = options;
+    this.#requests = new PeerRequests(
+      options.network,
+      RequestKind.marks,
+      async (request, timeoutMs) => ({
+        hits: await this.#findHere(request, performance.now() + timeoutMs),
+      }),
+    );
+  }
+
+  /** The hits of different groups are in no order. Throws ApiError raft_unavailable. */
+  async find({ groups, marks }: MarkQuery, consistency: Consistency): Promise<MarkHit[]> {
+    if (marks.length === 0) return [];
+    const { router, commandFormat, timeoutMs } = this.#options;
+    const deadline = performance.now() + timeoutMs;
+    const found = await readGroups(
+      router,
+      { groups, deadline },
+      {
+        here: (some) => this.#findHere({ groups: some, marks, consistency }, deadline),
+        there: async (node, some, waitMs) => {
+          // A node of an earlier release does not know the request, and its cluster has no marks.
+          if ((await commandFormat(deadline)) < CALL_FORMAT) return [];
+          const request = { groups: some, marks, consistency };
+          return (await this.#requests.send(node, request, waitMs)).hits;
+        },
+      },
+    );
+    return found.flat();
+  }
+
+  #findHere({ groups, marks, consistency }: MarkRequest, deadline: number): Promise<MarkHit[]> {
+    const { router, machine } = this.#options;
+    return readHostedGroups(
+      router,
+      { groups, deadline: consistency === 'stale' ? null : deadline },
+      async () => groups.flatMap((group) => findMarks(machine.rows(group), marks)),
+    );
+  }
+}

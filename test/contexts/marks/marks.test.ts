@@ -1,0 +1,223 @@
+/** Marks in the state machine: which a context keeps, what the index says, and when they go. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  decodeCommand,
+  encodeCommand,
+  findMarks,
+  removalOf,
+  type Command,
+  type CommandOf,
+  type Usage,
+} from '../../../src/contexts/index.ts';
+import {
+  append,
+  assistant,
+  codeOf,
+  MemoryRows,
+  put,
+  TOMBSTONE,
+  user,
+} from '../../support/contexts-fixture.ts';
+
+const NOW = 1_700_000_000_000;
+const REPORT: Usage = {
+  version: 1,
+  inputTokens: 0,
+  outputTokens: 0,
+  cachedTokens: 0,
+  toolTokens: 0,
+};
+
+function run(rows: MemoryRows, command: Command, stampMs = NOW): void {
+  assert.equal(codeOf(rows.run(command, stampMs).reply), 'ok');
+}
+
+function ask(rows: MemoryRows, context: string): void {
+  const version = rows.header(context)?.version ?? 0;
+  run(rows, {
+    type: 'call_begin',
+    context,
+    call: 'call',
+    report: REPORT,
+    ttlSeconds: 10,
+    metadataText: Buffer.from('{}'),
+    bytesMax: 1000,
+    create: {},
+    turn: {
+      ifVersion: version,
+      arrivalVersion: version,
+      replaces: '',
+      idempotency: null,
+      put: null,
+      edits: [],
+      append: append([user()]),
+      copies: [],
+    },
+  });
+}
+
+function end(context: string, marks: readonly string[]): CommandOf<'call_end'> {
+  const plain = { report: null, chunks: [], idempotency: null, takeBack: null };
+  return {
+    type: 'call_end',
+    context,
+    call: 'call',
+    answer: append([assistant()]),
+    marks,
+    ...plain,
+  };
+}
+
+function turn(rows: MemoryRows, context: string, ...marks: string[]): void {
+  ask(rows, context);
+  run(rows, end(context, marks));
+}
+
+/** Each hit as "context:seq", with "!" if it is the last message. */
+function found(rows: MemoryRows, ...marks: string[]): string[] {
+  return findMarks(rows, marks).map((hit) => `${hit.context}:${hit.seq}${hit.isLast ? '!' : ''}`);
+}
+
+function markRows(rows: MemoryRows): string[] {
+  return [...rows.stored.keys()].filter((name) => name.startsWith('mark'));
+}
+
+function erase(seq: number): Command {
+  return { type: 'edit', context: 'c', ...removalOf(seq), erase: true };
+}
+
+test('each mark of an answer leads to its last message', () => {
+  const rows = new MemoryRows();
+  ask(rows, 'c');
+  run(rows, { ...end('c', ['a', 'b']), answer: append([assistant(), assistant()]) });
+  assert.deepEqual(findMarks(rows, ['b', 'unknown', 'a']), [
+    { mark: 'b', context: 'c', seq: 3, isLast: true },
+    { mark: 'a', context: 'c', seq: 3, isLast: true },
+  ]);
+  turn(rows, 'c', 'a');
+  assert.deepEqual(found(rows, 'a'), ['c:5!', 'c:3']);
+});
+
+test('an answer has at most three marks, each once', () => {
+  const rows = new MemoryRows();
+  turn(rows, 'c', 'a', 'a', 'b', 'c', 'd');
+  assert.deepEqual(found(rows, 'a', 'b', 'c', 'd'), ['c:2!', 'c:2!', 'c:2!']);
+});
+
+test('no mark is stored without its answer', () => {
+  const rows = new MemoryRows();
+  ask(rows, 'c');
+  run(rows, { ...end('c', ['none']), answer: null });
+  assert.equal(codeOf(rows.run(end('c', ['late'])).reply), 'draft_not_found');
+  ask(rows, 'c');
+  const refused = { ...end('c', ['refused']), answer: append([assistant()], { model: 'other' }) };
+  assert.equal(codeOf(rows.run(refused).reply), 'model_mismatch');
+  run(rows, end('c', []));
+  assert.deepEqual(markRows(rows), []);
+});
+
+test('an answer that had readers has its marks too', () => {
+  const rows = new MemoryRows();
+  ask(rows, 'c');
+  run(rows, { ...end('c', ['a']), chunks: [{ offset: 0, lines: Buffer.from('1') }] });
+  assert.deepEqual(found(rows, 'a'), ['c:2!']);
+});
+
+test('a context keeps the marks of its first and of its newest eight marked answers', () => {
+  const rows = new MemoryRows();
+  const marks = Array.from({ length: 30 }, (_, i) => `m${i}`);
+  for (const [i, mark] of marks.entries()) {
+    turn(rows, 'c', mark);
+    turn(rows, 'c');
+    const kept = marks.filter((_, k) => k <= i && (k === 0 || k > i - 8));
+    assert.deepEqual(
+      findMarks(rows, marks).map((hit) => hit.mark),
+      kept,
+    );
+  }
+  assert.equal(markRows(rows).filter((name) => name.startsWith('mark|')).length, 9);
+});
+
+test('a mark that leaves with an old answer and comes with the new one stays', () => {
+  const rows = new MemoryRows();
+  for (const mark of 'abcdefghib') turn(rows, 'c', mark);
+  assert.deepEqual(found(rows, 'b'), ['c:20!']);
+});
+
+test('a rewind and a removal keep the marks', () => {
+  const rows = new MemoryRows();
+  turn(rows, 'c', 'a');
+  turn(rows, 'c', 'b');
+  run(rows, append([user()], { rewindTo: 2 }));
+  run(rows, { type: 'edit', context: 'c', ...removalOf(2) });
+  assert.deepEqual(found(rows, 'a', 'b'), ['c:2', 'c:4']);
+});
+
+test('a mark that many contexts share names the newest four', () => {
+  const rows = new MemoryRows();
+  for (const context of 'abcdef') turn(rows, context, 'done');
+  assert.deepEqual(found(rows, 'done'), ['f:2!', 'e:2!', 'd:2!', 'c:2!']);
+  run(rows, { type: 'purge', context: 'a' });
+  run(rows, { type: 'purge', context: 'e' });
+  assert.deepEqual(found(rows, 'done'), ['f:2!', 'd:2!', 'c:2!']);
+});
+
+test('a deleted context is not found until it is undeleted', () => {
+  const rows = new MemoryRows();
+  turn(rows, 'c', 'a');
+  run(rows, TOMBSTONE);
+  assert.deepEqual(found(rows, 'a'), []);
+  run(rows, { type: 'undelete', context: 'c' });
+  assert.deepEqual(found(rows, 'a'), ['c:2!']);
+});
+
+const ERASURES: Record<string, Command> = {
+  'the erasure of a message': erase(1),
+  'a rewind that erases': append([], { rewindTo: 20, erase: true }),
+  'a purge': { type: 'purge', context: 'c' },
+  'a clear': { type: 'clear', context: 'c' },
+  'an expiry': { type: 'expire', context: 'c' },
+};
+
+for (const [name, command] of Object.entries(ERASURES)) {
+  for (const format of [6, 7]) {
+    test(`${name} in format ${format} deletes all marks of its context, and no others`, () => {
+      const rows = new MemoryRows();
+      turn(rows, 'other', 'shared');
+      const others = markRows(rows);
+      run(rows, put({ ttlSeconds: 60 }));
+      for (let i = 0; i < 12; i++) turn(rows, 'c', `m${i}`, i % 6 === 0 ? 'shared' : 'repeated');
+      rows.format = format;
+      run(rows, command, NOW + 60_000);
+      assert.deepEqual(markRows(rows), others);
+      assert.deepEqual(found(rows, 'shared'), ['other:2!']);
+    });
+  }
+}
+
+test('after an erasure, the next marked answer is the first', () => {
+  const rows = new MemoryRows();
+  turn(rows, 'c', 'a');
+  run(rows, erase(2));
+  for (const mark of 'bcdefghijk') turn(rows, 'c', mark);
+  assert.deepEqual(found(rows, 'a', 'b', 'c', 'd'), ['c:4', 'c:8']);
+});
+
+test('the erasure of a context without marks writes no row of theirs', () => {
+  const rows = new MemoryRows();
+  turn(rows, 'c');
+  const { writes } = rows.run(erase(1));
+  assert.ok(writes.length > 0);
+  assert.deepEqual(
+    writes.filter(({ table }) => table.startsWith('mark')),
+    [],
+  );
+});
+
+test('call_end decodes with and without marks', () => {
+  const marked = { ...end('c', ['a', 'b']), answer: null };
+  const { marks: _, ...unmarked } = marked;
+  assert.deepEqual(decodeCommand(encodeCommand(marked, 7)), marked);
+  assert.deepEqual(decodeCommand(encodeCommand(unmarked, 7)), unmarked);
+});
