@@ -10,6 +10,7 @@ import { commandBytes, unpackCommand } from '../ingest/index.ts';
 import { DamageError, type Storage } from '../storage/index.ts';
 import { ContextCache } from './context-cache.ts';
 import { isFiltered } from './key-filter.ts';
+import { MarkFilters } from './mark-filters.ts';
 import { screen } from './screen.ts';
 import { decoded } from '../base/codec.ts';
 import { groupOf } from '../base/constants.ts';
@@ -42,12 +43,14 @@ class GroupRows implements Rows {
   private readonly storage: StateRows;
   private readonly group: GroupId;
   private readonly cache: ContextCache;
+  private readonly marks: MarkFilters;
   private readonly onDamage: DamageHandler;
 
-  constructor(storage: StateRows, group: GroupId, cache: ContextCache, onDamage: DamageHandler) {
+  constructor(storage: StateRows, group: GroupId, { cache, marks }: { cache: ContextCache; marks: MarkFilters }, onDamage: DamageHandler) {
     this.storage = storage;
     this.group = group;
     this.cache = cache;
+    this.marks = marks;
     this.onDamage = onDamage;
   }
 
@@ -86,6 +89,7 @@ class GroupRows implements Rows {
 
   get(table: Table, context: string, key: RowKey): Uint8Array | undefined {
     if (isFiltered(table)) return this.filteredRow(table, context, key);
+    if (table === 'mark' && this.marks.lacks(this.group, key)) return undefined;
     if (table === 'keyedRing') return this.ringRow(context, key);
     const row = this.storage.get(this.group, table, context, key);
     if (row === undefined && this.mustExist(table, context, key)) throw this.missing(table, context, key);
@@ -136,11 +140,13 @@ export class Machine implements StateMachine {
   readonly cache: ContextCache;
   private readonly storage: StateRows;
   private readonly onDamage: DamageHandler;
+  private readonly marks: MarkFilters;
   private readonly listeners: MachineListener[] = [];
   private readonly groupRows = new Map<GroupId, GroupRows>();
 
   constructor(storage: StateRows, onDamage: DamageHandler, cache = new ContextCache()) {
     this.cache = cache;
+    this.marks = new MarkFilters(storage);
     this.storage = storage;
     this.onDamage = onDamage;
   }
@@ -161,6 +167,7 @@ export class Machine implements StateMachine {
   restored(group: GroupId): void {
     // All groups share the cache; a snapshot is rare enough to clear it.
     this.cache.clear();
+    this.marks.forget(group);
     for (const listener of this.listeners) listener.restored?.(group);
   }
 
@@ -168,6 +175,7 @@ export class Machine implements StateMachine {
   forget(group: GroupId): void {
     this.groupRows.delete(group);
     this.cache.clear();
+    this.marks.forget(group);
     for (const listener of this.listeners) listener.removed?.(group);
   }
 
@@ -175,7 +183,7 @@ export class Machine implements StateMachine {
   rows(group: GroupId): GroupRows {
     let rows = this.groupRows.get(group);
     if (rows === undefined) {
-      rows = new GroupRows(this.storage, group, this.cache, this.onDamage);
+      rows = new GroupRows(this.storage, group, { cache: this.cache, marks: this.marks }, this.onDamage);
       this.groupRows.set(group, rows);
     }
     return rows;
@@ -206,6 +214,7 @@ export class Machine implements StateMachine {
     let hash = crc32(entry.data, this.storage.stateHash(group));
     for (const write of outcome.writes) {
       this.storage.put(group, write);
+      if (write.table === 'mark' && write.value !== null) this.marks.add(group, write.key);
       // These rows repeat the command's bytes; all others are decisions, and those must agree.
       if (!CONTENT_TABLES.has(write.table) && write.value !== null) hash = crc32(write.value, hash);
     }
