@@ -58,7 +58,7 @@ test('a filter stays sharp while marks come and go', async () => {
   assert.ok(denied(marksOf('new', 4000)).length > 2900, 'deleted marks are forgotten');
 });
 
-test('a group whose rows were replaced is scanned anew', async () => {
+test('a group whose rows were replaced is scanned again', async () => {
   const { disk, filters, denied, isSharp } = open(marksOf('old', 10));
   await until('the scan', isSharp);
   disk.marks = new Set(marksOf('snapshot', 10));
