@@ -1,6 +1,6 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
 import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
-import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, FLOOR_FORMAT, LIFE_FORMAT, NO_BUDGET, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
+import { CALL_FORMAT, DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, FLOOR_FORMAT, LIFE_FORMAT, NO_BUDGET, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { DIALECTS } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Right } from '../base/rights.ts';
@@ -28,7 +28,10 @@ const MODEL_NAME = /^[!-~]+$/;
 const METADATA = { type: 'object', additionalProperties: true } as const;
 const RATIO = { type: 'number', exclusiveMinimum: 0, maximum: 1 } as const;
 const TARGET_RATIO = { target_ratio: { ...RATIO, default: DEFAULT_POLICY.targetRatio, description: 'Share of token_budget that a compaction cuts to; at most trigger_ratio.' } } as const;
-const PIN = { pin: { type: 'boolean', default: true, description: 'Keep leading system messages and a replacement until everything else is gone.' } } as const;
+const PIN = {
+  pin: { type: 'boolean', default: true, description: 'Keep leading system messages and a replacement until everything else is gone.' },
+  pin_first_messages: { type: 'boolean', default: false, description: "Keep the user's messages before the first answer, up to a quarter of the budget." },
+} as const;
 const LIMIT = { limit: { type: 'integer', minimum: 1, maximum: POLICY_LIMIT_MAX, default: POLICY_LIMIT_MAX } } as const;
 const SKIP_KINDS = { skip_kinds: { type: 'array', minItems: 1, maxItems: SKIP_KINDS_MAX, items: { type: 'string', minLength: 1, maxLength: 128 }, default: DEFAULT_SKIP_KINDS } } as const;
 const SUMMARY = {
@@ -142,6 +145,7 @@ export function assertStorable({ policy, dialect }: Pick<PutSettings, 'policy' |
   const remedy = 'a newer version on every node. Finish the upgrade first.';
   if (policy?.savings !== undefined && format < SAVINGS_FORMAT) throw invalid('policy.config', `cache, mask and max_result_tokens need ${remedy}`);
   if (policy?.strategy === 'summary' && format < LIFE_FORMAT) throw invalid('policy.strategy', `The policy summary needs ${remedy}`);
+  if (policy?.pinsFirstMessages === true && format < CALL_FORMAT) throw invalid('policy.config.pin_first_messages', `pin_first_messages needs ${remedy}`);
   if (dialect !== undefined && format < FLOOR_FORMAT) throw invalid('dialect', `dialect needs ${remedy}`);
 }
 
@@ -167,6 +171,7 @@ function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy;
     skipKinds: strategy === 'skip_parts' ? (config.skip_kinds ?? DEFAULT_SKIP_KINDS) : [],
     targetRatio: config.target_ratio ?? DEFAULT_POLICY.targetRatio,
     pin: config.pin ?? true,
+    ...(config.pin_first_messages === true && { pinsFirstMessages: true }),
     ...parseSavings(config),
     ...(strategy === 'summary' && { summary: { instructions: config.instructions ?? '', tokens: config.summary_tokens ?? 0 } }),
   };

@@ -74,6 +74,7 @@ export function policyText(policy: Policy): string {
     ...(policy.strategy === 'skip_parts' ? { skip_kinds: policy.skipKinds } : {}),
     ...(policy.strategy === 'manual' ? {} : { target_ratio: policy.targetRatio }),
     pin: policy.pin,
+    pin_first_messages: policy.pinsFirstMessages,
     ...(policy.savings === undefined ? {} : savingsJson(policy.savings)),
     instructions: policy.summary?.instructions || undefined,
     summary_tokens: policy.summary?.tokens || undefined,

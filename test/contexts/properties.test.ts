@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { append, compact, created, MemoryRows, message, policy, put, text } from '../support/contexts-fixture.ts';
+import { append, compact, created, MemoryRows, message, policy, put, text, user } from '../support/contexts-fixture.ts';
 import type { Part } from '../support/contexts-fixture.ts';
+import { SEED } from '../support/seed.ts';
 import { CachingRows, Model, anyMessage, assertNotDue, check, commands, replay } from './models/windows.ts';
 import { classifyPart } from '../../src/base/parts/tool-parts.ts';
 import { MessageHeads, decodeMessageRow } from '../../src/contexts/index.ts';
@@ -12,6 +13,12 @@ import { MessageHeads, decodeMessageRow } from '../../src/contexts/index.ts';
 describe('windows of generated conversations', () => {
   it('sums are true, budgets hold, no pair is torn', () => {
     fc.assert(fc.property(commands, fc.nat(300), (given, budget) => void replay(given, budget)), { numRuns: 30 });
+  });
+
+  it('the same holds with pinned first messages', () => {
+    const first = fc.array(fc.nat(60), { minLength: 1, maxLength: 4 }).map((sizes) => append(sizes.map((tokens) => user(tokens))));
+    const property = fc.property(first, commands, fc.nat(300), (opening, given, budget) => void replay(given.toSpliced(1, 0, opening), budget, { pinsFirstMessages: true }));
+    fc.assert(property, { numRuns: 30, seed: SEED });
   });
 
   it('are the same bytes wherever the same commands are applied', () => {

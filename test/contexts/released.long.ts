@@ -19,6 +19,13 @@ import { anyUsage, commands } from './models/windows.ts';
 
 const STAMP_MS = 1_700_000_000_000;
 
+/** Without settings that no release can read. */
+function asReleased(command: today.Command): today.Command {
+  if (command.type !== 'put' || command.settings.policy === undefined) return command;
+  const { pinsFirstMessages: _, ...known } = command.settings.policy;
+  return { ...command, settings: { ...command.settings, policy: known } };
+}
+
 function shown({ elements, ...rest }: Projection): unknown {
   const parts = elements.map(({ seq, kept, shrunk, tokens }) => ({ seq, kept, shrunk, tokens }));
   return { ...rest, parts };
@@ -33,7 +40,7 @@ it('applies and shows commands of format 4 as the release does', async () => {
     const query = { budgetTokens: budget + 1, full: false };
     const windows = new Map<number, unknown>();
     const settings = put({ tokenBudget: 300, policy: policy({ limit: 12 }) });
-    for (const command of [settings, ...first, ...rest]) {
+    for (const command of [settings, ...first, ...rest].map(asReleased)) {
       const { reply, writes } = released.apply(rows, STAMP_MS, command);
       const outcome = rows.run(command, STAMP_MS);
       assert.deepEqual([outcome.reply, outcome.writes], [reply, writes]);
@@ -75,7 +82,7 @@ for (const [release, format] of Object.entries({ ed89718: 5, f032729: 6 })) {
     });
     const property = fc.property(commands, steps, (first, rest) => {
       const rows = Object.assign(new MemoryRows(), { format });
-      for (const command of [put(), ...first, ...rest]) {
+      for (const command of [put(), ...first, ...rest].map(asReleased)) {
         const { reply, writes } = released.apply(rows, STAMP_MS, command, format);
         const outcome = rows.run(command, STAMP_MS);
         assert.deepEqual([outcome.reply, outcome.writes], [reply, writes]);

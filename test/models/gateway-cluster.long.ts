@@ -131,6 +131,7 @@ test('beside a node of the previous release, turns are stored and billed, also a
   await turn(first, [user('Name it')], { 'fastpaca-task': 'title' });
   await until('the bills', async () => (await records('mixed')).length === 5);
   assert.ok((await records('mixed')).every(({ status }) => status === undefined));
+  assert.doesNotMatch((await operator('GET', '/contexts/mixed')).text, /pin_first_messages/);
 
   const held = nextCall();
   const across = turn(first, [user('Q4')]);

@@ -58,7 +58,22 @@ test('a history without its reasoning is cut as the window is', async () => {
     await responses.create({ model: 'gpt-4o', input });
     input.push({ role: 'assistant', content: `A${i}` });
   }
-  assert.doesNotMatch(JSON.stringify(sent()['input']), /"0 word/);
+  assert.doesNotMatch(JSON.stringify(sent()['input']), /"1 word/);
+});
+
+test('the messages before the first answer stay, also under a later policy', async () => {
+  const input = [user('Rules'), user('Task')];
+  const budget = { 'fastpaca-budget': '1000' };
+  await client('rules', { defaultHeaders: budget }).responses.create({ model: 'gpt-4o', input });
+  for (const strategy of ['last_n', 'skip_parts', 'manual']) {
+    const named = client('rules', { defaultHeaders: { ...budget, 'fastpaca-policy': strategy } });
+    for (let i = 0; i < 4; i++)
+      await turn(`${strategy} ${i} ${'word '.repeat(400)}`, 'A', {}, named);
+    assert.deepEqual(textsOf(sent()['input']).slice(0, 2), ['Rules', 'Task']);
+    assert.doesNotMatch(JSON.stringify(sent()['input']), new RegExp(`${strategy} 0`));
+    const policy = { strategy, config: { pin_first_messages: true } };
+    assert.partialDeepStrictEqual(await get('rules'), { policy });
+  }
 });
 
 test('in a named context, a branch takes the place of what followed', async () => {
@@ -122,7 +137,8 @@ test('a conversation gives its items and takes the new ones', async () => {
   assert.deepEqual(textsOf(sent()['input']), ['1', '2']);
   assert.deepEqual(await stored(id), ['1', '2', 'A']);
   assert.ok(Number((await get(id))['token_budget']) > 100_000);
-  assert.partialDeepStrictEqual(await get(id), { policy: { config: { limit: 10_000 } } });
+  const config = { limit: 10_000, pin_first_messages: true };
+  assert.partialDeepStrictEqual(await get(id), { policy: { config } });
 });
 
 test('reasoning and calls return to the model, also by item_reference', async () => {

@@ -118,7 +118,9 @@ test('a window has the messages of its request as the request spells them', asyn
     const prompt = { role: 'system', content: 'S', turn: i };
     const sent = [prompt, ...history, question];
     const got = await chat('moved', sent, { headers: SMALL, answer: { content: `A${i}`, own: 1 } });
-    assert.deepEqual(got, [prompt, ...sent.slice(1 - got.length)]);
+    // The first message is pinned, so a gap may follow it.
+    assert.deepEqual([got[0], textsOf(got)[1]], [prompt, long('0')]);
+    assert.deepEqual(got.slice(2), sent.slice(sent.length + 2 - got.length));
     assert.ok(got.length < 10);
     history.push(user(long(`${i}`)), { role: 'assistant', content: [text(`A${i}`)] });
   }

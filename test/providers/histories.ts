@@ -231,8 +231,9 @@ const anyPolicy = fc
     skipKinds: fc.constantFrom(['tool', 'reasoning'], ['tool'], ['tool_result', 'function_call_output'], ['text', 'function']),
     targetRatio: fc.constantFrom(0.2, 0.5, 0.7),
     pin: fc.boolean(),
+    pinsFirst: fc.boolean(),
   })
-  .map((change) => policy(change));
+  .map(({ pinsFirst, ...change }) => policy({ ...change, ...(pinsFirst && { pinsFirstMessages: true }) }));
 
 /** Commands of one context's life: appends of any kind, changed settings, compactions. */
 export const anyHistory: fc.Arbitrary<Command[]> = fc

@@ -50,6 +50,8 @@ test('a mixed cluster serves and can go back; times and costs begin after the up
   assert.equal(await send(a, 'ignored/messages/1', { message }, 'PUT'), 200);
   assert.equal(await send(a, 'ignored/compact', { replacement: DATED }), 200);
   assert.equal(await send(a, 'ignored', CACHING, 'PUT'), 400);
+  const pinning = { policy: { strategy: 'last_n', config: { pin_first_messages: true } } };
+  assert.equal(await send(a, 'ignored', pinning, 'PUT'), 400);
   assert.equal(await send(a, 'new/messages', { create: CACHING, messages: DATED }), 400);
   await ask(a, 'billed');
   assert.equal((await chatOf(c, 'billed').info()).last_usage?.input_tokens, 500);

@@ -28,6 +28,11 @@ export interface components {
                  * @default true
                  */
                 pin?: boolean;
+                /**
+                 * Keep the user's messages before the first answer, up to a quarter of the budget.
+                 * @default false
+                 */
+                pin_first_messages?: boolean;
             };
         } | {
             strategy: "summary";
@@ -796,6 +801,11 @@ export interface components {
              * @default true
              */
             pin?: boolean;
+            /**
+             * Keep the user's messages before the first answer, up to a quarter of the budget.
+             * @default false
+             */
+            pin_first_messages?: boolean;
             /** The provider's prompt cache. The server then cuts when that costs least. */
             cache?: ("anthropic" | "openai" | "gemini") | {
                 /** Price of an uncached token, as a multiple of the input price. */

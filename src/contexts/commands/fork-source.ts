@@ -178,6 +178,7 @@ function renumbered(window: WindowState, current: SeqRanges, lastSeq: number): W
     replacementCount: hasReplacement ? window.replacementCount : 0,
     firstSeq,
     pinned: window.pinned.map(first),
+    ...(window.firstMessagesEnd !== undefined && { firstMessagesEnd: first(window.firstMessagesEnd) }),
     excluded,
     stripped: window.stripped.map(({ before, through, kinds }) => ({ before: first(before), through: rankOf(current, through), kinds })),
     stableSinceVersion: firstSeq > 1 || hasReplacement ? firstSeq : 0,

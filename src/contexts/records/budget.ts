@@ -204,8 +204,10 @@ const BASE_POLICY = record({
   /** Keep leading system messages and a compaction's replacement until everything else is gone. */
   pin: BOOL,
 });
-/** A complete policy; the edge fills in defaults. The strategy `summary` and its settings need LIFE_FORMAT. */
-export const POLICY = withOptional(withOptional(BASE_POLICY, 'savings', SAVINGS), 'summary', SUMMARY_SETTINGS, 1);
+/** The strategy `summary` and its settings need LIFE_FORMAT. */
+const LIFE_POLICY = withOptional(withOptional(BASE_POLICY, 'savings', SAVINGS), 'summary', SUMMARY_SETTINGS, 1);
+/** A complete policy; the edge fills in defaults. `pinsFirstMessages` (first-messages.ts) is true or absent, and needs CALL_FORMAT. */
+export const POLICY = withOptional(LIFE_POLICY, 'pinsFirstMessages', BOOL, 2);
 export interface Policy extends ValueOf<typeof POLICY> {}
 
 /** A cut reads the whole window in one step, so its length is bounded. */

@@ -21,15 +21,16 @@ const { encode: encodeBlock, decode: decodeBlock } = row(list(REMOVED));
 const NONE: readonly Removed[] = [];
 
 export class Removals {
-  readonly #rows: Rows;
+  readonly #rows: Pick<Rows, 'get'>;
   readonly #context: string;
   #hasAny: boolean;
   readonly #blocks = new Map<number, readonly Removed[]>();
 
-  constructor(rows: Rows, context: string) {
+  /** The header spares the reads in a context without removals. */
+  constructor(rows: Pick<Rows, 'get'> & Partial<Rows>, context: string) {
     this.#rows = rows;
     this.#context = context;
-    this.#hasAny = (rows.header(context)?.removedCount ?? 0) > 0;
+    this.#hasAny = rows.header === undefined || (rows.header(context)?.removedCount ?? 0) > 0;
   }
 
   /** The version that removed the message; 0 if it is current. */
@@ -52,11 +53,11 @@ export class Removals {
   }
 
   /** Ranges of the first `count` current messages from `from` up to, not including, `end`; fewer where there are not so many. */
-  firstCurrent(from: number, end: number, count: number): SeqRanges {
+  firstCurrent(from: number, end: number, count: number, version = Number.MAX_SAFE_INTEGER): SeqRanges {
     let ranges: SeqRanges = [];
     for (let start = from, left = count; start < end && left > 0; ) {
       const next = Math.min(end, this.#hasAny ? (Math.floor(start / BLOCK_SEQS) + 1) * BLOCK_SEQS : start + left);
-      const found = firstOf(this.current(start, next), left);
+      const found = firstOf(this.current(start, next, version), left);
       ranges = join(ranges, found);
       left -= countOf(found);
       start = next;

@@ -60,7 +60,9 @@ const REDUCED = record({
   resultTokensMax: UINT,
 });
 export interface Reduced extends ValueOf<typeof REDUCED> {}
-export const WINDOW_STATE = withOptional(withOptional(withOptional(BASE_STATE, 'shrink', SHRINK), 'reduced', list(REDUCED), 1), 'summary', SHOWN_SUMMARY, 2);
+const LIFE_STATE = withOptional(withOptional(withOptional(BASE_STATE, 'shrink', SHRINK), 'reduced', list(REDUCED), 1), 'summary', SHOWN_SUMMARY, 2);
+/** `firstMessagesEnd`: the log has no answer before this seq. Only cuts that pin the first messages write it (first-messages.ts). */
+export const WINDOW_STATE = withOptional(LIFE_STATE, 'firstMessagesEnd', UINT, 3);
 export interface WindowState extends ValueOf<typeof WINDOW_STATE> {}
 
 /** The window with other results shrunk. Its sums stay. */

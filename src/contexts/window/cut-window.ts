@@ -7,6 +7,7 @@ import type { Cost } from '../records/budget.ts';
 import { dropAbove } from './cache-cuts.ts';
 import type { EarlyCut } from './cache-cuts.ts';
 import type { ContextConfig } from '../records/context-record.ts';
+import { findFirstMessages, type FirstMessages } from './first-messages.ts';
 import { largeResultLimit } from './floor.ts';
 import { REPLACEMENT_SPAN } from '../records/message.ts';
 import { PartialWindow } from './partial-window.ts';
@@ -86,7 +87,8 @@ export function cutWindow(input: CutInput): CutWindow {
   if (!takesSummaries(config) && (input.window.summary?.tokens ?? 0) > target.tokens) {
     return cutWindow({ ...input, window: { ...withSummary(input.window, undefined), stableSinceVersion: version } });
   }
-  const { items, window: stored, clipped } = read(input);
+  const first = findFirstMessages(input.source, { ...input, policy, budget: config.tokenBudget });
+  const { items, window: stored, clipped } = read(input, first);
   show(items, stored, leadingSeq);
   const shown = items.map(({ kept, shrunk }) => ({ kept, shrunk }));
   let window = withShrink(stored, { resultTokensMax: policy.savings?.resultTokensMax ?? 0 });
@@ -99,6 +101,7 @@ export function cutWindow(input: CutInput): CutWindow {
     // Under manual, a summary replaces whole turns: their last answer does not stay beside it.
     else if (input.followsSummary === true) set.releaseEarlierStep(0);
     set.keep(summaryPlace(stored));
+    set.pinFirst(first.seqs);
     if (input.followsSummary === true && stored.summary !== undefined) set.dropBefore(stored.summary.end, leadingSeq);
     return set;
   };
@@ -145,6 +148,7 @@ export function cutWindow(input: CutInput): CutWindow {
   return {
     window: {
       ...next,
+      ...(first.end > 0 && { firstMessagesEnd: first.end }),
       stripped: runs.some((run) => run.before <= lowest) ? runs.filter((run) => run.before > lowest) : runs,
       stableSinceVersion: changed ? version : window.stableSinceVersion,
     },
@@ -247,11 +251,12 @@ export function removeLateResults(input: LateResultsInput): CutWindow {
  * Reads the window, at most two spans of it. Only a manual window grows beyond that; when its policy becomes one that cuts, or
  * its WindowState is full, no cut could keep what lies further back.
  */
-function read({ source, window, lastSeq, leadingSeq }: CutInput): { items: WindowItem[]; window: WindowState; clipped: boolean } {
+function read({ source, window, lastSeq, leadingSeq }: CutInput, first: FirstMessages): { items: WindowItem[]; window: WindowState; clipped: boolean } {
   const firstSeq = lastOf(liveRanges(window, lastSeq), 2 * SPAN_MAX);
   if (firstSeq === 0) return { items: readWindow(source, window, lastSeq), window, clipped: false };
   const pinned = window.pinned.filter((seq) => seq <= leadingSeq);
   forEachSeq(gaps(window.excluded, window.firstSeq, leadingSeq + 1), (seq) => pinned.push(seq));
+  pinned.push(...first.seqs.filter((seq) => seq < firstSeq));
   const clipped: WindowState = { ...window, firstSeq, pinned, excluded: within(window.excluded, firstSeq, lastSeq + 1) };
   const items = readWindow(source, clipped, lastSeq);
   const newest = items.at(-1)?.unit;

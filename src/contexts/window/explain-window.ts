@@ -306,7 +306,8 @@ function arithmeticOf(view: WindowView, { units, budget }: FittingUnits) {
   const rest = { messages: 0, tokens: 0 };
   for (const item of units.items) {
     if (!units.keeps(item)) continue;
-    const sum = item.place < 0 ? replacement : settings.policy.pin && item.place <= leadingSeq ? pinned : rest;
+    const isPinned = (settings.policy.pin && item.place <= leadingSeq) || units.isFirst(item.unit);
+    const sum = item.place < 0 ? replacement : isPinned ? pinned : rest;
     sum.messages++;
     sum.tokens += item.tokens;
   }
@@ -322,7 +323,7 @@ function arithmeticOf(view: WindowView, { units, budget }: FittingUnits) {
     // The stored window, and the part of it that this answer leaves out.
     stored: { messages: window.count, tokens: window.tokens },
     left_out: { messages: window.count - units.count, tokens: window.tokens - units.tokens },
-    // The answer: the replacement, pinned system messages, everything else; their sum, and its cost.
+    // The answer: the replacement, pinned messages of the log, everything else; their sum, and its cost.
     replacement,
     pinned,
     rest,

@@ -5,6 +5,7 @@
 import { countedBudget } from '../records/budget.ts';
 import { REPLACEMENT_SPAN } from '../records/message.ts';
 import type { MessageRow, Place } from '../records/message.ts';
+import { findFirstMessages } from './first-messages.ts';
 import { readWithin } from './partial-window.ts';
 import { show } from './skip-parts.ts';
 import type { Rows } from '../records/tables.ts';
@@ -70,8 +71,13 @@ export interface FittingUnits {
   readonly budget: number;
 }
 
+interface FitQuery extends ProjectionQuery {
+  /** The budget of which the first messages get their share; absent: that of the query. */
+  readonly firstBudget?: number;
+}
+
 /** The units that fit the query's budget. */
-export function fitUnits(rows: Rows, context: string, view: WindowView, query: ProjectionQuery): FittingUnits {
+export function fitUnits(rows: Rows, context: string, view: WindowView, query: FitQuery): FittingUnits {
   const { window, lastSeq, leadingSeq, settings } = view;
   const budget = query.budgetTokens ?? settings.tokenBudget;
   const target = query.full ? Number.POSITIVE_INFINITY : countedBudget(budget, settings);
@@ -80,7 +86,8 @@ export function fitUnits(rows: Rows, context: string, view: WindowView, query: P
   const tokensMax = hasFloor ? target : Math.max(target, budget);
   const pin = settings.policy.pin || window.tokens <= budget;
   const source = new RowSource(rows, context, { bytesMax: ANSWER_BYTES_MAX, version: view.version });
-  const units = readWithin({ source, window, lastSeq, leadingSeq, pin, hasFloor, tokensMax });
+  const first = findFirstMessages(source, { ...view, policy: settings.policy, budget: query.firstBudget ?? budget, cost: settings });
+  const units = readWithin({ source, window, lastSeq, leadingSeq, pin, first: hasFloor ? first.seqs : [], hasFloor, tokensMax });
   units.dropTo({ tokens: target, count: Number.MAX_SAFE_INTEGER }, { tokens: tokensMax, count: Number.MAX_SAFE_INTEGER });
   units.fitFloor(target);
   return { units, source, budget };

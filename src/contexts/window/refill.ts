@@ -13,6 +13,7 @@ import {
   type Rules,
 } from '../records/context-record.ts';
 import { cutWindow, type CutInput, type CutWindow } from './cut-window.ts';
+import { findFirstMessages } from './first-messages.ts';
 import { ANSWER_BYTES_MAX } from './fit-window.ts';
 import { floorOf } from './floor.ts';
 import { replacementKey, type Place } from '../records/message.ts';
@@ -70,8 +71,15 @@ export function isByPolicy(kind: CutKind): boolean {
 export function mayLeaveRoom(before: ContextConfig, next: ContextConfig, cost: Cost): boolean {
   const limitsOf = (config: ContextConfig): number[] => {
     const { tokens, count } = cutTarget(config, cost);
-    const { limit, pin } = config.policy;
-    return [triggerTokens(config, cost), tokens, count, limit, Number(pin)];
+    const { limit, pin, pinsFirstMessages = false } = config.policy;
+    return [
+      triggerTokens(config, cost),
+      tokens,
+      count,
+      limit,
+      Number(pin),
+      Number(pinsFirstMessages),
+    ];
   };
   const kindOf = ({ model, policy: { strategy, skipKinds, savings } }: ContextConfig): string =>
     JSON.stringify([model, strategy, skipKinds, savings]);
@@ -111,15 +119,20 @@ export function refill(
   const held = logRanges(grown, lastSeq);
   const removals = new Removals(rows, context);
   const { seq: compacted, summary } = lastCompaction(rows, context, lastSeq + 1);
-  const opening = removals.current(compacted + 1, leadingSeq + 1);
   const base = { ...withWholeParts(grown), ...summary };
   const after = withWrites(rows, writes);
+  const first = returningFirst(target, { ...input, source: new RowSource(after, context) });
+  const opening = within(
+    union(removals.current(1, leadingSeq + 1), first),
+    compacted + 1,
+    lastSeq + 1,
+  );
   let cut: CutWindow | null = null;
   for (let more = FIRST_ROUND; countOf(held) < SPAN_MAX; more *= 4) {
     const span = Math.min(SPAN_MAX, countOf(held) + more);
     const newest = within(removals.lastCurrent(lastSeq + 1, span), compacted + 1, lastSeq + 1);
     const wanted = union(opening, newest);
-    const cold = minus(within(wanted, 1, header.trimmedSeq + 1), header.untrimmed);
+    const cold = coldAmong(wanted, header);
     const isPending = cold.length > 0;
     if (isPending && stampMs >= (header.rules?.restoreAt ?? 0)) return { needed: cold };
     const hot = union(minus(opening, cold), within(wanted, cold.at(-1) ?? 1, lastSeq + 1));
@@ -136,6 +149,23 @@ export function refill(
     if (round.isFull || countOf(newest) < span || span === SPAN_MAX) break;
   }
   return { cut, isPending: false };
+}
+
+function coldAmong(seqs: SeqRanges, { trimmedSeq, untrimmed }: ContextHeader): SeqRanges {
+  return minus(within(seqs, 1, trimmedSeq + 1), untrimmed);
+}
+
+/** The first messages that the policy would pin now, and those that only the archive can tell of. */
+function returningFirst({ header }: Target, input: CutInput): SeqRanges {
+  const { source, config, window, lastSeq, leadingSeq } = input;
+  const { policy, tokenBudget: budget } = config;
+  const end = window.firstMessagesEnd ?? 0;
+  if (policy.pinsFirstMessages !== true || end <= leadingSeq + 1) return [];
+  const all = source.firstCurrent(leadingSeq + 1, end, end);
+  const cold = coldAmong(all, header);
+  const wide = holding(window, minus(all, cold), lastSeq);
+  const { seqs } = findFirstMessages(source, { ...input, window: wide, policy, budget });
+  return union(rangesOf(seqs), cold);
 }
 
 /** The policy's cut of `wide`. `manual` would keep the whole log, which no model could summarise: it fills the budget. */
@@ -174,7 +204,8 @@ function widened(
   const seqs = rangesOf(whole.flatMap(({ place }) => (place > 0 ? [place] : [])));
   const cut = fill(input, holding(base, seqs, lastSeq));
   const { question, step } = floorOf(whole.toReversed());
-  const pinned = whole.flatMap(({ place }) => (place <= leadingSeq ? [place] : []));
+  const pinnedEnd = Math.max(leadingSeq + 1, cut.window.firstMessagesEnd ?? 0);
+  const pinned = whole.flatMap(({ place }) => (place < pinnedEnd ? [place] : []));
   const returns = (place: Place): boolean =>
     place !== 0 && !inWindow(plain, place) && inWindow(cut.window, place);
   const { tokens, count } = cut.window;

@@ -20,6 +20,7 @@ import {
   withReduced,
   type WindowState,
 } from '../records/window-state.ts';
+import { findFirstMessages } from './first-messages.ts';
 import { fitUnits } from './fit-window.ts';
 import { isQuestion, stepStarts } from './floor.ts';
 import { RowSource } from './window-items.ts';
@@ -138,11 +139,14 @@ export function dueRange(target: Summarised, keepRatio: number): [Position, Posi
   return isBefore(from, to) || isWaiting ? [from, to] : null;
 }
 
-function pinnedTokens({ rows, context, header: { window, leadingSeq } }: Summarised): number {
+function pinnedTokens({ rows, context, header, config }: Summarised): number {
+  const { window, leadingSeq } = header;
+  const { policy, tokenBudget: budget } = config;
   const source = new RowSource(rows, context);
   const places = replacementPlaces(window);
   forEachSeq(logRanges(window, leadingSeq), (seq) => places.push(seq));
-  return places.reduce((sum, place) => sum + (source.message(place)?.tokens ?? 0), 0);
+  const first = findFirstMessages(source, { ...header, policy, budget, cost: header });
+  return places.reduce((sum, place) => sum + (source.message(place)?.tokens ?? 0), first.tokens);
 }
 
 /** The messages that stay if the window shrinks to `tokens`. */
@@ -151,7 +155,8 @@ function windowWithin(target: Summarised, tokens: number, from: Position): Windo
   const view = windowNow(rows, context);
   if (view === null) return header.window;
   const budgetTokens = usedTokens(Math.max(1, Math.floor(tokens)), header);
-  const { units } = fitUnits(rows, context, view, { budgetTokens, full: false });
+  const query = { budgetTokens, full: false, firstBudget: config.tokenBudget };
+  const { units } = fitUnits(rows, context, view, query);
   const { turnStart } = units;
   const kept = units.items.filter((item) => item.place > 0 && units.keeps(item));
   const only = (firstSeq: number) => ({

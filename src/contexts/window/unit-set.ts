@@ -55,6 +55,8 @@ export class UnitSet {
   readonly #floorUnits = new Set<number>();
   readonly #earlierStep: number[] = [];
   readonly #laterPrompts: number[] = [];
+  /** Units of the pinned first messages, ascending. */
+  readonly #first: number[] = [];
 
   /**
    * `pinnedThrough`: units that begin with a replacement message or a seq up to this are pinned; -1
@@ -112,6 +114,23 @@ export class UnitSet {
     if (item !== undefined) this.#floorUnits.add(item.unit);
   }
 
+  /**
+   * Pins the first messages (first-messages.ts). No cut drops them. A read leaves them out while
+   * the floor needs their room, so they are back afterwards.
+   */
+  pinFirst(seqs: readonly number[]): void {
+    for (const seq of seqs) {
+      const item = this.items.find(({ place }) => place === seq);
+      if (item === undefined || !this.keeps(item)) continue;
+      this.#pinned[item.unit] = true;
+      this.#first.push(item.unit);
+    }
+  }
+
+  isFirst(unit: number): boolean {
+    return this.#first.includes(unit);
+  }
+
   /** Drops the units and steps that a summary of the log before `end` stands for. The floor stays. */
   dropBefore(end: Position, leadingSeq: number): void {
     const staying = new Set<number>();
@@ -119,7 +138,8 @@ export class UnitSet {
     for (const item of this.items) {
       const { place, unit, row } = item;
       isPrompt = place < 0 ? isPrompt && row.roleKind === RoleKind.system : place <= leadingSeq;
-      if (isPrompt || place >= end.seq || this.isOfFloor(unit)) staying.add(unit);
+      const isKept = isPrompt || this.isOfFloor(unit) || this.isFirst(unit);
+      if (isKept || place >= end.seq) staying.add(unit);
     }
     for (const item of this.items) {
       const { place, unit, row } = item;
@@ -236,8 +256,9 @@ export class UnitSet {
   }
 
   /**
-   * Shortens results until the units that dropTo has left fit `tokensMax`. If that is not enough, a
-   * step before the question leaves, then the opening but for its first message. Needs the texts.
+   * Shortens results until the units that dropTo has left fit `tokensMax`. If that is not enough,
+   * the first messages leave, then a step before the question, then the opening but for its first
+   * message. Needs the texts.
    */
   fitFloor(tokensMax: number): void {
     if (this.#floor === null || this.tokens <= tokensMax) return;
@@ -249,8 +270,14 @@ export class UnitSet {
     const most = { tokens: tokensMax + saving(), count: this.count };
     this.#dropUnpinned(most, most);
     this.#dropPinned({ ...most, tokens: tokensMax + saving() });
-    if (this.tokens > tokensMax + saving()) for (const unit of this.#earlierStep) this.#yield(unit);
+    const first = this.#first.filter((unit) => !this.isOfFloor(unit));
+    const firstTokens = first.reduce((sum, unit) => sum + (this.#tokens[unit] ?? 0), 0);
+    if (this.tokens - firstTokens > tokensMax + saving()) {
+      for (const unit of this.#earlierStep) this.#yield(unit);
+    }
     const fitting = tokensMax + saving();
+    const besideResults = Math.max(tokensMax, fitting - tokensMax * RESULTS_SHARE_MIN);
+    for (const unit of first.toReversed()) if (this.tokens > besideResults) this.drop(unit);
     for (const unit of this.#laterPrompts) if (this.tokens > fitting) this.#yield(unit);
     const items = this.#floorItems();
     const extra = this.tokens > fitting ? this.tokens - fitting + tokensMax * RESULTS_SHARE_MIN : 0;
@@ -269,7 +296,8 @@ export class UnitSet {
     for (let unit = 0; unit < this.items.length && this.#exceeds(target); unit++) {
       this.#reduce(unit, target);
     }
-    if (this.count > keptMax.count) for (const unit of this.#earlierStep) this.#yield(unit);
+    if (this.count - this.#first.length <= keptMax.count) return;
+    for (const unit of this.#earlierStep) this.#yield(unit);
   }
 
   #dropPinned(keptMax: Size): void {
@@ -360,7 +388,8 @@ export class UnitSet {
       !this.isOfFloor(unit) &&
       !this.isDropped(unit) &&
       this.#count[unit] !== 0 &&
-      this.isPinned(unit) === pinned
+      this.isPinned(unit) === pinned &&
+      !this.isFirst(unit)
     );
   }
 }

@@ -6,8 +6,8 @@ import type { MessageHeads } from '../records/apply-caches.ts';
 import type { Span } from '../../base/json.ts';
 import { decodeMessageHead, decodeMessageRow, rowLinks } from '../records/message.ts';
 import type { Link, MessageRow, Place } from '../records/message.ts';
-import { messageAt } from '../records/past-messages.ts';
-import { forEachSeq } from '../../base/seq-ranges.ts';
+import { messageAt, Removals } from '../records/past-messages.ts';
+import { forEachSeq, type SeqRanges } from '../../base/seq-ranges.ts';
 import type { RowKey, Rows, Table, Write } from '../records/tables.ts';
 import { answersKey, decodeAnswers } from '../records/tool-calls.ts';
 import { liveRanges, replacementPlaces } from '../records/window-state.ts';
@@ -133,6 +133,11 @@ export class RowSource {
     this.#bytes = bytes;
     if (row?.isErased === true) this.missing++;
     return row;
+  }
+
+  /** The first `count` messages of the log from `from` up to, not including, `end`, without removed ones. Reads none of them. */
+  firstCurrent(from: number, end: number, count: number): SeqRanges {
+    return new Removals(this.#rows, this.#context).firstCurrent(from, end, count, this.#version);
   }
 
   #replacement(key: number): MessageRow | null {

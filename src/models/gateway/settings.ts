@@ -15,6 +15,8 @@ import type { ModelSizes } from './sizes.ts';
 const MODEL_NAME = /^[!-~]{1,128}$/;
 /** The settings here are of our own making. */
 const LIMITS = { depthMax: 16 };
+/** Agents send their project's rules as a message of the user, before the task. */
+const PIN_FIRST = { pin_first_messages: true };
 
 export interface CallSettings {
   /** For a context that does not exist. */
@@ -56,7 +58,8 @@ export async function settingsFor(
 
 function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
   const { protocol, body, settings } = turn;
-  const { token_budget: given = NO_BUDGET, policy } = settings;
+  const { token_budget: given = NO_BUDGET } = settings;
+  const policy = { strategy: settings.policy?.strategy ?? 'last_n', config: PIN_FIRST };
   const user = protocol.userOf(body.fields);
   const model = modelOf(turn);
   const metadata = user === null ? {} : { user_id: user };
@@ -67,7 +70,7 @@ function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
     change: null,
     model: model ?? '',
     budget,
-    isTransparent: policy === undefined || isTransparent(policy),
+    isTransparent: isTransparent(policy),
   };
 }
 
@@ -90,9 +93,14 @@ function changesOf(turn: Turn, info: ContextInfo): PutSettings {
 /** The context's own object if the call does not change it. */
 function policyAfter(turn: Turn, info: ContextInfo): Policy {
   const { policy } = turn.settings;
-  if (policy !== undefined && policy.strategy !== info.policy.strategy) return policy;
-  if (!lacksSize(turn, info)) return info.policy;
-  return { strategy: 'last_n', config: { ...info.policy.config, limit: POLICY_LIMIT_MAX } };
+  const { strategy, config } = info.policy;
+  const isUnsized = lacksSize(turn, info);
+  if (policy !== undefined && policy.strategy !== strategy) {
+    const pinsFirst = isUnsized || config?.['pin_first_messages'] === true;
+    return pinsFirst ? { ...policy, config: PIN_FIRST } : policy;
+  }
+  if (!isUnsized) return info.policy;
+  return { strategy: 'last_n', config: { ...config, ...PIN_FIRST, limit: POLICY_LIMIT_MAX } };
 }
 
 function givenBudgetOf({ token_budget, model_fit }: ContextInfo): number {

@@ -4,7 +4,7 @@
  * Records have no result, and neither keys nor copies are remembered.
  */
 import { nullOn } from '../../base/errors.ts';
-import { NO_BUDGET, type Usage } from '../../contexts/index.ts';
+import { NO_BUDGET, type Policy, type Usage } from '../../contexts/index.ts';
 import type { PutSettings } from '../../ingest/index.ts';
 import type { ContextService } from '../contexts.ts';
 import {
@@ -128,8 +128,16 @@ function withoutResult(report: Usage): Usage | null {
   return result?.isRefused === true ? null : { ...report, details: { ...details, billing } };
 }
 
-/** Nodes of an earlier release cannot read a fit. Its budget then counts as one that was set. */
+/**
+ * Nodes of an earlier release can read neither a fit nor `pinsFirstMessages`. The fit's budget then
+ * counts as one that was set.
+ */
 function withoutFit({ fit, ...settings }: PutSettings): PutSettings {
+  if (settings.policy !== undefined) settings.policy = withoutFirstMessages(settings.policy);
   const follows = fit !== undefined && settings.tokenBudget === NO_BUDGET;
   return follows ? { ...settings, tokenBudget: fit.budget } : settings;
+}
+
+function withoutFirstMessages({ pinsFirstMessages: _, ...policy }: Policy): Policy {
+  return policy;
 }

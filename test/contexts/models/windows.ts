@@ -6,7 +6,8 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { compactionDue, cutTarget, triggerTokens } from '../../../src/contexts/records/budget.ts';
-import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, RoleKind, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../../src/contexts/index.ts';
+import { type Command, type CommandOf, countedBudget, explain, type ExplainedMessage, type Explanation, inWindow, type LeftOut, type MessageHeads, type MessageIds, type NewMessage, type Outcome, PartRole, type Policy, RoleKind, rowParts, usedTokens, windowAt, windowNow, type WindowState, type WindowView } from '../../../src/contexts/index.ts';
+import { findFirstMessages } from '../../../src/contexts/window/first-messages.ts';
 import { stepStarts } from '../../../src/contexts/window/floor.ts';
 import { REPLACEMENT_SPAN } from '../../../src/contexts/records/message.ts';
 import { hasTextResult } from '../../../src/contexts/window/shrink-results.ts';
@@ -78,7 +79,9 @@ const anyPolicy = fc
     targetRatio: fc.constantFrom(0.2, 0.5, 0.7, 1),
     pin: fc.boolean(),
     savings: fc.option(anySavings, { freq: 2 }),
+    pinsFirst: fc.boolean(),
   })
+  .map(({ pinsFirst, ...change }) => ({ ...change, ...(pinsFirst && { pinsFirstMessages: true }) }))
   .map(({ savings, ...change }) => policy(savings === null || change.strategy === 'manual' ? change : { ...change, savings }));
 export const anyPut = fc.record({ tokenBudget: fc.integer({ min: 1, max: 800 }), policy: anyPolicy, triggerRatio: fc.constantFrom(0.3, 0.7, 1) }).map((settings) => put(settings));
 export const anyUsage: fc.Arbitrary<CommandOf<'usage'>> = fc.record({ type: fc.constant('usage'), context: fc.constant('c'), version: fc.nat(120), inputTokens: fc.oneof(fc.integer({ min: 1, max: 900 }), fc.constantFrom(1, 50_000, 1_000_000_000)), outputTokens: fc.constantFrom(0, 7), cachedTokens: fc.constantFrom(0, 1), toolTokens: fc.constantFrom(0, 0, 1) });
@@ -157,6 +160,7 @@ export function reference(rows: MemoryRows, budgetTokens: number | null): { show
   show(items, window, leadingSeq);
   const budget = budgetTokens ?? settings.tokenBudget;
   const units = new UnitSet(items, settings.policy.pin || window.tokens <= budget ? leadingSeq : -1, floorIn(items));
+  units.pinFirst(firstSeqs(rows, budget));
   const target = countedBudget(budget, settings);
   const count = Number.MAX_SAFE_INTEGER;
   units.limitLargeResults(target);
@@ -164,6 +168,11 @@ export function reference(rows: MemoryRows, budgetTokens: number | null): { show
   units.fitFloor(target);
   const shown = items.filter((item) => units.keeps(item)).map((item) => `${item.place > 0 ? item.place : `r${-item.place % REPLACEMENT_SPAN}`}${item.kept === null ? '' : `[${item.kept.join(' ')}]`}`);
   return { shown: shown.join(','), tokens: units.tokens };
+}
+
+function firstSeqs(rows: MemoryRows, budget: number): readonly number[] {
+  const { policy: chosen } = rows.config('c') ?? assert.fail();
+  return findFirstMessages(new RowSource(rows, 'c'), { ...rows.head, policy: chosen, budget, cost: rows.head }).seqs;
 }
 
 /** Every part shown, as `place/part`. */
@@ -214,8 +223,8 @@ export function check(model: Model, rows: MemoryRows, budget: number, why: strin
   }
 }
 
-/** The messages are all of the floor, or pinned beside results of the floor. */
-function assertOnlyFloor(rows: MemoryRows, answer: Projection, why: string): void {
+/** The messages are all of the floor, or pinned beside results of the floor. `first`: seqs that may be there too. */
+function assertOnlyFloor(rows: MemoryRows, answer: Projection, why: string, first: readonly number[] = []): void {
   const { window, lastSeq, leadingSeq } = rows.head;
   const items = readWindow(new RowSource(rows, 'c'), window, lastSeq);
   show(items, window, leadingSeq);
@@ -223,14 +232,14 @@ function assertOnlyFloor(rows: MemoryRows, answer: Projection, why: string): voi
   const hasResults = items.some(({ row, unit }) => units.isOfFloor(unit) && rowParts(row).some(hasTextResult));
   for (const { place, unit } of items) {
     const isShown = answer.elements.some(({ seq, position }) => (place > 0 ? seq === place : seq === 0 && position === -place % REPLACEMENT_SPAN));
-    if (isShown) assert.ok(units.isOfFloor(unit) || (hasResults && units.isPinned(unit)), `${why}: ${place}`);
+    if (isShown && !first.includes(place)) assert.ok(units.isOfFloor(unit) || (hasResults && units.isPinned(unit)), `${why}: ${place}`);
   }
 }
 
-export function replay(given: readonly Command[], budget: number): MemoryRows {
+export function replay(given: readonly Command[], budget: number, change: Partial<Policy> = {}): MemoryRows {
   const rows = new MemoryRows();
   const model = new Model();
-  rows.run(put({ tokenBudget: 300, policy: policy({ limit: 12 }) }));
+  rows.run(put({ tokenBudget: 300, policy: policy({ limit: 12, ...change }) }));
   given.forEach((command, index) => {
     const before = rows.head.window;
     const outcome = rows.run(command);
@@ -249,7 +258,7 @@ export function assertNotDue(rows: MemoryRows, why: string): void {
   show(items, window, leadingSeq);
   // Large results of the newest step count as they will be shortened.
   const spare = new UnitSet(items, leadingSeq, floorIn(items)).spare(triggerTokens(config, rows.head), cutTarget(config, rows.head).tokens);
-  if (compactionDue(config, { ...window, tokens: window.tokens - spare }, rows.head)) assertOnlyFloor(rows, rows.window(null, true), why);
+  if (compactionDue(config, { ...window, tokens: window.tokens - spare }, rows.head)) assertOnlyFloor(rows, rows.window(null, true), why, firstSeqs(rows, config.tokenBudget));
 }
 
 /** A window as it was answered, rows by their bytes. */
