@@ -2,7 +2,7 @@
 import { ApiError } from './errors.ts';
 
 /** Routes below /v1. */
-export const BASE_URLS = ['', '/contexts/:id'] as const;
+export const BASE_URLS = ['', '/contexts/:id', '/apps/:app'] as const;
 export type BaseUrl = (typeof BASE_URLS)[number];
 
 const NAMED = BASE_URLS.filter(Boolean).map((route) => route.replace(/:\w+/, '[^/?]+'));

@@ -16,6 +16,8 @@ interface Traits {
   /** The user must not speak directly after a result. */
   readonly answersResults?: true;
   readonly hasOneCall?: true;
+  /** Two messages of the user in a row are refused. */
+  readonly alternates?: true;
 }
 
 interface Family extends Traits {
@@ -60,10 +62,17 @@ const FAMILIES = {
     hasTemplate: true,
     reasoning: 'own',
     ids: 'nine',
+    alternates: true,
     answersResults: true,
   },
   // The template of google/gemma-2-2b-it: "Conversation roles must alternate".
-  gemma: { models: /gemma/, textOnly: /gemma-?2(?!\d)/, hasTemplate: true, answersResults: true },
+  gemma: {
+    models: /gemma/,
+    textOnly: /gemma-?2(?!\d)/,
+    hasTemplate: true,
+    alternates: true,
+    answersResults: true,
+  },
   // The template of meta-llama/Llama-3.1-8B-Instruct: "only supports single tool-calls at once".
   // Bedrock refuses a result and text in one turn.
   llama: {

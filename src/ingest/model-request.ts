@@ -33,6 +33,9 @@ export class ModelRequest implements ModelBody {
   readonly #options: ModelRequestOptions;
   #fields: JsonObject;
   #texts: Map<string, Buffer>;
+  /** The JSON of the members as the program wrote it. Empty once some are dropped. */
+  #originals: ReadonlyMap<string, Buffer>;
+  readonly #sizes: ReadonlyMap<string, number>;
   #isWhole = true;
 
   /** Throws ApiError unless the body is a JSON object. */
@@ -42,6 +45,18 @@ export class ModelRequest implements ModelBody {
     const { fields, texts } = parseFields(bytes, { type: 'object' }, DEPTH_MAX);
     this.#fields = fields;
     this.#texts = new Map(texts);
+    this.#originals = texts;
+    this.#sizes = new Map([...texts].map(([name, { length }]) => [name, length]));
+  }
+
+  /** Undefined once a large body has been dropped. */
+  originalOf(name: string): Buffer | undefined {
+    return this.#originals.get(name);
+  }
+
+  /** Of a member as the program wrote it. */
+  bytesOf(name: string): number {
+    return this.#sizes.get(name) ?? 0;
   }
 
   /** The members as the program sent them, but for those that were dropped. */
@@ -84,11 +99,13 @@ export class ModelRequest implements ModelBody {
     this.#fields = Object.fromEntries(
       Object.entries(this.#fields).filter(([name]) => isNeeded(name)),
     );
+    this.#originals = new Map();
     this.#isWhole = false;
     onShrink(this.#size);
   }
 
   get #size(): number {
-    return [...this.#texts.values()].reduce((sum, { length }) => sum + length, 0);
+    const replaced = [...this.#originals].filter(([name, text]) => this.#texts.get(name) !== text);
+    return [...this.#texts, ...replaced].reduce((sum, [, { length }]) => sum + length, 0);
   }
 }

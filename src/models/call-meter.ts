@@ -60,6 +60,14 @@ export class CallMeter {
     this.#call = call;
   }
 
+  get isAside(): boolean {
+    return this.#call.isAside;
+  }
+
+  get hasOutput(): boolean {
+    return this.#firstTokenMs !== -1;
+  }
+
   /** The times count from here. */
   start(): void {
     this.#startedAt = performance.now();

@@ -10,7 +10,7 @@ import { SummaryJob, type SummaryJobOptions } from './summary-job.ts';
 import { checkUpstream } from './upstream-check.ts';
 import { Upstream } from './upstream.ts';
 
-export type { Call, Turn } from './gateway/call.ts';
+export type { App, Call, Turn } from './gateway/call.ts';
 export type { Protocol } from './gateway/protocols/protocol.ts';
 export type { UpstreamReport } from './upstream-check.ts';
 export type { Gateway };

@@ -12,7 +12,7 @@ import type {
   Ending,
 } from '../service/index.ts';
 import { StepwiseCall } from '../service/index.ts';
-import { CallMeter, type CallOutcome, type MeteredCall, type MeterParts } from './call-meter.ts';
+import type { CallMeter, CallOutcome, MeterParts } from './call-meter.ts';
 import { DraftWriter } from './draft-writer.ts';
 import { persist } from './persist.ts';
 
@@ -23,7 +23,8 @@ export interface CallParts extends MeterParts {
   readonly logger: Pick<JobLog, 'warn'>;
 }
 
-interface CallOptions extends MeteredCall {
+interface CallOptions {
+  readonly meter: CallMeter;
   readonly context: string;
   readonly client: ClientName;
   /** Aborted if the call is stopped, or is ended by another command. */
@@ -33,7 +34,7 @@ interface CallOptions extends MeteredCall {
 type Plan = Omit<Beginning, keyof CallName | 'report'>;
 
 /** The changes with which a call ends. */
-export interface Closing extends Partial<Pick<Ending, 'messages' | 'key' | 'takeBack'>> {
+export interface Closing extends Partial<Pick<Ending, 'messages' | 'key' | 'takeBack' | 'marks'>> {
   /** Stored in place of messages that are beyond the store's limits. */
   readonly plainer?: () => Ending['messages'];
 }
@@ -49,8 +50,9 @@ export class OpenCall {
   #draft: { readonly writer: DraftWriter; readonly unlisten: () => void } | null = null;
 
   private constructor(parts: CallParts, options: CallOptions, writes: CallStore) {
-    const { context, client, isAside, abort } = options;
-    this.meter = new CallMeter(parts, options);
+    const { context, client, meter, abort } = options;
+    const { isAside } = meter;
+    this.meter = meter;
     this.#parts = parts;
     this.#name = { context, client, call: this.meter.id, isAside };
     this.#abort = abort;
@@ -132,7 +134,10 @@ export class OpenCall {
     };
   }
 
-  #ending(report: Usage | null, { messages = [], key = null, takeBack = null }: Closing): Ending {
+  #ending(
+    report: Usage | null,
+    { messages = [], key = null, takeBack = null, marks = [] }: Closing,
+  ): Ending {
     const chunks = this.#draft?.writer.lastWrites() ?? [];
     return {
       ...this.#name,
@@ -140,7 +145,7 @@ export class OpenCall {
       chunks,
       model: this.#contextModel,
       messages,
-      marks: [],
+      marks,
       key,
       takeBack,
     };

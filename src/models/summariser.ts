@@ -5,7 +5,7 @@ import { LruCache } from '../base/lru-cache.ts';
 import { within } from '../base/pause.ts';
 import { headOf, partText, SUMMARY_PREFIX } from '../service/index.ts';
 import type { Piece } from '../service/index.ts';
-import { brokenOff, completed, refused } from './call-meter.ts';
+import { brokenOff, CallMeter, completed, refused } from './call-meter.ts';
 import { listModels } from './model-list.ts';
 import { OpenCall, type CallParts } from './open-call.ts';
 import { persist } from './persist.ts';
@@ -140,8 +140,8 @@ export class Summariser {
   ): Promise<JsonObject> {
     const { upstream } = this.#options;
     const { model } = request;
-    const options = { prefix: 'summary-', model, isAside: true, context, client: CLIENT, abort };
-    const open = await OpenCall.prepare(this.#options, options);
+    const meter = new CallMeter(this.#options, { prefix: 'summary-', model, isAside: true });
+    const open = await OpenCall.prepare(this.#options, { context, client: CLIENT, meter, abort });
     await open.begin({ request: '', rights: [], create: null, model, turn: null });
     const late = new ApiError(
       'upstream_timeout',

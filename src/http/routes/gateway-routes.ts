@@ -6,6 +6,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 import { BASE_URLS, type BaseUrl } from '../../base/base-urls.ts';
 import { ApiError, type ErrorCode } from '../../base/errors.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
+import type { Right } from '../../base/rights.ts';
 import { invalid, validate } from '../../base/validation.ts';
 import { plainId } from '../../contexts/index.ts';
 import {
@@ -30,6 +31,7 @@ import {
   type ApiRouteDeps,
 } from '../operation.ts';
 import { MODEL_PATH, UPSTREAM_CALLS, type UpstreamCall } from '../upstream-calls.ts';
+import { APP, appOf, withoutApp } from './app-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { modelPathOf, passedParts } from './passed-request.ts';
@@ -45,7 +47,8 @@ const RESPONSE = { response: { type: 'string', description: 'Response id.' } } a
 const HEADERS = {
   'Fastpaca-Budget': {
     ...PUT_BODY.properties.token_budget,
-    description: 'token_budget of the context.',
+    description:
+      "token_budget of the context. At an application's URL also `none`: no request is cut.",
   },
   'Fastpaca-Policy': {
     type: 'string',
@@ -62,7 +65,8 @@ const HEADERS = {
 const FORM = 'multipart/form-data';
 const MODEL = { model: { type: 'string', description: 'Model id. It may have slashes.' } } as const;
 const CONVERSING = {
-  description: 'Without a context in the path, the header Fastpaca-Context may name one.',
+  description:
+    'At /v1 alone, the header Fastpaca-Context may name a context. Below an application, Fastpaca-User and Fastpaca-Session keep conversations apart.',
   headers: { ...HEADERS, ...IDEMPOTENCY_KEY },
   mediaTypes: ['application/json', 'text/event-stream'],
   errors: [...WRITE_ERRORS, ...UPSTREAM_ERRORS, 'conflict', 'idempotency_conflict'],
@@ -75,14 +79,23 @@ const AT_BASE: Record<BaseUrl, (call: UpstreamCall) => { call: DeclaredCall; par
   '/contexts/:id': ({ name, kind }) => ({
     call: {
       name: `${name}InContext`,
-      rights: kind === 'turn' ? ['generate', 'read', 'append'] : ['generate'],
+      rights: rightsFor(kind),
     },
     params: CONTEXT,
   }),
+  '/apps/:app': ({ name, kind }) => ({
+    call: { name: `${name}InApp`, on: 'prefix', rights: rightsFor(kind) },
+    params: APP,
+  }),
 };
 
+function rightsFor(kind: UpstreamCall['kind']): Right[] {
+  return kind === 'turn' ? ['generate', 'read', 'append'] : ['generate'];
+}
+
 /** A header or a response's id names the context as a path does, so that all hooks see it. */
-export function withContextInPath({ url = '', headers }: IncomingMessage): string {
+export function withContextInPath({ url: given = '', headers }: IncomingMessage): string {
+  const url = withoutApp(given);
   const header =
     NAMED_CALL.test(url) &&
     Buffer.from(String(headers['fastpaca-context'] ?? ''), 'latin1').toString();
@@ -137,6 +150,8 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const { body } = call;
   const protocol = gateway.protocolAt(path);
   const turn = protocol && body instanceof ModelRequest ? turnOf(request, protocol, body) : null;
+  if (turn?.context === '')
+    return gateway.answerInApp({ ...call, ...turn, app: appOf(request, turn, deps) });
   if (turn !== null) return gateway.answer({ ...call, ...turn });
   const ofResponses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
   const after =
@@ -268,11 +283,15 @@ function modelBodyOf(request: FastifyRequest): ModelBody {
 
 /** Null for a call that has no conversation, and is not to begin one. Throws ApiError. */
 function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest): Turn | null {
-  const { id: named = null } = request.params as { readonly id?: string };
+  const { id: named = null, app } = request.params as {
+    readonly id?: string;
+    readonly app?: string;
+  };
   const { grant, headers } = request;
   const { previous, conversation, isKept } = protocol.stateOf(body.fields);
   const asked = conversation ?? placeOfResponse(previous)?.context;
-  if (named === null && asked === undefined && !isKept) return null;
+  const isInApp = app !== undefined && asked === undefined;
+  if (named === null && asked === undefined && !isKept && !isInApp) return null;
   const key = idempotencyKey(headers['idempotency-key']);
   // A retry with a key finds the context of its first attempt.
   const nameOf = (more: string): string => {
@@ -280,7 +299,8 @@ function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest)
     const digest = hash('sha256', seed + more).slice(0, 32);
     return grantedId(grant, `${prefixToCreate(grant, 'resp_')}${digest}`);
   };
-  const context = named ?? (asked === undefined ? nameOf('') : grantedId(grant, asked));
+  const unnamed = () => (isInApp ? '' : nameOf(''));
+  const context = named ?? (asked === undefined ? unnamed() : grantedId(grant, asked));
   if (conversation !== null && grantedId(grant, conversation) !== context) {
     throw invalid(
       'conversation',
@@ -291,7 +311,7 @@ function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest)
     for (const right of ['read', 'append'] as const) assertRight(grant, right);
     request.auditedContext = context;
   }
-  const { hasWholeHistory, ...options } = optionsOf(request);
+  const { hasWholeHistory, ...options } = optionsOf(request, { isInApp });
   const sentMode = hasWholeHistory ? 'whole' : 'any';
   return {
     ...options,
@@ -318,7 +338,7 @@ function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest)
 }
 
 /** The gateway's own headers. Throws ApiError invalid_request. */
-function optionsOf({ headers }: FastifyRequest) {
+function optionsOf({ headers }: FastifyRequest, { isInApp }: { isInApp: boolean }) {
   const read = (name: keyof typeof HEADERS): unknown => {
     const given = headers[name.toLowerCase()];
     if (given === undefined) return undefined;
@@ -326,12 +346,15 @@ function optionsOf({ headers }: FastifyRequest) {
     validate(HEADERS[name], value, name);
     return value;
   };
-  const budget = read('Fastpaca-Budget');
+  const isUncut = isInApp && String(headers['fastpaca-budget']).toLowerCase() === 'none';
+  const budget = isUncut ? undefined : read('Fastpaca-Budget');
+  const ifCut: Turn['cuts'] = isInApp && budget === undefined ? 'ifTooLong' : 'aboveBudget';
   const strategy = read('Fastpaca-Policy');
   const hasWholeHistory = read('Fastpaca-History') !== undefined;
   const task = read('Fastpaca-Task');
   return {
     hasWholeHistory,
+    cuts: isUncut ? ('never' as const) : ifCut,
     isAside: task === undefined ? null : task !== '',
     settings: {
       ...(budget !== undefined && { token_budget: Number(budget) }),

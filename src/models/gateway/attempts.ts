@@ -1,16 +1,15 @@
-/**
- * The attempts of one turn at the upstream: which window each has, whether a refusal is worth
- * another, and what their end shows about the model's size.
- */
+/** The attempts of one turn at the upstream: whether a refusal is worth another, and what their end shows about the model's size. */
 import { ApiError } from '../../base/errors.ts';
 import { pause } from '../../base/pause.ts';
-import type { WindowFields, WindowParts } from '../../service/index.ts';
 import { SHRINK, withoutQuotes, type Refusal, type TooLong } from '../refusal.ts';
-import type { OpenTurn } from './begin.ts';
 import { budgetWithin, sizedName } from './budgets.ts';
 import type { ModelCall } from './call.ts';
 import type { GatewayParts } from './parts.ts';
+import { OwnPrompt } from './prompts/own-prompt.ts';
+import type { Prompt } from './prompts/prompt.ts';
+import { WindowPrompt } from './prompts/window-prompt.ts';
 import { settingsFor } from './settings.ts';
+import type { OpenTurn } from './turn-start.ts';
 
 /** Enough to come from the largest guess down to the smallest model. */
 const SHORTER_MAX = 12;
@@ -21,7 +20,7 @@ const TRUNCATED_TOKENS_MIN = 1024;
 /** Below this share of the tokens that it was sent, a model has not read them all. */
 const READ_SHARE_MIN = 0.9;
 
-/** A window that was refused as too long. */
+/** Messages that were refused as too long. */
 interface Refused {
   readonly refusal: TooLong;
   readonly usedTokens: number;
@@ -30,44 +29,21 @@ interface Refused {
 }
 
 export class Attempts {
+  readonly prompt: Prompt;
   readonly #parts: GatewayParts;
   readonly #call: ModelCall;
   readonly #turn: OpenTurn;
   readonly #model: string;
-  #version: number;
-  /** The budget and the size of a window that is smaller than the context's. */
-  #smaller: { readonly budget: number; readonly usedTokens: number } | null = null;
   readonly #refused: Refused[] = [];
   #pauses = 0;
 
   constructor(parts: GatewayParts, call: ModelCall, turn: OpenTurn) {
+    this.prompt =
+      turn.own === undefined ? new WindowPrompt(call, turn) : new OwnPrompt(call, turn, turn.own);
     this.#parts = parts;
     this.#call = call;
     this.#turn = turn;
     this.#model = sizedName(call);
-    this.#version = turn.version;
-  }
-
-  /** Of the window. */
-  get version(): number {
-    return this.#version;
-  }
-
-  /** False: the model gets less than the context's window, so its usage says nothing about that. */
-  get hasWholeWindow(): boolean {
-    return this.#smaller === null;
-  }
-
-  /** Puts the window into the request, unless it holds all that the request has. Throws ApiError. */
-  async prepareFirst(): Promise<void> {
-    const { wholeCount, isWindowWhole, budget } = this.#turn;
-    if (wholeCount !== null && isWindowWhole) return;
-    let window = await this.#window();
-    if (window.fields.token_budget > budget && window.fields.used_tokens > budget) {
-      window = await this.#smallerWindow(budget);
-    }
-    this.#version = window.fields.version;
-    if (wholeCount === null || !windowHolds(window.fields, wholeCount)) this.#use(window);
   }
 
   /** False if no other attempt can help, or if the store fails. The program then gets the refusal. */
@@ -86,8 +62,8 @@ export class Attempts {
     const { sizes } = this.#parts;
     try {
       const sent = await this.#tokensIfTruncated(read);
-      if (sent !== null) sizes.truncated(this.#model, { taken: read, sent });
-      this.#learnFromRefusals(read);
+      if (sent !== null && sizes.truncated(this.#model, { taken: read, sent })) this.#noteTooLong();
+      await this.#learnFromRefusals(read);
       sizes.took(this.#model, read);
       if (sent !== null || this.#refused.length > 0) await this.#refit();
       return { wasTruncated: sent !== null };
@@ -101,27 +77,34 @@ export class Attempts {
   async #waitForRoom(signal: AbortSignal): Promise<boolean> {
     const ms = CROWDED_MS[this.#pauses++];
     if (ms === undefined || !(await pause(ms * (1 + Math.random()), signal))) return false;
-    if (!this.#call.body.isWhole) this.#use(await this.#window());
-    return true;
+    return this.prompt.restore();
   }
 
   async #shorten(given: TooLong): Promise<boolean> {
     const { protocol, body } = this.#call;
-    const refused = await this.#window();
-    const refusal = withoutQuotes(given, refused.messages, JSON.stringify(body.fields));
+    const sent = await this.prompt.sent();
+    const refusal = withoutQuotes(given, sent?.json ?? '', JSON.stringify(body.fields));
+    if (refusal.isOfModel) this.#noteTooLong();
+    if (sent === null) return false;
     if (refusal.limit !== null && refusal.isOfModel)
       this.#parts.sizes.stated(this.#model, refusal.limit);
-    const usedTokens = refused.fields.used_tokens;
-    const isUncounted = protocol.hasUncounted(refused.messages);
-    const share = this.#shareThatFits(refusal, usedTokens);
-    if (this.#refused.push({ refusal, usedTokens, isUncounted }) > SHORTER_MAX || share <= 0)
-      return false;
-    const shorter = await this.#smallerWindow(Math.floor(usedTokens * share));
-    this.#use(shorter);
-    return shorter.messages.length < refused.messages.length;
+    const count = this.#refused.push({
+      refusal,
+      usedTokens: sent.tokens,
+      isUncounted: protocol.hasUncounted(sent.json),
+    });
+    const share = this.#shareThatFits(refusal, sent.tokens);
+    return count <= SHORTER_MAX && share > 0 && this.prompt.shorten(sent, share);
   }
 
-  /** Of a refused window. 0 or less: the room that the request keeps for its answer leaves none. */
+  #noteTooLong(): void {
+    const { protocol, body } = this.#call;
+    if (this.#turn.own !== undefined)
+      this.#parts.sizes.noteTooLong(this.#model, body.bytesOf(protocol.member));
+    this.prompt.noteTooLong();
+  }
+
+  /** Of the refused messages. 0 or less: the room that the request keeps for its answer leaves none. */
   #shareThatFits({ limit, sent }: TooLong, usedTokens: number): number {
     if (limit === null) return SHRINK;
     // The input alone would fit, so the server counts the answer too.
@@ -137,25 +120,26 @@ export class Attempts {
   }
 
   /** A stated size is known already. */
-  #learnFromRefusals(read: number): void {
+  async #learnFromRefusals(read: number): Promise<void> {
     const last = this.#refused.at(-1);
-    if (last === undefined || this.#smaller === null) return;
+    if (last === undefined) return;
     const { refusal, isUncounted, usedTokens } = last;
     if (!refusal.isOfModel || refusal.limit !== null || isUncounted) return;
-    const taken = read || this.#smaller.usedTokens;
-    const sent = (usedTokens * taken) / this.#smaller.usedTokens;
+    const { tokens } = (await this.prompt.sent()) ?? { tokens: usedTokens };
+    const taken = read || tokens;
+    const sent = (usedTokens * taken) / tokens;
     this.#parts.sizes.refused(this.#model, { taken, sent, answerTokens: this.#answerTokens });
   }
 
   /** Null unless it is sure that the model has read fewer tokens than it was sent. Ollama does that silently. */
   async #tokensIfTruncated(read: number): Promise<number | null> {
     const { protocol, body } = this.#call;
-    if (read < TRUNCATED_TOKENS_MIN || read >= READ_SHARE_MIN * this.#turn.countedTokens)
+    if (read < TRUNCATED_TOKENS_MIN || read >= READ_SHARE_MIN * this.prompt.countedTokens)
       return null;
-    const { fields, messages } = await this.#window();
+    const sent = await this.prompt.sent();
     // Our own count would not do: tokenizers differ, and templates leave out reasoning.
     const least =
-      fields.version === this.#version ? protocol.leastTokensOf(body.fields, messages) : 0;
+      sent === null || sent.hasChanged ? 0 : protocol.leastTokensOf(body.fields, sent.json);
     return read < READ_SHARE_MIN * least ? least : null;
   }
 
@@ -165,31 +149,6 @@ export class Attempts {
     const info = await this.#turn.conversation.info();
     if (info === null || (await store.atomicCalls()) === null) return;
     const fit = (await settingsFor(this.#call, info, sizes)).change?.fit;
-    if (fit !== undefined) await store.put(this.#call.context, { fit });
+    if (fit !== undefined) await store.put(this.#turn.context, { fit });
   }
-
-  async #smallerWindow(tokens: number): Promise<WindowParts> {
-    const budget = Math.max(1, tokens);
-    const window = await this.#turn.conversation.window(this.#call.protocol.format, budget);
-    this.#smaller = { budget, usedTokens: Math.max(1, window.fields.used_tokens) };
-    return window;
-  }
-
-  #window(): Promise<WindowParts> {
-    return this.#turn.conversation.window(
-      this.#call.protocol.format,
-      this.#smaller?.budget ?? null,
-    );
-  }
-
-  #use(window: WindowParts): void {
-    const { protocol, body } = this.#call;
-    body.replace(protocol.withWindow(body.fields, window));
-  }
-}
-
-/** Whether the window has `count` messages of the log, and nothing else. */
-function windowHolds({ segments, truncated }: WindowFields, count: number): boolean {
-  if (truncated || segments.some(({ type }) => type !== 'live')) return false;
-  return segments.reduce((sum, { from_seq, to_seq }) => sum + to_seq - from_seq + 1, 0) >= count;
 }

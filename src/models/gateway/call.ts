@@ -44,6 +44,8 @@ export interface Turn {
     readonly token_budget?: number;
     readonly policy?: { readonly strategy: string };
   };
+  /** When a request with its own history is cut: `never`, once the model has shown that it is too long, or also above the budget. */
+  readonly cuts: 'never' | 'ifTooLong' | 'aboveBudget';
   readonly isRetry: boolean;
   readonly idempotencyKey: string | null;
   readonly rights: readonly Right[];
@@ -54,3 +56,23 @@ export interface Turn {
 }
 
 export type ModelCall = Call & Turn;
+
+/** The application of a call whose conversation is yet to be found. */
+export interface App {
+  /** Conversations of different scopes never meet. */
+  readonly scope: string;
+  /** Whose Idempotency-Key the call has. */
+  readonly caller: string;
+  /** Of a new context. */
+  readonly metadata: Readonly<Record<string, string>>;
+  /** The store may refuse the call for a limit, so the model must wait for it. */
+  readonly isLimited: boolean;
+  /** The answer's headers wait for the context, which its audit line names. */
+  readonly isAudited: boolean;
+  /** The stored id of a new context. */
+  readonly contextNamed: (name: string) => string;
+  readonly noteContext: (id: string) => void;
+}
+
+/** Its `context` is ''. */
+export type AppCall = ModelCall & { readonly app: App };

@@ -4,37 +4,56 @@
  *   begin.ts       plans the turn, and stores its question with the first command
  *   attempts.ts    leaves the request as it came or gives it a window, and again after a refusal
  *   reply.ts       gives the program the answer, but for its end
- *   open-call.ts   stores the answer and its record with the second command
+ *   turn-end.ts    stores the answer and its record with the second command
  *
  * Only then does the program see the end.
  */
 import type { OutgoingHttpHeaders } from 'node:http';
+import { setImmediate } from 'node:timers/promises';
 import { ApiError } from '../../base/errors.ts';
+import { reasonOf } from '../../base/job.ts';
 import type { JsonObject } from '../../base/json.ts';
+import { within } from '../../base/pause.ts';
 import { plainId, type Usage } from '../../contexts/index.ts';
-import { headOf, type StoredMessage } from '../../service/index.ts';
-import type { CallOutcome } from '../call-meter.ts';
+import type { CallMeter, CallOutcome } from '../call-meter.ts';
 import type { OpenCall } from '../open-call.ts';
 import type { UpstreamAnswer } from '../upstream.ts';
+import { AppStart } from './app/begin.ts';
 import { Attempts } from './attempts.ts';
-import { beginCall, type OpenTurn } from './begin.ts';
-import type { ModelCall } from './call.ts';
-import { eventText } from './relay/event-relay.ts';
+import { beginCall, type Beginning } from './begin.ts';
+import { sizedName } from './budgets.ts';
+import type { AppCall, ModelCall } from './call.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
+import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
+import { eventText } from './relay/event-relay.ts';
 import { STREAM_HEADERS } from './relay/program-stream.ts';
-import type { Answer } from './protocols/protocol.ts';
-import { withReceipt } from './receipt.ts';
 import type { Relayed } from './relay/relay.ts';
 import { Reply } from './relay/reply.ts';
 import { StoredConversation } from './stored-conversation.ts';
+import { storeEnd } from './turn-end.ts';
+import { turnMeter, type OpenTurn, type Replay } from './turn-start.ts';
 
-/** They fit the default limit of a message in any script. */
-const PLAIN_CHARS_MAX = 100_000;
+interface FirstAttempt {
+  readonly attempts: Attempts;
+  readonly reply: Reply;
+  /** Members of the response that are ours. */
+  readonly own: JsonObject;
+  readonly first: Relayed;
+}
+
+/** A large request with its own history is kept so long for a cut, unless it is known to need one. */
+const REFUSAL_WAIT_MS = 5000;
 
 export class Exchange {
   readonly #parts: GatewayParts;
   readonly #call: ModelCall;
   readonly #abort: AbortController;
+  /** Of the answer. */
+  readonly #headers: OutgoingHttpHeaders = {};
+  /** Chunks for the call's draft, until the call has begun. */
+  #draft: OpenCall | string[] = [];
+  /** Set while a cut may need the request's messages. */
+  #keeping: NodeJS.Timeout | null = null;
 
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
     this.#parts = parts;
@@ -42,9 +61,67 @@ export class Exchange {
     this.#abort = abort;
   }
 
-  /** Throws ApiError, unless the answer has begun. */
+  /** For a call that names its conversation. Throws ApiError, unless the answer has begun. */
   async run(): Promise<void> {
-    const beginning = await beginCall(this.#parts, this.#call, this.#abort);
+    return this.#answer(await beginCall(this.#parts, this.#call, this.#abort));
+  }
+
+  /** The same at an application's URL. The model gets the request while the store finds its conversation. */
+  async runInApp(call: AppCall): Promise<void> {
+    const { protocol, body, isRetry, cuts, app } = call;
+    const meter = turnMeter(this.#parts, this.#call);
+    const running = { abort: this.#abort, meter };
+    const mayBeCut = cuts === 'aboveBudget' || (cuts === 'ifTooLong' && this.#mayBeTooLong);
+    // A retry may have its answer already.
+    if (isRetry || mayBeCut || app.isLimited) {
+      return this.#answer(await new AppStart(this.#parts, call, running).run());
+    }
+    await assertWaiting(this.#call, this.#abort.signal);
+    const beginning = this.#beginSoon(new AppStart(this.#parts, call, running));
+    this.#keepRequest();
+    await this.#replying(meter, async (reply) => {
+      const answer = this.#send();
+      const waits = protocol.namesContext || app.isAudited || !protocol.isStreamed(body.fields);
+      const placed = waits ? await beginning : null;
+      const own = placed === null || placed instanceof Error ? {} : this.#place(placed);
+      const first = await reply.relay(await answer, own);
+      const turn = await beginning;
+      if (turn instanceof Error) return this.#endWithoutContext(first, meter, turn);
+      const attempts = new Attempts(this.#parts, this.#call, turn);
+      await this.#conclude(turn, { attempts, reply, own, first }).finally(() =>
+        turn.open.release(),
+      );
+    });
+  }
+
+  /** Begins once the request is on its way. A failure ends the call of the model. */
+  async #beginSoon(start: AppStart): Promise<OpenTurn | ApiError> {
+    try {
+      await setImmediate();
+      const begun = await start.run();
+      if (begun.kind !== 'turn') throw new Error('a call that is no retry has an earlier answer');
+      if (Array.isArray(this.#draft)) for (const json of this.#draft) begun.open.show(json);
+      this.#draft = begun.open;
+      return begun;
+    } catch (error) {
+      const failure = asApiError(error, this.#parts);
+      this.#abort.abort(failure);
+      return failure;
+    }
+  }
+
+  /** The model may have been paid, so the tenant's bill has the call. */
+  async #endWithoutContext(
+    { outcome, finish }: Relayed,
+    meter: CallMeter,
+    failure: ApiError,
+  ): Promise<void> {
+    const recording = { tenant: this.#call.tenant, meter, outcome, mayBeFree: false };
+    await within(RECORD_WAIT_MS, recordWithoutContext(this.#parts, recording), undefined);
+    finish(failure);
+  }
+
+  #answer(beginning: Beginning): Promise<void> {
     switch (beginning.kind) {
       case 'turn':
         return this.#answerTurn(beginning).finally(() => beginning.open.release());
@@ -53,7 +130,7 @@ export class Exchange {
           beginning.open.release(),
         );
       case 'replay':
-        return this.#replay(beginning.last);
+        return this.#replay(beginning);
       case 'branch':
         return this.#branch(beginning.atSeq);
     }
@@ -63,49 +140,77 @@ export class Exchange {
     const { open, question } = turn;
     const attempts = new Attempts(this.#parts, this.#call, turn);
     try {
-      await attempts.prepareFirst();
+      await attempts.prompt.prepare();
       this.#abort.signal.throwIfAborted();
     } catch (error) {
       await open.cancel(question);
       throw error;
     }
-    await this.#replying(open, attempts.version, async (reply) => {
-      const { outcome, finish } = await this.#ask(turn, attempts, reply);
-      const report = await this.#reportOf(outcome, open, attempts);
-      finish(await this.#store(outcome, report, turn).then(() => undefined, notStored));
+    const own = this.#place(turn);
+    this.#headers['fastpaca-version'] = attempts.prompt.version ?? turn.version;
+    this.#draft = open;
+    if (turn.own !== undefined) this.#keepRequest();
+    await this.#replying(open.meter, async (reply) => {
+      const first = await reply.relay(await this.#send(), own);
+      await this.#conclude(turn, { attempts, reply, own, first });
     });
   }
 
+  /** Repeats a refused attempt, of which the program sees nothing, and then stores the end. */
+  async #conclude(turn: OpenTurn, { attempts, reply, own, first }: FirstAttempt): Promise<void> {
+    let relayed = first;
+    while (relayed.refusal !== undefined && reply.mayRepeat) {
+      this.#keeping?.refresh();
+      if (!(await attempts.prepareNext(relayed.refusal, this.#abort.signal))) break;
+      relayed = await reply.relay(await this.#send(), own);
+    }
+    const { outcome, finish } = relayed;
+    const report = await this.#reportOf(outcome, turn.open, attempts);
+    finish(
+      await storeEnd(this.#call.protocol, turn, {
+        outcome,
+        report,
+        facts: attempts.prompt.facts(),
+      }),
+    );
+  }
+
   #answerAside(open: OpenCall, own: JsonObject): Promise<void> {
-    return this.#replying(open, null, async (reply) => {
+    this.#name(this.#call.context);
+    return this.#replying(open.meter, async (reply) => {
       const { outcome, finish } = await reply.relay(await this.#send(), own);
       await open.end(outcome);
       finish();
     });
   }
 
-  /** `version`: of the window; null for a call aside. */
-  async #replying(
-    open: OpenCall,
-    version: number | null,
-    work: (reply: Reply) => Promise<void>,
-  ): Promise<void> {
-    const shown = version === null ? {} : { 'fastpaca-version': version };
+  async #replying(meter: CallMeter, work: (reply: Reply) => Promise<void>): Promise<void> {
     const reply = new Reply(this.#call, {
-      respond: (status, headers) => this.#respond(status, { ...headers, ...shown }),
-      meter: open.meter,
+      respond: (status, headers) => this.#respond(status, headers),
+      meter,
       signal: this.#abort.signal,
-      onChunk: (json) => void (version !== null && open.show(json)),
+      onChunk: (json) => {
+        if (meter.hasOutput) this.#dropRequest();
+        if (meter.isAside) return;
+        if (Array.isArray(this.#draft)) this.#draft.push(json);
+        else this.#draft.show(json);
+      },
     });
-    open.meter.start();
-    await work(reply).finally(() => reply.close());
+    meter.start();
+    try {
+      await work(reply);
+    } finally {
+      reply.close();
+      this.#dropRequest();
+    }
   }
 
-  async #replay(last: StoredMessage): Promise<void> {
-    const { protocol, body, context, client } = this.#call;
+  async #replay({ context, last }: Replay): Promise<void> {
+    const { protocol, body, client } = this.#call;
     const conversation = new StoredConversation(this.#parts.store, context, client);
     const response = protocol.responseOf(await conversation.answerEndingWith(last));
     const replayed = { 'idempotent-replayed': 'true' };
+    this.#name(context);
     if (protocol.isStreamed(body.fields)) {
       const events = protocol.eventsOf(response, body.fields);
       this.#respond(200, { ...replayed, ...STREAM_HEADERS }).end(events.map(eventText).join(''));
@@ -126,39 +231,12 @@ export class Exchange {
     await new Exchange(this.#parts, { ...call, context: id, previous: null }, this.#abort).run();
   }
 
-  /** The program sees nothing of an attempt that is repeated. */
-  async #ask(turn: OpenTurn, attempts: Attempts, reply: Reply): Promise<Relayed> {
-    const { protocol, body, context } = this.#call;
-    const own = protocol.ownOf(body.fields, { context: plainId(context), seq: turn.firstSeq });
-    for (;;) {
-      const relayed = await reply.relay(await this.#send(), own);
-      if (relayed.refusal === undefined || !reply.mayRepeat) return relayed;
-      if (!(await attempts.prepareNext(relayed.refusal, this.#abort.signal))) return relayed;
-    }
-  }
-
   /** Its usage calibrates the context only if the model has read the whole window. */
   async #reportOf(outcome: CallOutcome, { meter }: OpenCall, attempts: Attempts): Promise<Usage> {
-    const report = await meter.report(outcome, attempts.hasWholeWindow ? attempts.version : null);
+    const report = await meter.report(outcome, attempts.prompt.version);
     if (outcome.status !== 'completed') return report;
     const { wasTruncated } = await attempts.learn(report.inputTokens);
     return wasTruncated ? meter.report(outcome, null) : report;
-  }
-
-  /** Ends the call. Throws ApiError if it has an answer, and that was not stored. */
-  async #store({ response, status }: CallOutcome, report: Usage, turn: OpenTurn): Promise<void> {
-    const answer = this.#call.protocol.answerOf(response);
-    const isComplete = status === 'completed';
-    const messages = answer === null ? [] : withReceipt(answer, { ...turn.receipt, isComplete });
-    if (answer === null || messages.length === 0) {
-      // The question may be the cause, and would then spoil all later turns.
-      return turn.open.endWith(report, { takeBack: status === 'stopped' ? null : turn.question });
-    }
-    return turn.open.endWith(report, {
-      messages,
-      key: isComplete ? turn.key : null,
-      plainer: () => withReceipt(textOnly(answer), { ...turn.receipt, isComplete: false }),
-    });
   }
 
   #send(): Promise<UpstreamAnswer | ApiError> {
@@ -166,34 +244,51 @@ export class Exchange {
     return this.#parts.sender.send(this.#call, {
       path: protocol.path,
       vendor: protocol,
-      changes: protocol.changesOf(body.fields),
+      // At an application's URL the upstream keeps what it would keep without the store.
+      changes: 'app' in this.#call ? {} : protocol.changesOf(body.fields),
       usageRequest: protocol.usageRequestOf(body.fields),
       // A second try has a window in place of the messages.
-      isNeeded: (member) => member !== protocol.member,
+      isNeeded: this.#keeping === null ? (member) => member !== protocol.member : null,
       signal: this.#abort.signal,
     });
   }
 
+  get #mayBeTooLong(): boolean {
+    const { protocol, body } = this.#call;
+    return this.#parts.sizes.mayBeTooLong(sizedName(this.#call), body.bytesOf(protocol.member));
+  }
+
+  #keepRequest(): void {
+    const ms = this.#mayBeTooLong ? this.#parts.upstream.timeoutMs : REFUSAL_WAIT_MS;
+    this.#keeping = setTimeout(() => this.#dropRequest(), ms);
+  }
+
+  #dropRequest(): void {
+    if (this.#keeping === null) return;
+    const { protocol, body } = this.#call;
+    clearTimeout(this.#keeping);
+    this.#keeping = null;
+    body.shrink((member) => member !== protocol.member);
+  }
+
+  /** Returns the members of the response that are ours. */
+  #place({ context, firstSeq: seq }: OpenTurn): JsonObject {
+    const { protocol, body } = this.#call;
+    this.#name(context);
+    return protocol.ownOf(body.fields, { context: plainId(context), seq });
+  }
+
+  #name(context: string): void {
+    this.#headers['fastpaca-context'] = encodeURI(plainId(context));
+  }
+
   #respond(status: number, headers: OutgoingHttpHeaders) {
-    const { context, respond } = this.#call;
-    return respond(status, { ...headers, 'fastpaca-context': encodeURI(plainId(context)) });
+    return this.#call.respond(status, { ...headers, ...this.#headers });
   }
 }
 
-/** For an answer that is beyond the limits of messages. */
-function textOnly({ messages, head: { id } }: Answer): Answer {
-  const texts = messages.flatMap(({ parts }) =>
-    parts.filter(({ type }) => /^(?:output_)?text$/.test(String(type))),
-  );
-  const text = headOf(texts.map((part) => part['text']).join(''), PLAIN_CHARS_MAX);
-  return { messages: [{ role: 'assistant', parts: [{ type: 'text', text }] }], head: { id } };
-}
-
-function notStored(error: unknown): ApiError {
-  const { code, message, fields } = error instanceof ApiError ? error : unknownForm();
-  return new ApiError(code, `The model's answer could not be stored. ${message}`, fields);
-}
-
-function unknownForm(): ApiError {
-  return new ApiError('upstream_failed', 'It has an unknown form.');
+function asApiError(error: unknown, { logger }: GatewayParts): ApiError {
+  if (error instanceof ApiError) return error;
+  logger.warn({ type: 'call_not_stored', reason: reasonOf(error) }, 'a call could not be stored');
+  return new ApiError('internal', 'The call could not be stored.');
 }

@@ -5,7 +5,7 @@ import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { within } from '../../base/pause.ts';
 import { contextNotFound } from '../../service/index.ts';
-import type { Call, ModelCall } from './call.ts';
+import type { AppCall, Call, ModelCall } from './call.ts';
 import { chatCompletions } from './protocols/chat-completions.ts';
 import { Exchange } from './exchange.ts';
 import { programLeft, type GatewayParts } from './parts.ts';
@@ -81,6 +81,19 @@ export class Gateway {
       // An older format could not store the bill.
       await this.#parts.store.assertUpgraded();
       await new Exchange(this.#parts, call, abort).run();
+    });
+  }
+
+  /** A call at an application's URL. */
+  answerInApp(call: AppCall): Promise<void> {
+    return this.#run(call, async (abort) => {
+      if ((await this.#parts.store.atomicCalls()) === null) {
+        throw new ApiError(
+          'raft_unavailable',
+          "An application's URL needs a newer version on every node. Finish the upgrade first.",
+        );
+      }
+      await new Exchange(this.#parts, call, abort).runInApp(call);
     });
   }
 

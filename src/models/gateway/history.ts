@@ -81,6 +81,8 @@ function textOf(content: unknown): string {
 export interface Overlap {
   readonly kept: number;
   readonly known: number;
+  /** The request's history is no unbroken part of the log. */
+  readonly hasGap?: boolean;
 }
 
 /**
@@ -129,7 +131,7 @@ export function overlapOfChanged(log: readonly Item[], sent: readonly Item[]): O
     return overlapFrom(log, sent, Math.max(0, start));
   }
   // The program has shortened its history in a way of its own, and the log keeps the rest.
-  if (length > 0) return common(log, sent, { kept: end, known });
+  if (length > 0) return { ...common(log, sent, { kept: end, known }), hasGap: true };
   let best = { from: 0, length: 0 };
   for (let from = 0, work = WORK_FACTOR * log.length; from < log.length && work > 0; from++) {
     const found = matching(log, sent, from);

@@ -25,7 +25,7 @@ import {
 } from './relay/relay.ts';
 
 /** The end of an answer waits so long for its record. These calls are answered without a quorum too. */
-const RECORD_WAIT_MS = 1000;
+export const RECORD_WAIT_MS = 1000;
 /** The members of a response that its record is made of. Embeddings beside them can take megabytes. */
 const RECORDED = ['model', 'service_tier', 'usage', 'error'];
 const BEGINNING_BYTES = 4096;
@@ -73,7 +73,7 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
     answer instanceof ApiError ? relayFailure(answer) : await relayAnswer(answer, relay, stream);
   // A GET, such as for the list of models, makes nothing.
   if (call.body !== null) {
-    const recording = record(parts, {
+    const recording = recordWithoutContext(parts, {
       tenant: call.tenant,
       meter,
       outcome,
@@ -143,7 +143,7 @@ interface Recording {
 }
 
 /** Never rejects. */
-async function record(
+export async function recordWithoutContext(
   { store, logger }: GatewayParts,
   { tenant, meter, outcome, mayBeFree }: Recording,
 ): Promise<void> {

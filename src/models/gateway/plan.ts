@@ -20,7 +20,7 @@ import { echoPlaces, receiptOf, type Echo } from './receipt.ts';
 import { withSpelling, type SentMessage } from './spelling.ts';
 
 /** A history that begins further back is not found. */
-const SEARCHED_MAX = 50_000;
+export const SEARCHED_MAX = 50_000;
 export const PROMPT_MAX = 64;
 
 /** The part of a log that has been read. */
@@ -55,6 +55,10 @@ export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messa
   readonly questionCount: number;
   /** The tools and instructions that an earlier answer has stored. */
   readonly echo: Echo;
+  /** The request only names some of its items, and a window has them. */
+  readonly needsWindow?: boolean;
+  /** The request leaves out messages in the middle of the log. The model must not get them back. */
+  readonly isOwnHistory?: boolean;
   /** Null unless the request has all that the log then has. */
   readonly whole: {
     /** Messages of the request after its system prompt. */
@@ -109,8 +113,10 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const plan =
     prompt.length > log.prompt.length ? withLongerPrompt(comparison) : withSamePlaces(comparison);
   if (plan.kind === 'readMore') return plan;
+  const needsWindow = isFilledIn || request.messages.some(isReference);
   const whole = isFilledIn ? null : plan.whole;
-  return { ...plan, messages: plan.messages.map(withSpelling), whole };
+  const isOwnHistory = shared.hasGap && !needsWindow;
+  return { ...plan, messages: plan.messages.map(withSpelling), whole, needsWindow, isOwnHistory };
 }
 
 /** A program that always sends its history, and now sends none, asks for something else, such as a title. */
@@ -125,7 +131,10 @@ export function isSideRequest(
 }
 
 /** The last message of the answer to another attempt. Without a key, only the newest answer can be that. */
-function earlierAnswer({ messages }: LogEnd, request: TurnRequest): StoredMessage | undefined {
+export function earlierAnswer(
+  { messages }: LogEnd,
+  request: Pick<TurnRequest, 'digest' | 'key' | 'isRetry' | 'arrivalSeq'>,
+): StoredMessage | undefined {
   const { digest, key, isRetry, arrivalSeq } = request;
   if (key === undefined) {
     const newest = messages.at(-1);
@@ -192,6 +201,7 @@ interface Shared {
   readonly knownCount: number;
   /** The request has every message that the log keeps. */
   readonly hasAllKept: boolean;
+  readonly hasGap: boolean;
 }
 
 /** Null if only a search of the whole log tells. */
@@ -204,15 +214,15 @@ function sharedMessages(
   const sent = history.itemsOf(messages);
   const overlap = overlapOf(log, { stored, sent }, request);
   if (overlap === null) return null;
-  const { kept, known } = overlap;
+  const { kept, known, hasGap = false } = overlap;
   const keptCount = (stored[kept - 1]?.owner ?? -1) + 1;
   const knownCount = (sent[known - 1]?.owner ?? -1) + 1;
   const hasAllKept = log.isWhole && kept === known;
-  if (kept < stored.length) return { keptCount, knownCount, hasAllKept };
+  if (kept < stored.length) return { keptCount, knownCount, hasAllKept, hasGap };
   // Reasoning and hosted calls are no items of a history, and the log may end with them.
   const next = messages.slice(knownCount, sent[known]?.owner);
   const repeated = repeatedCount(log.messages.slice(keptCount), next);
-  return { keptCount: log.messages.length, knownCount: knownCount + repeated, hasAllKept };
+  return { keptCount: log.messages.length, knownCount: knownCount + repeated, hasAllKept, hasGap };
 }
 
 /** So many of the first messages of `sent` are among `stored`. */
@@ -283,7 +293,7 @@ function lastKeptSeq({ prompt, messages, isWhole }: LogEnd, keptCount: number): 
   return (messages[keptCount - 1] ?? prompt.at(-1))?.seq ?? 0;
 }
 
-function promptEdits(
+export function promptEdits(
   stored: readonly StoredMessage[],
   sent: readonly ItemMessage[],
 ): WritePlan['edits'] {

@@ -27,6 +27,12 @@ export interface Receipt {
   readonly isRetry?: true | undefined;
   /** Messages of the request, if it had the whole history. */
   readonly history?: number | undefined;
+  /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
+  readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
+  /** The bytes of its program's history that the model did not take. A request with as many is cut at once. */
+  readonly tooLongAt?: number | undefined;
+  /** A digest of the history up to here, while the log equals that of its program (app/trail.ts). */
+  readonly chain?: string | undefined;
   /** Messages of the answer. */
   readonly count: number;
   readonly isComplete: boolean;

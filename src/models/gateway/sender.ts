@@ -19,8 +19,8 @@ export interface Sending {
   readonly usageRequest: JsonObject;
   /** Any refusal may be of `usageRequest`, until the model has accepted one. Else only one that names it. */
   readonly mayBeRefusedUnnamed?: boolean;
-  /** The members that the call still needs once the upstream has its body. */
-  readonly isNeeded: (member: string) => boolean;
+  /** The members that the call still needs once the upstream has its body. Null: it needs all for now. */
+  readonly isNeeded: ((member: string) => boolean) | null;
   readonly signal: AbortSignal;
 }
 
@@ -37,7 +37,7 @@ export class Sender {
   async send(call: Call, sending: Sending): Promise<UpstreamAnswer | ApiError> {
     const { vendor, changes, usageRequest, isNeeded } = sending;
     const { body } = call;
-    const shrink = () => body?.shrink(isNeeded);
+    const shrink = () => void (isNeeded && body?.shrink(isNeeded));
     if (body === null || Object.keys(usageRequest).length === 0)
       return this.#open(call, sending, shrink);
 

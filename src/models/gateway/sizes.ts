@@ -48,6 +48,8 @@ interface Model {
   catalogued: number | null | undefined;
   /** The most tokens of a call that has succeeded. */
   largest: number;
+  /** The fewest bytes of a program's own history that it did not take. */
+  tooLongAt: number | null;
   /** A shortfall that counts only if another one follows. */
   doubted: Shortfall | null;
 }
@@ -91,6 +93,17 @@ export class ModelSizes {
     if (learnt !== null && tokens > learnt.tokens) this.#learn(model, tokens);
   }
 
+  noteTooLong(name: string, bytes: number): void {
+    const model = this.#model(name);
+    model.tooLongAt = Math.min(model.tooLongAt ?? bytes, bytes);
+  }
+
+  /** Whether it has not taken a history of this size before. Another one may fit. */
+  mayBeTooLong(name: string, bytes: number): boolean {
+    const { tooLongAt } = this.#model(name);
+    return tooLongAt !== null && bytes >= tooLongAt;
+  }
+
   /** A refusal has stated the size. */
   stated(name: string, tokens: number): void {
     const model = this.#model(name);
@@ -115,14 +128,16 @@ export class ModelSizes {
     }
   }
 
-  /** The model has read less than it was sent. That is its size if it reads about as much of a larger request. */
-  truncated(name: string, { taken, sent }: Shortfall): void {
+  /** The model has read less than it was sent. That is its size if it reads about as much of a larger request, and this returns whether it is. */
+  truncated(name: string, { taken, sent }: Shortfall): boolean {
     const model = this.#model(name);
     const before = model.doubted;
     const most = Math.max(taken, before?.taken ?? 0);
     model.doubted = { taken, sent };
-    if (before === null || before.sent >= sent || most > 2 * Math.min(taken, before.taken)) return;
+    if (before === null || before.sent >= sent || most > 2 * Math.min(taken, before.taken))
+      return false;
     this.#learn(model, model.largest < before.sent ? Math.max(model.largest, most) : most);
+    return true;
   }
 
   #learn(model: Model, tokens: number): void {
@@ -149,6 +164,7 @@ export class ModelSizes {
         changedAt: 0,
         catalogued: undefined,
         largest: 0,
+        tooLongAt: null,
         doubted: null,
       };
       this.#models.keep(name, model);

@@ -36,6 +36,7 @@ export const chatCompletions: Protocol = {
     const { messages: sent, ...others } = request;
     return { messages: windowMessages(window, { sent, others, messageOf }) };
   },
+  namesContext: false,
   ownOf: () => ({}),
   withOwn: (response) => response,
   accumulator: (request) => new ChatAccumulator(asksForUsage(request)),

@@ -82,6 +82,8 @@ export interface Protocol extends Vendor {
   /** The same for a request whose messages are not stored, and follow the window. Only an API with `previous` has it. */
   afterWindow?(request: JsonObject, window: WindowParts): Record<string, Buffer>;
 
+  /** A response names its context from its first event on. */
+  readonly namesContext: boolean;
   /** Members of the response that are the gateway's. `seq`: at or before its first message. */
   ownOf(request: JsonObject, place: { readonly context: string; readonly seq: number }): JsonObject;
   /** The response as the program gets it; the same object if that is the upstream's. */

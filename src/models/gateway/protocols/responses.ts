@@ -77,6 +77,7 @@ export const responses: Protocol = {
     );
     return responses.withWindow(others, { ...window, messages });
   },
+  namesContext: true,
   ownOf({ previous_response_id = null, conversation, store = true }, { context, seq }) {
     const named = conversation == null ? {} : { conversation: { id: context } };
     return { id: newResponseId(context, seq), previous_response_id, store, ...named };

@@ -1,0 +1,68 @@
+/** The application, the user and the session of a call at an application's URL. */
+import type { FastifyRequest } from 'fastify';
+import { isTenantName, TENANT_NAMES, TENANT_PATTERN } from '../../base/tenant-names.ts';
+import { invalid } from '../../base/validation.ts';
+import { TERM_LENGTH_MAX } from '../../contexts/index.ts';
+import type { App, Turn } from '../../models/index.ts';
+import { grantedId } from '../hooks/callers.ts';
+import { prefixToCreate } from '../hooks/rights.ts';
+import type { ApiRouteDeps } from '../operation.ts';
+
+export const APP = {
+  app: {
+    type: 'string',
+    pattern: `^${TENANT_PATTERN}$`,
+    description: `Name of the application: ${TENANT_NAMES}.`,
+  },
+} as const;
+
+/** The first that a request has counts. */
+const SESSION_HEADERS = [
+  'fastpaca-session',
+  'x-claude-code-session-id',
+  'thread-id',
+  'session-id',
+  'x-session-id',
+];
+/** Calls about stored responses and conversations, which are the same at /v1. */
+const STORED = /^\/v1\/apps\/[^/?]+(?:\/v1)?(?=\/responses\/resp_|\/conversations(?:[/?]|$))/;
+
+export function withoutApp(url: string): string {
+  return url.replace(STORED, '/v1');
+}
+
+/** Throws ApiError: invalid_request, forbidden. */
+export function appOf(
+  request: FastifyRequest,
+  { protocol, body }: Turn,
+  { record }: ApiRouteDeps,
+): App {
+  const { app } = request.params as { readonly app: string };
+  const { grant } = request;
+  if (!isTenantName(app))
+    throw invalid('app', `The name of an application must be ${TENANT_NAMES}.`);
+  const user = headerOf(request, 'fastpaca-user') || protocol.userOf(body.fields);
+  const session = SESSION_HEADERS.map((name) => headerOf(request, name)).find(Boolean);
+  const metadata = { app, ...(user && { user_id: user }), ...(session && { session_id: session }) };
+  for (const [name, value] of Object.entries(metadata)) {
+    // No filter would find a longer one, and so no erasure of that user.
+    const max = TERM_LENGTH_MAX - name.length;
+    if (value.length > max)
+      throw invalid(name, `The ${name} of this call has more than ${max} characters.`);
+  }
+  const prefix = prefixToCreate(grant, `${app}-`);
+  return {
+    scope: JSON.stringify([grant.tenant, prefix, metadata]),
+    caller: grant.client,
+    metadata,
+    isLimited: request.quota != null,
+    isAudited: record !== undefined,
+    contextNamed: (name) => grantedId(grant, `${prefix}${name}`),
+    noteContext: (id) => void (request.auditedContext = id),
+  };
+}
+
+/** Node reads the bytes of a header as Latin-1. '' if there is none. */
+function headerOf({ headers }: FastifyRequest, name: string): string {
+  return Buffer.from(String(headers[name] ?? ''), 'latin1').toString();
+}

@@ -1,0 +1,73 @@
+/**
+ * Decides what a request at an application's URL changes in the conversation that has one of its
+ * answers, the anchor. What the program did to the messages before that answer changes nothing:
+ *
+ *   log       1 "Hi"   2 "Hello"   3 "A title?"   4 "Greetings"
+ *   request              "Hello"     "Book it"
+ *   plan      rewind to the anchor 2, and append "Book it"
+ */
+import type { StoredMessage } from '../../../service/index.ts';
+import { copiesAmong } from '../copies.ts';
+import { itemsOf, overlapFrom } from '../history.ts';
+import { promptEdits, promptOf, type LogEnd, type Plan, type WritePlan } from '../plan.ts';
+import { echoPlaces } from '../receipt.ts';
+import { withSpelling, type SentMessage } from '../spelling.ts';
+
+interface AppRequest {
+  readonly messages: readonly SentMessage[];
+  /** The anchor's last message in the log, and the index of the message after it in the request. */
+  readonly seq: number;
+  readonly end: number;
+  readonly mayWrite: boolean;
+}
+
+export interface AppPlan extends WritePlan {
+  /** The log then has the request's system prompt. */
+  readonly hasPrompt: boolean;
+}
+
+/** For a conversation that has no messages. */
+export function planOpening(messages: readonly SentMessage[]): AppPlan {
+  const unchanged = { edits: [], rewindTo: null, copies: [], echo: {}, whole: null };
+  const added = { messages: messages.map(withSpelling), questionCount: messages.length };
+  return { kind: 'write', ...unchanged, ...added, hasPrompt: true };
+}
+
+/** `log` has all messages from the anchor on. */
+export function planAfter(
+  log: LogEnd,
+  request: AppRequest,
+): AppPlan | Extract<Plan, { kind: 'branch' }> {
+  const later = log.messages.filter(({ seq }) => seq > request.seq);
+  const sent = request.messages.slice(request.end);
+  const storedItems = itemsOf(later);
+  const sentItems = itemsOf(sent);
+  const { kept, known } = overlapFrom(storedItems, sentItems, 0);
+  const keptCount = (storedItems[kept - 1]?.owner ?? -1) + 1;
+  const keptSeq = later[keptCount - 1]?.seq ?? request.seq;
+  const removed = later.slice(keptCount);
+  if (removed.length > 0 && (!request.mayWrite || answersIn(removed) > 1)) {
+    return { kind: 'branch', atSeq: keptSeq };
+  }
+  const added = sent.slice((sentItems[known - 1]?.owner ?? -1) + 1);
+  const prompt = promptOf(request.messages);
+  const edits = promptEdits(log.prompt, prompt);
+  // A longer prompt would move all other messages.
+  const mayEdit = request.mayWrite && prompt.length > 0;
+  return {
+    kind: 'write',
+    edits: mayEdit ? edits : [],
+    rewindTo: removed.length === 0 ? null : keptSeq,
+    messages: added.map(withSpelling),
+    copies: copiesAmong(removed, added),
+    questionCount: added.length,
+    echo: echoPlaces(log.messages.filter(({ seq }) => seq <= keptSeq)),
+    whole: null,
+    hasPrompt: prompt.length <= log.prompt.length && (mayEdit || edits.length === 0),
+  };
+}
+
+function answersIn(messages: readonly StoredMessage[]): number {
+  const items = itemsOf(messages);
+  return items.filter(({ isAnswer }, i) => isAnswer && items[i - 1]?.isAnswer !== true).length;
+}

@@ -1,0 +1,82 @@
+/**
+ * Chooses the messages of a request that stand for a window of its conversation. The window's own
+ * rules decide how much stays, so the choice is as stable as the window is:
+ *
+ *   request   system   rules   "Q1"   "A1"   "Q2"   "A2"   "Q3"   "A3"   "Q4"
+ *   window    system   rules                               "Q3"   "A3"   "Q4"
+ *   choice    the system prompt, the rules, and all from the question of its one answer
+ */
+import { speakerNamed } from '../../../base/roles.ts';
+import type { ItemMessage } from '../../../providers/index.ts';
+import { itemsOf } from '../history.ts';
+import { promptOf } from '../plan.ts';
+
+interface Options {
+  /** The window is of this very history, so a question that it lacks was too large for it. */
+  readonly isExact: boolean;
+  /** False for a chat template that refuses two questions in a row. */
+  readonly keepsOpening: boolean;
+}
+
+/** Indexes into `request`, ascending. */
+export function chooseMessages(
+  request: readonly ItemMessage[],
+  window: readonly ItemMessage[],
+  { isExact, keepsOpening }: Options,
+): number[] {
+  const promptEnd = promptOf(request).length;
+  const answers = answerStarts(request);
+  const kept = answerStarts(window).length;
+  if (kept >= answers.length) return [...request.keys()];
+  const newestQuestion = request.findLastIndex(isQuestion);
+  // The newest step stays, unless a question follows it.
+  const tailStart = Math.min(
+    answers[answers.length - kept] ?? request.length,
+    floorStart(answers, newestQuestion, request),
+  );
+  const shown = new Set(itemsOf(window).map(({ key }) => key));
+  const isShown = (index: number) =>
+    itemsOf(request.slice(index, index + 1)).every(({ key }) => shown.has(key));
+  const lastQuestion = request.findLastIndex((message, i) => i < tailStart && isQuestion(message));
+  const turnStart = (answers.findLast((start) => start < lastQuestion) ?? promptEnd - 1) + 1;
+  const openingEnd = answers[0] ?? 0;
+  return [...request.entries()]
+    .filter(([i, message]) => {
+      if (i < promptEnd || i >= tailStart) return true;
+      if (i < openingEnd && (keepsOpening || turnStart === promptEnd) && isShown(i)) return true;
+      if (i === newestQuestion) return true;
+      const asksTail = i >= turnStart && i <= lastQuestion && isQuestion(message);
+      return asksTail && (isShown(i) || (!isExact && i === lastQuestion));
+    })
+    .map(([i]) => i);
+}
+
+/** The start of the newest step, or the newest question if that follows a finished answer. */
+function floorStart(
+  answers: readonly number[],
+  newestQuestion: number,
+  request: readonly ItemMessage[],
+): number {
+  const newestStep = answers.at(-1) ?? 0;
+  const hasResults = request.slice(newestStep).some(({ role }) => speakerNamed(role) === 'tool');
+  return newestQuestion > newestStep && !hasResults ? newestQuestion : newestStep;
+}
+
+/** The first message of each answer. Reasoning before an answer is part of it. */
+function answerStarts(messages: readonly ItemMessage[]): number[] {
+  const starts: number[] = [];
+  let start: number | null = null;
+  for (const [i, message] of messages.entries()) {
+    if (speakerNamed(message.role) !== 'assistant') start = null;
+    else start ??= i;
+    const says =
+      start !== null &&
+      (itemsOf([message]).length > 0 || message.parts[0]?.['type'] === 'item_reference');
+    if (says && start !== null && starts.at(-1) !== start) starts.push(start);
+  }
+  return starts;
+}
+
+function isQuestion({ role }: ItemMessage): boolean {
+  return speakerNamed(role) === 'user';
+}

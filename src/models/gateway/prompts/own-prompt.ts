@@ -1,0 +1,163 @@
+/**
+ * The program keeps the history: the model gets the request as it came. If that must be cut, it gets
+ * some of the request's own messages as they were spelt, and never another message of the log.
+ */
+import { dialectOf } from '../../../base/dialects.ts';
+import { elementTexts } from '../../../base/json.ts';
+import type { ItemMessage } from '../../../providers/index.ts';
+import { SUMMARY_PREFIX, type WindowParts } from '../../../service/index.ts';
+import { CHARS_PER_TOKEN } from '../budgets.ts';
+import type { ModelCall } from '../call.ts';
+import { itemsOf } from '../history.ts';
+import { isSystem, promptOf } from '../plan.ts';
+import type { OpenTurn, OwnHistory } from '../turn-start.ts';
+import { chooseMessages } from './cut-request.ts';
+import type { Prompt, Sent } from './prompt.ts';
+
+/** Each further window in the search for a cut has at most this share of the one before. */
+const STEP_SHARE = 0.9;
+
+interface Cut {
+  readonly json: Buffer;
+  /** Messages of the request in it. */
+  readonly kept: number;
+  /** Of the context's own window, if the cut has just its messages. */
+  readonly version: number | null;
+  /** Of the window that it stands for. */
+  readonly usedTokens: number;
+}
+
+export class OwnPrompt implements Prompt {
+  readonly #call: ModelCall;
+  readonly #turn: OpenTurn;
+  readonly #own: OwnHistory;
+  /** Of the request's messages. */
+  readonly #bytes: number;
+  #cut: Cut | null = null;
+  #isTooLong = false;
+
+  constructor(call: ModelCall, turn: OpenTurn, own: OwnHistory) {
+    const { protocol, body } = call;
+    this.#call = call;
+    this.#turn = turn;
+    this.#own = own;
+    this.#bytes = body.bytesOf(protocol.member);
+  }
+
+  get version(): number | null {
+    if (this.#cut !== null) return this.#cut.version;
+    return this.#own.isExact && this.#turn.isWindowWhole ? this.#turn.version : null;
+  }
+
+  get countedTokens(): number {
+    if (this.version !== null) return this.#turn.countedTokens;
+    return (this.#cut?.json.length ?? this.#bytes) / CHARS_PER_TOKEN;
+  }
+
+  async prepare(): Promise<void> {
+    if (!this.#mustBeCut()) return;
+    const cut = await this.#cutTo(null);
+    if (cut !== null && cut.kept < this.#own.count) this.#use(cut);
+  }
+
+  async sent(): Promise<Sent | null> {
+    const { protocol, body } = this.#call;
+    const json = this.#cut?.json ?? body.originalOf(protocol.member);
+    return json === undefined
+      ? null
+      : { json, tokens: json.length / CHARS_PER_TOKEN, hasChanged: false };
+  }
+
+  async shorten({ tokens }: Sent, share: number): Promise<boolean> {
+    if (this.#call.cuts === 'never') return false;
+    const before = tokens * CHARS_PER_TOKEN;
+    let cut = this.#cut ?? (await this.#cutTo(null));
+    while (cut !== null && cut.json.length > before * share) {
+      const step = Math.min(STEP_SHARE, (before * share) / cut.json.length);
+      const shorter = await this.#cutTo(Math.max(1, Math.floor(cut.usedTokens * step)));
+      if (shorter === null || shorter.usedTokens >= cut.usedTokens) break;
+      cut = shorter;
+    }
+    if (cut === null || cut.json.length >= before || cut.kept >= this.#own.count) return false;
+    this.#use(cut);
+    return true;
+  }
+
+  async restore(): Promise<boolean> {
+    if (this.#cut !== null) this.#use(this.#cut);
+    return this.#call.body.isWhole;
+  }
+
+  noteTooLong(): void {
+    this.#isTooLong = true;
+  }
+
+  facts() {
+    const { count, tooLongAt: before } = this.#own;
+    const differs = { sent: count, kept: this.#cut?.kept ?? count };
+    const holds = this.#cut !== null && before !== undefined && before <= this.#bytes;
+    const shown = this.#isTooLong ? this.#bytes : undefined;
+    return { tooLongAt: holds ? before : shown, ...(this.version === null && { differs }) };
+  }
+
+  #mustBeCut(): boolean {
+    const { cuts } = this.#call;
+    const { isWindowWhole, budget } = this.#turn;
+    if (cuts === 'never') return false;
+    const { tooLongAt } = this.#own;
+    if (tooLongAt !== undefined && this.#bytes >= tooLongAt) return true;
+    if (cuts !== 'aboveBudget') return false;
+    return this.#own.isExact ? !isWindowWhole : this.#bytes / CHARS_PER_TOKEN > budget;
+  }
+
+  /** `budget` null: the context's. Null if the request is gone. */
+  async #cutTo(budget: number | null): Promise<Cut | null> {
+    const { protocol, body, settings } = this.#call;
+    const { isExact } = this.#own;
+    const window = await this.#window(budget);
+    const { version, used_tokens: usedTokens, dialect } = window.fields;
+    const list: unknown[] = JSON.parse(String(window.messages));
+    const shown = list.length === 0 ? [] : protocol.messagesOf({ [protocol.member]: list });
+    const original = body.originalOf(protocol.member);
+    if (original === undefined || !Array.isArray(body.fields[protocol.member])) return null;
+    const alternates = dialectOf('', dialect).alternates === true;
+    const request = protocol.messagesOf(body.fields);
+    const indexes = chooseMessages(request, shown, { isExact, keepsOpening: !alternates });
+    const texts = elementTexts(String(original));
+    const chosen = indexes.map((i) => texts[i] ?? '');
+    // The summary of another history may have what the program has left out.
+    const maySummarise =
+      indexes.length < request.length && !alternates && (isExact || settings.policy !== undefined);
+    const summaryAt = maySummarise ? shown.findIndex(isSummary) : -1;
+    if (summaryAt !== -1)
+      chosen.splice(promptOf(request).length, 0, JSON.stringify(list[summaryAt]));
+    const others = shown.filter((_, i) => i !== summaryAt);
+    const isWindow =
+      isExact &&
+      budget === null &&
+      keysOf(indexes.flatMap((i) => request[i] ?? [])) === keysOf(others);
+    const json = Buffer.from(`[${chosen.join(',')}]`);
+    return { json, kept: indexes.length, version: isWindow ? version : null, usedTokens };
+  }
+
+  #window(budget: number | null): Promise<WindowParts> {
+    return this.#own.conversation.window(this.#call.protocol.format, budget);
+  }
+
+  #use(cut: Cut): void {
+    const { protocol, body } = this.#call;
+    this.#cut = cut;
+    body.replace({ [protocol.member]: cut.json });
+  }
+}
+
+function isSummary({ parts: [part] }: ItemMessage): boolean {
+  return String(part?.['text']).startsWith(SUMMARY_PREFIX);
+}
+
+/** A window of the Responses API has its system prompt elsewhere. */
+function keysOf(messages: readonly ItemMessage[]): string {
+  return JSON.stringify(
+    itemsOf(messages.filter((message) => !isSystem(message))).map(({ key }) => key),
+  );
+}

@@ -1,0 +1,98 @@
+/** The store keeps the history: the model gets the context's window, or the request if that has the same. */
+import { elementTexts } from '../../../base/json.ts';
+import type { WindowFields, WindowParts } from '../../../service/index.ts';
+import type { ModelCall } from '../call.ts';
+import type { OpenTurn } from '../turn-start.ts';
+import type { Prompt, Sent } from './prompt.ts';
+
+export class WindowPrompt implements Prompt {
+  readonly #call: ModelCall;
+  readonly #turn: OpenTurn;
+  #version: number;
+  /** A window that is smaller than the context's: its budget, and the messages of both. */
+  #smaller: { readonly budget: number; readonly sent: number; readonly kept: number } | null = null;
+
+  constructor(call: ModelCall, turn: OpenTurn) {
+    this.#call = call;
+    this.#turn = turn;
+    this.#version = turn.version;
+  }
+
+  get version(): number | null {
+    return this.#smaller === null ? this.#version : null;
+  }
+
+  get countedTokens(): number {
+    return this.#turn.countedTokens;
+  }
+
+  async prepare(): Promise<void> {
+    const { wholeCount, isWindowWhole, budget } = this.#turn;
+    if (wholeCount !== null && isWindowWhole) return;
+    let window = await this.#window();
+    if (window.fields.token_budget > budget && window.fields.used_tokens > budget) {
+      window = await this.#smallerWindow(budget, window.messages);
+    }
+    this.#version = window.fields.version;
+    if (wholeCount === null || !windowHolds(window.fields, wholeCount)) this.#use(window);
+  }
+
+  async sent(): Promise<Sent | null> {
+    const { messages, fields } = await this.#window();
+    return {
+      json: messages,
+      tokens: Math.max(1, fields.used_tokens),
+      hasChanged: fields.version !== this.#version,
+    };
+  }
+
+  async shorten({ json, tokens }: Sent, share: number): Promise<boolean> {
+    const shorter = await this.#smallerWindow(Math.floor(tokens * share), json);
+    this.#use(shorter);
+    return shorter.messages.length < json.length;
+  }
+
+  async restore(): Promise<boolean> {
+    if (!this.#call.body.isWhole) this.#use(await this.#window());
+    return true;
+  }
+
+  /** The context's fit bounds its later windows. */
+  noteTooLong(): void {}
+
+  facts() {
+    return this.#smaller === null
+      ? {}
+      : { differs: { sent: this.#smaller.sent, kept: this.#smaller.kept } };
+  }
+
+  async #smallerWindow(tokens: number, larger: Buffer): Promise<WindowParts> {
+    const budget = Math.max(1, tokens);
+    const window = await this.#turn.conversation.window(this.#call.protocol.format, budget);
+    const sent = this.#smaller?.sent ?? countOf(larger);
+    this.#smaller = { budget, sent, kept: countOf(window.messages) };
+    return window;
+  }
+
+  #window(): Promise<WindowParts> {
+    return this.#turn.conversation.window(
+      this.#call.protocol.format,
+      this.#smaller?.budget ?? null,
+    );
+  }
+
+  #use(window: WindowParts): void {
+    const { protocol, body } = this.#call;
+    body.replace(protocol.withWindow(body.fields, window));
+  }
+}
+
+function countOf(list: Buffer): number {
+  return elementTexts(String(list)).length;
+}
+
+/** Whether the window has `count` messages of the log, and nothing else. */
+function windowHolds({ segments, truncated }: WindowFields, count: number): boolean {
+  if (truncated || segments.some(({ type }) => type !== 'live')) return false;
+  return segments.reduce((sum, { from_seq, to_seq }) => sum + to_seq - from_seq + 1, 0) >= count;
+}

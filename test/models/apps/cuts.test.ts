@@ -1,0 +1,106 @@
+/** A request at an application's URL is cut only if it must be. Each test has a model of its own. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { json, textsOf, user, type Seen } from '../gateway-setup.ts';
+import { assistant, startApps, system, telling, type Message } from './setup.ts';
+
+const { model, post, last } = await startApps();
+const words = (count: number) => 'word '.repeat(count).trim();
+const tokensOf = (messages: unknown) =>
+  textsOf(messages).join(' ').split(' ').length + 2 * Object(messages).length;
+const got = () => last().body['messages'] as Message[];
+
+/** Plays a chat against a model of `size` tokens. `refuse` answers a longer request. */
+function play(
+  name: string,
+  size: number,
+  refuse: (seen: Seen, sent: number) => void,
+  { headers = {}, questionWords = 200 } = {},
+) {
+  const state = { history: [system('S'), user('Rules')], refusals: 0, turns: 0 };
+  const serve = (seen: Seen): void => {
+    model.next.push(serve);
+    const sent = tokensOf(seen.body['messages']);
+    if (sent > size) state.refusals++;
+    if (sent > size) refuse(seen, sent);
+    else answer(seen, sent);
+  };
+  const answer = (seen: Seen, read: number) =>
+    json(seen, {
+      choices: [{ message: assistant(telling(`A${state.turns}`)), finish_reason: 'stop' }],
+      usage: { prompt_tokens: read, completion_tokens: 9 },
+    });
+  model.next.splice(0, Infinity, serve);
+  const turn = async (): Promise<{ status: number; isWhole: boolean }> => {
+    const request = [...state.history, user(`Q${++state.turns} ${words(questionWords)}`)];
+    const { status } = await post(name, { model: name, messages: request }, headers);
+    const own = new Set(request.map((message) => JSON.stringify(message)));
+    assert.ok(got().every((message) => own.has(JSON.stringify(message))));
+    assert.deepEqual([got()[0], got()[1], got().at(-1)], [request[0], request[1], request.at(-1)]);
+    state.history = [...request, assistant(telling(`A${state.turns}`))];
+    return { status, isWhole: got().length === request.length };
+  };
+  return { state, turn, answer };
+}
+
+const stating = (size: number) => (seen: Seen, sent: number) =>
+  json(
+    seen,
+    {
+      error: {
+        message: `The maximum context length is ${size} tokens. Your messages resulted in ${sent} tokens.`,
+      },
+    },
+    400,
+  );
+const wordless = (seen: Seen) => json(seen, { error: { code: 'context_length_exceeded' } }, 400);
+
+for (const [name, size, refuse, questionWords] of [
+  ['stated', 4000, stating(4000), 200],
+  ['unstated', 4000, wordless, 200],
+  ['large', 40_000, stating(40_000), 2000],
+] as const) {
+  test(`a chat goes whole until it is refused once, and then keeps a stable beginning (${name})`, async () => {
+    const { state, turn } = play(name, size, refuse, { questionWords });
+    const beginnings = new Set<string>();
+    for (let n = 0; n < 45; n++) {
+      const { status, isWhole } = await turn();
+      assert.deepEqual([status, isWhole], [200, state.refusals === 0]);
+      if (!isWhole) beginnings.add(JSON.stringify(got().slice(0, 5)));
+      if (!isWhole) assert.ok(tokensOf(got()) > size / 4, `${tokensOf(got())} tokens`);
+    }
+    assert.equal(state.refusals, 1);
+    assert.ok(beginnings.size <= 6, `${beginnings.size} beginnings`);
+  });
+}
+
+test('a listed size cuts nothing, so that a program can compact near it', async () => {
+  const { state, turn } = play('small', 4000, stating(4000));
+  while (tokensOf(state.history) < 3700) assert.ok((await turn()).isWhole);
+});
+
+test('a history that its program has compacted goes whole again', async () => {
+  const { state, turn } = play('compacts', 3000, stating(3000));
+  while ((await turn()).isWhole);
+  state.history = [...state.history.slice(0, 2), user('Summary'), ...state.history.slice(-4)];
+  while (tokensOf(state.history) < 2700) assert.ok((await turn()).isWhole);
+});
+
+test('Fastpaca-Budget cuts above it, and none never cuts', async () => {
+  const bounded = play('bounded', 9000, stating(9000), { headers: { 'fastpaca-budget': '1500' } });
+  for (let n = 0; n < 20; n++) {
+    const { isWhole } = await bounded.turn();
+    assert.ok(tokensOf(got()) <= 1500 && (isWhole || n > 4));
+  }
+  const { turn } = play('uncut', 1000, stating(1000), { headers: { 'fastpaca-budget': 'none' } });
+  for (let n = 0; n < 6; n++)
+    assert.deepEqual(await turn(), { status: n < 4 ? 200 : 400, isWhole: true });
+});
+
+test('a model that drops messages silently shows that too', async () => {
+  const { state, turn, answer } = play('silent', 2048, (seen) => answer(seen, 2048));
+  for (let n = 0; n < 30; n++) await turn();
+  const { refusals } = state;
+  for (let n = 0; n < 10; n++) await turn();
+  assert.equal(state.refusals, refusals);
+});
