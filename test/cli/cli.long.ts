@@ -195,6 +195,23 @@ test('tail follows a conversation, and shows an answer while it is written', asy
   assert.doesNotMatch(shown, /\x1b\[\d+m/, 'NO_COLOR');
 });
 
+test('ls and costs take the name of an application', async () => {
+  const client = createClient({ baseUrl: env.FASTPACA_URL, apiKey: KEY });
+  const owners = [['shop', 'u-1'], ['shop', 'u-2'], ['desk', 'u-1']] as const;
+  for (const [app, user_id] of owners) {
+    const chat = client.context(`${app}-${user_id}`, { metadata: { app, user_id } });
+    const { version } = await chat.append({ role: 'user', content: 'Hello' });
+    await chat.usage({ version, input_tokens: 10, model: 'gpt-4o' });
+  }
+  const ids = async (...args: string[]) => (await output(...args)).match(/(shop|desk)-u-\d/g)?.toSorted();
+  for (const command of [['ls'], ['costs', '--by', 'context']]) {
+    assert.deepEqual(await ids(...command, '--app', 'shop'), ['shop-u-1', 'shop-u-2']);
+    assert.deepEqual(await ids(...command, '--app', 'shop', '--metadata', 'user_id=u-1'), ['shop-u-1']);
+    assert.equal((await cli(...command, '--app', 'shop', '--metadata', 'app=desk')).code, 2);
+  }
+  assert.equal(await output('ls', '--app', 'other'), 'No conversation matches.\n');
+});
+
 test('bash completes commands, options and ids', async () => {
   await output('append', 'team:blue', 'x', '--create');
   writeFileSync(join(directory, 'fastpaca'), `#!/bin/sh\nexec '${process.execPath}' '${join(ROOT, 'cli/fastpaca.js')}' "$@"\n`, { mode: 0o755 });

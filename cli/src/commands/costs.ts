@@ -6,7 +6,7 @@ import { sinceOf } from '../cluster-events.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { counted, note, plain, print, printJson, style, table } from '../terminal.ts';
-import { addMetadataOption, wholeNumber } from './ls.ts';
+import { addAppOption, addMetadataOption, wholeNumber, withApp, type Metadata } from './ls.ts';
 
 type Row = Bill['rows'][number];
 type Sum = Bill['total'];
@@ -30,6 +30,8 @@ const CSV_NUMBERS = [
 
 interface Options extends BillQuery {
   readonly by: NonNullable<BillQuery['by']>;
+  readonly metadata?: Metadata;
+  readonly app?: string;
   readonly csv?: true;
 }
 
@@ -48,22 +50,25 @@ export function costs(program: Command): void {
       wholeNumber,
     )
     .option('--csv', 'print CSV for a spreadsheet');
-  addMetadataOption(command).action(async ({ csv, limit, ...query }: Options) => {
-    if (csv && isJson(command))
-      throw new CliError(ExitCode.usage, 'pass --csv or --json, not both');
-    const { client } = await authorize(command, { rights: ['read'] });
-    const isTable = !csv && !isJson(command);
-    const rowsMax = limit ?? (isTable && query.by !== 'day' ? TABLE_ROWS : Infinity);
-    const bill = await readBill(client, query, rowsMax);
-    if (isTable) printTable(bill, query.by);
-    else if (csv) print([['key', ...CSV_NUMBERS].join(), ...bill.rows.map(csvLine)].join('\n'));
-    else bill.rows.forEach(printJson);
-    const rest = withoutContextLine(bill);
-    if (rest !== null && isTable) print(`\n${rest}`);
-    else if (rest !== null) note(rest);
-    noteUnpriced(bill);
-    noteUnmeasured(bill);
-  });
+  addMetadataOption(addAppOption(command)).action(
+    async ({ csv, limit, app, ...given }: Options) => {
+      const query = { ...given, metadata: withApp(given.metadata, app) };
+      if (csv && isJson(command))
+        throw new CliError(ExitCode.usage, 'pass --csv or --json, not both');
+      const { client } = await authorize(command, { rights: ['read'] });
+      const isTable = !csv && !isJson(command);
+      const rowsMax = limit ?? (isTable && query.by !== 'day' ? TABLE_ROWS : Infinity);
+      const bill = await readBill(client, query, rowsMax);
+      if (isTable) printTable(bill, query.by);
+      else if (csv) print([['key', ...CSV_NUMBERS].join(), ...bill.rows.map(csvLine)].join('\n'));
+      else bill.rows.forEach(printJson);
+      const rest = withoutContextLine(bill);
+      if (rest !== null && isTable) print(`\n${rest}`);
+      else if (rest !== null) note(rest);
+      noteUnpriced(bill);
+      noteUnmeasured(bill);
+    },
+  );
 }
 
 /** A day begins in UTC, as those of the rows do. */

@@ -1,6 +1,7 @@
 /** `fastpaca ls`: finds conversations. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
 import { authorize, isJson } from '../connection.ts';
+import { CliError, ExitCode } from '../errors.ts';
 import { firstContexts } from '../listing.ts';
 import { ago, print, printJson, style, table } from '../terminal.ts';
 
@@ -12,6 +13,18 @@ export function addMetadataOption(command: Command): Command {
     const [key, value] = metadataField(text);
     return { ...before, [key]: value };
   });
+}
+
+/** For `--app NAME`. `withApp` makes it a field of the metadata. */
+export function addAppOption(command: Command): Command {
+  return command.option('--app <name>', 'only those of this application, from the URL /v1/apps/NAME');
+}
+
+/** Throws CliError if `--metadata` names another application. */
+export function withApp(metadata: Metadata | undefined, app: string | undefined): Metadata | undefined {
+  if (app === undefined) return metadata;
+  if ((metadata?.['app'] ?? app) !== app) throw new CliError(ExitCode.usage, '--app and --metadata name different applications: pass one of them');
+  return { ...metadata, app };
 }
 
 export function metadataField(text: string): [key: string, value: string] {
@@ -28,6 +41,7 @@ export function wholeNumber(text: string): number {
 
 interface Options {
   readonly metadata?: Metadata;
+  readonly app?: string;
   readonly prefix?: string;
   readonly order: 'id' | 'created_at' | 'updated_at' | 'last_message_at';
   readonly reverse?: boolean;
@@ -45,7 +59,8 @@ export function ls(program: Command): void {
     .option('--deleted', 'deleted ones instead')
     .option('-r, --reverse', 'the other direction')
     .option('-n, --limit <count>', 'how many', wholeNumber, 30);
-  addMetadataOption(command).action(async ({ metadata, prefix, order, reverse = false, deleted, limit }: Options) => {
+  addMetadataOption(addAppOption(command)).action(async ({ metadata: fields, app, prefix, order, reverse = false, deleted, limit }: Options) => {
+    const metadata = withApp(fields, app);
     const session = await authorize(command, { rights: ['read'] });
     const direction = (order === 'id') === reverse ? 'desc' : 'asc';
     // One more shows whether there are others.
