@@ -1,6 +1,7 @@
 /** One message as people read it: calls beside their results, files, and its JSON on demand. */
 import type { ContextInfo, Message } from 'client/types.ts';
 import { isImported } from 'diagnostics/imported.ts';
+import { ANSWER_MESSAGES_MAX, ownRequestOf, requestText, sizeText } from 'diagnostics/own-requests.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { counted } from '../../src/base/amounts.ts';
@@ -55,7 +56,7 @@ export function MessageView({ seq, entry, info, log, isSelected, bill }: Message
       <span>${bill || tokensOf(message)}</span>
       ${isRemoved ? html`<span class="warn">removed</span>` : null}
       ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>edited</button>`}
-      ${!isAnswer ? null : isImported(seq, info) ? html`<span>imported, window unknown</span>` : html`<a class="saw" href=${window}>What the model saw</a>`}
+      ${isAnswer ? promptView({ seq, info, log }, window) : null}
       <span class="more">
         ${isAnswer ? null : html`<a href=${window}>Window after this</a>`}
         <button class="link" aria-expanded=${opened === 'json'} onClick=${toggle('json')}>JSON</button>
@@ -65,6 +66,21 @@ export function MessageView({ seq, entry, info, log, isSelected, bill }: Message
     ${opened === 'former' ? former.map(formerView) : null}
     ${opened === 'json' ? null : shown.map(view)}
   </article>`;
+}
+
+/** Links an answer to `window`, the stored window before it, if its model was sent that. */
+function promptView({ seq, info, log }: Pick<MessageProps, 'seq' | 'info' | 'log'>, window: string): Html {
+  const answer: Message[] = [];
+  for (let at = seq; answer.length < ANSWER_MESSAGES_MAX; at++) {
+    const entry = log.entry(at);
+    if (entry === null || speakerNamed(entry.message.role) !== 'assistant') break;
+    // An edit may have replaced the metadata.
+    answer.push(entry.former[0] ?? entry.message);
+  }
+  const request = ownRequestOf(answer);
+  if (request !== null) return html`<span title=${requestText(request)}>program's own request, ${sizeText(request)}</span>`;
+  if (isImported(seq, info)) return html`<span>imported, window unknown</span>`;
+  return html`<a class="saw" href=${window}>What the model saw</a>`;
 }
 
 function formerView(message: Message): Html {

@@ -1,44 +1,42 @@
 /** The answer that the model wrote from a window, and whether the window has a phrase. */
-import type { ContextInfo, Message, Window } from 'client/types.ts';
+import type { ContextInfo, Message } from 'client/types.ts';
 import { isImported } from 'diagnostics/imported.ts';
+import { requestText } from 'diagnostics/own-requests.ts';
 import { html } from 'htm/preact';
-import { speakerNamed } from '../../src/base/roles.ts';
 import { textWith } from '../../src/base/phrases.ts';
-import { call, contextPath } from '../api.ts';
 import { previewOf } from '../conversations/previews.ts';
 import { linkTo } from '../route.ts';
-import { useLoaded, type Html } from '../ui.ts';
+import type { Html } from '../ui.ts';
+import type { View } from './data.ts';
 
 const QUOTE_MAX = 120;
 
 interface AnswerProps {
   readonly info: ContextInfo;
-  readonly window: Window;
+  readonly view: View;
   /** '': none. */
   readonly phrase: string;
 }
 
-export function AnswerLine({ info, window, phrase }: AnswerProps): Html | null {
-  const { id } = info;
-  const { version } = window;
-  const query = { after_version: version, limit: 1, include: 'all', attachments: 'links' };
-  const { data } = useLoaded(
-    (signal) => call<{ messages: Message[] }>(`${contextPath(id)}/messages`, { query, signal }),
-    [id, version],
-  );
-  const [next] = data?.messages ?? [];
-  const isAnswer = next?.version === version + 1 && speakerNamed(next.role) === 'assistant';
-  if (!isAnswer && phrase === '') return null;
+export function AnswerLine({ info, view: { window, next }, phrase }: AnswerProps): Html | null {
+  if (next?.request) {
+    return html`<p class="notice written ways"><span>The stored window was never sent for ${answerLink(info, next.message)}. ${requestText(next.request)}</span></p>`;
+  }
+  if (next === null && phrase === '') return null;
   const has = phrase !== '' && window.messages.some(({ parts }) => textWith(parts, phrase));
   const found = html`<strong>“<bdi>${phrase}</bdi>” is ${has ? '' : 'not '}in this window.</strong>`;
-  return html`<p class="notice written">${isAnswer ? quoted(info, next) : null} ${phrase === '' ? null : found}</p>`;
+  return html`<p class="notice written">${next === null ? null : quoted(info, next.message)} ${phrase === '' ? null : found}</p>`;
 }
 
-function quoted(info: ContextInfo, { seq, parts }: Message): Html {
-  const { id } = info;
+function answerLink({ id }: ContextInfo, { seq }: Message): Html {
+  return html`<a href=${linkTo(['conversations', id], { seq })}>answer #${seq}</a>`;
+}
+
+function quoted(info: ContextInfo, message: Message): Html {
+  const { seq, parts } = message;
   const letters = [...previewOf(parts)];
   const text = `${letters.slice(0, QUOTE_MAX).join('')}${letters.length > QUOTE_MAX ? '…' : ''}`;
-  const link = html`<a href=${linkTo(['conversations', id], { seq })}>answer #${seq}</a>`;
+  const link = answerLink(info, message);
   if (isImported(seq, info)) {
     return html`<span class="ways">This window was never sent: ${link} was imported, and the window that its model saw is unknown.</span>`;
   }

@@ -1,6 +1,7 @@
 /** Calls of the window page: the window at a version, the window before, and the reasons. */
 import { FastpacaError } from 'client/errors.ts';
 import type { GeminiWindow, Message, Provider, ProviderWindow, ResponsesWindow, Window, WindowMessage } from 'client/types.ts';
+import { loadNextAnswer, type NextAnswer } from 'diagnostics/own-requests.ts';
 import { keepSpelling as reviver } from '../../src/base/parts/message-texts.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { call, client, contextPath } from '../api.ts';
@@ -18,6 +19,8 @@ export interface View {
   /** Null also if that version is not available. */
   readonly before: Window | ProviderWindow | null;
   readonly explanation: Explanation;
+  /** The answer that follows this version. */
+  readonly next: NextAnswer | null;
 }
 
 export interface ViewQuery {
@@ -29,16 +32,17 @@ export interface ViewQuery {
 
 export async function loadView(id: string, { version, provider, since: chosen }: ViewQuery, signal: AbortSignal): Promise<View> {
   const windowOf = async (at: number, format?: Format): Promise<Window> => withMessages(await call(`${contextPath(id)}/context`, { query: { at_version: at, for: format, attachments: 'links' }, signal, reviver }));
-  const [window, request, explanation] = await Promise.all([
+  const [window, request, explanation, next] = await Promise.all([
     windowOf(version),
     provider === undefined ? null : windowOf(version, provider),
     call<Explanation>(`${contextPath(id)}/context`, { query: { at_version: version, explain: true, fold: true, for: provider }, signal }).then(calibrated),
+    loadNextAnswer(client.value, { id, version, signal }),
   ]);
   // The model was last asked just before its newest message.
   const answer = window.messages.findLast(({ seq, role }) => seq !== undefined && speakerNamed(role) === 'assistant');
   const since = chosen ?? (answer?.version === undefined ? null : answer.version - 1);
   const before = since === null ? null : await windowOf(since, provider).catch(orNone);
-  return { version, window, sent: request ?? window, since, before, explanation };
+  return { version, window, sent: request ?? window, since, before, explanation, next };
 }
 
 /** The messages of a window, with the provider's tokens; none if its version is not available. */

@@ -1,6 +1,7 @@
 /** The window that a model was sent, beside the log: what was sent, why the rest was not, and what a prompt cache can reuse. */
 import type { ContextInfo, ProviderWindow } from 'client/types.ts';
 import { loadCompactions, summarySentences, summaryState, type Compaction } from 'diagnostics/compactions.ts';
+import { endsWithOwnRequest, NOT_SENT } from 'diagnostics/own-requests.ts';
 import { html } from 'htm/preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { call, client, contextPath } from '../api.ts';
@@ -46,15 +47,24 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
   const cuts = useLoaded(async (signal) => (lastCut.current < 0 ? [] : loadCompactions(client.value, id, signal)), [lastCut.current]);
 
   const spans = view.data === null ? [] : spansOf(view.data, latest);
+  const isHidden = Boolean(view.data?.next?.request);
+  const isStored = view.data !== null && isOnlyStored(view.data);
   return html`
     <div class="controls">
-      <h1>What the model saw</h1>
+      <h1>${isStored ? 'The stored window' : 'What the model saw'}</h1>
       <nav aria-label="Format">${FORMATS.map(([format, name]) => html`<a key=${name} href=${linkWith({ for: format })} aria-current=${format === provider ? 'true' : null}>${name}</a>`)}</nav>
-      <${CopyWindow} path=${contextPath(id)} version=${version} provider=${provider} />
+      ${isHidden ? null : html`<${CopyWindow} path=${contextPath(id)} version=${version} provider=${provider} />`}
     </div>
-    <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${(moved: number) => move(moved === latest ? null : moved)} />
+    <${Timeline} version=${version} latest=${latest} spans=${view.error === null && !isHidden ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${(moved: number) => move(moved === latest ? null : moved)} />
     ${view.data?.version === latest && view.data.window.config_revision < revision ? html`<p class="quiet">Settings or calibration have changed since this version was made, so a read of now may differ.</p>` : null}
-    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} info=${info} window=${view.data.window} phrase=${query.get('q')?.trim() ?? ''} /><${WindowOf} info=${info} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} />`}`;
+    ${isStored ? html`<p class="notice">${NOT_SENT}</p>` : null}
+    ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} info=${info} view=${view.data} phrase=${query.get('q')?.trim() ?? ''} />`}
+    ${view.data === null || view.error !== null || isHidden ? null : html`<${WindowOf} info=${info} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} />`}`;
+}
+
+/** No answer was written from this window, and the last one came from the program's own request. */
+function isOnlyStored({ next, window }: View): boolean {
+  return next === null && endsWithOwnRequest(window);
 }
 
 interface WindowOfProps {
@@ -86,7 +96,7 @@ function WindowOf({ info, view, cut }: WindowOfProps): Html {
   const reusedTokens = reused === 0 ? 0 : Math.max(0, window.used_tokens - newTokens);
   const row = rows.find((one) => keyOf(one) === selected);
   return html`
-    <${Figures} view=${view} cut=${cut} reusedTokens=${reusedTokens} />
+    <${Figures} view=${view} isStored=${isOnlyStored(view)} cut=${cut} reusedTokens=${reusedTokens} />
     ${fixed === 0 ? null : html`<p class="quiet">${numberOf(fixed)} tokens of the window are in no message: the provider adds them to each call, such as for tool definitions.</p>`}
     ${sent === window ? null : html`<p class="quiet">≈ marks an estimate: the message's share of the tokens by its length. "As stored" has the counts.</p>`}
     ${summarySentences(summaryState(window, info)).map((sentence) => html`<p class="quiet">${sentence}</p>`)}
@@ -100,7 +110,7 @@ function WindowOf({ info, view, cut }: WindowOfProps): Html {
     </div>`;
 }
 
-function Figures({ view: { version, since, before, window, explanation: { messages, left_out: leftOut = [], arithmetic } }, cut, reusedTokens }: Omit<WindowOfProps, 'info'> & { readonly reusedTokens: number }): Html {
+function Figures({ view: { version, since, before, window, explanation: { messages, left_out: leftOut = [], arithmetic } }, cut, reusedTokens, isStored }: Omit<WindowOfProps, 'info'> & { readonly reusedTokens: number; readonly isStored: boolean }): Html {
   const { used_tokens: used } = window;
   const { budget, trigger_tokens: trigger, target_tokens: target } = arithmetic;
   const total = leftOut.reduce((sum, run) => sum + run.messages, messages.length);
@@ -113,7 +123,7 @@ function Figures({ view: { version, since, before, window, explanation: { messag
   const share = (tokens: number): number => Math.round((1000 * tokens) / Math.max(budget, used)) / 10;
   return html`
     <dl class="figures">
-      <div><dt>Messages sent</dt><dd><strong>${numberOf(window.messages.length)}</strong> of ${numberOf(total)}</dd></div>
+      <div><dt>${isStored ? 'Messages' : 'Messages sent'}</dt><dd><strong>${numberOf(window.messages.length)}</strong> of ${numberOf(total)}</dd></div>
       <div><dt>Tokens</dt><dd><strong>${numberOf(used)}</strong> of ${numberOf(budget)}</dd></div>
       <div class="reused"><dt>Could come from a prompt cache</dt><dd><strong>${numberOf(reusedTokens)}</strong> ${since === null ? null : html`<label>${before === null ? 'tokens, as version' : 'tokens, unchanged since version'} <input type="number" min="0" max=${version} value=${since} onChange=${(event: Event) => go(linkWith({ since: valueOf(event) }), true)} />${before === null ? ' is not available' : ''}</label>`}</dd></div>
       <div class="new"><dt>New</dt><dd><strong>${numberOf(used - reusedTokens)}</strong></dd></div>

@@ -1,5 +1,6 @@
 /** Page "Why didn't it know this?": a phrase, and whether each later answer had it in its window. */
-import { historyOf, LABELS, reasonOf, summaryOf, timeOf } from 'diagnostics/why-text.ts';
+import { sizeText } from 'diagnostics/own-requests.ts';
+import { hasWindow, historyOf, LABELS, reasonOf, summaryOf, timeOf } from 'diagnostics/why-text.ts';
 import { tracePhrase, type Answer, type Mention, type Trace } from 'diagnostics/why.ts';
 import type { TraceQuery } from 'diagnostics/why.ts';
 import { html } from 'htm/preact';
@@ -15,6 +16,7 @@ const COLOURS = {
   unsaid: 'quiet',
   unavailable: 'warn',
   imported: 'warn',
+  differed: 'warn',
 } as const;
 /** Longer runs of answers that had the phrase are folded, so that the first loss is in view. */
 const RUN_MAX = 3;
@@ -102,7 +104,8 @@ function answerLine(
     <p class="facts">
       <strong class=${colour}>${LABELS[verdict.state]}</strong>
       ${place(id, answer)}
-      ${verdict.state === 'imported' ? null : html`<a href=${window}>What the model saw</a>`}
+      ${hasWindow(verdict) ? html`<a href=${window}>What the model saw</a>` : null}
+      ${verdict.state === 'differed' ? html`<span>${sizeText(verdict)}</span>` : null}
     </p>
     <p dir="auto"><q>${markedLine(text, phrase)}</q></p>
     ${isChange ? html`<p class=${colour}>${reasonOf(verdict)}</p>` : null}

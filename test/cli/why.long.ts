@@ -46,6 +46,30 @@ test('the command names the cut that removed a phrase', async () => {
   assert.deepEqual(await verdicts('cut', 'text'), []);
 });
 
+test('commands do not take the stored window for a request that differed from it', async () => {
+  const marked = (sent: number, kept: number, count: number): NewMessage => ({
+    ...ANSWER,
+    metadata: { fastpaca_answer: { count, differs: { sent, kept } } },
+  });
+  const chat = client.context('own', {});
+  await chat.append([user('It is B-204.'), ANSWER, ANSWER, marked(9, 9, 2), user('More')]);
+  await chat.append([...Array.from({ length: 5 }, () => ANSWER), marked(12, 8, 6)]);
+  const cut = [6, 7, 8, 9, 10, 11].map((seq) => `${seq} differed 12 8`);
+  assert.deepEqual(await verdicts('own'), ['2 had 1', '3 differed 9 9', '4 differed 9 9', ...cut]);
+  const { out } = await cli('why', 'own', 'b-204');
+  assert.match(out, /^The model had it for 1 of 1 answer\.\nFor 8 answers, the model got the prog/);
+  assert.match(out, /Unknown\. [^]*#3 .* 9 messages [^]*#11 .* 8 of 12 messages /);
+  assert.doesNotMatch(out, /has it now/);
+
+  for (const more of [[], ['--explain'], ['--for', 'openai']]) {
+    const shown = await cli('window', 'own', '--at-version', '5', ...more);
+    assert.match(shown.err, /never sent for answer #6\. .* own request, cut to 8 of 12 messages/);
+    assert.doesNotMatch(shown.out, /model sees/);
+  }
+  assert.equal((await cli('window', 'own', '--at-version', '1')).err, '');
+  assert.match((await cli('window', 'own')).err, /This is the stored window/);
+});
+
 test('a cut of a window that was out of tokens names the budget', async () => {
   const chat = client.context('tokens', { token_budget: 1000 });
   for (const text of ['It is B-204.', 'More']) {

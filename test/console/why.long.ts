@@ -33,6 +33,35 @@ describe('why the model did not know a phrase', () => {
     });
   });
 
+  test('a request that differed from the stored window shows no window', async () => {
+    const answer = { role: 'assistant', content: TURNS[1][1] };
+    const metadata = { fastpaca_answer: { count: 2, differs: { sent: 12, kept: 8 } } };
+    await browser.client
+      .context('own', {})
+      .append([
+        { role: 'user', content: TURNS[0][0] },
+        { role: 'assistant', content: TURNS[0][1] },
+        { role: 'user', content: TURNS[1][0] },
+        answer,
+        { ...answer, metadata },
+      ]);
+    await browser.inAllViews('own-request', '#/conversations/own', async (page) => {
+      const answers = page.getByRole('article');
+      await answers.getByText("program's own request, 8 of 12 messages").nth(1).waitFor();
+      assert.equal(await answers.getByRole('link', { name: 'What the model saw' }).count(), 1);
+      await page.getByRole('link', { name: 'What the model saw' }).first().click();
+      await page.getByRole('heading', { name: 'The stored window' }).waitFor();
+      assert.equal(await page.getByText('Messages sent').count(), 0);
+      await page.goto(page.url().replace(/window.*/, 'why?q=b-20431'));
+      await page.getByText("For 2 answers, the model got the program's own request").waitFor();
+      assert.equal(await page.getByRole('link', { name: 'What the model saw' }).count(), 1);
+      await page.goto(page.url().replace(/why\?.*/, 'window?version=3&q=b-20431'));
+      await page.getByText('The stored window was never sent for answer #4.').waitFor();
+      await page.getByText('own request, cut to 8 of 12 messages.').waitFor();
+      assert.equal(await page.getByText(/B-20431|Messages sent|Copy JSON/i).count(), 0);
+    });
+  });
+
   test('a phrase leads to the answers without it, and to their windows', async () => {
     const policy = { strategy: 'last_n', config: { limit: 6 } } as const;
     const chat = browser.client.context('booking', { policy });

@@ -1,6 +1,7 @@
 /** `fastpaca why`: whether the model had a phrase in its window, answer by answer. */
 import type { Command } from 'commander';
 import { historyOf, LABELS, reasonOf, summaryOf } from '../diagnostics/why-text.ts';
+import { sizeText } from '../diagnostics/own-requests.ts';
 import { tracePhrase, type Answer, type Mention } from '../diagnostics/why.ts';
 import { connect, isJson } from '../connection.ts';
 import { ago, paragraph, print, printJson, style, table, type Column } from '../terminal.ts';
@@ -13,6 +14,7 @@ const COLOURS = {
   unsaid: 'dim',
   unavailable: 'yellow',
   imported: 'yellow',
+  differed: 'yellow',
 } as const;
 
 const MENTION_COLUMNS: readonly Column<Mention>[] = [
@@ -30,6 +32,11 @@ const ANSWER_COLUMNS: readonly Column<Answer>[] = [
   },
   { title: 'TEXT', cell: ({ text }) => text, isText: true },
 ];
+const REQUEST_COLUMNS = ANSWER_COLUMNS.with(2, {
+  title: 'REQUEST',
+  cell: ({ verdict }) => (verdict.state === 'differed' ? sizeText(verdict) : ''),
+  align: 'right',
+});
 
 export function why(program: Command): void {
   const command = program
@@ -67,7 +74,8 @@ function printAnswers(answers: readonly Answer[]): void {
     run.push(answer);
     if (next !== undefined && reasonOf(next.verdict) === reasonOf(verdict)) continue;
     const label = style(['bold', COLOURS[verdict.state]], `${LABELS[verdict.state]}.`);
-    print(`\n${label} ${reasonOf(verdict)}\n${table(ANSWER_COLUMNS, run)}`);
+    const columns = verdict.state === 'differed' ? REQUEST_COLUMNS : ANSWER_COLUMNS;
+    print(`\n${label} ${reasonOf(verdict)}\n${table(columns, run)}`);
     run = [];
   }
 }

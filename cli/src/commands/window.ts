@@ -4,8 +4,9 @@ import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client, Context, Provider, Window } from '../../../sdk/src/index.ts';
 import { summarySentences, summaryState } from '../diagnostics/compactions.ts';
 import { byReason, type Omitted } from '../diagnostics/omissions.ts';
+import { endsWithOwnRequest, loadNextAnswer, NOT_SENT, requestText } from '../diagnostics/own-requests.ts';
 import { connect, isJson } from '../connection.ts';
-import { counted, print, printJson, style, table } from '../terminal.ts';
+import { counted, note, print, printJson, style, table } from '../terminal.ts';
 import { wholeNumber } from './ls.ts';
 
 type Explanation = components['schemas']['Explanation'];
@@ -38,8 +39,9 @@ export function window(program: Command): void {
       const client = await connect(command);
       const query = { at_version: options.atVersion, config_revision: options.configRevision, budget_tokens: options.budget };
       const context = client.context(id);
+      const isSent = !(await noteOwnRequest(client, id, options.atVersion));
       if (options.explain === true) {
-        await explain(client, id, options, isJson(command));
+        await explain(client, id, { ...options, isSent }, isJson(command));
         return isJson(command) ? undefined : printSummary(context, await context.window({ ...query, attachments: 'links' }));
       }
       if (options.for !== undefined) {
@@ -61,6 +63,18 @@ export function window(program: Command): void {
       print(style('dim', [`${counted(turns.length, 'message')}, ${window.used_tokens.toLocaleString('en')} of ${counted(window.token_budget, 'token')}, version ${window.version}`, ...notes].join('; ')));
       await printSummary(context, window);
     });
+}
+
+/** Whether the model got another request than the window of `version`, or of now. Says so on stderr. */
+async function noteOwnRequest(client: Client, id: string, version: number | undefined): Promise<boolean> {
+  const answer = version === undefined ? null : await loadNextAnswer(client, { id, version });
+  if (answer !== null) {
+    if (answer.request !== null) note(`the stored window was never sent for answer #${answer.message.seq}. ${requestText(answer.request)}`);
+    return answer.request !== null;
+  }
+  const differed = endsWithOwnRequest(await client.context(id).window({ at_version: version, attachments: 'links' }));
+  if (differed) note(NOT_SENT);
+  return differed;
 }
 
 export async function printSummary(context: Context, shown: Window): Promise<void> {
@@ -97,7 +111,7 @@ function reasonOf({ state, rule, at_version: version, returned_at_version: retur
   return reasons.join(', ');
 }
 
-async function explain(client: Client, id: string, { atVersion, configRevision, budget, for: provider }: Options, asJson: boolean): Promise<void> {
+async function explain(client: Client, id: string, { atVersion, configRevision, budget, for: provider, isSent }: Options & { readonly isSent: boolean }, asJson: boolean): Promise<void> {
   const path = `/contexts/${encodeURIComponent(id)}/context`;
   const explained: Explanation['messages'] = [];
   const texts = new Map<number, string>();
@@ -132,7 +146,7 @@ async function explain(client: Client, id: string, { atVersion, configRevision, 
     ),
   );
   const { budget: tokens, used_tokens: used, sum } = first.arithmetic;
-  print(`\n${style('dim', `The model sees ${counted(sum.messages, 'message')}: ${used.toLocaleString('en')} of ${counted(tokens, 'token')}, version ${first.version}.`)}`);
+  print(`\n${style('dim', `${isSent ? 'The model sees' : 'The stored window has'} ${counted(sum.messages, 'message')}: ${used.toLocaleString('en')} of ${counted(tokens, 'token')}, version ${first.version}.`)}`);
   if (first.omitted !== undefined) printOmitted(first.omitted);
 }
 

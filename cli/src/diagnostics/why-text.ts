@@ -9,6 +9,7 @@ export const LABELS: Readonly<Record<Verdict['state'], string>> = {
   unsaid: 'Not said yet',
   unavailable: 'Unknown',
   imported: 'Unknown',
+  differed: 'Unknown',
 };
 
 /** `%` stands for the message that had the phrase last. */
@@ -55,23 +56,32 @@ export function reasonOf(verdict: Verdict): string {
       return 'This window cannot be read: messages were erased, or it is from before a fork.';
     case 'imported':
       return 'The answer was imported, so the window that its model saw is unknown.';
+    case 'differed':
+      return "The model got the program's own request, and not the stored window.";
   }
+}
+
+/** False if the stored window before the answer was never sent. */
+export function hasWindow({ state }: Verdict): boolean {
+  return state !== 'imported' && state !== 'differed';
 }
 
 /** The answer in short, as a few sentences. */
 export function summaryOf(trace: Trace): string[] {
-  const { mentions, now, edits_from_seq: from } = trace;
-  const answers = trace.answers.filter(({ verdict }) => verdict.state !== 'imported');
-  const imported = trace.answers.length - answers.length;
+  const { mentions, edits_from_seq: from } = trace;
+  const states = trace.answers.map(({ verdict }) => verdict.state);
+  const answers = trace.answers.filter(({ verdict }) => hasWindow(verdict));
+  const imported = states.filter((state) => state === 'imported').length;
+  const differed = states.filter((state) => state === 'differed').length;
   const limit = from > 1 ? [`Edited and removed texts were searched from #${from} on.`] : [];
-  if (mentions.length === 0 && now?.state !== 'had') {
-    const which = now === null ? 'No message up to here' : 'No message';
+  if (mentions.length === 0 && trace.now?.state !== 'had') {
+    const which = trace.now === null ? 'No message up to here' : 'No message';
     return [`${which} has this phrase.`, 'Try a shorter one, or another spelling.', ...limit];
   }
   const lost = answers.filter(({ verdict }) => verdict.state === 'lost');
   const had = answers.filter(({ verdict }) => verdict.state === 'had');
   const count = counted(answers.length, 'answer');
-  const total = now === null || trace.next_to_seq !== null ? `the ${count} shown` : count;
+  const total = trace.now === null || trace.next_to_seq !== null ? `the ${count} shown` : count;
   const last = lost.at(-1);
   const sentences = [];
   if (trace.answers.length === 0) sentences.push('No answer of the model follows the phrase.');
@@ -81,6 +91,14 @@ export function summaryOf(trace: Trace): string[] {
   if (imported === 1) sentences.push('1 answer was imported, so its window is unknown.');
   if (imported > 1)
     sentences.push(`${imported} answers were imported, so their windows are unknown.`);
+  if (differed > 0) {
+    sentences.push(
+      `For ${counted(differed, 'answer')}, the model got the program's own request, and not the stored window.`,
+      'The store cannot tell whether such a request had the phrase.',
+    );
+  }
+  // After such a call, the stored window says nothing about what the model knows.
+  const now = states.at(-1) === 'differed' ? null : trace.now;
   const cause = last?.verdict ?? (now?.state === 'lost' ? now : null);
   if (now?.state === 'lost' && last === undefined) sentences.push('It has left the window since.');
   if (cause?.state === 'lost') {

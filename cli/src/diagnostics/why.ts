@@ -17,6 +17,7 @@ import {
   type SummaryState,
 } from './compactions.ts';
 import { isImported } from './imported.ts';
+import { ANSWER_MESSAGES_MAX, markOf, type OwnRequest } from './own-requests.ts';
 
 type Explanation = components['schemas']['Explanation'];
 type Explained = Explanation['messages'][number];
@@ -46,6 +47,8 @@ export type Verdict =
       /** After a cut: the window's summary covers the message, but lacks the phrase. */
       readonly is_summarised?: true;
     }
+  /** The model got the program's own request, which is not stored. */
+  | ({ readonly state: 'differed' } & OwnRequest)
   | { readonly state: 'unsaid' | 'unavailable' | 'imported' };
 
 export type Loss = Extract<Verdict, { state: 'lost' }>;
@@ -111,8 +114,10 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   const toSeq = Math.min(query.toSeq ?? Infinity, info.last_seq);
   const fromSeq = Math.max(1, toSeq - SCANNED_MAX + 1);
   const found = await context.find(phrase, { limit: MENTIONS_MAX, to_seq: toSeq, signal });
-  const range = { from_seq: fromSeq, to_seq: toSeq, include: 'all', attachments: 'links' } as const;
-  const log = await scan(toSeq === 0 ? [] : context.messages({ ...range, signal }), phrase);
+  // An answer may go on beyond `toSeq`, and its last message tells of its request.
+  const range = { from_seq: fromSeq, to_seq: Math.min(info.last_seq, toSeq + ANSWER_MESSAGES_MAX) };
+  const read = { ...range, include: 'all', attachments: 'links', signal } as const;
+  const log = await scan(toSeq === 0 ? [] : context.messages(read), { phrase, toSeq });
   const unchanged = found
     .filter(({ seq }) => !log.changed.some((mention) => mention.seq === seq))
     .map(({ snippet, ...rest }) => ({
@@ -130,9 +135,11 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   const later = log.answers.filter(({ seq }) => seq > firstSeq);
   const answers: Answer[] = [];
   for (const answer of later.slice(-ANSWERS_MAX)) {
-    const verdict: Verdict = isImported(answer.seq, info)
-      ? { state: 'imported' }
-      : await windows.verdict(answer.version, answer.seq);
+    const request = log.requests.get(answer.seq);
+    let verdict: Verdict;
+    if (request !== undefined) verdict = { state: 'differed', ...request };
+    else if (isImported(answer.seq, info)) verdict = { state: 'imported' };
+    else verdict = await windows.verdict(answer.version, answer.seq);
     answers.push({ ...answer, verdict });
   }
   let next: number | null = null;
@@ -157,15 +164,27 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   };
 }
 
-/** The model's answers, the mentions in edited or removed messages, and each version's message. */
-async function scan(messages: AsyncIterable<Message> | readonly Message[], phrase: string) {
+/**
+ * The model's answers, the mentions in edited or removed messages, each version's message, and by
+ * the seqs of answers the requests that differed from the window.
+ */
+async function scan(
+  messages: AsyncIterable<Message> | readonly Message[],
+  { phrase, toSeq }: { readonly phrase: string; readonly toSeq: number },
+) {
   const answers: Omit<Answer, 'verdict'>[] = [];
   const changed: Mention[] = [];
   const byVersion = new Map<number, Place>();
+  const requests = new Map<number, OwnRequest>();
   let previous: Message | undefined;
   // Former contents precede their message.
   for await (const message of messages) {
     const { seq, role, parts, inserted_at, version, replaced_at_version: until } = message;
+    const mark = markOf(message);
+    for (let back = 0; mark !== null && back < mark.count; back++) {
+      requests.set(seq - back, mark.request);
+    }
+    if (seq > toSeq) continue;
     const since = previous?.seq === seq ? (previous.replaced_at_version ?? 0) : 0;
     const isEdit = since > 0;
     previous = message;
@@ -186,7 +205,7 @@ async function scan(messages: AsyncIterable<Message> | readonly Message[], phras
     const ended = until === undefined ? null : ({ cause: 'removal', at_version: until } as const);
     changed.push({ ...line, text: excerpt(text, phrase), since, ended });
   }
-  return { answers, changed, byVersion };
+  return { answers, changed, byVersion, requests };
 }
 
 function joined(parts: readonly object[]): string {

@@ -1,0 +1,104 @@
+/**
+ * Detection of answers whose model was sent the program's own request, and not the stored window.
+ * The gateway marks the last message of such an answer. For the command line and the console.
+ */
+import type { Client } from '../../../sdk/src/client/client.ts';
+import { hasCode } from '../../../sdk/src/client/errors.ts';
+import type { Message, Window } from '../../../sdk/src/client/types.ts';
+import { counted, numberOf } from '../../../src/base/amounts.ts';
+import { isObject } from '../../../src/base/json.ts';
+import { speakerNamed } from '../../../src/base/roles.ts';
+
+/** Messages of one answer that are searched for its mark. */
+export const ANSWER_MESSAGES_MAX = 256;
+const PAGE = 4;
+
+export const NOT_SENT =
+  "This is the stored window. The model's last call did not get it, but the program's own request.";
+
+export interface OwnRequest {
+  /** Messages of the request. */
+  readonly sent: number;
+  /** Those that the model got. */
+  readonly kept: number;
+}
+
+export interface NextAnswer {
+  /** Its first message after the version. */
+  readonly message: Message;
+  /** null: the model got the window. */
+  readonly request: OwnRequest | null;
+}
+
+interface Page {
+  readonly messages: readonly Message[];
+}
+
+type Marked = Pick<Message, 'metadata'>;
+
+function receiptOf({ metadata }: Partial<Marked>) {
+  const receipt = metadata?.['fastpaca_answer'];
+  return isObject(receipt) ? receipt : null;
+}
+
+/** The mark on the last message of an answer, which has `count` messages. */
+export function markOf(message: Partial<Marked>): { request: OwnRequest; count: number } | null {
+  const { differs, count } = receiptOf(message) ?? {};
+  if (!isObject(differs)) return null;
+  const { sent, kept } = differs;
+  if (typeof sent !== 'number' || typeof kept !== 'number') return null;
+  const messages = typeof count === 'number' ? Math.min(count, ANSWER_MESSAGES_MAX) : 1;
+  return { request: { sent, kept }, count: messages };
+}
+
+/** For the first of `messages`, which follow each other in the log. */
+export function ownRequestOf(messages: readonly Marked[]): OwnRequest | null {
+  const index = messages.findIndex((message) => receiptOf(message) !== null);
+  const mark = markOf(messages[index] ?? {});
+  return mark !== null && index < mark.count ? mark.request : null;
+}
+
+/** Whether the newest answer in the window was written from another request. */
+export function endsWithOwnRequest({ messages }: Window): boolean {
+  const last = messages.findLast(({ role }) => speakerNamed(role) === 'assistant');
+  return markOf(last ?? {}) !== null;
+}
+
+/** The answer that was stored directly after `version`; null if something else was. */
+export async function loadNextAnswer(
+  client: Client,
+  { id, version, signal }: { id: string; version: number; signal?: AbortSignal },
+): Promise<NextAnswer | null> {
+  const path = `/contexts/${encodeURIComponent(id)}/messages`;
+  const run: Message[] = [];
+  for (let isOpen = true; isOpen && run.length < ANSWER_MESSAGES_MAX;) {
+    const start = version + run.length;
+    const limit = Math.max(PAGE, run.length);
+    const query = { after_version: start, limit, include: 'all', attachments: 'links' };
+    const { messages } = await client.request<Page>({ path, query, signal }).catch(orEmpty);
+    const end = messages.findIndex(
+      (each, i) => each.version !== start + 1 + i || speakerNamed(each.role) !== 'assistant',
+    );
+    run.push(...(end === -1 ? messages : messages.slice(0, end)));
+    isOpen = end === -1 && messages.length === limit && !run.some(receiptOf);
+  }
+  const [message] = run;
+  return message === undefined ? null : { message, request: ownRequestOf(run) };
+}
+
+/** A version that a restore has skipped is followed by no message. */
+function orEmpty(error: unknown): Page {
+  if (hasCode(error, 'conflict')) return { messages: [] };
+  throw error;
+}
+
+/** Such as "12 messages", or "8 of 12 messages" if the request was cut. */
+export function sizeText({ sent, kept }: OwnRequest): string {
+  return `${kept < sent ? `${numberOf(kept)} of ` : ''}${counted(sent, 'message')}`;
+}
+
+/** One sentence: what the model got in place of the window. */
+export function requestText(request: OwnRequest): string {
+  const how = request.kept < request.sent ? 'cut to' : 'with its';
+  return `The model got the program's own request, ${how} ${sizeText(request)}.`;
+}
