@@ -78,10 +78,13 @@ export const GATEWAY_CALLS: readonly Example[] = [
       ['createResponse', 'POST /responses', 200, response],
       ['listModels', 'GET /models', 200],
       ['listModelsInContext', 'GET ~/models', 200],
+      ['listModelsInApp', 'GET /apps/shop/models', 200],
       ['getModel', 'GET /models/gpt-4o', 200],
+      ['getModelInApp', 'GET /apps/shop/models/gpt-4o', 200],
       ['getModelInContext', 'GET ~/models/gpt-4o', 200],
       ...Object.entries(PASSED_ON).flatMap(([name, path]): Row[] => [
         [name, `POST ${path}`, 200, response],
+        [`${name}InApp`, `POST /apps/shop${path}`, 200, response],
         [`${name}InContext`, `POST ~${path}`, 200, response],
       ]),
     ],
@@ -91,6 +94,8 @@ export const GATEWAY_CALLS: readonly Example[] = [
     [
       ['createChatCompletionInContext', 'POST ~/chat/completions', 200, chat],
       ['createResponseInContext', 'POST ~/responses', 200, response],
+      ['createChatCompletionInApp', 'POST /apps/shop/chat/completions', 200, chat],
+      ['createResponseInApp', 'POST /apps/shop/responses', 200, response],
     ],
   ),
   // The context has no response.

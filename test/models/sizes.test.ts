@@ -62,7 +62,7 @@ test('against the list, only a second refusal in a row teaches', async () => {
   sizes.refused('m', { taken: 2000, sent: 3000, answerTokens: 0 });
   assert.equal(await sizeAfter(), '100000 listed');
   sizes.refused('m', { taken: 2100, sent: 3200, answerTokens: 0 });
-  assert.equal(await sizeAfter(), '2100 learnt');
+  assert.equal(await sizeAfter(), '3100 learnt');
 });
 
 test('a size that no model has is not learnt', async () => {
@@ -111,4 +111,14 @@ test('a usage shows a size only if it stays while requests grow', async () => {
   assert.equal(await sizeAfter(), '128000 default');
   sizes.truncated('m', { taken: 3900, sent: 8000 });
   assert.equal(await sizeAfter(), '4000 learnt');
+});
+
+test('the largest call is the size, also if the refused one is estimated below it', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.took('m', 23_400);
+  sizes.refused('m', { taken: 12_000, sent: 21_000, answerTokens: 0 });
+  assert.equal(await sizeAfter(), '23400 learnt');
+  for (const taken of [11_000, 11_500])
+    sizes.refused('m', { taken, sent: 10_500 + taken / 2, answerTokens: 0 });
+  assert.equal(await sizeAfter(), '11500 learnt');
 });

@@ -17,6 +17,7 @@ const SIZE_DEFAULT = 128_000;
 /** No model that holds a conversation takes fewer tokens, and none takes more. */
 const SIZE_MIN = 256;
 const SIZE_MAX = 100_000_000;
+const ESTIMATE_ERROR = 1.5;
 const LEARNT_MS = 3_600_000;
 const MODELS_MAX = 1000;
 const LIST_WAIT_MS = 3000;
@@ -117,7 +118,9 @@ export class ModelSizes {
    */
   refused(name: string, { taken, sent, answerTokens }: Shortfall & { answerTokens: number }): void {
     const model = this.#model(name);
-    const hasTakenMore = model.largest >= sent;
+    // `sent` is a rough estimate, unless the request was fitted to a learnt size.
+    const hasTakenMore =
+      model.largest >= (this.#learntOf(model) === null ? ESTIMATE_ERROR : 1) * sent;
     const isSaidToTakeMore = (model.listed ?? model.catalogued ?? 0) >= 2 * (sent + answerTokens);
     model.largest = hasTakenMore ? taken : Math.max(model.largest, taken);
     if (model.doubted === null && (hasTakenMore || isSaidToTakeMore)) {
