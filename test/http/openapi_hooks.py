@@ -106,6 +106,7 @@ def real_parameters(case):
         "message": "m1" if "by-id" in case.path else "2",
         "item": "msg_seq2",
         "draft": "d1",
+        "app": "shop",
         "model": "gpt-4o",
         "response": "resp_1",
         "sha256": hashlib.sha256(PNG).hexdigest(),
