@@ -78,7 +78,7 @@ function promptView({ seq, info, log }: Pick<MessageProps, 'seq' | 'info' | 'log
     answer.push(entry.former[0] ?? entry.message);
   }
   const request = ownRequestOf(answer);
-  if (request !== null) return html`<span title=${requestText(request)}>program's own request, ${sizeText(request)}</span>`;
+  if (request !== null) return html`<span title=${requestText(request)}>request differed from the window, ${sizeText(request)}</span>`;
   if (isImported(seq, info)) return html`<span>imported, window unknown</span>`;
   return html`<a class="saw" href=${window}>What the model saw</a>`;
 }

@@ -62,7 +62,7 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
     ${view.data === null || view.error !== null || isHidden ? null : html`<${WindowOf} info=${info} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} />`}`;
 }
 
-/** No answer was written from this window, and the last one came from the program's own request. */
+/** No answer was written from this window, and the last one came from another request. */
 function isOnlyStored({ next, window }: View): boolean {
   return next === null && endsWithOwnRequest(window);
 }

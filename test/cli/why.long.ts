@@ -57,13 +57,16 @@ test('commands do not take the stored window for a request that differed from it
   const cut = [6, 7, 8, 9, 10, 11].map((seq) => `${seq} differed 12 8`);
   assert.deepEqual(await verdicts('own'), ['2 had 1', '3 differed 9 9', '4 differed 9 9', ...cut]);
   const { out } = await cli('why', 'own', 'b-204');
-  assert.match(out, /^The model had it for 1 of 1 answer\.\nFor 8 answers, the model got the prog/);
+  assert.match(out, /^The model had it for 1 of 1 answer\.\nFor 8 answers, the model got a req/);
   assert.match(out, /Unknown\. [^]*#3 .* 9 messages [^]*#11 .* 8 of 12 messages /);
   assert.doesNotMatch(out, /has it now/);
 
   for (const more of [[], ['--explain'], ['--for', 'openai']]) {
     const shown = await cli('window', 'own', '--at-version', '5', ...more);
-    assert.match(shown.err, /never sent for answer #6\. .* own request, cut to 8 of 12 messages/);
+    assert.match(
+      shown.err,
+      /never sent for answer #6\. .* different request, cut to 8 of 12 messages/,
+    );
     assert.doesNotMatch(shown.out, /model sees/);
   }
   assert.equal((await cli('window', 'own', '--at-version', '1')).err, '');

@@ -47,17 +47,20 @@ describe('why the model did not know a phrase', () => {
       ]);
     await browser.inAllViews('own-request', '#/conversations/own', async (page) => {
       const answers = page.getByRole('article');
-      await answers.getByText("program's own request, 8 of 12 messages").nth(1).waitFor();
+      await answers
+        .getByText('request differed from the window, 8 of 12 messages')
+        .nth(1)
+        .waitFor();
       assert.equal(await answers.getByRole('link', { name: 'What the model saw' }).count(), 1);
       await page.getByRole('link', { name: 'What the model saw' }).first().click();
       await page.getByRole('heading', { name: 'The stored window' }).waitFor();
       assert.equal(await page.getByText('Messages sent').count(), 0);
       await page.goto(page.url().replace(/window.*/, 'why?q=b-20431'));
-      await page.getByText("For 2 answers, the model got the program's own request").waitFor();
+      await page.getByText('For 2 answers, the model got a request that differed').waitFor();
       assert.equal(await page.getByRole('link', { name: 'What the model saw' }).count(), 1);
       await page.goto(page.url().replace(/why\?.*/, 'window?version=3&q=b-20431'));
       await page.getByText('The stored window was never sent for answer #4.').waitFor();
-      await page.getByText('own request, cut to 8 of 12 messages.').waitFor();
+      await page.getByText('different request, cut to 8 of 12 messages.').waitFor();
       assert.equal(await page.getByText(/B-20431|Messages sent|Copy JSON/i).count(), 0);
     });
   });

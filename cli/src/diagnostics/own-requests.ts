@@ -1,6 +1,6 @@
 /**
- * Detection of answers whose model was sent the program's own request, and not the stored window.
- * The gateway marks the last message of such an answer. For the command line and the console.
+ * Detection of answers whose model was not sent the stored window, but the program's own request or
+ * a shortened one. The gateway marks the last message of such an answer.
  */
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
@@ -14,7 +14,7 @@ export const ANSWER_MESSAGES_MAX = 256;
 const PAGE = 4;
 
 export const NOT_SENT =
-  "This is the stored window. The model's last call did not get it, but the program's own request.";
+  'This is the stored window. The last call of the model had a different request.';
 
 export interface OwnRequest {
   /** Messages of the request. */
@@ -99,6 +99,6 @@ export function sizeText({ sent, kept }: OwnRequest): string {
 
 /** One sentence: what the model got in place of the window. */
 export function requestText(request: OwnRequest): string {
-  const how = request.kept < request.sent ? 'cut to' : 'with its';
-  return `The model got the program's own request, ${how} ${sizeText(request)}.`;
+  const how = request.kept < request.sent ? 'cut to' : 'with';
+  return `The model got a different request, ${how} ${sizeText(request)}.`;
 }

@@ -57,7 +57,7 @@ export function reasonOf(verdict: Verdict): string {
     case 'imported':
       return 'The answer was imported, so the window that its model saw is unknown.';
     case 'differed':
-      return "The model got the program's own request, and not the stored window.";
+      return 'The model got a request that differed from the stored window.';
   }
 }
 
@@ -93,7 +93,7 @@ export function summaryOf(trace: Trace): string[] {
     sentences.push(`${imported} answers were imported, so their windows are unknown.`);
   if (differed > 0) {
     sentences.push(
-      `For ${counted(differed, 'answer')}, the model got the program's own request, and not the stored window.`,
+      `For ${counted(differed, 'answer')}, the model got a request that differed from the stored window.`,
       'The store cannot tell whether such a request had the phrase.',
     );
   }

@@ -47,7 +47,7 @@ export type Verdict =
       /** After a cut: the window's summary covers the message, but lacks the phrase. */
       readonly is_summarised?: true;
     }
-  /** The model got the program's own request, which is not stored. */
+  /** The model got another request, which is not stored. */
   | ({ readonly state: 'differed' } & OwnRequest)
   | { readonly state: 'unsaid' | 'unavailable' | 'imported' };
 
