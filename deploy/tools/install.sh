@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
 # Installs the programs that the long tests need: Debian packages, conda-forge packages, the npm
-# and Python packages beside this file, the large frameworks, a tokenizer and chat templates.
+# and Python packages beside this file, the large frameworks, the programs of test/programs,
+# a tokenizer and chat templates.
 # Run it as root. A second run changes nothing. With the argument `kubernetes`, it installs only
 # the programs of the cluster that `npm run test:kubernetes` starts.
 set -euo pipefail
 cd "$(dirname "$0")"
 
 debian=(
-  bubblewrap buildah chromium curl e2fsprogs gcc iproute2 jq libc6-dev nginx-light openssl pgbouncer postgresql
+  bubblewrap buildah chromium curl e2fsprogs gcc git iproute2 jq libc6-dev nginx-light openssl pgbouncer postgresql
   prometheus python3-pip python3-venv shellcheck strace systemd unzip
 )
 # One folder each, outside the checkout: Postgres runs as another user. test/support/tools.ts finds them.
@@ -63,11 +64,12 @@ install_npm() {
   cp "$1/package-lock.json" "$2/node_modules/installed.json"
 }
 
+# Installs the requirements of the folder $1 in the virtual environment $2.
 install_python() {
-  ! cmp -s requirements.txt "$prefix/python/installed.txt" || return 0
-  python3 -m venv "$prefix/python"
-  "$prefix/python/bin/pip" install --quiet --disable-pip-version-check --requirement requirements.txt
-  cp requirements.txt "$prefix/python/installed.txt"
+  ! cmp -s "$1/requirements.txt" "$2/installed.txt" || return 0
+  python3 -m venv "$2"
+  "$2/bin/pip" install --quiet --disable-pip-version-check --requirement "$1/requirements.txt"
+  cp "$1/requirements.txt" "$2/installed.txt"
 }
 
 install_models() {
@@ -98,6 +100,9 @@ apt=$!
 install_conda
 install_npm . .
 install_npm ../../test/frameworks "$prefix/frameworks"
+install_npm ../../test/programs "$prefix/programs"
 wait "$apt"
-install_python
+install_python . "$prefix/python"
+install_python ../../test/programs/pydantic-ai "$prefix/pydantic-ai"
+install_python ../../test/programs/llamaindex "$prefix/llamaindex"
 install_models

@@ -1,0 +1,45 @@
+/** Assertions that hold for every program at the URL of an application. */
+import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import type { Run, Runs } from './both-ways.ts';
+import type { Call } from './model.ts';
+
+export function assertFinished({ code, out, err }: Run, lastWords: string): void {
+  assert.equal(code, 0, err.slice(-2000));
+  assert.ok(out.includes(lastWords), `the output lacks "${lastWords}": ${out.slice(-2000)}`);
+}
+
+function totalOf(calls: readonly Call[]) {
+  return {
+    calls: calls.length,
+    input_tokens: calls.reduce((sum, call) => sum + call.inputTokens, 0),
+    output_tokens: calls.reduce((sum, call) => sum + call.outputTokens, 0),
+  };
+}
+
+/** Titles and subagents run beside the chat, so the order of arrival is no part of the verdict. */
+function requestsOf({ calls }: Run): string[] {
+  const ordered = calls.toSorted(
+    (a, b) => a.inputTokens - b.inputTokens || a.id.localeCompare(b.id),
+  );
+  return ordered.map((call) => call.steady);
+}
+
+export function assertSameCalls(t: TestContext, { direct, through }: Runs): void {
+  t.diagnostic(`directly: ${JSON.stringify(totalOf(direct.calls))}`);
+  t.diagnostic(`through the store: ${JSON.stringify(totalOf(through.calls))}`);
+  const expected = requestsOf(direct);
+  for (const [index, request] of requestsOf(through).entries()) {
+    // The first comparison gives a readable difference, and the second also covers the spelling.
+    assert.deepEqual(JSON.parse(request), JSON.parse(expected[index] ?? 'null'));
+    assert.equal(request, expected[index]);
+  }
+  assert.deepEqual(totalOf(through.calls), totalOf(direct.calls));
+}
+
+export async function assertBill({ app, store, through }: Runs): Promise<void> {
+  const { total } = await store.costs({ metadata: { app } });
+  const { calls, input_tokens, output_tokens, unmeasured_calls } = total;
+  assert.deepEqual({ calls, input_tokens, output_tokens }, totalOf(through.calls));
+  assert.equal(unmeasured_calls, 0);
+}
