@@ -18,6 +18,7 @@ export interface ContextInfo {
   readonly model?: string | null;
   readonly token_budget: number;
   readonly fixed_tokens: number;
+  readonly metadata: JsonObject;
   readonly model_fit?: {
     readonly model: string;
     readonly size: number | null;

@@ -122,3 +122,11 @@ test('the largest call is the size, also if the refused one is estimated below i
     sizes.refused('m', { taken, sent: 10_500 + taken / 2, answerTokens: 0 });
   assert.equal(await sizeAfter(), '11500 learnt');
 });
+
+test('a history that a model has taken no longer waits for a cut', () => {
+  const { sizes } = start(null);
+  sizes.noteTooLong('m', 30);
+  assert.equal(sizes.mayBeTooLong('m', 500), true);
+  sizes.noteTaken('m', 500);
+  assert.equal(sizes.mayBeTooLong('m', 500), false);
+});

@@ -32,13 +32,29 @@ export function withoutApp(url: string): string {
 }
 
 /** Throws ApiError: invalid_request, forbidden. */
-export function appOf(
-  request: FastifyRequest,
-  { protocol, body }: Turn,
-  { record }: ApiRouteDeps,
-): App {
-  const { app } = request.params as { readonly app: string };
+export function appOf(request: FastifyRequest, turn: Turn, { record }: ApiRouteDeps): App {
   const { grant } = request;
+  const metadata = metadataOf(request, turn);
+  const prefix = prefixToCreate(grant, `${metadata.app}-`);
+  return {
+    scope: JSON.stringify([grant.tenant, prefix, metadata]),
+    caller: grant.client,
+    metadata,
+    isLimited: request.quota != null,
+    isAudited: record !== undefined,
+    contextNamed: (name) => grantedId(grant, `${prefix}${name}`),
+    noteContext: (id) => void (request.auditedContext = id),
+  };
+}
+
+/** For a call that names its conversation. Empty at the other base URLs. Throws ApiError invalid_request. */
+export function ownerOf(request: FastifyRequest, turn: Turn): Pick<Turn, 'owner'> {
+  const { app } = request.params as { readonly app?: string };
+  return app === undefined ? {} : { owner: metadataOf(request, turn) };
+}
+
+function metadataOf(request: FastifyRequest, { protocol, body }: Turn) {
+  const { app } = request.params as { readonly app: string };
   if (!isTenantName(app))
     throw invalid('app', `The name of an application must be ${TENANT_NAMES}.`);
   const user = headerOf(request, 'fastpaca-user') || protocol.userOf(body.fields);
@@ -50,16 +66,7 @@ export function appOf(
     if (value.length > max)
       throw invalid(name, `The ${name} of this call has more than ${max} characters.`);
   }
-  const prefix = prefixToCreate(grant, `${app}-`);
-  return {
-    scope: JSON.stringify([grant.tenant, prefix, metadata]),
-    caller: grant.client,
-    metadata,
-    isLimited: request.quota != null,
-    isAudited: record !== undefined,
-    contextNamed: (name) => grantedId(grant, `${prefix}${name}`),
-    noteContext: (id) => void (request.auditedContext = id),
-  };
+  return metadata;
 }
 
 /** Node reads the bytes of a header as Latin-1. '' if there is none. */

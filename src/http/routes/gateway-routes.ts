@@ -31,7 +31,7 @@ import {
   type ApiRouteDeps,
 } from '../operation.ts';
 import { MODEL_PATH, UPSTREAM_CALLS, type UpstreamCall } from '../upstream-calls.ts';
-import { APP, appOf, withoutApp } from './app-calls.ts';
+import { APP, appOf, ownerOf, withoutApp } from './app-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { modelPathOf, passedParts } from './passed-request.ts';
@@ -152,7 +152,7 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const turn = protocol && body instanceof ModelRequest ? turnOf(request, protocol, body) : null;
   if (turn?.context === '')
     return gateway.answerInApp({ ...call, ...turn, app: appOf(request, turn, deps) });
-  if (turn !== null) return gateway.answer({ ...call, ...turn });
+  if (turn !== null) return gateway.answer({ ...call, ...turn, ...ownerOf(request, turn) });
   const ofResponses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
   const after =
     ofResponses && body instanceof ModelRequest ? storedBefore(request, ofResponses, body) : null;
@@ -311,7 +311,10 @@ function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest)
     for (const right of ['read', 'append'] as const) assertRight(grant, right);
     request.auditedContext = context;
   }
-  const { hasWholeHistory, ...options } = optionsOf(request, { isInApp });
+  const { hasWholeHistory, ...options } = optionsOf(request, {
+    isInApp,
+    hasApp: app !== undefined,
+  });
   const sentMode = hasWholeHistory ? 'whole' : 'any';
   return {
     ...options,
@@ -338,7 +341,10 @@ function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest)
 }
 
 /** The gateway's own headers. Throws ApiError invalid_request. */
-function optionsOf({ headers }: FastifyRequest, { isInApp }: { isInApp: boolean }) {
+function optionsOf(
+  { headers }: FastifyRequest,
+  { isInApp, hasApp }: Record<'isInApp' | 'hasApp', boolean>,
+) {
   const read = (name: keyof typeof HEADERS): unknown => {
     const given = headers[name.toLowerCase()];
     if (given === undefined) return undefined;
@@ -346,7 +352,7 @@ function optionsOf({ headers }: FastifyRequest, { isInApp }: { isInApp: boolean 
     validate(HEADERS[name], value, name);
     return value;
   };
-  const isUncut = isInApp && String(headers['fastpaca-budget']).toLowerCase() === 'none';
+  const isUncut = hasApp && String(headers['fastpaca-budget']).toLowerCase() === 'none';
   const budget = isUncut ? undefined : read('Fastpaca-Budget');
   const ifCut: Turn['cuts'] = isInApp && budget === undefined ? 'ifTooLong' : 'aboveBudget';
   const strategy = read('Fastpaca-Policy');

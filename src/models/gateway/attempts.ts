@@ -65,6 +65,8 @@ export class Attempts {
       if (sent !== null && sizes.truncated(this.#model, { taken: read, sent })) this.#noteTooLong();
       await this.#learnFromRefusals(read);
       sizes.took(this.#model, read);
+      if (this.prompt instanceof OwnPrompt && this.prompt.isWhole && sent === null)
+        sizes.noteTaken(this.#model, this.#bytes);
       if (sent !== null || this.#refused.length > 0) await this.#refit();
       return { wasTruncated: sent !== null };
     } catch (error) {
@@ -98,10 +100,14 @@ export class Attempts {
   }
 
   #noteTooLong(): void {
-    const { protocol, body } = this.#call;
-    if (this.#turn.own !== undefined)
-      this.#parts.sizes.noteTooLong(this.#model, body.bytesOf(protocol.member));
+    if (this.#turn.own !== undefined) this.#parts.sizes.noteTooLong(this.#model, this.#bytes);
     this.prompt.noteTooLong();
+  }
+
+  /** Of the request's messages. */
+  get #bytes(): number {
+    const { protocol, body } = this.#call;
+    return body.bytesOf(protocol.member);
   }
 
   /** Of the refused messages. 0 or less: the room that the request keeps for its answer leaves none. */

@@ -80,6 +80,7 @@ class CallStart {
     const conversation = this.#conversation;
     const info = await conversation.info();
     if (info === null && mustExist) throw contextNotFound(context);
+    if (info !== null && isOfAnother(info, this.#call)) throw contextNotFound(context);
     if (!this.#arrival.isKnown) {
       this.#arrival = { isKnown: true, version: info?.version ?? 0, lastSeq: info?.last_seq ?? 0 };
     }
@@ -107,6 +108,7 @@ class CallStart {
       info,
       replaces: drafts[0]?.draft ?? null,
       arrivalVersion: this.#arrival.version,
+      ...missingMetadata(info, this.#call),
     };
     const begun = await start.begin({ ...plan, copies }, state);
     if (begun?.kind !== 'turn' || !plan.isOwnHistory) return begun;
@@ -185,4 +187,18 @@ class CallStart {
     const running = { abort: this.#abort, meter, conversation: this.#conversation };
     return new TurnStart(this.#parts, this.#call, running);
   }
+}
+
+/** A conversation never crosses an application or a user. */
+function isOfAnother({ metadata }: ContextInfo, { owner = {} }: ModelCall): boolean {
+  return ['app', 'user_id'].some(
+    (name) => name in metadata && name in owner && String(metadata[name]) !== owner[name],
+  );
+}
+
+/** A conversation of the Conversations API gets its application and its user with its first call. */
+function missingMetadata(info: ContextInfo | null, { owner, rights }: ModelCall) {
+  if (info === null || owner === undefined || 'app' in info.metadata || !rights.includes('write'))
+    return {};
+  return { metadata: { ...owner, ...info.metadata } };
 }

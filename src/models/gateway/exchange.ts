@@ -42,7 +42,7 @@ interface FirstAttempt {
 }
 
 /** A large request with its own history is kept so long for a cut, unless it is known to need one. */
-const REFUSAL_WAIT_MS = 5000;
+const REFUSAL_WAIT_MS = 10_000;
 
 export class Exchange {
   readonly #parts: GatewayParts;
@@ -88,9 +88,10 @@ export class Exchange {
       const turn = await beginning;
       if (turn instanceof Error) return this.#endWithoutContext(first, meter, turn);
       const attempts = new Attempts(this.#parts, this.#call, turn);
-      await this.#conclude(turn, { attempts, reply, own, first }).finally(() =>
-        turn.open.release(),
-      );
+      await this.#conclude(turn, { attempts, reply, own, first });
+    }).finally(async () => {
+      const turn = await beginning;
+      if (!(turn instanceof Error)) turn.open.release();
     });
   }
 

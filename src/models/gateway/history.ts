@@ -128,7 +128,7 @@ export function overlapOfChanged(log: readonly Item[], sent: readonly Item[]): O
   const { end, length, known } = bestMatch(log, sent);
   const start = end - known;
   if (length > 0 && (start <= 0 || log[start]?.key === sent[0]?.key)) {
-    return overlapFrom(log, sent, Math.max(0, start));
+    return { ...overlapFrom(log, sent, Math.max(0, start)), hasGap: start > 0 };
   }
   // The program has shortened its history in a way of its own, and the log keeps the rest.
   if (length > 0) return { ...common(log, sent, { kept: end, known }), hasGap: true };
@@ -140,7 +140,7 @@ export function overlapOfChanged(log: readonly Item[], sent: readonly Item[]): O
       best = { from, length: found };
     work -= found;
   }
-  return overlapFrom(log, sent, best.from);
+  return { ...overlapFrom(log, sent, best.from), hasGap: best.from > 0 };
 }
 
 /** Whether all of the request up to its newest answer opens the log. */

@@ -99,6 +99,10 @@ export class ModelSizes {
     model.tooLongAt = Math.min(model.tooLongAt ?? bytes, bytes);
   }
 
+  noteTaken(name: string, bytes: number): void {
+    if (this.mayBeTooLong(name, bytes)) this.#model(name).tooLongAt = null;
+  }
+
   /** Whether it has not taken a history of this size before. Another one may fit. */
   mayBeTooLong(name: string, bytes: number): boolean {
     const { tooLongAt } = this.#model(name);

@@ -1,6 +1,7 @@
 /** Proposes the plan of a turn for the version of its context that was read. */
 import { hash } from 'node:crypto';
 import { ApiError } from '../../base/errors.ts';
+import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import type { PutSettings } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
@@ -79,8 +80,8 @@ interface ContextState {
   readonly replaces: string | null;
   /** The version when the request arrived. */
   readonly arrivalVersion: number;
-  /** Of a new context, in place of what the request names. */
-  readonly metadata?: Readonly<Record<string, string>>;
+  /** Replaces the context's, or that which the request names for a new one. */
+  readonly metadata?: JsonObject;
 }
 
 export function turnMeter(parts: GatewayParts, { protocol, body }: Turn): CallMeter {
@@ -122,7 +123,11 @@ export class TurnStart {
     const settings = await settingsFor(call, info, this.#parts.sizes);
     const open = await OpenCall.prepare(this.#parts, { context, client, meter, abort });
     const { edits, rewindTo } = plan;
-    const changes = { replaces, key: this.#key, settings: settings.change, edits, rewindTo };
+    const change =
+      info === null || state.metadata === undefined
+        ? settings.change
+        : withMetadata(settings.change ?? {}, state);
+    const changes = { replaces, key: this.#key, settings: change, edits, rewindTo };
     const turn = { ifVersion: info?.version ?? 0, arrivalVersion, ...changes, ...batchOf(plan, 0) };
     const create = settings.create && withMetadata(settings.create, state);
     // The program was still waiting after the log was read, and the command needs the log unchanged.

@@ -136,7 +136,12 @@ test('a side request beside each turn makes no call wait, and the store grows wi
     assert.equal((await side.end(telling(`S${n}`))).status, 200);
   }
   history = await ask('beside', [...history, user('Last')], 'End');
-  assert.deepEqual((await textsIn('beside'))[0], textsOf(history));
+  const [main, ...others] = await contextsOf('beside');
+  assert.deepEqual(main?.texts, textsOf(history));
+  assert.deepEqual(
+    others.map(({ metadata }) => metadata['continues']),
+    Array(6).fill(main?.id),
+  );
   assert.ok((await stored()) - before < 6 * 10, `${(await stored()) - before} messages`);
 });
 
@@ -219,4 +224,117 @@ test("at a context's URL, a request with a gap in its history goes as it came", 
   ];
   await send(request);
   assert.deepEqual(last().body['messages'], request);
+});
+
+test("at a context's URL, so does a tail with an edit", async () => {
+  const send = (messages: Message[]) =>
+    call(`${url}/v1/contexts/edited/chat/completions`, 'POST', { messages });
+  const history = ['Secret', 'A1', 'Q2', 'A2', 'Q3', 'A3', 'Q4', 'A4'].map((text, i) =>
+    i % 2 ? assistant(text) : user(text),
+  );
+  await send([...history, user('Q5')]);
+  const request = [...history.with(4, user('Edited')).slice(2), user('Q6')];
+  await send(request);
+  assert.deepEqual(last().body['messages'], request);
+});
+
+test('an answer that a program has from elsewhere leads into no other chat', async () => {
+  const sorry = telling('Sorry');
+  const ada = await ask(
+    'elsewhere-1',
+    [...(await ask('elsewhere-1', [user('Ada')], sorry)), user('More')],
+    telling('A'),
+  );
+  const imported = await ask(
+    'elsewhere-1',
+    [user('Eve'), assistant(sorry), user('Why?')],
+    telling('E'),
+  );
+  const first = await ask('elsewhere-1', [user('Bob')], telling('B'));
+  const bob = await ask(
+    'elsewhere-1',
+    [...first, user('Rude'), assistant(sorry), user('Oh')],
+    telling('C'),
+  );
+  assert.deepEqual((await textsIn('elsewhere-1')).toSorted(), [ada, bob, imported].map(textsOf));
+});
+
+test('a side job with a tool is one exchange', async () => {
+  const history = await chat('job', 2);
+  const asked = [...history, user('Remember')];
+  const calling = {
+    role: 'assistant',
+    content: null,
+    tool_calls: [{ id: 'call_1', type: 'function', function: { name: 'save', arguments: '{}' } }],
+  };
+  model.next.push((seen) =>
+    json(seen, { choices: [{ message: calling, finish_reason: 'tool_calls' }] }),
+  );
+  await post('job', { messages: asked });
+  await post('job', {
+    messages: [...asked, calling, { role: 'tool', tool_call_id: 'call_1', content: 'ok' }],
+  });
+  assert.deepEqual(await ask('job', [...history, user('Q3')], 'A3').then(() => textsIn('job')), [
+    [...textsOf(history), 'Q3', 'A3'],
+  ]);
+});
+
+test('a retry with a key gets its answer in a short chat too', async () => {
+  const messages = [...(await ask('short', [user('Hi')], 'Hello')), user('Q2')];
+  await ask('short', messages, 'A2', { 'idempotency-key': 'k' });
+  const { headers } = await post('short', { messages }, { 'idempotency-key': 'k' });
+  assert.equal(headers.get('idempotent-replayed'), 'true');
+});
+
+test("a program's welcome does not lead into the chat in which the model said it", async () => {
+  const welcome = telling('Welcome');
+  const said = await ask('welcome', [user('Hi')], welcome);
+  const bob = await ask('welcome', [assistant(welcome), user('Bob')], 'B');
+  assert.deepEqual(await textsIn('welcome'), [bob, said].map(textsOf));
+});
+
+test('a program that only names the items of its answers keeps one conversation', async () => {
+  const { responses } = new OpenAI({ baseURL: `${url}/v1/apps/named`, apiKey: 'none' });
+  const input: OpenAI.Responses.ResponseInputItem[] = [];
+  const said: string[] = [];
+  for (const text of ['1', '2', '3', '4', '5', '6']) {
+    input.push(user(text));
+    const { output, output_text } = await responses.create({ model: 'gpt-4o', input });
+    input.push({ type: 'item_reference', id: Object(output[0]).id });
+    said.push(text, output_text);
+  }
+  assert.deepEqual(await textsIn('named'), [said]);
+});
+
+test("a stored conversation gets its user, and is not found by another user's or application's call", async () => {
+  const at = (app: string) =>
+    new OpenAI({
+      baseURL: `${url}/v1/apps/${app}`,
+      apiKey: 'none',
+      defaultHeaders: { 'fastpaca-budget': 'none' },
+    });
+  const { id: conversation } = await at('owned').conversations.create();
+  const { id } = await at('owned').responses.create({
+    model: 'gpt-4o',
+    input: 'Q',
+    conversation,
+    user: 'ada',
+  });
+  assert.partialDeepStrictEqual(await contextsOf('owned'), [
+    { id: conversation, metadata: { user_id: 'ada' } },
+  ]);
+  for (const [app, name] of [
+    ['owned', 'bob'],
+    ['other', 'ada'],
+  ] as const) {
+    await assert.rejects(
+      at(app).responses.create({
+        model: 'gpt-4o',
+        input: 'Q',
+        previous_response_id: id,
+        user: name,
+      }),
+      { status: 404 },
+    );
+  }
 });

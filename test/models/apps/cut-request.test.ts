@@ -23,15 +23,16 @@ const CASES: [name: string, request: string, window: string, chosen: string, opt
   ['a later task', 'Q1 A1 Q2 c1 r1 c2 r2', 'Q1 Q2 c2 r2', 'Q1 Q2 c2 r2'],
   ['a question that the window has lost', 'Q1 A1 Q2 A2 Q3', 'Q1 A2 Q3', 'Q1 A2 Q3'],
   ['a question that the program has changed', 'Q1 A1 Q2 A2 Q3', 'Q1 Q2+document A2 Q3', 'Q1 Q2 A2 Q3', { isExact: false }],
-  ['results that a question follows', 'Q1 c1 r1 c2 r2 Q2', 'Q2', 'c2 r2 Q2'],
-  ['a template that alternates', 'S Q1 A1 Q2 A2 Q3', 'S Q1 Q2 A2 Q3', 'S Q2 A2 Q3', { keepsOpening: false }],
+  ['results that a question follows', 'Q1 c1 r1 c2 r2 Q2', 'Q2', 'Q2'],
+  ['a template that alternates', 'S Q1 A1 Q2 A2 Q3', 'S Q1 Q2 A2 Q3', 'S Q2 A2 Q3', { alternates: true }],
 ];
 
 for (const [name, request, window, chosen, options] of CASES) {
   test(`the choice for ${name}`, () => {
     const indexes = chooseMessages(messagesOf(request), messagesOf(window), {
       isExact: true,
-      keepsOpening: true,
+      alternates: false,
+      openingChars: 0,
       ...options,
     });
     assert.equal(indexes.map((i) => request.split(' ')[i]).join(' '), chosen);

@@ -104,3 +104,65 @@ test('a model that drops messages silently shows that too', async () => {
   for (let n = 0; n < 10; n++) await turn();
   assert.equal(state.refusals, refusals);
 });
+
+test('a cut fits although the window has shortened results that the request has whole', async () => {
+  const messages: object[] = [system('S'), user('Task')];
+  let refusals = 0;
+  for (let step = 1; step <= 15; step++) {
+    const calling = {
+      role: 'assistant',
+      content: null,
+      tool_calls: [
+        { id: `call_${step}`, type: 'function', function: { name: 'read', arguments: '{}' } },
+      ],
+    };
+    const serve = (seen: Seen): void => {
+      const sent = tokensOf(seen.body['messages']);
+      if (sent <= 8000)
+        return json(seen, {
+          choices: [{ message: calling, finish_reason: 'tool_calls' }],
+          usage: { prompt_tokens: sent, completion_tokens: 9 },
+        });
+      refusals++;
+      model.next.push(serve);
+      stating(8000)(seen, sent);
+    };
+    model.next.splice(0, Infinity, serve);
+    assert.equal((await post('results', { model: 'results', messages })).status, 200);
+    messages.push(calling, {
+      role: 'tool',
+      tool_call_id: `call_${step}`,
+      content: words(step % 3 === 0 ? 5000 : 200),
+    });
+  }
+  assert.equal(refusals, 1);
+});
+
+test('a cut for Gemma has no two questions in a row', async () => {
+  const messages = [user('Opening'), assistant(telling('A0'))];
+  for (let n = 1; n <= 12; n++)
+    messages.push(user(`Q${n} ${words(200)}`), assistant(telling(`A${n}`)));
+  model.next.length = 0;
+  await post(
+    'gemma',
+    { model: 'gemma-2-2b-it', messages: [...messages, user('Last')] },
+    { 'fastpaca-budget': '1500' },
+  );
+  assert.match(
+    got()
+      .map(({ role }) => role[0])
+      .join(''),
+    /^(?:ua){1,7}u$/,
+  );
+});
+
+test('a result that is too large for the model spoils no later question', async () => {
+  const { state, turn } = play('spoilt', 3000, stating(3000));
+  const calling = {
+    ...assistant(''),
+    tool_calls: [{ id: 'call_1', type: 'function', function: { name: 'read', arguments: '{}' } }],
+  };
+  const result = { role: 'tool', tool_call_id: 'call_1', content: words(9000) };
+  state.history.push(calling, result);
+  assert.equal((await turn()).status, 200);
+});

@@ -10,17 +10,17 @@ import { hash, randomUUID } from 'node:crypto';
 import { groupOf, GROUP_COUNT } from '../../../base/constants.ts';
 import { ApiError } from '../../../base/errors.ts';
 import { plainId } from '../../../contexts/index.ts';
-import type { ContextInfo, StoredMessage } from '../../../service/index.ts';
+import type { ContextInfo, MarkHit, StoredMessage } from '../../../service/index.ts';
 import type { CallMeter } from '../../call-meter.ts';
 import { sizedName } from '../budgets.ts';
-import type { AppCall } from '../call.ts';
+import type { App, AppCall } from '../call.ts';
 import { assertWaiting, type GatewayParts } from '../parts.ts';
 import { earlierAnswer, SEARCHED_MAX, type LogEnd } from '../plan.ts';
 import { receiptOf } from '../receipt.ts';
 import type { SentMessage } from '../spelling.ts';
-import { StoredConversation } from '../stored-conversation.ts';
-import { keyOf, TurnStart, type OpenTurn, type Replay } from '../turn-start.ts';
-import { ownerOf, twinsOf, type Anchor, type Candidate } from './evidence.ts';
+import { EMPTY_LOG, StoredConversation } from '../stored-conversation.ts';
+import { keyOf, TurnStart, type OpenTurn, type OwnHistory, type Replay } from '../turn-start.ts';
+import { answerSameQuestion, ownerOf, twinsOf, type Anchor, type Candidate } from './evidence.ts';
 import { planAfter, planOpening, type AppPlan } from './plan.ts';
 import { marksIn, Trail } from './trail.ts';
 
@@ -29,6 +29,8 @@ const GROUP_STRIDE = 8;
 /** A request that meets another one in its conversation is copied whole up to so many messages. */
 const COPIED_MAX = 32;
 const TRIES_MAX = 3;
+/** So far back the question of an answer is looked for. */
+const ANSWER_MESSAGES_MAX = 64;
 /** The conversation has ended since it was found. */
 const GONE = ['context_not_found', 'context_purged', 'context_tombstoned'];
 
@@ -79,9 +81,39 @@ export class AppStart {
     if (appended !== null) return appended;
 
     const hits = await this.#find(steps.flatMap(marksIn), 'linearizable');
-    const owner = ownerOf(steps, hits);
+    const owner = await this.#ownerAmong(hits);
     const twins = twinsOf(newest, hits).filter(({ context }) => context !== owner?.context);
-    return (await this.#append(twins)) ?? (owner && (await this.#goOn(owner))) ?? this.#open();
+    const inTwin = await this.#append(twins);
+    if (inTwin !== null) return inTwin;
+    const inOwner = owner && (await this.#goOn(owner));
+    return inOwner ?? this.#open();
+  }
+
+  /** An answer that speaks for a conversation alone, and is not borne out by it, does not count. */
+  async #ownerAmong(hits: readonly MarkHit[]): Promise<Candidate | null> {
+    const { steps } = this.#trail;
+    const owner = ownerOf(steps, hits);
+    if (owner === null || (await this.#isBorneOut(owner))) return owner;
+    const other = ownerOf(
+      steps,
+      hits.filter(({ context }) => context !== owner.context),
+    );
+    return other !== null && (await this.#isBorneOut(other)) ? other : null;
+  }
+
+  async #isBorneOut(owner: Candidate): Promise<boolean> {
+    if (owner.isSure) return true;
+    const found = await this.#read(owner, ANSWER_MESSAGES_MAX);
+    if (found === null) return false;
+    const { log, anchor, last } = found;
+    const stored = log.messages.filter(({ seq }) => seq <= anchor.seq);
+    const sent = this.#messages.slice(0, anchor.step.end);
+    if (answerSameQuestion(stored, sent)) return true;
+    const onlyAppends = this.#trail.steps.length === 1 && log.messages.at(-1) === last;
+    // Programs open their chats with a welcome that a model may have said too.
+    const mayBeWelcome =
+      !sent.some(({ role }) => role === 'user') && stored.filter(receiptOf).length === 1;
+    return onlyAppends && !mayBeWelcome;
   }
 
   #find(marks: readonly string[], consistency: 'stale' | 'linearizable') {
@@ -94,7 +126,11 @@ export class AppStart {
   async #append(twins: readonly Candidate[]): Promise<Begun | null> {
     for (const twin of twins) {
       const found = await this.#read(twin);
-      if (found === null || found.log.messages.at(-1) !== found.last) continue;
+      if (found === null) continue;
+      // Without a key, the same request may be another chat's.
+      const earlier = this.#call.idempotencyKey === null ? null : this.#earlierAnswer(found);
+      if (earlier !== null) return earlier;
+      if (found.log.messages.at(-1) !== found.last) continue;
       const plan = this.#planIn(found);
       const begun = plan.kind === 'write' ? await this.#beginIn(found, plan, null) : null;
       if (begun !== null) return begun;
@@ -122,15 +158,15 @@ export class AppStart {
     return (await this.#beginIn(found, plan, draft?.draft ?? null)) ?? this.#goOn(owner, tries + 1);
   }
 
-  /** Reads the log from the first anchor that is still current. */
-  async #read({ context, anchors }: Candidate): Promise<Found | null> {
+  /** Reads the log from the first anchor that is still current, and `before` messages more. */
+  async #read({ context, anchors }: Candidate, before = 0): Promise<Found | null> {
     const conversation = new StoredConversation(this.#parts.store, context, this.#call.client);
     const info = await conversation.info();
     if (info === null) return null;
     for (const anchor of anchors) {
       const count = info.last_seq - anchor.seq + 1;
       if (count < 1 || count > SEARCHED_MAX) continue;
-      const log = await conversation.logEnd(count);
+      const log = await conversation.logEnd(count + before);
       const last = log.messages.find(({ seq }) => seq === anchor.seq);
       if (last !== undefined) return { context, conversation, info, log, anchor, last };
     }
@@ -173,12 +209,7 @@ export class AppStart {
         { info, replaces, arrivalVersion: info.version },
       );
       if (begun?.kind !== 'turn') return begun;
-      const own = {
-        isExact: hasHistory && plan.hasPrompt,
-        count: this.#messages.length,
-        tooLongAt: this.#tooLongAt(found),
-        conversation,
-      };
+      const own = this.#ownHistory(found, hasHistory && plan.hasPrompt);
       return { ...begun, own, marksOf: marking(this.#trail, hasHistory) };
     } catch (error) {
       if (error instanceof ApiError && GONE.includes(error.code)) return null;
@@ -186,11 +217,11 @@ export class AppStart {
     }
   }
 
-  /** Another model may take more. */
-  #tooLongAt({ info, last }: Found): number | undefined {
-    return (info.model_fit?.model ?? info.model) === sizedName(this.#call)
-      ? receiptOf(last)?.tooLongAt
-      : undefined;
+  #ownHistory({ conversation, info, last }: Found, isExact: boolean): OwnHistory {
+    // Another model may take more.
+    const isSameModel = (info.model_fit?.model ?? info.model) === sizedName(this.#call);
+    const tooLongAt = isSameModel ? receiptOf(last)?.tooLongAt : undefined;
+    return { isExact, count: this.#messages.length, tooLongAt, conversation };
   }
 
   async #fork(source: string, atSeq: number): Promise<string> {
@@ -219,44 +250,32 @@ export class AppStart {
    * grow with the square, so only its own exchange is stored. The next request brings that back.
    */
   async #openBeside(found: Found): Promise<Begun> {
-    const { context, conversation } = found;
     if (this.#messages.length <= COPIED_MAX) return this.#open();
-    const metadata = { ...this.#call.app.metadata, continues: plainId(context) };
+    const metadata = { ...this.#call.app.metadata, continues: plainId(found.context) };
     const begun = await this.#create(this.#messages.slice(this.#trail.steps[0]?.end), metadata);
-    if (begun.kind !== 'turn') return begun;
-    return {
-      ...begun,
-      own: {
-        isExact: false,
-        count: this.#messages.length,
-        tooLongAt: this.#tooLongAt(found),
-        conversation,
-      },
-    };
+    return begun.kind === 'turn' ? { ...begun, own: this.#ownHistory(found, false) } : begun;
   }
 
-  async #create(
-    messages: readonly SentMessage[],
-    metadata: Readonly<Record<string, string>>,
-  ): Promise<Begun> {
+  async #create(messages: readonly SentMessage[], metadata: App['metadata']): Promise<Begun> {
     const context = this.#newContext('');
     const conversation = new StoredConversation(this.#parts.store, context, this.#call.client);
-    const start = this.#startIn(context, conversation);
-    const plan = planOpening(messages);
     // Only a key names a context that may exist: that of the first attempt.
     const info = this.#call.idempotencyKey === null ? null : await conversation.info();
+    const log = info === null ? EMPTY_LOG : await conversation.logEnd(1);
+    const earlier = info === null ? null : this.#earlierAnswer({ context, log, info });
+    if (earlier !== null) return earlier;
     const [draft] = info === null ? [] : await conversation.openDrafts();
-    const log = info && (await conversation.logEnd(1));
-    const earlier = info && log && this.#earlierAnswer({ context, log, info });
-    if (earlier) return earlier;
-    const rewindTo = log !== null && log.prompt.length + log.messages.length > 0 ? 0 : null;
+    const rewindTo = log.prompt.length + log.messages.length > 0 ? 0 : null;
     const state = {
       info,
       replaces: draft?.draft ?? null,
       arrivalVersion: info?.version ?? 0,
       metadata,
     };
-    const begun = await start.begin({ ...plan, rewindTo }, state);
+    const begun = await this.#startIn(context, conversation).begin(
+      { ...planOpening(messages), rewindTo },
+      state,
+    );
     if (begun !== null) return begun;
     throw new ApiError('conflict', 'Another call with this Idempotency-Key has just begun. Retry.');
   }

@@ -1,9 +1,12 @@
 /** Weighs the marks that a request has found. Where they do not single out a conversation, it begins one. */
+import type { ItemMessage } from '../../../providers/index.ts';
 import type { MarkHit } from '../../../service/index.ts';
+import { itemsOf } from '../history.ts';
 import type { Step } from './trail.ts';
 
 /** Conversations with an equal history that one call tries. */
 const TWINS_MAX = 4;
+const WRAPPED_CHARS_MIN = 8;
 
 /** An answer of the request, and the last message of the stored answer that it may be. */
 export interface Anchor {
@@ -15,6 +18,8 @@ export interface Candidate {
   readonly context: string;
   /** The likeliest first. */
   readonly anchors: readonly Anchor[];
+  /** False: only the words of one answer speak for it, and a program may have them from elsewhere. */
+  readonly isSure: boolean;
 }
 
 /**
@@ -26,7 +31,7 @@ export function twinsOf(step: Step, hits: readonly MarkHit[]): Candidate[] {
   return equal
     .toSorted((a, b) => Number(b.isLast) - Number(a.isLast))
     .slice(0, TWINS_MAX)
-    .map(({ context, seq }) => ({ context, anchors: [{ step, seq }] }));
+    .map(({ context, seq }) => ({ context, anchors: [{ step, seq }], isSure: true }));
 }
 
 /** The one conversation that the request is of. Only that may be rewound or forked for it. */
@@ -46,7 +51,27 @@ export function ownerOf(steps: readonly Step[], hits: readonly MarkHit[]): Candi
       .toSorted((a, b) => b.seq - a.seq)
       .map(({ seq }) => ({ step, seq })),
   );
-  return { context, anchors };
+  const agreeing = new Set(anchors.map(({ step }) => step));
+  const hasHistory = found.some(({ step, hits: all }) =>
+    all.some((hit) => hit.context === context && hit.mark !== step.said),
+  );
+  return { context, anchors, isSure: hasHistory || agreeing.size > 1 };
+}
+
+/** Whether both histories end with an answer to the same question. A program may wrap it, as in documents. */
+export function answerSameQuestion(a: readonly ItemMessage[], b: readonly ItemMessage[]): boolean {
+  const [shorter = '', longer = ''] = [a, b]
+    .map(lastQuestionOf)
+    .toSorted((x, y) => x.length - y.length);
+  return (
+    shorter !== '' &&
+    (shorter === longer || (shorter.length >= WRAPPED_CHARS_MIN && longer.includes(shorter)))
+  );
+}
+
+function lastQuestionOf(messages: readonly ItemMessage[]): string {
+  const key = itemsOf(messages).findLast(({ isAnswer }) => !isAnswer)?.key ?? '';
+  return key.replace(/^user: /, '');
 }
 
 /** The hits of the strongest mark that has any. */

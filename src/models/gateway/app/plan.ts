@@ -13,6 +13,9 @@ import { promptEdits, promptOf, type LogEnd, type Plan, type WritePlan } from '.
 import { echoPlaces } from '../receipt.ts';
 import { withSpelling, type SentMessage } from '../spelling.ts';
 
+/** More steps are work that a rewind should not hide. */
+const STEPS_MAX = 4;
+
 interface AppRequest {
   readonly messages: readonly SentMessage[];
   /** The anchor's last message in the log, and the index of the message after it in the request. */
@@ -46,7 +49,7 @@ export function planAfter(
   const keptCount = (storedItems[kept - 1]?.owner ?? -1) + 1;
   const keptSeq = later[keptCount - 1]?.seq ?? request.seq;
   const removed = later.slice(keptCount);
-  if (removed.length > 0 && (!request.mayWrite || answersIn(removed) > 1)) {
+  if (removed.length > 0 && (!request.mayWrite || !isOneExchange(removed))) {
     return { kind: 'branch', atSeq: keptSeq };
   }
   const added = sent.slice((sentItems[known - 1]?.owner ?? -1) + 1);
@@ -67,7 +70,15 @@ export function planAfter(
   };
 }
 
-function answersIn(messages: readonly StoredMessage[]): number {
+/** One question with its answer, which may take a few steps with tools. */
+function isOneExchange(messages: readonly StoredMessage[]): boolean {
   const items = itemsOf(messages);
-  return items.filter(({ isAnswer }, i) => isAnswer && items[i - 1]?.isAnswer !== true).length;
+  const steps = items.filter(({ isAnswer }, i) => isAnswer && items[i - 1]?.isAnswer !== true);
+  const first = items.findIndex(({ isAnswer }) => isAnswer);
+  const between = items.slice(
+    first,
+    items.findLastIndex(({ isAnswer }) => isAnswer),
+  );
+  const asksAgain = between.some(({ isAnswer, callId }) => !isAnswer && callId === undefined);
+  return steps.length <= STEPS_MAX && !asksAgain;
 }

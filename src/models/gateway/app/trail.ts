@@ -4,7 +4,8 @@
  *
  *   exact   the system prompt and all messages up to the answer's end
  *   said    the answer alone, with as many answers before it as make it telling
- *   asked   all messages before the answer, for programs that rewrite or only name it
+ *   asked   all messages before the answer, for programs that rewrite or only name it;
+ *           or the id of its last item, while these messages are too few to tell
  */
 import { createHash, hash, type Hash } from 'node:crypto';
 import { speakerNamed } from '../../../base/roles.ts';
@@ -21,6 +22,7 @@ const SAID_ANSWERS_MAX = 4;
 /** A request is looked up by so many of its newest answers, and by its first. */
 const NEWEST_MAX = 3;
 const ROLE = 'assistant: ';
+const ITEM = 'item: ';
 
 export interface Marks {
   readonly exact: string;
@@ -79,7 +81,9 @@ export class Trail {
 
   /** The marks of the answer to the whole request. Call it once. */
   answeredBy(messages: readonly ItemMessage[]): Marks {
-    return this.#addAnswer(runsOf(messages, 0).flatMap(({ keys }) => keys));
+    const id = messages.at(-1)?.id;
+    const keys = runsOf(messages, 0).flatMap((run) => run.keys);
+    return this.#addAnswer(keys, id === undefined ? undefined : `${ITEM}${id}`);
   }
 
   #add(keys: readonly string[]): void {
@@ -89,8 +93,9 @@ export class Trail {
     }
   }
 
-  #addAnswer(keys: readonly string[]): Marks {
-    const asked = this.#isTelling ? this.#mark('asked', this.#digest) : null;
+  #addAnswer(keys: readonly string[], item = keys.findLast((key) => key.startsWith(ITEM))): Marks {
+    const asking = this.#isTelling ? this.#digest : item;
+    const asked = asking === undefined ? null : this.#mark('asked', asking);
     this.#add(keys);
     const chars = keys.reduce(
       (sum, key) => sum + key.length - (key.startsWith(ROLE) ? ROLE.length : 0),
@@ -155,6 +160,6 @@ function runsOf(messages: readonly ItemMessage[], from: number): Run[] {
 }
 
 function keysOf(message: ItemMessage): string[] {
-  if (message.parts[0]?.['type'] === 'item_reference') return [`item ${namedId(message)}`];
+  if (message.parts[0]?.['type'] === 'item_reference') return [`${ITEM}${namedId(message)}`];
   return itemsOf([message]).map(({ key }) => key);
 }

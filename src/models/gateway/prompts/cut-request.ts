@@ -14,15 +14,17 @@ import { promptOf } from '../plan.ts';
 interface Options {
   /** The window is of this very history, so a question that it lacks was too large for it. */
   readonly isExact: boolean;
-  /** False for a chat template that refuses two questions in a row. */
-  readonly keepsOpening: boolean;
+  /** The chat template wants questions and answers in turn. */
+  readonly alternates: boolean;
+  /** The messages before the first answer stay up to this size, even if a smaller window has lost them. */
+  readonly openingChars: number;
 }
 
 /** Indexes into `request`, ascending. */
 export function chooseMessages(
   request: readonly ItemMessage[],
   window: readonly ItemMessage[],
-  { isExact, keepsOpening }: Options,
+  { isExact, alternates, openingChars }: Options,
 ): number[] {
   const promptEnd = promptOf(request).length;
   const answers = answerStarts(request);
@@ -30,36 +32,29 @@ export function chooseMessages(
   if (kept >= answers.length) return [...request.keys()];
   const newestQuestion = request.findLastIndex(isQuestion);
   // The newest step stays, unless a question follows it.
-  const tailStart = Math.min(
-    answers[answers.length - kept] ?? request.length,
-    floorStart(answers, newestQuestion, request),
-  );
+  const floorStart = Math.max(answers.at(-1) ?? 0, newestQuestion);
+  const tailStart = Math.min(answers[answers.length - kept] ?? request.length, floorStart);
   const shown = new Set(itemsOf(window).map(({ key }) => key));
   const isShown = (index: number) =>
     itemsOf(request.slice(index, index + 1)).every(({ key }) => shown.has(key));
   const lastQuestion = request.findLastIndex((message, i) => i < tailStart && isQuestion(message));
   const turnStart = (answers.findLast((start) => start < lastQuestion) ?? promptEnd - 1) + 1;
   const openingEnd = answers[0] ?? 0;
-  return [...request.entries()]
-    .filter(([i, message]) => {
-      if (i < promptEnd || i >= tailStart) return true;
-      if (i < openingEnd && (keepsOpening || turnStart === promptEnd) && isShown(i)) return true;
-      if (i === newestQuestion) return true;
-      const asksTail = i >= turnStart && i <= lastQuestion && isQuestion(message);
-      return asksTail && (isShown(i) || (!isExact && i === lastQuestion));
-    })
-    .map(([i]) => i);
-}
-
-/** The start of the newest step, or the newest question if that follows a finished answer. */
-function floorStart(
-  answers: readonly number[],
-  newestQuestion: number,
-  request: readonly ItemMessage[],
-): number {
-  const newestStep = answers.at(-1) ?? 0;
-  const hasResults = request.slice(newestStep).some(({ role }) => speakerNamed(role) === 'tool');
-  return newestQuestion > newestStep && !hasResults ? newestQuestion : newestStep;
+  const opening = itemsOf(request.slice(promptEnd, openingEnd));
+  const isOpeningSmall = opening.reduce((sum, { key }) => sum + key.length, 0) <= openingChars;
+  const needsQuestion = (!isExact || alternates) && tailStart !== newestQuestion;
+  const opensWindow = (i: number) =>
+    i < openingEnd && (!alternates || turnStart === promptEnd) && (isOpeningSmall || isShown(i));
+  // The question of the oldest answer that stays. The window may have it in other words.
+  const opensTail = (i: number, message: ItemMessage) =>
+    i >= turnStart &&
+    i <= lastQuestion &&
+    isQuestion(message) &&
+    (isShown(i) || (needsQuestion && i === lastQuestion));
+  const alwaysStays = (i: number) => i < promptEnd || i >= tailStart || i === newestQuestion;
+  return request.flatMap((message, i) =>
+    alwaysStays(i) || opensWindow(i) || opensTail(i, message) ? [i] : [],
+  );
 }
 
 /** The first message of each answer. Reasoning before an answer is part of it. */

@@ -16,6 +16,8 @@ import type { Prompt, Sent } from './prompt.ts';
 
 /** Each further window in the search for a cut has at most this share of the one before. */
 const STEP_SHARE = 0.9;
+/** Of the size that a cut aims at. It is below the window's quarter, because characters only estimate tokens. */
+const OPENING_SHARE = 0.2;
 
 interface Cut {
   readonly json: Buffer;
@@ -25,6 +27,8 @@ interface Cut {
   readonly version: number | null;
   /** Of the window that it stands for. */
   readonly usedTokens: number;
+  /** Its own, as far as that window tells. */
+  readonly tokens: number;
 }
 
 export class OwnPrompt implements Prompt {
@@ -35,18 +39,24 @@ export class OwnPrompt implements Prompt {
   readonly #bytes: number;
   #cut: Cut | null = null;
   #isTooLong = false;
+  #openingChars: number;
 
   constructor(call: ModelCall, turn: OpenTurn, own: OwnHistory) {
     const { protocol, body } = call;
     this.#call = call;
     this.#turn = turn;
     this.#own = own;
+    this.#openingChars = OPENING_SHARE * turn.budget * CHARS_PER_TOKEN;
     this.#bytes = body.bytesOf(protocol.member);
   }
 
   get version(): number | null {
     if (this.#cut !== null) return this.#cut.version;
     return this.#own.isExact && this.#turn.isWindowWhole ? this.#turn.version : null;
+  }
+
+  get isWhole(): boolean {
+    return this.#cut === null;
   }
 
   get countedTokens(): number {
@@ -56,7 +66,9 @@ export class OwnPrompt implements Prompt {
 
   async prepare(): Promise<void> {
     if (!this.#mustBeCut()) return;
-    const cut = await this.#cutTo(null);
+    const { budget } = this.#turn;
+    // The request's messages may be larger than the window's, which can have shortened results.
+    const cut = await this.#reduced(await this.#cutTo(null), ({ tokens }) => budget / tokens);
     if (cut !== null && cut.kept < this.#own.count) this.#use(cut);
   }
 
@@ -71,13 +83,9 @@ export class OwnPrompt implements Prompt {
   async shorten({ tokens }: Sent, share: number): Promise<boolean> {
     if (this.#call.cuts === 'never') return false;
     const before = tokens * CHARS_PER_TOKEN;
-    let cut = this.#cut ?? (await this.#cutTo(null));
-    while (cut !== null && cut.json.length > before * share) {
-      const step = Math.min(STEP_SHARE, (before * share) / cut.json.length);
-      const shorter = await this.#cutTo(Math.max(1, Math.floor(cut.usedTokens * step)));
-      if (shorter === null || shorter.usedTokens >= cut.usedTokens) break;
-      cut = shorter;
-    }
+    this.#openingChars = OPENING_SHARE * before * share;
+    const first = this.#cut ?? (await this.#cutTo(null));
+    const cut = await this.#reduced(first, ({ json }) => (before * share) / json.length);
     if (cut === null || cut.json.length >= before || cut.kept >= this.#own.count) return false;
     this.#use(cut);
     return true;
@@ -110,9 +118,21 @@ export class OwnPrompt implements Prompt {
     return this.#own.isExact ? !isWindowWhole : this.#bytes / CHARS_PER_TOKEN > budget;
   }
 
+  /** Cuts further while only a share below 1 of the cut fits, and the window can be smaller. */
+  async #reduced(first: Cut | null, shareThatFits: (cut: Cut) => number): Promise<Cut | null> {
+    let cut = first;
+    while (cut !== null && shareThatFits(cut) < 1) {
+      const step = Math.min(STEP_SHARE, shareThatFits(cut));
+      const shorter = await this.#cutTo(Math.max(1, Math.floor(cut.usedTokens * step)));
+      if (shorter === null || shorter.usedTokens >= cut.usedTokens) break;
+      cut = shorter;
+    }
+    return cut;
+  }
+
   /** `budget` null: the context's. Null if the request is gone. */
   async #cutTo(budget: number | null): Promise<Cut | null> {
-    const { protocol, body, settings } = this.#call;
+    const { protocol, body } = this.#call;
     const { isExact } = this.#own;
     const window = await this.#window(budget);
     const { version, used_tokens: usedTokens, dialect } = window.fields;
@@ -122,12 +142,15 @@ export class OwnPrompt implements Prompt {
     if (original === undefined || !Array.isArray(body.fields[protocol.member])) return null;
     const alternates = dialectOf('', dialect).alternates === true;
     const request = protocol.messagesOf(body.fields);
-    const indexes = chooseMessages(request, shown, { isExact, keepsOpening: !alternates });
+    const indexes = chooseMessages(request, shown, {
+      isExact,
+      alternates,
+      openingChars: this.#openingChars,
+    });
     const texts = elementTexts(String(original));
     const chosen = indexes.map((i) => texts[i] ?? '');
     // The summary of another history may have what the program has left out.
-    const maySummarise =
-      indexes.length < request.length && !alternates && (isExact || settings.policy !== undefined);
+    const maySummarise = indexes.length < request.length && !alternates && isExact;
     const summaryAt = maySummarise ? shown.findIndex(isSummary) : -1;
     if (summaryAt !== -1)
       chosen.splice(promptOf(request).length, 0, JSON.stringify(list[summaryAt]));
@@ -137,7 +160,9 @@ export class OwnPrompt implements Prompt {
       budget === null &&
       keysOf(indexes.flatMap((i) => request[i] ?? [])) === keysOf(others);
     const json = Buffer.from(`[${chosen.join(',')}]`);
-    return { json, kept: indexes.length, version: isWindow ? version : null, usedTokens };
+    const windowBytes = window.messages.length + (window.fields.instructions?.length ?? 0);
+    const tokens = isWindow ? usedTokens : (usedTokens * json.length) / windowBytes;
+    return { json, kept: indexes.length, version: isWindow ? version : null, usedTokens, tokens };
   }
 
   #window(budget: number | null): Promise<WindowParts> {

@@ -29,7 +29,7 @@ export const openai = {
   },
   userOf({ user, safety_identifier }) {
     const id = user ?? safety_identifier;
-    return typeof id === 'string' ? id : null;
+    return typeof id === 'string' || typeof id === 'number' ? String(id) : null;
   },
   isStreamed: ({ stream }) => stream === true,
   roomOf({ max_completion_tokens, max_output_tokens, max_tokens, tools = '', instructions = '' }) {

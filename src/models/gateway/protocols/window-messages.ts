@@ -41,7 +41,7 @@ export function windowMessages(window: WindowParts, request: Request): Buffer {
   return isSame ? window.messages : Buffer.from(`[${marked.join(',')}]`);
 }
 
-/** Pairs the system prompt from the start, and the other messages from the end. */
+/** Pairs the messages before the first answer from the start, and the other messages from the end. */
 class Respelling {
   readonly #texts: readonly string[];
   readonly #sent: readonly JsonObject[];
@@ -80,7 +80,8 @@ class Respelling {
     const pairs: Pair[] = [];
     for (let i = 0; i < Math.min(this.#texts.length, this.#sent.length); i++) {
       const pair = { shown: i, sent: i };
-      if (this.#changed.has(i) || !isSystem(this.#sentAt(i)) || !this.#isSame(pair)) break;
+      if (this.#changed.has(i) || this.#sentAt(i).role === 'assistant' || !this.#isSame(pair))
+        break;
       pairs.push(pair);
     }
     return pairs;
