@@ -10,19 +10,21 @@ import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs, promisify } from 'node:util';
+import { parseArgs } from 'node:util';
 import { groupOf } from '../src/base/constants.ts';
 import { inTurns } from '../src/base/in-turns.ts';
-import type { Write } from '../src/contexts/index.ts';
-import { TABLES } from '../src/storage/disk-format.ts';
 import { Storage } from '../src/storage/index.ts';
 import { turns } from './applications/fastpaca.ts';
 import type { Application } from './applications/types.ts';
-import { sampleProcesses } from './measure/proc.ts';
-import type { ProcessSample } from './measure/proc.ts';
+import {
+  awaitCompactions,
+  copyData,
+  rowsOf,
+  sample,
+  withNode,
+  writeRows,
+} from './measure/data-directory.ts';
 import { median } from './report/summary.ts';
-import { fastpaca } from './subjects/fastpaca.ts';
 import type { RunningSubject } from './subjects/types.ts';
 
 const HERE = resolve(import.meta.dirname, '..');
@@ -65,70 +67,27 @@ function idsOf(length: number, stride = 1): string[] {
   return Array.from({ length }, (_, i) => id(Math.floor(i * stride)));
 }
 
-async function withNode<T>(
-  options: { root: string; directory: string; profileDirectory: string | null },
-  work: (node: RunningSubject) => Promise<T>,
-): Promise<T> {
-  const node = await fastpaca('fastpaca', options.root).start({ ...options, nodes: 1, env: {} });
-  if (node === null) throw new Error(`${options.root} has no server`);
-  try {
-    return await work(node);
-  } finally {
-    await node.stop();
-  }
-}
-
 function applicationOf({ urls }: RunningSubject): Promise<Application> {
   return turns({ urls, workers: WORKERS, root: HERE, messageBytes: MESSAGE_BYTES });
-}
-
-function sample(pids: readonly number[]): ProcessSample {
-  const found = sampleProcesses(pids);
-  if (found === null) throw new Error('this benchmark needs the /proc of Linux');
-  return found;
 }
 
 /** A node stores one conversation. Its rows are copied to all ids, which is faster than the API. */
 async function fill(directory: string, contexts: number): Promise<void> {
   fs.rmSync(directory, { recursive: true, force: true });
   fs.mkdirSync(directory, { recursive: true });
-  await withNode({ root: HERE, directory, profileDirectory: null }, async (node) =>
+  await withNode({ root: HERE, directory, env: {}, profileDirectory: null }, async (node) =>
     (await applicationOf(node)).fill(ORIGINAL, MESSAGES, 0),
   );
   const storage = await Storage.open(join(directory, 'node-1'));
-  const [group, rows] = [groupOf(ORIGINAL), [] as Omit<Write, 'context'>[]];
-  for (const table of TABLES) {
-    for (const key of await storage.keys(group, table, ORIGINAL, { after: null, limit: 1000 })) {
-      rows.push({ table, key, value: storage.get(group, table, ORIGINAL, key) ?? null });
-    }
-  }
+  const rows = await rowsOf(storage, ORIGINAL);
   for (const [i, context] of idsOf(contexts).entries()) {
     const to = groupOf(context);
     for (const { table, key, value } of rows) storage.put(to, { table, context, key, value });
-    while (i % FILL_STEP === 0 && storage.hasPendingState()) {
-      await promisify(storage.write).call(storage, []);
-    }
+    if (i % FILL_STEP === 0) await writeRows(storage);
   }
-  // LevelDB has ended its compactions when it writes no more.
-  for (let before = -1; sample([process.pid]).writtenBytes > before; await sleep(2000)) {
-    before = sample([process.pid]).writtenBytes;
-  }
+  await awaitCompactions();
   await storage.close();
   fs.writeFileSync(join(directory, 'filled'), '');
-}
-
-/** Returns the bytes of the database. Its tables never change, so they are linked, and read. */
-function copyData(from: string, to: string): number {
-  fs.mkdirSync(join(to, 'db'), { recursive: true });
-  let bytes = 0;
-  for (const name of fs.readdirSync(from, { recursive: true, encoding: 'utf8' })) {
-    const [source, target] = [join(from, name), join(to, name)];
-    if (fs.statSync(source).isDirectory()) continue;
-    if (name.endsWith('.ldb') || name === 'ballast') fs.linkSync(source, target);
-    else fs.cpSync(source, target);
-    if (name.startsWith('db/')) bytes += fs.readFileSync(target).length;
-  }
-  return bytes;
 }
 
 async function listingSeconds({ urls }: RunningSubject): Promise<number> {
@@ -169,12 +128,15 @@ async function measure(root: string, contexts: number): Promise<Figures> {
   fs.rmSync(directory, { recursive: true, force: true });
   const bytes = copyData(join(dir, `${contexts}`, 'node-1'), join(directory, 'node-1'));
   const start = performance.now();
-  return withNode({ root, directory, profileDirectory: values.profile ?? null }, async (node) => ({
-    startSeconds: (performance.now() - start) / 1000,
-    listingSeconds: await listingSeconds(node),
-    ...(await turnCosts(node, contexts)),
-    diskBytes: bytes / (contexts * MESSAGES),
-  }));
+  return withNode(
+    { root, directory, env: {}, profileDirectory: values.profile ?? null },
+    async (node) => ({
+      startSeconds: (performance.now() - start) / 1000,
+      listingSeconds: await listingSeconds(node),
+      ...(await turnCosts(node, contexts)),
+      diskBytes: bytes / (contexts * MESSAGES),
+    }),
+  );
 }
 
 function row(root: string, contexts: number, all: readonly Figures[]): string {

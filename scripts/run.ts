@@ -14,6 +14,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
   bench: {
     path: '../bench',
     names: [
+      'apps',
       'archive',
       'bill',
       'cost',

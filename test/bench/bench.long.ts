@@ -88,6 +88,13 @@ test('scale fills a folder, measures a copy of it, and keeps only the folder', a
   assert.deepEqual(await readdir(dir), ['20']);
 });
 
+test('apps compares the disk of a chat, and continues conversations among copies', async () => {
+  const args = ['--turns', '3', '--contexts', '20', '--calls', '4', '--runs', '1'];
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'apps', ...args]);
+  assert.match(stdout, /^\| Table mark \| 0 \| [1-9]\d* \| – \|$/m);
+  assert.match(stdout, /^\| 20( \| [\d.]+){4} \|$/m);
+});
+
 test('appends are timed without and beside summaries, until each context has one', async () => {
   const args = ['--nodes', '1', '--contexts', '3', '--model-ms', '20', '--rate', '10', '--seconds', '1', '--rounds', '1'];
   // The exit code tells of the latencies, which a busy machine decides.

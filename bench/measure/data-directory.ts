@@ -1,0 +1,73 @@
+/** One node on a data directory that a benchmark fills, copies and measures. Linux only. */
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import { groupOf } from '../../src/base/constants.ts';
+import type { Write } from '../../src/contexts/index.ts';
+import { TABLES } from '../../src/storage/disk-format.ts';
+import type { Storage } from '../../src/storage/index.ts';
+import { fastpaca } from '../subjects/fastpaca.ts';
+import type { RunningSubject, SubjectOptions } from '../subjects/types.ts';
+import { sampleProcesses, type ProcessSample } from './proc.ts';
+
+interface NodeOptions extends Omit<SubjectOptions, 'nodes'> {
+  /** The checkout whose server runs. */
+  readonly root: string;
+}
+
+export async function withNode<T>(
+  options: NodeOptions,
+  work: (node: RunningSubject) => Promise<T>,
+): Promise<T> {
+  const node = await fastpaca('fastpaca', options.root).start({ ...options, nodes: 1 });
+  if (node === null) throw new Error(`${options.root} has no server`);
+  try {
+    return await work(node);
+  } finally {
+    await node.stop();
+  }
+}
+
+export function sample(pids: readonly number[]): ProcessSample {
+  const found = sampleProcesses(pids);
+  if (found === null) throw new Error('this benchmark needs the /proc of Linux');
+  return found;
+}
+
+/** The rows of a short conversation, to be stored under other ids. */
+export async function rowsOf(storage: Storage, context: string): Promise<Omit<Write, 'context'>[]> {
+  const group = groupOf(context);
+  const rows: Omit<Write, 'context'>[] = [];
+  for (const table of TABLES) {
+    for (const key of await storage.keys(group, table, context, { after: null, limit: 1000 })) {
+      rows.push({ table, key, value: storage.get(group, table, context, key) ?? null });
+    }
+  }
+  return rows;
+}
+
+export async function writeRows(storage: Storage): Promise<void> {
+  while (storage.hasPendingState()) await promisify(storage.write).call(storage, []);
+}
+
+/** LevelDB has ended its compactions when this process writes no more. */
+export async function awaitCompactions(): Promise<void> {
+  for (let before = -1; sample([process.pid]).writtenBytes > before; await sleep(2000)) {
+    before = sample([process.pid]).writtenBytes;
+  }
+}
+
+/** Returns the bytes of the database. Its tables never change, so they are linked, and read. */
+export function copyData(from: string, to: string): number {
+  fs.mkdirSync(join(to, 'db'), { recursive: true });
+  let bytes = 0;
+  for (const name of fs.readdirSync(from, { recursive: true, encoding: 'utf8' })) {
+    const [source, target] = [join(from, name), join(to, name)];
+    if (fs.statSync(source).isDirectory()) continue;
+    if (name.endsWith('.ldb') || name === 'ballast') fs.linkSync(source, target);
+    else fs.cpSync(source, target);
+    if (name.startsWith('db/')) bytes += fs.readFileSync(target).length;
+  }
+  return bytes;
+}
