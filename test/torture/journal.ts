@@ -26,6 +26,12 @@ const GATEWAY_OPERATIONS = [
   ...(['model refuses', 'model breaks off', 'model is too slow'] as const),
   ...(['attempt repeated', 'retry by the program', 'answer dropped', 'answer replayed'] as const),
   ...(['answer before a node woke', 'lost call'] as const),
+  ...(['turn in an application', 'regeneration in an application', 'side request'] as const),
+  ...([
+    'edit in an application',
+    'erasure in an application',
+    'user of an application erased',
+  ] as const),
 ];
 const CHECKS = [
   ...(['context read', 'log read', 'window read', 'recall', 'file read', 'file gone'] as const),
@@ -35,6 +41,12 @@ const CHECKS = [
   ...(['kept text in Postgres', 'summary covers the rest'] as const),
   ...(['chat equals log', 'answers have their bills', 'call has its record'] as const),
   ...(['erasure ends a call', 'purged calls stay in the costs'] as const),
+  ...([
+    'request as it came',
+    'history can be read',
+    'answer in one bill',
+    'chat stays in its context',
+  ] as const),
 ];
 const EVENTS = [...OPERATIONS, ...GATEWAY_OPERATIONS, ...CHECKS];
 export type Event = (typeof EVENTS)[number];

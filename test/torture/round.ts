@@ -15,6 +15,8 @@ import {
   readsOf,
 } from './checks.ts';
 import { injectFaults, type Fault } from './faults.ts';
+import { AppProgram } from './gateway/app-program.ts';
+import { serveUsers } from './gateway/app-workload.ts';
 import { converse, STYLES } from './gateway/chat-workload.ts';
 import { Program } from './gateway/program.ts';
 import { createSite, type Site } from './site.ts';
@@ -112,6 +114,7 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
       const program = new Program(site, `program-${i + 1}`, newDice());
       return converse(program, style, () => isOver);
     }),
+    serveUsers(new AppProgram(site, 'application', newDice()), () => isOver),
   ]);
 
   for (const writer of writers) await compareAtEnd(writer);

@@ -5,6 +5,7 @@ import type { Dice } from '../../providers/simulation/dice.ts';
 import type { Journal } from '../journal.ts';
 import { textMarksIn, type Markers } from '../markers.ts';
 import { Turn, type Chat, type Message, type ModelCall } from './chat.ts';
+import { messagesOf } from './requests.ts';
 import { wireOf } from './wire.ts';
 
 /** Time that a program first gives an attempt, and a silent stream. */
@@ -58,6 +59,7 @@ export class Assistant {
   async answer(turnId: string, prompt: string, response: ServerResponse): Promise<void> {
     const turn = this.#turns.get(turnId);
     if (turn === undefined) return this.#journal.fail(`the model got the unknown ${turnId}`);
+    if (turn.chat.user !== null) this.#checkUnchanged(turn, prompt);
     const call = this.#begin(turn, prompt);
     const mishap = this.#mishapOf(turn, call);
     const name = `MODEL call ${call.tokens} of ${turn.id}`;
@@ -77,6 +79,15 @@ export class Assistant {
     call.isFinished = !response.destroyed;
     this.#journal.note(`${name} ${call.isFinished ? 'is finished' : 'has lost its connection'}`);
     if (call.isFinished) response.end(rest);
+  }
+
+  /** At an application's URL, every attempt must reach the model as it was sent. */
+  #checkUnchanged(turn: Turn, prompt: string): void {
+    const { messages, input }: Record<string, unknown> = JSON.parse(prompt);
+    const got = JSON.stringify(messages ?? input);
+    const sent = JSON.stringify(messagesOf(turn));
+    if (got === sent) this.#journal.count('request as it came');
+    else this.#journal.fail(`changed request: ${turn.id} gave the model\n${got}\nand not\n${sent}`);
   }
 
   #begin(turn: Turn, prompt: string): ModelCall {

@@ -30,9 +30,13 @@ export class Caller {
     this.#client = client;
     this.#turn = turn;
     this.#openai = new OpenAI({
-      baseURL: client.site.cluster.node(0).url + turn.chat.path,
+      baseURL: client.site.cluster.node(0).url + turn.chat.baseUrl,
       apiKey: 'none',
-      defaultHeaders: { 'fastpaca-tenant': client.tenant, 'idempotency-key': turn.key },
+      defaultHeaders: {
+        'fastpaca-tenant': client.tenant,
+        'fastpaca-user': turn.chat.user,
+        'idempotency-key': turn.key,
+      },
       fetch: (url, init) => this.#attempt(new URL(String(url)).pathname, init),
     });
   }

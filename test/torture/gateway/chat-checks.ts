@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import type { Client } from '../client.ts';
 import type { Chat, ModelCall, Turn } from './chat.ts';
+import { historyOf } from './requests.ts';
 
 export interface Stored {
   readonly seq: number;
@@ -10,7 +11,7 @@ export interface Stored {
 }
 
 /** An entry of `GET /v1/contexts/:id/costs`. */
-interface CallRecord {
+export interface CallRecord {
   readonly id: string;
   readonly status?: string;
   readonly output_tokens: number;
@@ -21,11 +22,15 @@ interface Page {
   readonly messages?: readonly { seq: number; role: string; parts: { text?: string }[] }[];
 }
 
-const linesOf = (messages: readonly Omit<Stored, 'seq'>[]): string =>
+export const linesOf = (messages: readonly Omit<Stored, 'seq'>[]): string =>
   messages.map(({ role, content }) => `${role}: ${content}`).join('\n');
 
 /** The log without the system prompt. With `include=all`, it also has the removed messages. */
-export async function readLog(client: Client, chat: Chat, query = ''): Promise<Stored[]> {
+export async function readLog(
+  client: Client,
+  chat: Pick<Chat, 'path'>,
+  query = '',
+): Promise<Stored[]> {
   const { json } = await client.send(['GET', `${chat.path}/messages?limit=1000${query}`], 200);
   const { messages = [] }: Page = json;
   return messages
@@ -33,7 +38,7 @@ export async function readLog(client: Client, chat: Chat, query = ''): Promise<S
     .map(({ seq, role, parts }) => ({ seq, role, content: parts.map((it) => it.text).join('') }));
 }
 
-async function readRecords(client: Client, chat: Chat): Promise<CallRecord[]> {
+export async function readRecords(client: Client, chat: Pick<Chat, 'path'>): Promise<CallRecord[]> {
   const path = `${chat.path}/costs?limit=1000&include=failed`;
   const { json } = await client.send(['GET', path], 200);
   return json['calls'] as CallRecord[];
@@ -85,7 +90,8 @@ export function acceptAnswer(turn: Turn, text: string): ModelCall {
   const call = turn.calls.find((it) => it.isFinished && it.text === text);
   assert.ok(call, `wrong answer: ${name} got "${text}", which the model did not give it`);
   const shown = call.shown.join(' ');
-  const known = turn.messages.map(({ marker }) => marker.text).join(' ');
+  const prompt = turn.chat.user === null ? turn.messages : historyOf(turn);
+  const known = prompt.map(({ marker }) => marker.text).join(' ');
   assert.ok(shown === known, `wrong prompt: ${name} showed the model\n${shown}\nand not\n${known}`);
   turn.accepted = call;
   return call;

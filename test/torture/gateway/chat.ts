@@ -62,6 +62,8 @@ export class Chat {
   readonly id: string;
   readonly api: (typeof APIS)[number];
   readonly history: (typeof HISTORIES)[number];
+  /** Of a chat at the application's URL, which has no context of its own. Else null. */
+  readonly user: string | null;
   /** The conversation as the program knows it. */
   messages: readonly Message[] = [];
   /** Turns since the last purge, whose calls the context's costs must list. */
@@ -73,11 +75,12 @@ export class Chat {
   /** Erased, though the cluster has not confirmed it yet. */
   readonly erasing = new Set<Marker>();
 
-  constructor(options: Pick<Chat, 'tenant' | 'id' | 'api' | 'history'>) {
+  constructor(options: Pick<Chat, 'tenant' | 'id' | 'api' | 'history'> & { user?: string }) {
     this.tenant = options.tenant;
     this.id = options.id;
     this.api = options.api;
     this.history = options.history;
+    this.user = options.user ?? null;
   }
 
   get name(): string {
@@ -86,6 +89,10 @@ export class Chat {
 
   get path(): string {
     return `/v1/contexts/${this.id}`;
+  }
+
+  get baseUrl(): string {
+    return this.user === null ? this.path : '/v1/apps/campaign';
   }
 
   get calls(): ModelCall[] {

@@ -17,7 +17,7 @@ export interface Sending {
 
 type Sent = { role: 'system' | Message['role']; content: string };
 
-function historyOf({ chat, messages }: Turn): readonly Message[] {
+export function historyOf({ chat, messages }: Turn): readonly Message[] {
   switch (chat.history) {
     case 'whole history':
       return messages;
@@ -30,7 +30,7 @@ function historyOf({ chat, messages }: Turn): readonly Message[] {
   }
 }
 
-function messagesOf(turn: Turn): Sent[] {
+export function messagesOf(turn: Turn): Sent[] {
   const sent: Sent[] = historyOf(turn).map(({ role, content }) => ({ role, content }));
   if (turn.chat.hasSystemPrompt) sent.unshift({ role: 'system', content: 'Be brief.' });
   return sent;
