@@ -16,6 +16,8 @@ interface Context {
 export class AppProgram extends Program {
   /** Output tokens that the tenant's sum without a context has at least, and at most. */
   readonly #erasedTokens = { least: 0, most: 0 };
+  /** Texts of the messages that were erased singly. Their calls stay in the bill. */
+  readonly #erasedTexts = new Set<string>();
 
   /** Returns the context that ends with the turn's answer. It must have the turn's request. */
   async checkHistory(turn: Turn): Promise<string> {
@@ -43,6 +45,7 @@ export class AppProgram extends Program {
       }
     }
     chat.messages = chat.messages.toSpliced(index, 1);
+    this.#erasedTexts.add(content);
   }
 
   /** Audits the chats of one user, and erases that user. */
@@ -105,7 +108,8 @@ export class AppProgram extends Program {
       if (accepted === null) continue;
       const bill = bills.get(accepted.tokens);
       const problem = `call ${accepted.tokens} of ${id} has ${JSON.stringify(bill)}`;
-      assert.ok(bill?.status === 'completed' && bill.isStored, `lost answer or bill: ${problem}`);
+      assert.ok(bill?.status === 'completed', `answer without its bill: ${problem}`);
+      assert.ok(bill.isStored || this.#erasedTexts.has(accepted.text), `lost answer: ${problem}`);
       this.journal.count('answer in one bill');
     }
     return [...bills.keys()].reduce((sum, tokens) => sum + tokens, 0);
