@@ -5,12 +5,17 @@ import { ApiError } from './errors.ts';
 export const BASE_URLS = ['', '/contexts/:id', '/apps/:app'] as const;
 export type BaseUrl = (typeof BASE_URLS)[number];
 
+/** The families of APIs. Each may have an upstream of its own. */
+export type ModelApi = 'openai' | 'anthropic';
+
 const NAMED = BASE_URLS.filter(Boolean).map((route) => route.replace(/:\w+/, '[^/?]+'));
 /** Many programs add a /v1 of their own to a base URL. */
-const URL_PARTS = new RegExp(`^/v1(?:(${NAMED.join('|')})(?:/v1(?=/))?)?(/[^?]*)(.*)$`);
+const URL_PARTS = new RegExp(`^/v1(?:(${NAMED.join('|')})(/v1(?=/))?)?(/[^?]*)(.*)$`);
 
 export interface SplitUrl {
   readonly base: string;
+  /** A further /v1 followed it. */
+  readonly hasFurtherV1: boolean;
   /** As it was written. It begins with a slash. */
   readonly path: string;
   /** With its question mark; '' if there is none. */
@@ -19,8 +24,10 @@ export interface SplitUrl {
 
 /** Splits a request's URL behind its longest base URL. Null outside /v1. */
 export function splitAtBase(url: string): SplitUrl | null {
-  const [, named = '', path, search = ''] = URL_PARTS.exec(url) ?? [];
-  return path === undefined ? null : { base: `/v1${named}`, path, search };
+  const [, named = '', further, path, search = ''] = URL_PARTS.exec(url) ?? [];
+  return path === undefined
+    ? null
+    : { base: `/v1${named}`, hasFurtherV1: further !== undefined, path, search };
 }
 
 /** Null unless the URL is one at which OpenAI serves WebSocket. After 426, Codex uses HTTP at once. */

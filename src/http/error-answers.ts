@@ -3,17 +3,17 @@
  * error is a bug: it is logged with its stack and answered without details.
  */
 import { randomUUID } from 'node:crypto';
-import type { ServerResponse } from 'node:http';
+import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { FastifyError, FastifyReply, FastifyRequest } from 'fastify';
-import { webSocketRefusal } from '../base/base-urls.ts';
+import { webSocketRefusal, type ModelApi } from '../base/base-urls.ts';
 import { ApiError } from '../base/errors.ts';
 import { loggedUrl, type Logger } from '../telemetry/log.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import { EMPTY_STREAM_HEADERS, isEventSource } from '../streams/index.ts';
 import { credentialOf } from './hooks/callers.ts';
 import { isMcpUrl } from './hooks/rights.ts';
-import { isGatewayUrl } from './upstream-calls.ts';
+import { modelApiOf } from './upstream-calls.ts';
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
 const CONTEXT_PATH = '/v1/contexts/';
@@ -21,6 +21,7 @@ const CONTEXT_PATH = '/v1/contexts/';
 const JSON_RPC_SERVER_ERROR = -32000;
 /** Largest rest of a refused body that is still read. */
 const LEFTOVER_BYTES_MAX = 64 * 1024 * 1024;
+const ANTHROPIC_ERRORS: Readonly<Record<number, string>> = { 401: 'authentication_error', 403: 'permission_error', 404: 'not_found_error', 413: 'request_too_large', 429: 'rate_limit_error', 504: 'timeout_error' };
 
 export function sendError(error: unknown, request: FastifyRequest, reply: FastifyReply, deps: { logger: Logger; metrics: Metrics; bodyBytesMax: number }): void {
   const known = error instanceof ApiError ? error : fromFramework(error, request, deps.bodyBytesMax);
@@ -38,20 +39,25 @@ export function sendError(error: unknown, request: FastifyRequest, reply: Fastif
   if (answer.status === 403) reply.header('www-authenticate', 'Bearer error="insufficient_scope"');
   // Closing the connection while the body arrives would reset it and lose the answer, so the rest is read and discarded.
   if (answer.code === 'payload_too_large' && Number(request.headers['content-length']) <= LEFTOVER_BYTES_MAX) reply.removeHeader('connection');
-  reply.code(answer.status).header('content-type', JSON_TYPE).send(Buffer.from(textOf(answer, request.url)));
+  reply.code(answer.status).header('content-type', JSON_TYPE).send(Buffer.from(textOf(answer, request)));
 }
 
-/** Errors of the Conversations API and of the gateway have the form that OpenAI's packages read. */
-export function hasOpenAiErrors(url: string): boolean {
-  return /^\/v1\/conversations(?:[/?]|$)/.test(url) || isGatewayUrl(url);
+/** Errors of the Conversations API and of the gateway have the form that the provider's packages read. Null: the store's own. */
+export function errorFormOf(url: string, headers?: IncomingHttpHeaders): ModelApi | null {
+  return /^\/v1\/conversations(?:[/?]|$)/.test(url) ? 'openai' : modelApiOf(url, headers);
 }
 
-function textOf(error: ApiError, url = ''): string {
+function textOf(error: ApiError, { url = '', headers }: { url?: string | undefined; headers: IncomingHttpHeaders }): string {
   const { code, status, message, fields } = error;
   // MCP clients show the message of this form only.
   if (isMcpUrl(url)) return `${JSON.stringify({ jsonrpc: '2.0', id: null, error: { code: JSON_RPC_SERVER_ERROR, message, data: error.toBody() } })}\n`;
+  const form = errorFormOf(url, headers);
+  if (form === 'anthropic') {
+    const named = ANTHROPIC_ERRORS[status] ?? (status < 500 ? 'invalid_request_error' : 'api_error');
+    return `${JSON.stringify({ type: 'error', error: { type: named, message, details: { error_code: code } } })}\n`;
+  }
   const type = status < 500 ? 'invalid_request_error' : 'server_error';
-  return `${JSON.stringify(hasOpenAiErrors(url) ? { error: { message, type, param: fields['path'] ?? null, code } } : error.toBody())}\n`;
+  return `${JSON.stringify(form === 'openai' ? { error: { message, type, param: fields['path'] ?? null, code } } : error.toBody())}\n`;
 }
 
 /** The id that a client or a proxy gave, or a new one. */
@@ -66,7 +72,7 @@ function fromFramework(error: unknown, request: FastifyRequest, bodyBytesMax: nu
   switch (error.code) {
     case 'FST_ERR_CTP_BODY_TOO_LARGE': {
       const limit = request.routeOptions.bodyLimit ?? bodyBytesMax;
-      return new ApiError('payload_too_large', `The body is larger than ${limit} bytes, the limit of this call.${hasOpenAiErrors(request.url) ? '' : ' Send it in several calls.'}`);
+      return new ApiError('payload_too_large', `The body is larger than ${limit} bytes, the limit of this call.${errorFormOf(request.url) !== null ? '' : ' Send it in several calls.'}`);
     }
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
       return unsupportedMediaType();
@@ -115,7 +121,7 @@ export function answerEarly(response: ServerResponse, status: number, error: Api
   response.statusCode = status;
   response.setHeader('content-type', JSON_TYPE);
   if (error.retryAfterSeconds !== null) response.setHeader('retry-after', error.retryAfterSeconds);
-  response.end(textOf(error, response.req.url));
+  response.end(textOf(error, response.req));
 }
 
 /** Answers bytes that are not an HTTP request, and closes the connection. */

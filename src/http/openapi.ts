@@ -6,7 +6,7 @@ import swagger, { type FastifyDynamicSwaggerOptions } from '@fastify/swagger';
 import type { FastifyInstance } from 'fastify';
 import { ERROR_STATUS, type ErrorCode } from '../base/errors.ts';
 import { TENANT_PATTERN } from '../base/tenant-names.ts';
-import { hasOpenAiErrors, JSON_TYPE } from './error-answers.ts';
+import { errorFormOf, JSON_TYPE } from './error-answers.ts';
 import { toJson } from './operation.ts';
 import { COMPONENTS, count, text } from './routes/schemas.ts';
 
@@ -211,9 +211,11 @@ function complete(call: Call): object {
   };
 }
 
+const ERROR_SCHEMAS = { own: 'Error', openai: 'OpenAIError', anthropic: 'AnthropicError' };
+
 /** One response per status, which names its error codes. */
 function errorResponses(codes: readonly ErrorCode[], path: string): Record<string, object> {
-  const $ref = `#/components/schemas/${hasOpenAiErrors(path) ? 'OpenAIError' : 'Error'}`;
+  const $ref = `#/components/schemas/${ERROR_SCHEMAS[errorFormOf(path) ?? 'own']}`;
   const byStatus = Object.groupBy(new Set(codes), (code) => String(ERROR_STATUS[code]));
   return mapValues(byStatus, (list = []) => ({
     description: list.map((code) => `\`${code}\``).join(', '),

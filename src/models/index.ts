@@ -17,7 +17,7 @@ export type { Gateway };
 
 type Settings = NonNullable<Config['upstream']>;
 export type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> &
-  Omit<GatewayOptions, 'upstream' | 'callsMax'>;
+  Omit<GatewayOptions, 'upstream' | 'anthropic' | 'callsMax'>;
 
 /** Makes the upstream's client, and starts the stand-in if the settings name it. */
 export async function openUpstream(config: Settings): Promise<Upstream> {

@@ -23,6 +23,8 @@ export type Refusal =
   | { readonly kind: 'crowded' }
   /** The server does not know a member that the store has chosen. */
   | { readonly kind: 'unknownField'; readonly field: 'stream_options' | 'max_tokens' }
+  /** Thinking is signed for other messages than those before it. */
+  | { readonly kind: 'staleThinking' }
   /** Of this request. */
   | { readonly kind: 'refused' }
   /** Other requests would fail too. */
@@ -33,7 +35,8 @@ export const SHRINK = 0.6;
 
 const OUTAGES = [0, 401, 402, 408, 429];
 /** Codes that stand for an outage where an error has no status of its own. */
-const OUTAGE_CODE = /rate_limit|overloaded|server_error|insufficient_quota|unavailable|timeout/i;
+const OUTAGE_CODE =
+  /rate_limit|overloaded|server_error|api_error|insufficient_quota|unavailable|timeout/i;
 const CHARS_MAX = 4096;
 const DEPTH_MAX = 8;
 /** Members in which validators repeat the request. */
@@ -43,6 +46,8 @@ const QUOTED = /(?:'input':|input_value=).*/s;
 
 /** llama.cpp, whose slots share one context. */
 const CROWDED = /context size has been exceeded|failed to find (?:a memory slot|free space)/i;
+const STALE_THINKING =
+  /signature\W+in\W+thinking|thinking\.signature|bound to a different conversation|thinking\W+blocks .{0,60}cannot be modified/i;
 /** One request is above a limit for each minute, so waiting would not help. */
 const ABOVE_RATE = /request too large for .{0,200}?limit:? (\d+), requested:? (\d+)/i;
 const ABOVE_BYTES =
@@ -83,6 +88,7 @@ export function readRefusal(status: number, text: string): Refusal {
   const words = ownWordsOf(body);
   const meant = status === 200 ? statusWithin(body) : status;
   if (CROWDED.test(words)) return { kind: 'crowded' };
+  if (STALE_THINKING.test(words)) return { kind: 'staleThinking' };
   const tooLong = tooLongIn(words, meant);
   if (tooLong !== null) return tooLong;
   if (words.includes('stream_options')) return { kind: 'unknownField', field: 'stream_options' };

@@ -1,6 +1,7 @@
-/** Client of the operator's model server, which has OpenAI's API. */
+/** Client of a model server of the operator. */
 import { Readable } from 'node:stream';
 import type { Dispatcher } from 'undici';
+import type { ModelApi } from '../base/base-urls.ts';
 import { ApiError } from '../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../base/json.ts';
 import type { Config } from '../config/config.ts';
@@ -15,6 +16,8 @@ const ERROR_CODE = /^[\w.-]{1,64}$/;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** A shorter key is a placeholder, and may be part of any word. */
 const SECRET_CHARS_MIN = 5;
+/** For a request that names none. */
+const ANTHROPIC_VERSION = '2023-06-01';
 
 /** Its message has no text of the upstream, which may quote a key or a conversation. */
 export class UpstreamError extends Error {
@@ -80,6 +83,8 @@ interface SentBody {
 }
 
 interface Sending {
+  /** Absent: the upstream's own. */
+  readonly api?: ModelApi;
   /** Null: a GET. */
   readonly body: SentBody | null;
   readonly headers?: Readonly<Record<string, string>>;
@@ -88,7 +93,11 @@ interface Sending {
   readonly signal: AbortSignal;
 }
 
-type UpstreamSettings = Pick<NonNullable<Config['upstream']>, 'url' | 'key'> & ConnectionSettings;
+type UpstreamSettings = Pick<NonNullable<Config['upstream']>, 'url' | 'key'> &
+  ConnectionSettings & {
+    /** The API of the calls that the store makes by itself. Absent: OpenAI's. */
+    readonly api?: ModelApi;
+  };
 
 /** An error of a connection, with the address that was called. */
 interface CallFailure extends Error {
@@ -99,24 +108,21 @@ export class Upstream {
   readonly url: string;
   /** The longest silence. */
   readonly timeoutMs: number;
+  readonly api: ModelApi;
   readonly #base: URL;
-  /** Of every request. */
-  readonly #headers: Readonly<Record<string, string>>;
+  readonly #key: string | null;
   /** Texts that no answer may show. */
   readonly #secrets: readonly string[];
   readonly #agent: Dispatcher;
   #reader: Promise<ReportReader> | undefined;
 
   constructor(settings: UpstreamSettings) {
-    const { url, key, timeoutMs } = settings;
+    const { url, key, timeoutMs, api = 'openai' } = settings;
     this.url = url;
     this.timeoutMs = timeoutMs;
     this.#base = new URL(url);
-    this.#headers = {
-      // A compressor may hold back the events of a stream.
-      'accept-encoding': 'identity',
-      ...(key !== null && { authorization: `Bearer ${key}` }),
-    };
+    this.api = api;
+    this.#key = key;
     const parameters = [...this.#base.searchParams].filter(([name]) => !name.includes('version'));
     this.#secrets = [
       key ?? '',
@@ -124,6 +130,10 @@ export class Upstream {
       ...parameters.map(([, value]) => value),
     ];
     this.#agent = createDispatcher(settings);
+  }
+
+  get hasKey(): boolean {
+    return this.#key !== null;
   }
 
   /** Reads the usage that this server reports. */
@@ -171,7 +181,7 @@ export class Upstream {
     }
   }
 
-  #request(path: string, { body, headers, query = [], signal }: Sending) {
+  #request(path: string, { api = this.api, body, headers = {}, query = [], signal }: Sending) {
     const { origin, search, searchParams } = this.#base;
     const isFree = (parameter: string): boolean =>
       [...new URLSearchParams(parameter).keys()].every((name) => !searchParams.has(name));
@@ -182,10 +192,21 @@ export class Upstream {
       origin,
       path: `${this.#pathOf(path)}${parameters && `?${parameters}`}`,
       method: body === null ? 'GET' : 'POST',
-      headers: { ...headers, ...this.#headers, ...ofBody },
+      headers: { ...this.#headersFor(api, headers), ...ofBody },
       body: body && contentOf(body, length ?? 0),
       signal,
     });
+  }
+
+  #headersFor(api: ModelApi, given: Readonly<Record<string, string>>): Record<string, string> {
+    // A compressor may hold back the events of a stream.
+    const headers: Record<string, string> = { ...given, 'accept-encoding': 'identity' };
+    if (api === 'anthropic') headers['anthropic-version'] ??= ANTHROPIC_VERSION;
+    if (this.#key === null) return headers;
+    // vLLM reads only this one, also in Anthropic's API.
+    headers['authorization'] = `Bearer ${this.#key}`;
+    if (api === 'anthropic') headers['x-api-key'] = this.#key;
+    return headers;
   }
 
   #pathOf(path: string): string {

@@ -226,8 +226,10 @@ export interface Passage {
 export interface Speller {
   /** The `for` of its spellings. */
   readonly name: string;
-  /** The type of the part that a string in `content` is stored as. */
-  readonly textType: (role: string) => string;
+  /** The type of the part that a string in `content` is stored as. Null: this role needs a spelling. */
+  readonly textType: (role: string) => string | null;
+  /** It leaves out outdated thinking itself, so such a passage needs no translation. */
+  readonly omitsOutdated?: true;
   /** Whether a message holds only for the request that it ends. */
   readonly isTransient?: (message: JsonObject) => boolean;
   /** The messages of a whole passage. Null if the API would refuse them in this place. */

@@ -8,6 +8,7 @@ export { marksFor, promptCacheKey } from './cache-marks.ts';
 export type { CacheTtl, MarkRequest, Marks, UnmarkedWindow } from './cache-marks.ts';
 export { isEmptyText, isItem, isShownAsJson, itemPrefix, itemsOfMessage, messageOfItem, sharesId } from './items.ts';
 export type { ItemMessage } from './items.ts';
+export { OPENING } from './conversation.ts';
 export { forkMarker } from './fork-marks.ts';
 export { OMISSIONS } from './omissions.ts';
 export { Prompts } from './prompts.ts';

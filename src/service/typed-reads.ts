@@ -45,6 +45,8 @@ export interface StoredMessage extends ItemMessage {
 export interface WindowFields {
   readonly version: number;
   readonly instructions?: string | null;
+  /** Blocks of text, in the format of Anthropic. */
+  readonly system?: readonly JsonObject[] | null;
   readonly dialect?: string;
   /** Indexes of the messages that are not as they were spelt. An older node translates all. */
   readonly changed?: readonly number[];
@@ -65,7 +67,7 @@ export interface WindowParts {
 }
 
 /** The member that has the messages, by the format of a window. */
-const MEMBERS = { openai: 'messages', 'openai-responses': 'input' } as const;
+const MEMBERS = { openai: 'messages', 'openai-responses': 'input', anthropic: 'messages' } as const;
 export type WindowFormat = keyof typeof MEMBERS;
 
 interface WindowChoice {

@@ -76,6 +76,7 @@ export const GATEWAY_CALLS: readonly Example[] = [
     [
       ['createChatCompletion', 'POST /chat/completions', 200, chat],
       ['createResponse', 'POST /responses', 200, response],
+      ['createMessage', 'POST /messages', 200, chat],
       ['listModels', 'GET /models', 200],
       ['listModelsInContext', 'GET ~/models', 200],
       ['listModelsInApp', 'GET /apps/shop/models', 200],
@@ -94,6 +95,8 @@ export const GATEWAY_CALLS: readonly Example[] = [
     [
       ['createChatCompletionInContext', 'POST ~/chat/completions', 200, chat],
       ['createResponseInContext', 'POST ~/responses', 200, response],
+      ['createMessageInContext', 'POST ~/v1/messages', 200, chat],
+      ['createMessageInApp', 'POST /apps/shop/messages', 200, chat],
       ['createChatCompletionInApp', 'POST /apps/shop/chat/completions', 200, chat],
       ['createResponseInApp', 'POST /apps/shop/responses', 200, response],
     ],

@@ -51,9 +51,9 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMessage', 'patchMessageById', 'patchMetadata', 'ping', 'putContext', 'readRecalled', 'ready', 'recall', 'recordBackup',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'restoreContext', 'rewindMessages',
     'searchMessages', 'searchRecent', 'stopDraft', 'sumCosts', 'summarise', 'transferGroup', 'undeleteContext', 'undrainNode', 'updateConversation',
-    ...['createChatCompletion', 'createResponse', 'createEmbeddings', 'listModels'].flatMap((name) => [name, `${name}InContext`]), 'getResponse', 'deleteResponse', 'listInputItems',
+    ...['createChatCompletion', 'createResponse', 'createMessage', 'createEmbeddings', 'listModels'].flatMap((name) => [name, `${name}InContext`, `${name}InApp`]), 'getResponse', 'deleteResponse', 'listInputItems',
     ...['getModel', 'createCompletion', 'createModeration', 'rerank', 'compactResponse', 'countInputTokens', 'countMessageTokens', 'createSpeech', 'createTranscription',
-      'createTranslation', 'createImage', 'createImageEdit', 'createImageVariation'].flatMap((name) => [name, `${name}InContext`]),
+      'createTranslation', 'createImage', 'createImageEdit', 'createImageVariation'].flatMap((name) => [name, `${name}InContext`, `${name}InApp`]),
   ].sort());
 });
 

@@ -81,5 +81,9 @@ export const OTHERS: readonly Row[] = [
   ["Go's timeout", 504, error('context deadline exceeded'), 'outage'],
   ['a slow model', 504, error('The prompt was too long in the queue.'), 'outage'],
   ['Anthropic, overloaded', 200, { type: 'overloaded_error', message: 'Overloaded' }, 'outage'],
+  ['Anthropic, failed', 200, { type: 'api_error', message: 'Internal server error' }, 'outage'],
+  ['Anthropic, after a cut', 400, error('messages.1.content.0: Invalid `signature` in `thinking` block. The block is bound to a different conversation. Remove the block, or set `thinking.block_binding.prefix_mismatch_behavior` to "drop_block".'), 'staleThinking'],
+  ["Anthropic and another server's thinking", 400, error('messages.2.content.1.thinking.signature: Field required'), 'staleThinking'],
+  ['Anthropic and changed thinking', 400, error('messages.3.content.1: `thinking` or `redacted_thinking` blocks in the latest assistant message cannot be modified.'), 'staleThinking'],
   ['a wrong key', 401, error('Incorrect API key provided.'), 'outage'],
 ];

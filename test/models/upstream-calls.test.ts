@@ -79,7 +79,8 @@ test('a further /v1 below a context leads to the gateway, and to no call of the 
   assert.equal(last().url, '/v1/chat/completions?api-version=preview');
   const append = (path: string) =>
     call(`${url}/v1/contexts/twice${path}`, 'POST', { message: CHAT.messages[0] });
-  assert.equal((await append('/v1/messages')).status, 404);
+  assert.equal((await append('/v1/messages')).json['type'], 'error');
+  assert.equal((await call(`${url}/v1/contexts/twice/v1/messages/1`, 'DELETE')).status, 404);
   assert.equal((await append('/messages')).json['seq'], 3);
 });
 

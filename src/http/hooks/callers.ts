@@ -18,6 +18,7 @@ import { invalid } from '../../base/validation.ts';
 import type { TenantApi } from '../../service/index.ts';
 import { checkContextId } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
+import { modelApiOf } from '../upstream-calls.ts';
 import { bearerOf, checking } from './guards.ts';
 import { assertContext, assertMayCall, describeCall, forbidden, lastingOf } from './rights.ts';
 import type { Call, DeclaredCall } from './rights.ts';
@@ -73,8 +74,15 @@ export function isUser({ via }: Grant): boolean {
 
 /** '' if there is none. */
 export function credentialOf(request: FastifyRequest): string {
-  const { raw } = request;
-  return raw.headers.authorization === undefined ? queryTokenOf(request) : bearerOf(raw);
+  return headerCredentialOf(request) ?? queryTokenOf(request);
+}
+
+/** Anthropic's packages send their key in a header of its own. */
+function headerCredentialOf({ raw }: FastifyRequest): string | null {
+  const { headers, url = '' } = raw;
+  if (headers.authorization !== undefined) return bearerOf(raw);
+  const key = headers['x-api-key'];
+  return typeof key === 'string' && modelApiOf(url, headers) === 'anthropic' ? key : null;
 }
 
 function queryTokenOf({ query }: FastifyRequest): string {
@@ -129,7 +137,7 @@ function accept(request: FastifyRequest, grant: Grant): void {
     throw new ApiError('unauthorized', `This ${kind} expired at ${at}. Get a new one.`);
   }
   const { headers } = request.raw;
-  const isInQuery = grant.via !== 'open' && headers.authorization === undefined;
+  const isInQuery = grant.via !== 'open' && headerCredentialOf(request) === null;
   if (isInQuery && (grant.via === 'key' || request.call.takesQueryToken !== true)) {
     throw new ApiError(
       'unauthorized',

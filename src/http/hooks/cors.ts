@@ -47,5 +47,5 @@ function mayHaveToken(request: FastifyRequest, tokens: RouteDeps['authenticator'
     return isToken && request.routeOptions.config.call !== undefined;
   // A preflight names the header, but does not carry its value.
   const asked = request.headers['access-control-request-headers'] ?? '';
-  return isToken || /\bauthorization\b/i.test(asked);
+  return isToken || /\b(?:authorization|x-api-key)\b/i.test(asked);
 }

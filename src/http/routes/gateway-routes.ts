@@ -30,14 +30,20 @@ import {
   type Api,
   type ApiRouteDeps,
 } from '../operation.ts';
-import { MODEL_PATH, UPSTREAM_CALLS, type UpstreamCall } from '../upstream-calls.ts';
+import {
+  MODEL_PATH,
+  modelApiOf,
+  routeOf,
+  UPSTREAM_CALLS,
+  type UpstreamCall,
+} from '../upstream-calls.ts';
 import { APP, appOf, ownerOf, withoutApp } from './app-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { modelPathOf, passedParts } from './passed-request.ts';
 import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
 
-const NAMED_CALL = /^\/v1\/(?:chat\/completions|responses)(?:\?|$)/;
+const NAMED_CALL = /^\/v1\/(?:chat\/completions|responses|messages)(?:\?|$)/;
 const RESPONSE_CALL = /^\/v1\/responses\/([^/?]+)/;
 const NO_BODY = Buffer.alloc(0);
 /** OpenAI's packages retry after 409. After a stop or an erasure, that would undo it. */
@@ -100,7 +106,9 @@ export function withContextInPath({ url: given = '', headers }: IncomingMessage)
     NAMED_CALL.test(url) &&
     Buffer.from(String(headers['fastpaca-context'] ?? ''), 'latin1').toString();
   const context = header || placeOfResponse(RESPONSE_CALL.exec(url)?.[1])?.context;
-  return context ? `/v1/contexts/${encodeURIComponent(context)}${url.slice('/v1'.length)}` : url;
+  if (!context) return url;
+  // A call keeps its /v1, without which Anthropic's would be an append.
+  return `/v1/contexts/${encodeURIComponent(context)}${header ? url : url.slice('/v1'.length)}`;
 }
 
 export function mountGatewayRoutes(api: Api, deps: ApiRouteDeps): void {
@@ -130,7 +138,7 @@ function mountCall(api: Api, upstreamCall: UpstreamCall, deps: ApiRouteDeps): vo
     const { call, params } = AT_BASE[base](upstreamCall);
     const described = operation({
       call,
-      summary: `Call ${method} ${path} of the upstream (OpenAI)`,
+      summary: `Call ${method} ${path} of the upstream (${modelApiOf(`/v1${path}`) === 'anthropic' ? 'Anthropic' : 'OpenAI'})`,
       params: { ...params, ...(path === MODEL_PATH && MODEL) },
       isQueryOpen: true,
       success: { 200: anyObject },
@@ -138,7 +146,7 @@ function mountCall(api: Api, upstreamCall: UpstreamCall, deps: ApiRouteDeps): vo
       ...(kind === 'turn' ? CONVERSING : PASSED),
     });
     const forms = kind === 'upload' && { consumes: ['application/json', FORM] };
-    api.route({ method, url: `${base}${path}`, handler, schema: { ...described, ...forms } });
+    api.route({ method, url: routeOf(base, path), handler, schema: { ...described, ...forms } });
   }
 }
 
@@ -241,11 +249,13 @@ function gatewayOf({ gateway }: ApiRouteDeps): Gateway {
 function callOf(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps): Call {
   const { config, clientOf, metrics, record } = deps;
   const { raw } = reply;
+  const api = modelApiOf(request.url, request.headers) ?? 'openai';
   return {
+    api,
     client: () => clientOf(request),
     tenant: request.grant.tenant,
     body: isReading(request.method) ? null : modelBodyOf(request),
-    ...passedParts(request, config),
+    ...passedParts(request, config, { hasKey: gatewayOf(deps).hasKey(api) }),
     onLeave: (left) =>
       raw.closed ? left() : void raw.once('close', () => raw.writableEnded || left()),
     hasLeft: async () => {

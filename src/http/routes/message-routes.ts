@@ -1,4 +1,5 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
+import { ApiError } from '../../base/errors.ts';
 import { ID_BYTES_MAX, MESSAGES_MAX } from '../../base/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { parseMessagePatch, PATCH_BODY, type MessageName } from '../../ingest/index.ts';
@@ -56,7 +57,8 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/messages', { schema: appendMessages }, async (request, reply) => {
     const started = performance.now();
     const { id } = request.params;
-    const written = await store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), request.grant.rights);
+    const appending = store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), request.grant.rights);
+    const written = await ('anthropic-version' in request.headers ? appending.catch(explainAppend) : appending);
     await sendWritten(deps, reply.code(201), written);
     const elapsed = performance.now() - started;
     metrics.appendDuration.observe(elapsed);
@@ -146,6 +148,12 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     if (limit !== null) throw invalid('limit', 'limit does not go with Accept: application/x-ndjson, which returns the whole range. Use to_seq.');
     return exports.send(request, reply, { id, range: { ...range, attachmentForm: attachments }, consistency });
   });
+}
+
+/** The AI SDK adds only /messages to its base URL. */
+function explainAppend(error: unknown): never {
+  if (!(error instanceof ApiError) || error.code !== 'invalid_request') throw error;
+  throw new ApiError(error.code, `${error.message} This call appends messages. To call Anthropic's API, end the base URL with /v1.`, error.fields);
 }
 
 /** Calls for one message, which is named by its seq or by the client's id. */

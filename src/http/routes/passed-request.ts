@@ -23,23 +23,27 @@ const HEADERS = [
   'x-parent-session-id',
   'x-session-affinity',
   'x-claude-code-session-id',
+  'x-claude-code-agent-id',
+  'x-claude-code-parent-agent-id',
   'x-codex-turn-state',
   'x-codex-window-id',
   'x-grok-conv-id',
   // The names of the program and of its request.
   'originator',
+  'x-app',
   'x-openai-subagent',
   'x-client-request-id',
   'http-referer',
   'x-title',
 ];
-/** Passed on only by a node that has neither keys nor a key for the upstream. */
+/** Passed on only by a node that has neither keys nor a key for the call's upstream. */
 const CREDENTIALS = [
   'authorization',
   'api-key',
   'x-api-key',
   'openai-organization',
   'openai-project',
+  'anthropic-workspace-id',
 ];
 /** A segment of dots, or a character that a server may take for a separator or decode again. */
 const LEAVES_MODELS = /(?:^|\/)[. ]+(?:\/|$)|[%\\?#;\p{Cc}]/u;
@@ -47,12 +51,13 @@ const LEAVES_MODELS = /(?:^|\/)[. ]+(?:\/|$)|[%\\?#;\p{Cc}]/u;
 export function passedParts(
   request: FastifyRequest,
   { upstream }: Config,
+  { hasKey }: { readonly hasKey: boolean },
 ): Pick<Call, 'headers' | 'query'> {
   const isOpen = request.grant.via === 'open';
   const credential = isOpen ? '' : credentialOf(request);
   // Some programs repeat their key in other places.
   const isHarmless = (text: string): boolean => credential === '' || !text.includes(credential);
-  const own = isOpen && upstream?.key === null ? CREDENTIALS : [];
+  const own = isOpen && !hasKey ? CREDENTIALS : [];
   const headers: Record<string, string> = {};
   for (const name of [...HEADERS, ...own, ...(upstream?.headers ?? [])]) {
     const value = request.headers[name];

@@ -194,6 +194,17 @@ export const COMPONENTS: readonly Component[] = [
     examples: [{ error: 'conflict', message: 'Context version changed (expected 83, found 84)', expected: 83, found: 84 }],
   },
   {
+    $id: 'AnthropicError',
+    ...closed({
+      type: { type: 'string', enum: ['error'] },
+      error: closed({
+        type: text,
+        message: text,
+        details: closed({ error_code: { type: 'string', enum: Object.keys(ERROR_STATUS) } }),
+      }),
+    }),
+  },
+  {
     $id: 'OpenAIError',
     ...closed({
       error: closed({

@@ -56,9 +56,9 @@ export class TooLongError extends Error {
 }
 
 /** Throws TooLongError. */
-export function replyTo({ messages, tools, outputTokensMax }: Prompt): Reply {
-  let inputTokens = tools == null ? 0 : tokensOf(JSON.stringify(tools));
-  for (const { text } of messages) inputTokens += MESSAGE_TOKENS + tokensOf(text);
+export function replyTo(prompt: Prompt): Reply {
+  const { messages, outputTokensMax } = prompt;
+  const inputTokens = inputTokensOf(prompt);
   if (inputTokens > CONTEXT_TOKENS) throw new TooLongError(inputTokens);
 
   const text = describe(messages);
@@ -68,6 +68,12 @@ export function replyTo({ messages, tools, outputTokensMax }: Prompt): Reply {
   }
   const head = text.slice(0, outputTokensMax * BYTES_PER_TOKEN).toWellFormed();
   return { text: head, isCutOff: true, inputTokens, outputTokens: outputTokensMax };
+}
+
+export function inputTokensOf({ messages, tools }: Prompt): number {
+  let tokens = tools == null ? 0 : tokensOf(JSON.stringify(tools));
+  for (const { text } of messages) tokens += MESSAGE_TOKENS + tokensOf(text);
+  return tokens;
 }
 
 export function tokensOf(text: string): number {

@@ -4,10 +4,11 @@ import type { JsonObject } from '../../base/json.ts';
 import { BODY_BYTES_DEFAULT } from '../../base/message-limits.ts';
 import { chatCompletions } from './chat-completions.ts';
 import { embed, EMBEDDINGS_SCHEMA, type EmbeddingsRequest } from './embeddings.ts';
-import { CONTEXT_TOKENS, MODEL, replyTo, TooLongError } from './reply.ts';
+import { messages } from './messages.ts';
+import { CONTEXT_TOKENS, inputTokensOf, MODEL, replyTo, TooLongError } from './reply.ts';
 import { responses } from './responses.ts';
 
-const APIS = [chatCompletions, responses];
+const APIS = [chatCompletions, responses, messages];
 const LISTED = {
   id: MODEL,
   object: 'model',
@@ -28,6 +29,11 @@ export function createEchoServer(): FastifyInstance {
       return out.type('text/event-stream').send(`${api.events(reply, body).join('\n\n')}\n\n`);
     });
   }
+  app.post<{ Body: JsonObject }>(
+    '/messages/count_tokens',
+    { schema: { body: messages.schema } },
+    ({ body }) => ({ input_tokens: inputTokensOf(messages.promptOf(body)) }),
+  );
   app.post<{ Body: EmbeddingsRequest }>(
     '/embeddings',
     { schema: { body: EMBEDDINGS_SCHEMA } },
@@ -50,6 +56,7 @@ export function createEchoServer(): FastifyInstance {
   return app;
 }
 
+/** The packages of both OpenAI and Anthropic read it. */
 function errorBody(message: string, code: string | null): JsonObject {
-  return { error: { message, type: 'invalid_request_error', param: null, code } };
+  return { type: 'error', error: { message, type: 'invalid_request_error', param: null, code } };
 }

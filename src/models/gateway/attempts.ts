@@ -50,6 +50,7 @@ export class Attempts {
   async prepareNext(refusal: Refusal, signal: AbortSignal): Promise<boolean> {
     try {
       if (refusal.kind === 'tooLong') return await this.#shorten(refusal);
+      if (refusal.kind === 'staleThinking') return await this.prompt.dropThinking();
       return refusal.kind === 'crowded' && (await this.#waitForRoom(signal));
     } catch (error) {
       if (error instanceof ApiError) return false;
@@ -140,12 +141,12 @@ export class Attempts {
   /** Null unless it is sure that the model has read fewer tokens than it was sent. Ollama does that silently. */
   async #tokensIfTruncated(read: number): Promise<number | null> {
     const { protocol, body } = this.#call;
+    if (protocol.isEditedByProvider(body.fields)) return null;
     if (read < TRUNCATED_TOKENS_MIN || read >= READ_SHARE_MIN * this.prompt.countedTokens)
       return null;
     const sent = await this.prompt.sent();
     // Our own count would not do: tokenizers differ, and templates leave out reasoning.
-    const least =
-      sent === null || sent.hasChanged ? 0 : protocol.leastTokensOf(body.fields, sent.json);
+    const least = sent === null || sent.hasChanged ? 0 : protocol.leastTokensOf(sent.json);
     return read < READ_SHARE_MIN * least ? least : null;
   }
 

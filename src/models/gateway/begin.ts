@@ -111,10 +111,13 @@ class CallStart {
       ...missingMetadata(info, this.#call),
     };
     const begun = await start.begin({ ...plan, copies }, state);
-    if (begun?.kind !== 'turn' || !plan.isOwnHistory) return begun;
+    if (begun?.kind !== 'turn') return begun;
+    const isLeftToProvider = begun.wholeCount !== null && protocol.isEditedByProvider(body.fields);
+    if (!plan.isOwnHistory && !isLeftToProvider) return begun;
     const count = this.#request.messages.length;
-    const tooLongAt = receiptOf(log.messages.findLast(receiptOf))?.tooLongAt;
-    return { ...begun, own: { isExact: false, count, tooLongAt, conversation } };
+    const { tooLongAt, staleCount } = receiptOf(log.messages.findLast(receiptOf)) ?? {};
+    const isExact = !plan.isOwnHistory;
+    return { ...begun, own: { isExact, count, tooLongAt, staleCount, conversation } };
   }
 
   async #plan(first: LogEnd): Promise<Exclude<Plan, { kind: 'readMore' }>> {

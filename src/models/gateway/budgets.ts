@@ -14,6 +14,9 @@ export const CHARS_PER_TOKEN = 4;
 const MODEL_CHARS_MAX = 256;
 /** A budget that differs by less than this share stays, so that instructions with a date change none. */
 const SLACK = 0.02;
+/** A provider that shortens the history itself gets so many budgets of it. */
+const EDITED_FACTOR = 4;
+const BUDGET_MAX = 100_000_000;
 /** The size of these models includes room for an answer, which their input may never use. */
 const KEEPS_ROOM = { models: /(?:^|\/)gpt-[5-9]/, fromSize: 400_000, tokens: 128_000 };
 
@@ -29,12 +32,9 @@ export async function fitOf(
   const kept = isKept ? { tokens: stored.size, learntAt: stored.learntAt } : null;
   const { tokens, source, learntAt } = await sizes.of(model, kept);
   const size = source === 'learnt' || source === 'listed' ? tokens : 0;
-  const fit = {
-    model,
-    size,
-    learntAt,
-    budget: budgetWithin(tokens, request, info?.fixed_tokens ?? 0),
-  };
+  const factor = request.protocol.isEditedByProvider(request.body.fields) ? EDITED_FACTOR : 1;
+  const budget = factor * budgetWithin(tokens, request, info?.fixed_tokens ?? 0);
+  const fit = { model, size, learntAt, budget: Math.min(BUDGET_MAX, budget) };
   if (stored === null) return fit;
   // A name that nobody knows may be mistyped, and must not cut a long conversation.
   const isTooVague = source === 'default' && fit.budget < stored.budget;
@@ -76,5 +76,5 @@ export function budgetWithin(
   const messages = input - tools;
   // The fixed part gets half of a budget at most.
   const budget = messages + Math.min(fixedTokens, tools, Math.max(0, messages));
-  return Math.ceil(Math.min(100_000_000, Math.max(size / 4, budget)));
+  return Math.ceil(Math.min(BUDGET_MAX, Math.max(size / 4, budget)));
 }

@@ -1,5 +1,6 @@
 /** A program's call, as the routes hand it to the gateway. */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { ModelApi } from '../../base/base-urls.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import type { Right } from '../../base/rights.ts';
 import type { ModelBody, ModelRequest } from '../../ingest/index.ts';
@@ -9,6 +10,7 @@ import type { Protocol } from './protocols/protocol.ts';
 export type Respond = (status: number, headers: OutgoingHttpHeaders) => ServerResponse;
 
 export interface Call {
+  readonly api: ModelApi;
   readonly client: ClientName;
   /** '': none. */
   readonly tenant: string;

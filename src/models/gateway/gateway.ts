@@ -1,12 +1,15 @@
 /** The gateway: calls for models, with the conversation in the store. It bounds and ends them. */
+import type { ModelApi } from '../../base/base-urls.ts';
 import { MODEL_ANSWERS_MS } from '../../base/constants.ts';
 import { ApiError, stopping } from '../../base/errors.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { within } from '../../base/pause.ts';
 import { contextNotFound } from '../../service/index.ts';
+import type { Upstream } from '../upstream.ts';
 import type { AppCall, Call, ModelCall } from './call.ts';
 import { chatCompletions } from './protocols/chat-completions.ts';
+import { messages } from './protocols/messages.ts';
 import { Exchange } from './exchange.ts';
 import { programLeft, type GatewayParts } from './parts.ts';
 import { passOn } from './pass-on.ts';
@@ -18,29 +21,36 @@ import { ModelSizes } from './sizes.ts';
 import { StoredConversation } from './stored-conversation.ts';
 import { prependWindow } from './unkept.ts';
 
-const PROTOCOLS = [chatCompletions, responses];
+const PROTOCOLS = [chatCompletions, responses, messages];
 /** A call may last this many times as long as the upstream may be silent. */
 const TOTAL_FACTOR = 6;
 /** Time to store what was shown of the answers that a stop has ended. */
 const LAST_WRITES_MS = 1500;
 
-export interface GatewayOptions extends Omit<GatewayParts, 'sender' | 'sizes'> {
+export interface GatewayOptions extends Omit<GatewayParts, 'upstream' | 'sender' | 'sizes'> {
+  /** Null: the node serves only Anthropic's API. */
+  readonly upstream: Upstream | null;
+  /** Without it, `upstream` serves Anthropic's API too. */
+  readonly anthropic?: Upstream | null;
   readonly callsMax: number;
 }
 
 export class Gateway {
-  readonly #parts: GatewayParts;
+  readonly #store: GatewayParts['store'];
+  readonly #parts: Readonly<Record<ModelApi, GatewayParts | null>>;
   readonly #queue: FairQueue;
   readonly #calls = new Set<AbortController>();
   /** Calls, and the writes that follow them. */
   readonly #work = new Set<Promise<unknown>>();
 
   constructor(options: GatewayOptions) {
-    const { callsMax: running, upstream } = options;
+    const { callsMax: running, upstream, anthropic = null } = options;
     const bounds = { running, runningPerClient: Math.ceil(running / 2) };
     const noWaiting = { waiting: 0, waitingPerClient: 0 };
     this.#queue = new FairQueue({ what: 'calls of the model', ...bounds, ...noWaiting });
-    this.#parts = { ...options, sender: new Sender(upstream), sizes: new ModelSizes(upstream) };
+    this.#store = options.store;
+    const openai = upstream && partsAt(upstream, options);
+    this.#parts = { openai, anthropic: anthropic === null ? openai : partsAt(anthropic, options) };
   }
 
   /** Lets calls finish, and ends those that take too long. Never rejects. */
@@ -51,7 +61,12 @@ export class Gateway {
     await within(MODEL_ANSWERS_MS - LAST_WRITES_MS, settled(), undefined);
     for (const abort of this.#calls) abort.abort(stopping());
     await within(LAST_WRITES_MS, settled(), undefined);
-    await this.#parts.upstream.close();
+    for (const parts of new Set(Object.values(this.#parts))) await parts?.upstream.close();
+  }
+
+  /** Whether the calls of this API get a key of the operator. Throws ApiError not_found. */
+  hasKey(api: ModelApi): boolean {
+    return this.#partsOf({ api }).upstream.hasKey;
   }
 
   /** Null for a path whose calls have no conversation. */
@@ -63,43 +78,49 @@ export class Gateway {
   passOn(path: string, call: Call, changes: JsonObject = {}): Promise<void> {
     const later = (work: Promise<unknown>) => void this.#track(work);
     return this.#run(call, ({ signal }) =>
-      passOn(this.#parts, call, { path, protocol: this.protocolAt(path), changes, signal, later }),
+      passOn(this.#partsOf(call), call, {
+        path,
+        protocol: this.protocolAt(path),
+        changes,
+        signal,
+        later,
+      }),
     );
   }
 
   /** A call such as for a count of tokens that names a stored conversation. The upstream gets its window. */
   async passOnAfter(path: string, call: ModelCall): Promise<void> {
-    const conversation = new StoredConversation(this.#parts.store, call.context, call.client);
+    const conversation = new StoredConversation(this.#store, call.context, call.client);
     const info = await conversation.info();
     if (info === null) throw contextNotFound(call.context);
-    await prependWindow(call, { conversation, info }, this.#parts.sizes);
+    await prependWindow(call, { conversation, info }, this.#partsOf(call).sizes);
     return this.passOn(path, call, WITHOUT_STATE);
   }
 
   answer(call: ModelCall): Promise<void> {
     return this.#run(call, async (abort) => {
       // An older format could not store the bill.
-      await this.#parts.store.assertUpgraded();
-      await new Exchange(this.#parts, call, abort).run();
+      await this.#store.assertUpgraded();
+      await new Exchange(this.#partsOf(call), call, abort).run();
     });
   }
 
   /** A call at an application's URL. */
   answerInApp(call: AppCall): Promise<void> {
     return this.#run(call, async (abort) => {
-      if ((await this.#parts.store.atomicCalls()) === null) {
+      if ((await this.#store.atomicCalls()) === null) {
         throw new ApiError(
           'raft_unavailable',
           "An application's URL needs a newer version on every node. Finish the upgrade first.",
         );
       }
-      await new Exchange(this.#parts, call, abort).runInApp(call);
+      await new Exchange(this.#partsOf(call), call, abort).runInApp(call);
     });
   }
 
   /** A stored response of the Responses API. `remove` takes its input too. Throws ApiError not_found. */
   async response(context: string, id: string, client: ClientName) {
-    const { store } = this.#parts;
+    const store = this.#store;
     const conversation = new StoredConversation(store, context, client);
     const { last, seqs } = await conversation.response(id);
     const response = responses.responseOf(await conversation.answerEndingWith(last));
@@ -112,9 +133,9 @@ export class Gateway {
   }
 
   async #run(call: Call, work: (abort: AbortController) => Promise<void>): Promise<void> {
+    const ms = TOTAL_FACTOR * this.#partsOf(call).upstream.timeoutMs;
     const leave = await this.#queue.enter(call.client);
     const abort = new AbortController();
-    const ms = TOTAL_FACTOR * this.#parts.upstream.timeoutMs;
     const late = `The upstream did not end its answer within ${ms / 1000} s.`;
     const timer = setTimeout(() => abort.abort(new ApiError('upstream_timeout', late)), ms);
     call.onLeave(() => abort.abort(programLeft()));
@@ -128,8 +149,21 @@ export class Gateway {
     }
   }
 
+  #partsOf({ api }: Pick<Call, 'api'>): GatewayParts {
+    const parts = this.#parts[api];
+    if (parts !== null) return parts;
+    throw new ApiError(
+      'not_found',
+      "This node serves only Anthropic's API. An operator must set FASTPACA_UPSTREAM_URL.",
+    );
+  }
+
   #track(work: Promise<unknown>): Promise<unknown> {
     this.#work.add(work);
     return work.finally(() => this.#work.delete(work));
   }
+}
+
+function partsAt(upstream: Upstream, options: GatewayOptions): GatewayParts {
+  return { ...options, upstream, sender: new Sender(upstream), sizes: new ModelSizes(upstream) };
 }

@@ -31,6 +31,8 @@ export interface Receipt {
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   /** The bytes of its program's history that the model did not take. A request with as many is cut at once. */
   readonly tooLongAt?: number | undefined;
+  /** Present once its program's history was cut. In a cut, so many of its first messages lack their thinking. */
+  readonly staleCount?: number | undefined;
   /** A digest of the history up to here, while the log equals that of its program (app/trail.ts). */
   readonly chain?: string | undefined;
   /** Messages of the answer. */
@@ -40,6 +42,9 @@ export interface Receipt {
   /** By member. Among the facts of a new answer: the places of those that the log has. */
   readonly echo?: Echo | undefined;
 }
+
+/** The facts of a receipt that its prompt knows. */
+export type PromptFacts = Pick<Receipt, 'differs' | 'tooLongAt' | 'staleCount'>;
 
 export function receiptOf(message: ItemMessage | undefined): Receipt | undefined {
   return message?.metadata?.[RECEIPT] as Receipt | undefined;

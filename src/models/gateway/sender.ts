@@ -71,10 +71,10 @@ export class Sender {
     { path, changes, signal }: Sending,
     onSent: () => void,
   ): Promise<UpstreamAnswer | ApiError> {
-    const { headers, query } = call;
+    const { api, headers, query } = call;
     const body = call.body && { type: call.body.type, pieces: call.body.pieces(changes), onSent };
     return this.#upstream
-      .open(path, { body, headers, query, signal })
+      .open(path, { api, body, headers, query, signal })
       .catch((error: unknown) => failureOf(error, signal));
   }
 }

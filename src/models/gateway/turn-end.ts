@@ -4,7 +4,7 @@ import type { Usage } from '../../contexts/index.ts';
 import { headOf } from '../../service/index.ts';
 import type { CallOutcome } from '../call-meter.ts';
 import type { Answer, Protocol } from './protocols/protocol.ts';
-import { withReceipt, type Receipt } from './receipt.ts';
+import { withReceipt, type PromptFacts } from './receipt.ts';
 import type { OpenTurn } from './turn-start.ts';
 
 /** They fit the default limit of a message in any script. */
@@ -13,7 +13,7 @@ const PLAIN_CHARS_MAX = 100_000;
 interface End {
   readonly outcome: CallOutcome;
   readonly report: Usage;
-  readonly facts: Pick<Receipt, 'differs' | 'tooLongAt'>;
+  readonly facts: PromptFacts;
 }
 
 /** Resolves to the error for the program if there is an answer, and it was not stored. */

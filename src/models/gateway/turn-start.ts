@@ -25,13 +25,11 @@ import { settingsFor, type CallSettings } from './settings.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
 /** Of a request whose program keeps the history. */
-export interface OwnHistory {
+export interface OwnHistory extends Pick<Receipt, 'tooLongAt' | 'staleCount'> {
   /** The log has just the request's messages. */
   readonly isExact: boolean;
   /** Messages of the request. */
   readonly count: number;
-  /** See Receipt. */
-  readonly tooLongAt: number | undefined;
   /** The one whose window tells how much of the request fits. */
   readonly conversation: StoredConversation;
 }

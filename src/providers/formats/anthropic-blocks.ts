@@ -125,14 +125,14 @@ function citable(
   return `${withMembers(block, (name, text) => (name === 'citations' ? null : text)).slice(0, -1)},"citations":{"enabled":${isEnabled}}}`;
 }
 
-function addSource(type: 'document' | 'search_result', value: JsonObject, sent: Sent): void {
+export function addSource(type: 'document' | 'search_result', value: JsonObject, sent: Sent): void {
   const index = Number(sent.get(type) ?? 0);
   sent.set(type, String(index + 1));
   sent.set(`${type} ${index}`, stringOf(value, 'title').slice(0, TITLE_UNITS_MAX));
 }
 
 /** Notes the pages in the result of a server tool. */
-export function noteSources({ kind, value }: StoredPart, sent: Sent): void {
+export function noteSources({ kind, value }: Pick<StoredPart, 'kind' | 'value'>, sent: Sent): void {
   if (kind === 'web_search_tool_result')
     for (const page of objectsOf(value, 'content')) sent.set(`page ${stringOf(page, 'url')}`);
   const fetched =
@@ -146,17 +146,19 @@ export function noteSources({ kind, value }: StoredPart, sent: Sent): void {
  */
 export function citationsOf({ value, text }: StoredPart, sent: Sent): string | null {
   const all = objectsOf(value, 'citations');
-  const found = all.filter((citation) => {
-    const type = ['document', 'search_result'].find((name) => `${name}_index` in citation);
-    if (type === undefined) return sent.has(`page ${stringOf(citation, 'url')}`);
-    const title = stringOf(citation, type === 'document' ? 'document_title' : 'title');
-    return sent.get(`${type} ${Number(citation[`${type}_index`])}`) === title;
-  });
+  const found = all.filter((citation) => hasSource(citation, sent));
   if (all.length === 0) return memberText(text, 'citations') === '[]' ? '[]' : null;
   // TextCitationParam lacks the `file_id` of an answer's citations.
   return found.length === 0
     ? null
     : JSON.stringify(found.map(({ file_id: _, ...citation }) => citation));
+}
+
+export function hasSource(citation: JsonObject, sent: Sent): boolean {
+  const type = ['document', 'search_result'].find((name) => `${name}_index` in citation);
+  if (type === undefined) return sent.has(`page ${stringOf(citation, 'url')}`);
+  const title = stringOf(citation, type === 'document' ? 'document_title' : 'title');
+  return sent.get(`${type} ${Number(citation[`${type}_index`])}`) === title;
 }
 
 function titleOf(name: string): string | null {

@@ -8,6 +8,7 @@ import { toolName } from '../ids.ts';
 import { isObject, objectOf, quote, stringOf, textBlock } from '../json.ts';
 import type { StoredPart } from '../json.ts';
 import { sentItems } from '../omissions.ts';
+import { anthropicSpeller } from '../spelling/anthropic-speller.ts';
 
 /** "Create a Message": `name` of tool_use, `id` of server_tool_use. */
 const NAME_UNITS_MAX = 200;
@@ -17,6 +18,7 @@ const SERVER_ID = /^srvtoolu_\w+$/;
 export const anthropic: ProviderFormat = {
   members: { system: 'system', messages: 'messages' },
   render: (turns, sent) => new AnthropicWriter(sent).render(turns),
+  speller: anthropicSpeller,
   systemSeparator: ',',
   // Models before Opus 4.8 answer "role 'system' is not supported on this model".
   hasSystemMessages: false,

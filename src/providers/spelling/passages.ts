@@ -90,9 +90,13 @@ function itemsOf(turn: Turn): readonly Item[] {
   return turn.role === 'user' ? turn.content : turn.items;
 }
 
-/** Thinking whose signature no longer holds, and files above the limits of a request. */
+/** Whether it has thinking whose signature no longer holds. */
+export function hasOutdated({ turns }: Passage): boolean {
+  return turns.flatMap(itemsOf).some((item) => item.type === 'reasoning' && item.isOutdated);
+}
+
+/** Files above the limits of a request. */
 function isWithheld(item: Item): boolean {
-  if (item.type === 'reasoning') return item.isOutdated;
   if (item.type !== 'call') return item.type === 'text' && item.isChanged === true;
   return item.outputs.some((out) => out.form === 'content' && out.content.some(isWithheld));
 }

@@ -1,7 +1,7 @@
 /** Renders the turns of a window that keeps spellings: each passage as it was spelt, or translated. */
 import type { Dialect } from '../../base/dialects.ts';
 import type { ProviderFormat, Rendering, Sent, Turn } from '../conversation.ts';
-import { isIntact } from './passages.ts';
+import { hasOutdated, isIntact } from './passages.ts';
 
 /** `turns` are in their dialect. `sent`: as for ProviderFormat.render. */
 export function renderSpelt(
@@ -28,14 +28,16 @@ export function renderSpelt(
   };
   for (const run of runsOf(turns)) {
     const passage = run[0]?.passage;
-    if (passage === undefined || !isIntact(passage, run, dialect)) {
+    const isOutdated = passage !== undefined && hasOutdated(passage);
+    const isMendable = !isOutdated || format.speller?.omitsOutdated === true;
+    if (passage === undefined || !isMendable || !isIntact(passage, run, dialect)) {
       waiting.push(...run);
       continue;
     }
     translate();
     const spelt = format.speller?.messagesOf(passage, sent, dialect) ?? null;
     if (spelt === null) waiting.push(...run);
-    else add(spelt, passage.isShortened);
+    else add(spelt, passage.isShortened || isOutdated);
   }
   translate();
   return { system, messages, changed };

@@ -221,7 +221,8 @@ export class AppStart {
     // Another model may take more.
     const isSameModel = (info.model_fit?.model ?? info.model) === sizedName(this.#call);
     const tooLongAt = isSameModel ? receiptOf(last)?.tooLongAt : undefined;
-    return { isExact, count: this.#messages.length, tooLongAt, conversation };
+    const { staleCount } = receiptOf(last) ?? {};
+    return { isExact, count: this.#messages.length, tooLongAt, staleCount, conversation };
   }
 
   async #fork(source: string, atSeq: number): Promise<string> {
@@ -239,7 +240,6 @@ export class AppStart {
     const own = {
       isExact: true,
       count: this.#messages.length,
-      tooLongAt: undefined,
       conversation: begun.conversation,
     };
     return { ...begun, own, marksOf: marking(this.#trail, true) };

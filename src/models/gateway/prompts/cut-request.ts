@@ -6,10 +6,11 @@
  *   window    system   rules                               "Q3"   "A3"   "Q4"
  *   choice    the system prompt, the rules, and all from the question of its one answer
  */
+import type { JsonObject } from '../../../base/json.ts';
 import { speakerNamed } from '../../../base/roles.ts';
 import type { ItemMessage } from '../../../providers/index.ts';
 import { itemsOf } from '../history.ts';
-import { promptOf } from '../plan.ts';
+import { isSystem, promptOf } from '../plan.ts';
 
 interface Options {
   /** The window is of this very history, so a question that it lacks was too large for it. */
@@ -51,9 +52,14 @@ export function chooseMessages(
     i <= lastQuestion &&
     isQuestion(message) &&
     (isShown(i) || (needsQuestion && i === lastQuestion));
-  const alwaysStays = (i: number) => i < promptEnd || i >= tailStart || i === newestQuestion;
+  const compaction = request.findLastIndex(isCompaction);
+  const alwaysStays = (i: number) =>
+    i < promptEnd || i >= tailStart || i === newestQuestion || i === compaction;
+  // An agent describes its machine in such a message, or changes its tools.
+  const setsUp = (i: number, message: ItemMessage) =>
+    isSystem(message) && !alternates && (i < openingEnd || !message.parts.every(isText));
   return request.flatMap((message, i) =>
-    alwaysStays(i) || opensWindow(i) || opensTail(i, message) ? [i] : [],
+    alwaysStays(i) || setsUp(i, message) || opensWindow(i) || opensTail(i, message) ? [i] : [],
   );
 }
 
@@ -72,6 +78,17 @@ function answerStarts(messages: readonly ItemMessage[]): number[] {
   return starts;
 }
 
-function isQuestion({ role }: ItemMessage): boolean {
-  return speakerNamed(role) === 'user';
+/** Results may have the user's role, and stay with their calls. */
+function isQuestion(message: ItemMessage): boolean {
+  if (speakerNamed(message.role) !== 'user') return false;
+  return itemsOf([message]).every(({ callId }) => callId === undefined);
+}
+
+function isText({ text }: JsonObject): boolean {
+  return typeof text === 'string';
+}
+
+/** The provider's own summary of the messages before it. */
+export function isCompaction({ parts }: ItemMessage): boolean {
+  return parts.length === 1 && parts[0]?.['type'] === 'compaction';
 }

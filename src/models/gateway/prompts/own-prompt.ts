@@ -11,7 +11,7 @@ import type { ModelCall } from '../call.ts';
 import { itemsOf } from '../history.ts';
 import { isSystem, promptOf } from '../plan.ts';
 import type { OpenTurn, OwnHistory } from '../turn-start.ts';
-import { chooseMessages } from './cut-request.ts';
+import { chooseMessages, isCompaction } from './cut-request.ts';
 import type { Prompt, Sent } from './prompt.ts';
 
 /** Each further window in the search for a cut has at most this share of the one before. */
@@ -19,10 +19,15 @@ const STEP_SHARE = 0.9;
 /** Of the size that a cut aims at. It is below the window's quarter, because characters only estimate tokens. */
 const OPENING_SHARE = 0.2;
 
-interface Cut {
+interface Selection {
+  /** Of the request's messages that stay. */
+  readonly indexes: readonly number[];
+  /** The JSON of a summary of the others, and the index that it precedes. */
+  readonly summary?: { readonly json: string; readonly before: number } | undefined;
+}
+
+interface Cut extends Selection {
   readonly json: Buffer;
-  /** Messages of the request in it. */
-  readonly kept: number;
   /** Of the context's own window, if the cut has just its messages. */
   readonly version: number | null;
   /** Of the window that it stands for. */
@@ -39,7 +44,9 @@ export class OwnPrompt implements Prompt {
   readonly #bytes: number;
   #cut: Cut | null = null;
   #isTooLong = false;
+  #hasDroppedThinking = false;
   #openingChars: number;
+  #staleCount: number;
 
   constructor(call: ModelCall, turn: OpenTurn, own: OwnHistory) {
     const { protocol, body } = call;
@@ -48,6 +55,7 @@ export class OwnPrompt implements Prompt {
     this.#own = own;
     this.#openingChars = OPENING_SHARE * turn.budget * CHARS_PER_TOKEN;
     this.#bytes = body.bytesOf(protocol.member);
+    this.#staleCount = Math.min(own.staleCount ?? 0, own.count);
   }
 
   get version(): number | null {
@@ -69,7 +77,7 @@ export class OwnPrompt implements Prompt {
     const { budget } = this.#turn;
     // The request's messages may be larger than the window's, which can have shortened results.
     const cut = await this.#reduced(await this.#cutTo(null), ({ tokens }) => budget / tokens);
-    if (cut !== null && cut.kept < this.#own.count) this.#use(cut);
+    if (cut !== null && cut.indexes.length < this.#own.count) this.#use(cut);
   }
 
   async sent(): Promise<Sent | null> {
@@ -86,8 +94,23 @@ export class OwnPrompt implements Prompt {
     this.#openingChars = OPENING_SHARE * before * share;
     const first = this.#cut ?? (await this.#cutTo(null));
     const cut = await this.#reduced(first, ({ json }) => (before * share) / json.length);
-    if (cut === null || cut.json.length >= before || cut.kept >= this.#own.count) return false;
+    if (cut === null || cut.json.length >= before || cut.indexes.length >= this.#own.count)
+      return false;
     this.#use(cut);
+    return true;
+  }
+
+  /** Only a cut, now or earlier, is the gateway's doing. Any other refusal is for the program. */
+  async dropThinking(): Promise<boolean> {
+    const { protocol, body } = this.#call;
+    const { count } = this.#own;
+    if (!this.#mayHaveStaleThinking || this.#hasDroppedThinking) return false;
+    this.#hasDroppedThinking = true;
+    this.#staleCount = count;
+    const json = this.#listOf(this.#cut ?? { indexes: Array.from({ length: count }, (_, i) => i) });
+    if (json === null) return false;
+    if (this.#cut === null) body.replace({ [protocol.member]: json });
+    else this.#use({ ...this.#cut, json });
     return true;
   }
 
@@ -102,19 +125,28 @@ export class OwnPrompt implements Prompt {
 
   facts() {
     const { count, tooLongAt: before } = this.#own;
-    const differs = { sent: count, kept: this.#cut?.kept ?? count };
+    const differs = { sent: count, kept: this.#cut?.indexes.length ?? count };
     const holds = this.#cut !== null && before !== undefined && before <= this.#bytes;
     const shown = this.#isTooLong ? this.#bytes : undefined;
-    return { tooLongAt: holds ? before : shown, ...(this.version === null && { differs }) };
+    return {
+      tooLongAt: holds ? before : shown,
+      staleCount: this.#mayHaveStaleThinking ? this.#staleCount : undefined,
+      ...(this.version === null && { differs }),
+    };
+  }
+
+  get #mayHaveStaleThinking(): boolean {
+    if (this.#call.protocol.withoutThinking === undefined) return false;
+    return this.#cut !== null || this.#own.staleCount !== undefined;
   }
 
   #mustBeCut(): boolean {
-    const { cuts } = this.#call;
+    const { cuts, protocol, body } = this.#call;
     const { isWindowWhole, budget } = this.#turn;
     if (cuts === 'never') return false;
     const { tooLongAt } = this.#own;
     if (tooLongAt !== undefined && this.#bytes >= tooLongAt) return true;
-    if (cuts !== 'aboveBudget') return false;
+    if (cuts !== 'aboveBudget' || protocol.isEditedByProvider(body.fields)) return false;
     return this.#own.isExact ? !isWindowWhole : this.#bytes / CHARS_PER_TOKEN > budget;
   }
 
@@ -138,8 +170,7 @@ export class OwnPrompt implements Prompt {
     const { version, used_tokens: usedTokens, dialect } = window.fields;
     const list: unknown[] = JSON.parse(String(window.messages));
     const shown = list.length === 0 ? [] : protocol.messagesOf({ [protocol.member]: list });
-    const original = body.originalOf(protocol.member);
-    if (original === undefined || !Array.isArray(body.fields[protocol.member])) return null;
+    if (!Array.isArray(body.fields[protocol.member])) return null;
     const alternates = dialectOf('', dialect).alternates === true;
     const request = protocol.messagesOf(body.fields);
     const indexes = chooseMessages(request, shown, {
@@ -147,22 +178,46 @@ export class OwnPrompt implements Prompt {
       alternates,
       openingChars: this.#openingChars,
     });
-    const texts = elementTexts(String(original));
-    const chosen = indexes.map((i) => texts[i] ?? '');
     // The summary of another history may have what the program has left out.
-    const maySummarise = indexes.length < request.length && !alternates && isExact;
+    const maySummarise =
+      indexes.length < request.length && !alternates && isExact && !request.some(isCompaction);
     const summaryAt = maySummarise ? shown.findIndex(isSummary) : -1;
-    if (summaryAt !== -1)
-      chosen.splice(promptOf(request).length, 0, JSON.stringify(list[summaryAt]));
+    const summary =
+      summaryAt === -1
+        ? undefined
+        : { json: JSON.stringify(list[summaryAt]), before: promptOf(request).length };
+    const json = this.#listOf({ indexes, summary });
+    if (json === null) return null;
     const others = shown.filter((_, i) => i !== summaryAt);
     const isWindow =
       isExact &&
       budget === null &&
       keysOf(indexes.flatMap((i) => request[i] ?? [])) === keysOf(others);
-    const json = Buffer.from(`[${chosen.join(',')}]`);
-    const windowBytes = window.messages.length + (window.fields.instructions?.length ?? 0);
-    const tokens = isWindow ? usedTokens : (usedTokens * json.length) / windowBytes;
-    return { json, kept: indexes.length, version: isWindow ? version : null, usedTokens, tokens };
+    const { instructions, system } = window.fields;
+    // Both have this beside their lists.
+    const systemBytes = system == null ? 0 : JSON.stringify(system).length;
+    const windowBytes = window.messages.length + systemBytes + (instructions?.length ?? 0);
+    const tokens = isWindow ? usedTokens : (usedTokens * (json.length + systemBytes)) / windowBytes;
+    return { json, indexes, summary, version: isWindow ? version : null, usedTokens, tokens };
+  }
+
+  /** The JSON for the model; null if the request is gone. */
+  #listOf({ indexes, summary }: Selection): Buffer | null {
+    const { protocol, body } = this.#call;
+    const original = body.originalOf(protocol.member);
+    if (original === undefined) return null;
+    const texts = elementTexts(String(original));
+    // A system prompt that is a member of its own counts as a message.
+    const first = this.#own.count - texts.length;
+    const chosen = new Set(indexes.map((index) => index - first));
+    const kept = texts.flatMap((text, i) => {
+      const added = summary?.before === first + i ? [summary.json] : [];
+      if (!chosen.has(i)) return added;
+      const shown = first + i < this.#staleCount ? protocol.withoutThinking?.(text) : text;
+      return shown === null ? added : [...added, shown ?? text];
+    });
+    const dropped = texts.filter((_, i) => !chosen.has(i));
+    return Buffer.from(`[${(protocol.validCut?.({ kept, dropped }) ?? kept).join(',')}]`);
   }
 
   #window(budget: number | null): Promise<WindowParts> {

@@ -1,5 +1,5 @@
 /** The messages that the model gets in one turn. They are put into the request's body. */
-import type { Receipt } from '../receipt.ts';
+import type { PromptFacts } from '../receipt.ts';
 
 /** The messages of the last attempt. */
 export interface Sent {
@@ -23,10 +23,12 @@ export interface Prompt {
   sent(): Promise<Sent | null>;
   /** Leaves at most this share of them. False if they cannot be fewer. */
   shorten(sent: Sent, share: number): Promise<boolean>;
+  /** Leaves out their thinking, which the model has refused. False if that is no remedy. */
+  dropThinking(): Promise<boolean>;
   /** Before the same attempt is made again. False if it cannot be. */
   restore(): Promise<boolean>;
   /** The model has refused or truncated the last attempt because of its own size. */
   noteTooLong(): void;
   /** For the answer's receipt. */
-  facts(): Pick<Receipt, 'differs' | 'tooLongAt'>;
+  facts(): PromptFacts;
 }

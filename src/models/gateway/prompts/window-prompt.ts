@@ -9,6 +9,7 @@ export class WindowPrompt implements Prompt {
   readonly #call: ModelCall;
   readonly #turn: OpenTurn;
   #version: number;
+  #lacksThinking = false;
   /** A window that is smaller than the context's: its budget, and the messages of both. */
   #smaller: { readonly budget: number; readonly sent: number; readonly kept: number } | null = null;
 
@@ -52,6 +53,13 @@ export class WindowPrompt implements Prompt {
     return shorter.messages.length < json.length;
   }
 
+  async dropThinking(): Promise<boolean> {
+    if (this.#lacksThinking || this.#call.protocol.withoutThinking === undefined) return false;
+    this.#lacksThinking = true;
+    this.#use(await this.#window());
+    return true;
+  }
+
   async restore(): Promise<boolean> {
     if (!this.#call.body.isWhole) this.#use(await this.#window());
     return true;
@@ -83,7 +91,13 @@ export class WindowPrompt implements Prompt {
 
   #use(window: WindowParts): void {
     const { protocol, body } = this.#call;
-    body.replace(protocol.withWindow(body.fields, window));
+    const members = protocol.withWindow(body.fields, window);
+    if (this.#lacksThinking) {
+      const texts = elementTexts(String(members[protocol.member]));
+      const bare = texts.flatMap((text) => protocol.withoutThinking?.(text) ?? []);
+      members[protocol.member] = Buffer.from(`[${bare.join(',')}]`);
+    }
+    body.replace(members);
   }
 }
 

@@ -38,8 +38,8 @@ export const openai = {
     return { answerTokens: asked > 0 ? asked : null, fixedChars };
   },
   hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
-  leastTokensOf({ context_management: editing }, window) {
-    if (editing != null) return 0;
+  isEditedByProvider: ({ context_management: management }) => hasValue(management),
+  leastTokensOf(window) {
     const items: JsonObject[] = JSON.parse(String(window));
     // The provider reads nothing before its own compaction.
     const read = items.slice(items.findLastIndex(({ type }) => type === 'compaction') + 1);

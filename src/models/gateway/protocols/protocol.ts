@@ -39,6 +39,12 @@ export interface RequestState {
   readonly isKept: boolean;
 }
 
+/** The JSON of a request's messages, parted by a cut. */
+export interface Choice {
+  readonly kept: readonly string[];
+  readonly dropped: readonly string[];
+}
+
 /** The headers and the errors of a family of APIs. */
 export interface Vendor {
   /** Headers of an answer that reach the program. */
@@ -67,11 +73,13 @@ export interface Protocol extends Vendor {
     readonly answerTokens: number | null;
     readonly fixedChars: number;
   };
+  /** Whether the request asks the provider to shorten its history. */
+  isEditedByProvider(request: JsonObject): boolean;
 
   /** Whether the JSON of a window has files whose tokens the store cannot tell. */
   hasUncounted(window: Buffer): boolean;
   /** The fewest tokens that any model counts when it reads this window whole. */
-  leastTokensOf(request: JsonObject, window: Buffer): number;
+  leastTokensOf(window: Buffer): number;
 
   /** Members that the upstream gets otherwise in a conversation; undefined removes one. */
   changesOf(request: JsonObject): JsonObject;
@@ -81,6 +89,10 @@ export interface Protocol extends Vendor {
   withWindow(request: JsonObject, window: WindowParts): Record<string, Buffer>;
   /** The same for a request whose messages are not stored, and follow the window. Only an API with `previous` has it. */
   afterWindow?(request: JsonObject, window: WindowParts): Record<string, Buffer>;
+  /** Mends the messages that a cut has left of a request. Absent: they are valid as they are. */
+  validCut?(choice: Choice): string[];
+  /** The JSON of a message without its thinking, or null. Only an API that binds thinking to the messages before it has this. */
+  withoutThinking?(message: string): string | null;
 
   /** A response names its context from its first event on. */
   readonly namesContext: boolean;

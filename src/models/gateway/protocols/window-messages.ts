@@ -8,10 +8,7 @@ import type { ItemMessage } from '../../../providers/index.ts';
 import type { WindowParts } from '../../../service/index.ts';
 import { itemsOf } from '../history.ts';
 import { isSystem } from '../plan.ts';
-
-const MARK = 'cache_control';
-/** Claude refuses a request with more, also behind OpenRouter or LiteLLM. */
-const MARKS_MAX = 4;
+import { MARK, withValidMarks } from './cache-marks.ts';
 
 interface Request {
   /** Its list of messages, if it still has one. */
@@ -36,7 +33,8 @@ export function windowMessages(window: WindowParts, request: Request): Buffer {
   if (!mayDiffer && !hasMarks) return window.messages;
   const texts = elementTexts(String(window.messages));
   const shown = mayDiffer ? new Respelling(window, texts, { ...request, sent }).run() : texts;
-  const marked = hasMarks ? withFewerMarks(shown, request) : shown;
+  const isPrompt = (message: JsonObject) => isSystem(request.messageOf(message));
+  const marked = hasMarks ? withValidMarks(shown, { others: request.others, isPrompt }) : shown;
   const isSame = marked.length === texts.length && marked.every((text, i) => text === texts[i]);
   return isSame ? window.messages : Buffer.from(`[${marked.join(',')}]`);
 }
@@ -127,31 +125,4 @@ class Respelling {
 function keyOf(message: ItemMessage): string {
   const keys = itemsOf([message]).map(({ key }) => key);
   return JSON.stringify(keys.length > 0 ? keys : (message.id ?? message.parts));
-}
-
-/** The log keeps the marks of all earlier requests. The oldest go, and the system prompt's last. */
-function withFewerMarks(texts: readonly string[], { others, messageOf }: Request): string[] {
-  const marked = texts.flatMap((text, index) => {
-    if (!text.includes(`"${MARK}":`)) return [];
-    const message: JsonObject = JSON.parse(text);
-    return { index, message, isPrompt: isSystem(messageOf(message)) };
-  });
-  const all = [others, ...marked.map(({ message }) => message)];
-  let excess = all.flatMap(markHolders).length - MARKS_MAX;
-  const result = [...texts];
-  for (const { index, message } of marked.toSorted((a, b) => +a.isPrompt - +b.isPrompt)) {
-    if (excess <= 0) break;
-    for (const holder of markHolders(message).slice(0, excess)) {
-      delete holder[MARK];
-      excess -= 1;
-    }
-    result[index] = JSON.stringify(message);
-  }
-  return result;
-}
-
-/** A mark is on an object or on an element of its lists: a message and its parts, a request and its tools. */
-function markHolders(object: JsonObject): Record<string, unknown>[] {
-  const elements = Object.values(object).filter(Array.isArray).flat();
-  return [...elements, object].filter(isObject).filter((holder) => isObject(holder[MARK]));
 }
