@@ -71,7 +71,7 @@ test('every operation is described: summary, tag, path parameters, responses, er
       assert.match(status, /^[2345]\d\d$/, name);
       assert.ok(response.description !== '', `${name} ${status}`);
       if (Number(status) < 400 || path === '/health/ready') continue;
-      assert.deepEqual(response.content?.['application/json']?.schema, { $ref: `#/components/schemas/${/conversations|completions|responses|models|embeddings|moderations|rerank|count_tokens|audio|images/.test(path) ? 'OpenAIError' : 'Error'}` }, `${name} ${status}`);
+      assert.deepEqual(response.content?.['application/json']?.schema, { $ref: `#/components/schemas/${/(?:v1|\{app\})\/messages$|count_tokens/.test(path) ? 'AnthropicError' : /conversations|completions|responses|models|embeddings|moderations|rerank|audio|images/.test(path) ? 'OpenAIError' : 'Error'}` }, `${name} ${status}`);
       for (const [, code = ''] of response.description.matchAll(/`(\w+)`/g)) {
         assert.equal(Object.entries(ERROR_STATUS).find(([known]) => known === code)?.[1], Number(status), `${name} ${code}`);
       }

@@ -42,7 +42,7 @@ test('the model gets the request, its version, betas and query as they came', as
     assert.deepEqual([got(), query], [request, '/v1/messages?beta=true']);
     assert.deepEqual(
       [headers['anthropic-version'], headers['anthropic-beta'], headers['x-api-key']],
-      ['2023-06-01', 'one,two', UPSTREAM_KEY],
+      ['2026-10-21', 'one,two', UPSTREAM_KEY],
     );
   }
   assert.deepEqual(await stored('as-came'), ['Be brief.', 'Hi', 'Hello']);
@@ -163,7 +163,7 @@ test('a streamed answer of every kind of block is stored, billed, replayed and s
     ),
     [360, 300, 40, 9],
   );
-  assert.ok(record?.['usd'] > 0, JSON.stringify(record));
+  assert.ok(((await call(`${url}/v1/costs`)).json['total'] as Json)['usd'] > 0);
 
   const document = {
     type: 'document',

@@ -1,6 +1,7 @@
 /** A store in front of a stand-in for Claude, which refuses what the documented rules refuse. */
 import { hash } from 'node:crypto';
 import Anthropic from '@anthropic-ai/sdk';
+import { clock } from '../../http/tables.ts';
 import { assertAnthropic } from '../../providers/rules/anthropic.ts';
 import { startApps } from '../apps/setup.ts';
 import { json, type Seen } from '../gateway-setup.ts';
@@ -151,6 +152,8 @@ export async function startClaude(options: Parameters<typeof startApps>[0] = {})
     ) {
       const faults: string[] = [];
       const script = (seen: Seen): void => {
+        // The store tells the appends apart by their times.
+        clock.now += 10;
         const fault = faultOf(seen, rules);
         if (fault === null) return answer(seen, reply(seen));
         faults.push(fault);
@@ -158,6 +161,7 @@ export async function startClaude(options: Parameters<typeof startApps>[0] = {})
         refuse(seen, fault);
       };
       model.next.push(script);
+      clock.now += 10;
       try {
         const body = { ...REQUEST, ...request } as never;
         const { content } = await at(base).beta.messages.create(body, { headers });
