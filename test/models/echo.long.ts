@@ -1,10 +1,12 @@
-/** The upstream `echo`, called by OpenAI's package and the AI SDK through a real node. */
+/** The upstream `echo`, called by the packages of OpenAI and Anthropic and the AI SDK through a real node. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { after, test } from 'node:test';
+import { createAnthropic } from '@ai-sdk/anthropic';
 import { createOpenAI } from '@ai-sdk/openai';
+import Anthropic from '@anthropic-ai/sdk';
 import { generateText, streamText } from 'ai';
 import OpenAI from 'openai';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
@@ -30,6 +32,8 @@ const root = `${cluster.node(0).url}/v1`;
 const clientAt = (baseURL: string, options = {}) =>
   new OpenAI({ baseURL, apiKey: 'none', maxRetries: 0, ...options });
 const sdkAt = (baseURL: string) => createOpenAI({ baseURL, apiKey: 'none' });
+const claudeAt = (baseURL: string) =>
+  new Anthropic({ baseURL, apiKey: 'none', authToken: null }).messages;
 /** Its calls are only passed on. */
 const plain = clientAt(root);
 
@@ -53,6 +57,18 @@ const WAYS: Record<string, (url: string, text: string) => PromiseLike<string | n
     assert.equal((await stream.finalResponse()).status, 'completed');
     return text;
   },
+  async Messages(url, text) {
+    const [block] = (await claudeAt(url).create({ model, max_tokens: 100, messages: [user(text)] }))
+      .content;
+    return block?.type === 'text' ? block.text : null;
+  },
+  'streamed Messages': (url, text) =>
+    claudeAt(url)
+      .stream({ model, max_tokens: 100, messages: [user(text)] })
+      .finalText(),
+  "the AI SDK's streamed messages": (url, prompt) =>
+    streamText({ model: createAnthropic({ baseURL: `${url}/v1`, apiKey: 'none' })(model), prompt })
+      .text,
   "the AI SDK's chat": async (url, prompt) =>
     (await generateText({ model: sdkAt(url).chat(model), prompt })).text,
   "the AI SDK's streamed chat": (url, prompt) =>

@@ -241,7 +241,7 @@ test('a paused turn goes on in its conversation', async () => {
       { ...SEARCH, input: {} },
     ]);
     const messages = [...asked, paused.answer];
-    await create(base, { messages }, () => [FOUND, text('Dear.')]);
+    await create(base, { messages }, () => [FOUND, text('High.')]);
     assert.deepEqual(got()['messages'], messages);
   }
   assert.deepEqual(
