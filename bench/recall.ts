@@ -3,10 +3,12 @@
  *
  *   npm run bench -- recall FILE [--bare]                 share of questions with a hit
  *   npm run bench -- recall FILE --time [--nodes 3]       time of a call, and appends beside calls
+ *   npm run bench -- recall FILE --window [--time]        the same of windows with recall_tokens
  */
 import { parseArgs } from 'node:util';
 import { ClusterProcesses } from '../test/support/processes.ts';
 import { measureHits } from './recall/hits.ts';
+import { measureEvidence, measureReads } from './recall/in-window.ts';
 import { readLocomo } from './recall/locomo.ts';
 import { measureTimes } from './recall/times.ts';
 
@@ -15,6 +17,7 @@ const { values, positionals } = parseArgs({
   options: {
     bare: { type: 'boolean', default: false },
     time: { type: 'boolean', default: false },
+    window: { type: 'boolean', default: false },
     nodes: { type: 'string', default: '1' },
   },
 });
@@ -26,7 +29,10 @@ if (file === undefined) {
 const samples = readLocomo(file, values.bare);
 const cluster = await ClusterProcesses.start(Number(values.nodes));
 try {
-  await (values.time ? measureTimes : measureHits)(cluster.node(0).url, samples);
+  const [ofHits, ofTimes] = values.window
+    ? [measureEvidence, measureReads]
+    : [measureHits, measureTimes];
+  await (values.time ? ofTimes : ofHits)(cluster.node(0).url, samples);
 } finally {
   await cluster.stop();
 }

@@ -18,6 +18,11 @@ export async function measureHits(url: string, samples: readonly Sample[]): Prom
     }
     results.push(hits);
   }
+  printShares(results);
+}
+
+/** `results`: for each conversation, whether each of its questions is a hit. */
+export function printShares(results: readonly (readonly boolean[])[]): void {
   const half = Math.floor(results.length / 2);
   const parts = {
     'first half (for tuning)': results.slice(0, half),

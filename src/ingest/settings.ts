@@ -32,6 +32,7 @@ const PIN = {
   pin: { type: 'boolean', default: true, description: 'Keep leading system messages and a replacement until everything else is gone.' },
   pin_first_messages: { type: 'boolean', default: false, description: "Keep the user's messages before the first answer, up to a quarter of the budget." },
 } as const;
+const RECALL = { recall_tokens: { type: 'integer', minimum: 0, maximum: 50_000_000, default: 0, description: 'Tokens of the budget, at most half, for earlier messages that match the newest question.' } } as const;
 const LIMIT = { limit: { type: 'integer', minimum: 1, maximum: POLICY_LIMIT_MAX, default: POLICY_LIMIT_MAX } } as const;
 const SKIP_KINDS = { skip_kinds: { type: 'array', minItems: 1, maxItems: SKIP_KINDS_MAX, items: { type: 'string', minLength: 1, maxLength: 128 }, default: DEFAULT_SKIP_KINDS } } as const;
 const SUMMARY = {
@@ -41,10 +42,10 @@ const SUMMARY = {
 
 /** Schema of a policy by its strategy. */
 export const POLICIES = {
-  last_n: policySchema('last_n', { ...LIMIT, ...TARGET_RATIO, ...PIN, ...SAVINGS_FIELDS }),
-  skip_parts: policySchema('skip_parts', { ...LIMIT, ...SKIP_KINDS, ...TARGET_RATIO, ...PIN, ...SAVINGS_FIELDS, ...MASK_FIELDS }),
+  last_n: policySchema('last_n', { ...LIMIT, ...TARGET_RATIO, ...PIN, ...RECALL, ...SAVINGS_FIELDS }),
+  skip_parts: policySchema('skip_parts', { ...LIMIT, ...SKIP_KINDS, ...TARGET_RATIO, ...PIN, ...RECALL, ...SAVINGS_FIELDS, ...MASK_FIELDS }),
   manual: policySchema('manual', PIN),
-  summary: policySchema('summary', { ...LIMIT, ...TARGET_RATIO, ...PIN, ...SAVINGS_FIELDS, ...SUMMARY }),
+  summary: policySchema('summary', { ...LIMIT, ...TARGET_RATIO, ...PIN, ...RECALL, ...SAVINGS_FIELDS, ...SUMMARY }),
 } as const satisfies Readonly<Record<Strategy, Schema>>;
 
 export const PUT_BODY = {
@@ -118,6 +119,7 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   const keepsLimit = settings.hasDefaultLimit === true && before.policy.limit === DEFAULT_POLICY.limit;
   const policy = settings.policy === undefined ? before.policy : { ...settings.policy, ...(keepsLimit && { limit: before.policy.limit }) };
   if (tokenBudget !== NO_BUDGET && (settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
+  if (tokenBudget !== NO_BUDGET && (settings.policy?.recallTokens ?? 0) > tokenBudget / 2) throw invalid('policy.config.recall_tokens', `policy.config.recall_tokens must not exceed half of token_budget (${tokenBudget}).`);
   // With `cache` the server chooses when to cut, anywhere within the budget.
   const isFree = current === null && settings.policy?.savings?.cache != null;
   const triggerRatio = settings.triggerRatio ?? (isFree ? 1 : before.triggerRatio);
@@ -146,6 +148,7 @@ export function assertStorable({ policy, dialect }: Pick<PutSettings, 'policy' |
   if (policy?.savings !== undefined && format < SAVINGS_FORMAT) throw invalid('policy.config', `cache, mask and max_result_tokens need ${remedy}`);
   if (policy?.strategy === 'summary' && format < LIFE_FORMAT) throw invalid('policy.strategy', `The policy summary needs ${remedy}`);
   if (policy?.pinsFirstMessages === true && format < CALL_FORMAT) throw invalid('policy.config.pin_first_messages', `pin_first_messages needs ${remedy}`);
+  if (policy?.recallTokens !== undefined && format < CALL_FORMAT) throw invalid('policy.config.recall_tokens', `recall_tokens needs ${remedy}`);
   if (dialect !== undefined && format < FLOOR_FORMAT) throw invalid('dialect', `dialect needs ${remedy}`);
 }
 
@@ -172,6 +175,7 @@ function parsePolicy(given: JsonObject, triggerRatio: number): { policy: Policy;
     targetRatio: config.target_ratio ?? DEFAULT_POLICY.targetRatio,
     pin: config.pin ?? true,
     ...(config.pin_first_messages === true && { pinsFirstMessages: true }),
+    ...((config.recall_tokens ?? 0) > 0 && { recallTokens: config.recall_tokens ?? 0 }),
     ...parseSavings(config),
     ...(strategy === 'summary' && { summary: { instructions: config.instructions ?? '', tokens: config.summary_tokens ?? 0 } }),
   };

@@ -3,6 +3,7 @@
  * rendered window, as text: all else keeps its bytes. The rules are in docs/prompt-caches.md.
  */
 import { hash } from 'node:crypto';
+import { RECALLED_OPENING } from '../base/parts/quoted-text.ts';
 import { speakerNamed } from '../base/roles.ts';
 import { elementTexts, memberText, withMembers } from './json.ts';
 import type { Provider } from './provider-formats.ts';
@@ -42,6 +43,7 @@ const BREAKPOINT = '{"mode":"explicit"}';
 const MARKABLE = /^"(text|image|file|document|search_result|container_upload|tool[_-]result)"$/;
 /** Bedrock refuses a cache point directly behind some documents. */
 const BEDROCK_MARKABLE = /^\{"(text|image|toolResult)":/;
+const RESULT = /"(?:tool[_-]result|toolResult)"/;
 /** @ai-sdk/anthropic reads both. */
 const SDK_MARKS = ['cacheControl', 'cache_control'];
 
@@ -130,7 +132,8 @@ function markRequestEnds(
   window: UnmarkedWindow,
   mark: (block: string) => string,
 ): Map<number, string> {
-  const marked = new Map<number, string>();
+  const marked = markTurnEnds(window, mark);
+  if (marked.size > 0) return marked;
   const oldest = Math.max(0, window.count - SEARCHED_MAX);
   let isEnd = true;
   for (let index = window.count - 1; index >= oldest && marked.size < REQUEST_ENDS; index--) {
@@ -145,6 +148,41 @@ function markRequestEnds(
       marked.set(index, withMember(message, ['content'], withMarkAt(blocks, at, mark)));
       isEnd = false;
     }
+  }
+  return marked;
+}
+
+/** The marks that `markTurnEnds` gives the messages of Anthropic's API. */
+export function turnEndMarks(messages: readonly string[], control: string): Map<number, string> {
+  const window = { count: messages.length, message: (index: number) => messages[index] ?? '{}' };
+  return markTurnEnds(window, (block) => withMember(block, ['cache_control'], control));
+}
+
+/**
+ * Empty unless the request ends with recalled passages and their question. The next turn lacks
+ * those, so it marks the end of the turn before them, and the end that the last turn had marked.
+ */
+function markTurnEnds(
+  window: Pick<UnmarkedWindow, 'count' | 'message'>,
+  mark: (block: string) => string,
+): Map<number, string> {
+  const marked = new Map<number, string>();
+  const oldest = Math.max(0, window.count - SEARCHED_MAX);
+  let isEnd = false;
+  for (let index = window.count - 1; index >= oldest && marked.size < REQUEST_ENDS; index--) {
+    const message = window.message(index);
+    if (roleOf(message) !== 'assistant') {
+      const isAsked =
+        marked.size === 0 ? message.includes(`"${RECALLED_OPENING}`) : !RESULT.test(message);
+      isEnd ||= isAsked;
+      continue;
+    }
+    if (!isEnd && marked.size === 0) break;
+    const blocks = isEnd ? blocksOf(message) : [];
+    const at = blocks.findLastIndex((block) => isMarkable(block, []));
+    if (at === -1) continue;
+    marked.set(index, withMember(message, ['content'], withMarkAt(blocks, at, mark)));
+    isEnd = false;
   }
   return marked;
 }

@@ -4,7 +4,7 @@
  * To add a provider: write its file (turns of conversation.ts in, JSON messages out; openai.ts is the shortest example)
  * and add it to the table FORMATS in provider-formats.ts. The API, its schema and the tests take the names from that table.
  */
-export { marksFor, promptCacheKey } from './cache-marks.ts';
+export { marksFor, promptCacheKey, turnEndMarks } from './cache-marks.ts';
 export type { CacheTtl, MarkRequest, Marks, UnmarkedWindow } from './cache-marks.ts';
 export { isEmptyText, isItem, isShownAsJson, itemPrefix, itemsOfMessage, messageOfItem, sharesId } from './items.ts';
 export type { ItemMessage } from './items.ts';

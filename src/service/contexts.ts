@@ -82,7 +82,7 @@ export class ContextService {
   constructor(options: ContextServiceOptions) {
     this.options = options;
     this.reads = new ContextReads(options);
-    this.scanner = new Scanner(this.reads, options.timeoutMs);
+    this.scanner = new Scanner(this.reads, options.timeoutMs, this.reads.threads);
     this.attachments = new Attachments({
       propose: (id, command) => this.proposeInTurn(id, command, NO_CLIENT),
       read: (id, verb) => this.reads.read(id, verb, 'linearizable', NO_CLIENT),

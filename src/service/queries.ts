@@ -1,6 +1,7 @@
 /** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
 import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage } from '../contexts/index.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
+import type { LinesQuery, RecallNeed, Recalled } from './search/in-window/need.ts';
 import type { PieceQuery } from './summary-piece.ts';
 
 export type Consistency = 'linearizable' | 'stale';
@@ -26,6 +27,8 @@ export interface WindowSelection extends ProjectionQuery {
   readonly uiSteps?: boolean | undefined;
   /** Messages that were spelt for the format keep their spelling. An older node translates them. */
   readonly asSpelt?: boolean;
+  /** Set by the replica that reads, after an answer with `needs`. */
+  readonly recalled?: Recalled;
 }
 
 export interface WindowQuery extends WindowSelection {
@@ -125,6 +128,8 @@ export type ReadVerb =
   | { readonly verb: 'messages'; readonly query: MessagesQuery }
   /** A slice of an export, in the form of decodeSlice. */
   | { readonly verb: 'slice'; readonly query: SliceQuery }
+  /** Messages for the recall of a window, in the form of decodeLines. */
+  | { readonly verb: 'lines'; readonly query: LinesQuery }
   | { readonly verb: 'window'; readonly query: WindowQuery }
   | { readonly verb: 'explain'; readonly query: ExplainQuery }
   | { readonly verb: 'compactions'; readonly query: CompactionsQuery }
@@ -159,4 +164,6 @@ export interface ReadResult {
   readonly mayHaveAttachments?: boolean;
   /** Window reads: the context has not recorded the lifetime of these cache marks. */
   readonly hasNewMarks?: boolean;
+  /** Reads of a window and its explanation: the body is empty, and the read must be repeated with these passages. */
+  readonly needs?: RecallNeed;
 }

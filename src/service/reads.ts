@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { ColdMiss, ColdPages, type ColdReads } from '../../archiver/index.ts';
 import { isVisible, type Rows } from '../contexts/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
+import type { Ingest } from '../ingest/index.ts';
 import type { Machine, Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
@@ -16,10 +17,15 @@ import type { Consistency, Freshness, ReadResult, ReadVerb, WindowAnswer } from 
 import { RenderCache } from './render-cache.ts';
 import { read } from './replica-reads.ts';
 import { contextNotFound } from './reply-errors.ts';
+import { stateOf } from './search/in-window/need.ts';
+import { NO_PASSAGES, WindowRecall, type RecallSource } from './search/in-window/window-recall.ts';
+import { SearchThreads } from './search/threads.ts';
 
 /** Pause before the same messages are fetched again, and how often that happens. */
 const REFETCH_MS = 20;
 const REFETCHES_MAX = 50;
+/** Searches for one window. If edits or questions have overtaken them all, it gets no passages. */
+const RECALLS_MAX = 3;
 
 export interface ContextReadsOptions {
   readonly machine: Machine;
@@ -27,6 +33,7 @@ export interface ContextReadsOptions {
   readonly network: PeerNetwork;
   readonly longReads: LongReads;
   readonly cold: ColdReads;
+  readonly ingest: Pick<Ingest, 'defaultTable'>;
   readonly timeoutMs: number;
   readonly appliedIndex: (group: number) => number;
 }
@@ -43,7 +50,9 @@ interface ReadRequest {
 }
 
 export class ContextReads {
+  readonly threads: SearchThreads;
   private readonly cache: RenderCache;
+  private readonly recall: WindowRecall;
   private readonly options: ContextReadsOptions;
   private readonly requests: PeerRequests<ReadRequest, WindowAnswer>;
   private sliceTurn: Promise<void> = Promise.resolve();
@@ -51,6 +60,8 @@ export class ContextReads {
   constructor(options: ContextReadsOptions) {
     this.options = options;
     this.cache = new RenderCache(options.machine.cache);
+    this.threads = new SearchThreads(options.timeoutMs);
+    this.recall = new WindowRecall({ ...options, cache: this.cache, threads: this.threads });
     this.requests = new PeerRequests(options.network, RequestKind.read, async (request, timeoutMs) => {
       const answer = await this.readHere(request, timeoutMs, () => request.client);
       if (answer === null) throw new ApiError('raft_unavailable', 'This node no longer hosts the Raft group of this context. Retry.');
@@ -81,13 +92,36 @@ export class ContextReads {
       if (!router.hosts(group)) return null;
       if (!isFresh && afterVersion !== undefined) checkReached(afterVersion, this.versionOf(id));
       const catchUp = async (): Promise<unknown> => consistency !== 'stale' && router.barrier(group, Math.max(1, deadline - performance.now()));
-      const answer = await readThrough(machine.rowsOf(id), id, verb, { cache: this.cache, cold, catchUp, isHere: () => router.hosts(group), deadline, long: { reads: longReads, client } });
+      const access = { cache: this.cache, cold, catchUp, isHere: () => router.hosts(group), deadline, long: { reads: longReads, client } };
+      const first = await readThrough(machine.rowsOf(id), id, verb, access);
+      const answer = first?.needs === undefined ? first : await this.withPassages(id, { verb, answer: first }, access);
       return answer === null ? null : { ...answer, appliedIndex: consistency === 'stale' ? this.options.appliedIndex(group) : null };
     } catch (error) {
       // This read found the damage. The replica is removed already, and others hold the same rows.
       if (error instanceof DamageError) return null;
       throw error;
     }
+  }
+
+  /** Repeats the read of a window with the passages that its answer needs. */
+  private async withPassages(id: string, { verb, answer }: { verb: ReadVerb; answer: ReadResult | null }, access: Required<Omit<ReadAccess, 'fetched'>>): Promise<ReadResult | null> {
+    if (verb.verb !== 'window' && verb.verb !== 'explain') return answer;
+    const rows = this.options.machine.rowsOf(id);
+    const fetched = new ColdPages();
+    const source: RecallSource = {
+      id,
+      client: access.long.client,
+      state: () => {
+        const header = access.isHere() ? rows.header(id) : undefined;
+        return isVisible(header) ? stateOf(header) : null;
+      },
+      lines: async (query, deadline) => (access.isHere() ? ((await readThrough(rows, id, { verb: 'lines', query }, { ...access, deadline, fetched }))?.body ?? null) : null),
+    };
+    for (let count = 0; answer?.needs !== undefined; count++) {
+      const recalled = count < RECALLS_MAX ? await this.recall.passagesFor(answer.needs, source, { isPresent: verb.query.atVersion === null }) : { ...NO_PASSAGES, key: '' };
+      answer = access.isHere() ? await readThrough(rows, id, { ...verb, query: { ...verb.query, recalled } } as ReadVerb, access) : null;
+    }
+    return answer;
   }
 
   /** -1 if this replica has no such context. */
@@ -117,13 +151,14 @@ interface ReadAccess {
   readonly isHere: () => boolean;
   /** performance.now() at which the archive must have answered. */
   readonly deadline: number;
+  /** Archived messages that earlier reads have fetched. */
+  readonly fetched?: ColdPages;
   /** Runs reads that would block the event loop; absent: all are run here. */
   readonly long?: { readonly reads: LongReads; readonly client: ClientName };
 }
 
 /** Runs a read, with messages from the archive; null if the rows may no longer be read here. Throws what `read` throws, and ApiError archive_unavailable. */
-export async function readThrough(rows: Rows, id: string, verb: ReadVerb, { cache, cold, catchUp, isHere, deadline, long }: ReadAccess): Promise<ReadResult | null> {
-  const fetched = new ColdPages();
+export async function readThrough(rows: Rows, id: string, verb: ReadVerb, { cache, cold, catchUp, isHere, deadline, long, fetched = new ColdPages() }: ReadAccess): Promise<ReadResult | null> {
   let isLong = false;
   let missed = '';
   let refetches = 0;
@@ -134,7 +169,7 @@ export async function readThrough(rows: Rows, id: string, verb: ReadVerb, { cach
       const answer = await long.reads.read(rows, { id, verb, fetched, client: long.client, deadline });
       if (!isHere()) return null;
       if (answer === null || rows.config(id) === undefined) throw contextNotFound(id);
-      if (verb.verb === 'window' && verb.query.atVersion === null && !answer.notModified) cache.keepAnswer(id, answer);
+      if (verb.verb === 'window' && verb.query.atVersion === null && !answer.notModified && answer.needs === undefined) cache.keepAnswer(id, answer);
       return answer;
     } catch (error) {
       if (error instanceof TooLong) {

@@ -310,9 +310,11 @@ class RenderedContext {
   readonly windows = new Map<string | null, WholeWindow>();
   /** Latest answer that is not made of `windows`. */
   answer: { readonly etag: string; readonly body: Buffer } | null = null;
+  /** The messages that the recall of its window searches. */
+  log: { readonly size: number } | null = null;
 
   get size(): number {
-    let size = TEXT_OVERHEAD_BYTES + (this.newest?.list.size ?? 0) + (this.answer?.body.length ?? 0);
+    let size = TEXT_OVERHEAD_BYTES + (this.newest?.list.size ?? 0) + (this.answer?.body.length ?? 0) + (this.log?.size ?? 0);
     for (const window of this.windows.values()) size += window.size;
     return size;
   }
@@ -406,6 +408,16 @@ export class RenderCache {
     if (answer.body.length > TEXT_BYTES_MAX) return;
     const context = this.contextOf(id);
     context.answer = answer;
+    this.keep(id, context);
+  }
+
+  log(id: string): object | null {
+    return this.contextOf(id).log;
+  }
+
+  keepLog(id: string, log: { readonly size: number }): void {
+    const context = this.contextOf(id);
+    context.log = log;
     this.keep(id, context);
   }
 

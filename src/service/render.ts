@@ -75,6 +75,7 @@ export function policyText(policy: Policy): string {
     ...(policy.strategy === 'manual' ? {} : { target_ratio: policy.targetRatio }),
     pin: policy.pin,
     pin_first_messages: policy.pinsFirstMessages,
+    recall_tokens: policy.recallTokens,
     ...(policy.savings === undefined ? {} : savingsJson(policy.savings)),
     instructions: policy.summary?.instructions || undefined,
     summary_tokens: policy.summary?.tokens || undefined,

@@ -10,6 +10,7 @@ import { costsAnswer } from './costs.ts';
 import { renderDrafts } from './drafts.ts';
 import { messageRow, renderContext, renderMessage, storedRow, withItems, withField } from './render.ts';
 import type { RenderCache } from './render-cache.ts';
+import { linesAnswer } from './search/in-window/need.ts';
 import { pieceAnswer } from './summary-piece.ts';
 import { compactionsAnswer, explainAnswer, hasNewMarks, windowAnswer } from './windows.ts';
 import type { CopyQuery, MessagesQuery, ReadResult, ReadVerb, SliceQuery, TailQuery } from './queries.ts';
@@ -51,12 +52,14 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
       return plain(messages(log, verb.query));
     case 'slice':
       return plain(slice(log, verb.query));
+    case 'lines':
+      return plain(linesAnswer(new TieredRows(rows, fetched), id, verb.query));
     case 'window': {
       const answer = windowAnswer(new TieredRows(rows, fetched), id, header, verb.query, cache);
       return hasNewMarks(header, verb.query) ? { ...answer, hasNewMarks: true } : answer;
     }
     case 'explain':
-      return plain(explainAnswer(new TieredRows(rows, fetched), id, header, verb.query));
+      return explainAnswer(new TieredRows(rows, fetched), id, header, verb.query);
     case 'compactions':
       return plain(compactionsAnswer(rows, id, verb.query));
     case 'piece':

@@ -50,6 +50,8 @@ export interface WindowFields {
   readonly dialect?: string;
   /** Indexes of the messages that are not as they were spelt. An older node translates all. */
   readonly changed?: readonly number[];
+  /** `text`: of its recalled passages. */
+  readonly recalled?: { readonly text?: string };
   readonly used_tokens: number;
   readonly token_budget: number;
   readonly truncated: boolean;

@@ -1,5 +1,5 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
-import { ANSWER_BYTES_MAX, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type Rows, type WindowView } from '../contexts/index.ts';
+import { ANSWER_BYTES_MAX, explain, hadVersion, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, recallTurnOf, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type ProjectionElement, type Rows, type WindowRead, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../base/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
@@ -7,6 +7,7 @@ import { timestamp, withItems } from './render.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';
 import type { CompactionsQuery, ExplainQuery, ReadResult, WindowQuery, WindowSelection } from './queries.ts';
 import { versionConflict } from './reply-errors.ts';
+import { needOf, recalledElement, type Passages, type RecallNeed } from './search/in-window/need.ts';
 
 /** The LLM window. Throws ApiError conflict, invalid_request (at_version), payload_too_large. */
 export function windowAnswer(rows: Rows, id: string, header: ContextHeader, query: WindowQuery, cache: RenderCache): ReadResult {
@@ -18,14 +19,16 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const isPresent = query.atVersion === null;
   const cached = isPresent ? cache.answer(id, etag) : null;
   if (cached !== null) return { body: cached, etag, notModified: false };
+  const recall = recallIn({ rows, context: id, view, query }, header, query);
+  if (recall?.needs !== undefined) return { ...NO_ANSWER, needs: recall.needs };
   const { window } = view;
   const { provider, cacheTtl: ttl } = query;
   const marks = provider === null || ttl === undefined ? null : { provider, ttl, context: id, model: view.settings.model };
   const cacheKey = marks === null ? null : promptCacheKey(marks);
-  const isWhole = query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
+  const isWhole = recall === null && query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
   const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks, dialect) : null;
   if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, cacheKey, dialect }), etag, notModified: false };
-  const projection = projectView(rows, id, view, query);
+  const projection = withPassages(projectView(rows, id, view, query), recall);
   if (projection.tooLarge) throw windowTooLarge();
   if (projection.missing > 0) throw notWhole(id, query, projection.missing);
   const rendered = new RenderedWindow(query.provider, dialect);
@@ -34,9 +37,34 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const text = rendered.text(marks);
   if (text === null) throw new Error('a window rendered in one go is stale');
   const turns = query.turns === true ? projection.elements.flatMap(({ seq, row }) => (seq > 0 && isQuestion(row) ? [seq] : [])) : undefined;
-  const body = bodyOf(view, query, { ...text, ...projection, cacheKey, dialect, turns });
+  const body = bodyOf(view, query, { ...text, ...projection, cacheKey, dialect, turns, recalled: recall?.passages });
   if (isPresent) cache.keepAnswer(id, { etag, body });
   return { body, etag, notModified: false };
+}
+
+const NO_ANSWER = { body: Buffer.alloc(0), etag: '', notModified: false };
+
+/** The passages of a read with the seq of their question, or what must be searched first. */
+type Recall = { readonly needs: RecallNeed; readonly passages?: undefined } | { readonly needs?: undefined; readonly passages: Passages; readonly seq: number; readonly element: ProjectionElement };
+
+function recallIn(read: WindowRead, header: ContextHeader, { recalled }: WindowSelection): Recall | null {
+  const turn = recallTurnOf(read);
+  if (turn === null) return null;
+  const needs = needOf(read, header, turn);
+  // Without a key they are none, and stand in for any.
+  if (recalled === undefined || (recalled.key !== needs.key && recalled.key !== '')) return { needs };
+  return { passages: recalled, seq: turn.seq, element: recalledElement(turn, recalled) };
+}
+
+function withPassages(projection: Projection, recall: Recall | null): Projection {
+  if (recall?.passages === undefined || recall.passages.text === '') return projection;
+  const at = projection.elements.findIndex(({ seq }) => seq === recall.seq);
+  if (at === -1) return projection;
+  return { ...projection, elements: projection.elements.toSpliced(at, 0, recall.element), countedTokens: projection.countedTokens + recall.passages.tokens };
+}
+
+function recalledJson({ seqs, tokens, isComplete }: Passages) {
+  return { seqs, tokens, complete: isComplete };
 }
 
 function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
@@ -45,7 +73,7 @@ function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
   return query.uiSteps === true && dialect.hasTemplate !== true ? { ...dialect, keepsUiSteps: true } : dialect;
 }
 
-type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined };
+type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined };
 
 function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Buffer {
   const used = usedTokens(shown.countedTokens, settings);
@@ -57,6 +85,7 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
     `"segments":${JSON.stringify(segments)},"truncated":${shown.truncated},"over_budget":${used > budget},` +
     `"prefix_hash":"${shown.prefixHash}","stable_since_version":${window.stableSinceVersion}` +
     (shown.turns === undefined ? '' : `,"turns":[${shown.turns.join()}]`) +
+    (shown.recalled === undefined ? '' : `,"recalled":${JSON.stringify({ ...recalledJson(shown.recalled), text: query.asSpelt === true ? shown.recalled.text : undefined })}`) +
     (shown.dialect.name === 'none' ? '' : `,"dialect":"${shown.dialect.name}"`) +
     (shown.dialect.keepsUiSteps === true ? ',"ui_steps":true' : '') +
     (shown.changed === undefined ? '' : `,"changed":[${shown.changed.join()}]`) +
@@ -67,14 +96,17 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
 }
 
 /** Throws as windowAnswer does. */
-export function explainAnswer(rows: Rows, id: string, header: ContextHeader, query: ExplainQuery): Buffer {
+export function explainAnswer(rows: Rows, id: string, header: ContextHeader, query: ExplainQuery): ReadResult {
   const view = selected(rows, id, header, query);
-  const { tooLarge, ...explanation } = explain(rows, id, view, query);
+  const recall = recallIn({ rows, context: id, view, query }, header, query);
+  if (recall?.needs !== undefined) return { ...NO_ANSWER, needs: recall.needs };
+  const { tooLarge, ...explanation } = explain(rows, id, view, query, recall?.passages.tokens);
   if (tooLarge) throw windowTooLarge();
   const { provider = null } = query;
   const omissions = provider === null ? undefined : omittedFor(provider, projectView(rows, id, view, query).elements, new Prompts({ rows, context: id, view, query }), dialectIn(view, query));
   const omitted = omissions?.map(({ seq, index, kind, reason }) => ({ seq: seq === 0 ? null : seq, index, type: kind, reason }));
-  return Buffer.from(`${JSON.stringify({ ...explanation, omitted })}\n`);
+  const recalled = recall === null ? undefined : recalledJson(recall.passages);
+  return { ...NO_ANSWER, body: Buffer.from(`${JSON.stringify({ ...explanation, omitted, recalled })}\n`) };
 }
 
 function windowTooLarge(): ApiError {

@@ -12,7 +12,7 @@
 import { equalBytes } from '../../base/codec.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { markWrites } from '../records/answer-marks.ts';
-import { countedBudget, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
+import { messageRoom, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
 import { removalOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
 import { isVisible, type ContextHeader } from '../records/context-record.ts';
 import { copiesWrite } from '../records/copies.ts';
@@ -168,7 +168,7 @@ function isWindowWhole({ header, config }: Target): boolean {
   const { window, lastSeq, removedCount } = header;
   if (window.replacementCount > 0 || window.summary !== undefined) return false;
   if (window.count !== lastSeq - removedCount || window.reduced !== undefined) return false;
-  return window.tokens <= countedBudget(config.tokenBudget, header);
+  return window.tokens <= messageRoom(config.policy, config.tokenBudget, header);
 }
 
 export function endCall(tx: Transaction, command: End): Outcome {

@@ -14,7 +14,7 @@ import { lastCompaction } from '../window/refill.ts';
 import { countOf, gaps, holds, within, withRange, firstOf, minus } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows } from '../records/tables.ts';
-import type { WindowRead } from '../window/window-changes.ts';
+import type { WindowRead } from '../window/fit-window.ts';
 import { RowSource } from '../window/window-items.ts';
 import { Cuts, hadVersion, versionOfSeq, windowNow } from '../records/window-history.ts';
 import { EMPTY_WINDOW, summaryPlace, withReduced, withShrink, withSummary, withWholeParts } from '../records/window-state.ts';

@@ -1,5 +1,5 @@
 /** `usage`: learns from a provider's report what windows of this context cost (budget.ts). */
-import { CALIBRATION_MAX, CALIBRATION_ONE, CALIBRATION_UNPROVEN_MAX, costAfterRefusal, countedBudget, learnCost, needsCompaction, sameUsage, usedTokens } from '../records/budget.ts';
+import { CALIBRATION_MAX, CALIBRATION_ONE, CALIBRATION_UNPROVEN_MAX, costAfterRefusal, learnCost, messageRoom, needsCompaction, recallTokens, sameUsage, usedTokens } from '../records/budget.ts';
 import type { Cost, Usage, UsageSample } from '../records/budget.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { withRules, type ContextHeader } from '../records/context-record.ts';
@@ -58,8 +58,9 @@ function calibrate(target: Target, view: WindowView, lastUsage: Usage): Outcome 
   const { inputTokens, toolTokens } = lastUsage;
   const { window, settings } = view;
   // A window within its budget is answered whole, and its sum is known.
-  const isWhole = window.tokens <= countedBudget(settings.tokenBudget, settings);
-  const counted = isWhole ? window.tokens : projectView(rows, context, view, { budgetTokens: null, full: false }).countedTokens;
+  const isWhole = window.tokens <= messageRoom(settings.policy, settings.tokenBudget, settings);
+  const ofMessages = isWhole ? window.tokens : projectView(rows, context, view, { budgetTokens: null, full: false }).countedTokens;
+  const counted = ofMessages + likelyRecalled(view, ofMessages, inputTokens);
   const report = { counted, charged: inputTokens - toolTokens };
   const isSame = before.lastUsage !== null && sameUsage(before.lastUsage, lastUsage);
   const header: ContextHeader = { ...before, lastUsage };
@@ -92,6 +93,15 @@ function calibrate(target: Target, view: WindowView, lastUsage: Usage): Outcome 
     return { ...answerWith(header, false), header: isRepeated && isSame ? null : { ...header, reports } };
   }
   return withCost(target, { ...header, reports }, cost);
+}
+
+/** Only a read knows the size of its passages. Within their room, they are taken to explain what was charged. */
+function likelyRecalled({ window, settings, lastSeq }: WindowView, ofMessages: number, charged: number): number {
+  const { policy, tokenBudget, calibration } = settings;
+  const isAllShown = window.count === lastSeq && window.tokens === ofMessages && window.stripped.length === 0;
+  if (policy.recallTokens === undefined || isAllShown) return 0;
+  const unexplained = Math.max(0, charged - usedTokens(ofMessages, settings));
+  return Math.floor((Math.min(unexplained, recallTokens(policy, tokenBudget)) * CALIBRATION_ONE) / calibration);
 }
 
 function withCost({ context, config, stampMs }: Target, header: ContextHeader, cost: Cost): Outcome {

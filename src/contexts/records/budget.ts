@@ -206,8 +206,8 @@ const BASE_POLICY = record({
 });
 /** The strategy `summary` and its settings need LIFE_FORMAT. */
 const LIFE_POLICY = withOptional(withOptional(BASE_POLICY, 'savings', SAVINGS), 'summary', SUMMARY_SETTINGS, 1);
-/** A complete policy; the edge fills in defaults. `pinsFirstMessages` (first-messages.ts) is true or absent, and needs CALL_FORMAT. */
-export const POLICY = withOptional(LIFE_POLICY, 'pinsFirstMessages', BOOL, 2);
+/** A complete policy; the edge fills in defaults. `pinsFirstMessages` (first-messages.ts) is true or absent, and `recallTokens` above 0 or absent. Both need CALL_FORMAT. */
+export const POLICY = withOptional(withOptional(LIFE_POLICY, 'pinsFirstMessages', BOOL, 2), 'recallTokens', UINT, 3);
 export interface Policy extends ValueOf<typeof POLICY> {}
 
 /** A cut reads the whole window in one step, so its length is bounded. */
@@ -248,6 +248,22 @@ export interface Size {
   readonly count: number;
 }
 
+/** The provider's tokens of a budget that are kept for recalled passages: half of it at most. */
+export function recallTokens(policy: Policy, budget: number): number {
+  return Math.min(policy.recallTokens ?? 0, Math.floor(budget / 2));
+}
+
+/** Counted tokens that a budget leaves the messages of a window, beside recalled passages. */
+export function messageRoom(policy: Policy, budget: number, cost: Cost): number {
+  return countedBudget(budget - recallTokens(policy, budget), cost);
+}
+
+/** Below 1 if the room for recall reaches below the trigger. Trigger and target then shrink alike, so that cuts stay rare. */
+function recallScale({ tokenBudget, triggerRatio, policy }: Limits): number {
+  if (policy.recallTokens === undefined) return 1;
+  return Math.min(1, (tokenBudget - recallTokens(policy, tokenBudget)) / (tokenBudget * triggerRatio));
+}
+
 /** A price step bounds the window if it is at least this multiple of the target. */
 const STEP_ROOM_MIN = 1.1;
 
@@ -257,7 +273,7 @@ export function triggerTokens(limits: Limits, cost: Cost): number {
   const step = policy.savings?.cache?.stepTokens ?? 0;
   // Close above the target, frequent cuts would cost more than the higher price.
   const ceiling = step >= tokenBudget * policy.targetRatio * STEP_ROOM_MIN ? step : Number.POSITIVE_INFINITY;
-  return countedBudget(Math.min(tokenBudget * triggerRatio, ceiling), cost);
+  return countedBudget(Math.min(tokenBudget * triggerRatio * recallScale(limits), ceiling), cost);
 }
 
 /** `needs_compaction` of a window of `tokens` counted tokens. A header also tells whether a summary is missing. */
@@ -274,7 +290,7 @@ export function compactionDue(limits: Limits, window: Size, cost: Cost): boolean
 export function cutTarget(limits: Limits, cost: Cost): Size {
   const { tokenBudget, triggerRatio, policy } = limits;
   if (policy.targetRatio >= triggerRatio) return { tokens: triggerTokens(limits, cost), count: policy.limit };
-  const tokens = countedBudget(tokenBudget * policy.targetRatio, cost);
+  const tokens = countedBudget(tokenBudget * policy.targetRatio * recallScale(limits), cost);
   return { tokens, count: Math.max(1, Math.floor((policy.limit * policy.targetRatio) / triggerRatio)) };
 }
 

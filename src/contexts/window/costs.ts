@@ -1,5 +1,5 @@
 /** Stores reported model calls with their misses of the prompt cache, and lists them. */
-import { countedBudget, sameUsage, type Usage } from '../records/budget.ts';
+import { messageRoom, sameUsage, type Usage } from '../records/budget.ts';
 import { LIFE_FORMAT } from '../records/context-record.ts';
 import { HOUR_CACHE, pricesOf } from './cache-cuts.ts';
 import { missOf } from './cache-misses.ts';
@@ -155,7 +155,7 @@ function callOf(
     lastSeq,
     countedTokens: window.tokens,
     stableSinceVersion: window.stableSinceVersion,
-    isTruncated: window.tokens > countedBudget(settings.tokenBudget, settings),
+    isTruncated: window.tokens > messageRoom(settings.policy, settings.tokenBudget, settings),
     calibration: settings.calibration,
     // The model of an imported answer never got this window, so its cuts explain no miss.
     ...(lastSeq < (header.imported?.seq ?? 0) ? UNCUT : {}),

@@ -2,7 +2,7 @@
  * Cuts the stored window: by its policy, and for late results, whose calls have left the window or lost parts of it. Describes
  * what is left as a WindowState; where that would exceed its bounds, the oldest units go until it fits.
  */
-import { AS_COUNTED, compactionDue, countedBudget, cutTarget, keptMax, triggerTokens } from '../records/budget.ts';
+import { AS_COUNTED, compactionDue, messageRoom, cutTarget, keptMax, triggerTokens } from '../records/budget.ts';
 import type { Cost } from '../records/budget.ts';
 import { dropAbove } from './cache-cuts.ts';
 import type { EarlyCut } from './cache-cuts.ts';
@@ -97,7 +97,7 @@ export function cutWindow(input: CutInput): CutWindow {
   const pinnedThrough = policy.pin ? leadingSeq : -1;
   const unitsOf = (through: number): UnitSet => {
     const set = new UnitSet(items, through, hasFloor ? floorIn(items) : null);
-    if (policy.strategy !== 'manual') set.releaseEarlierStep(countedBudget(config.tokenBudget, cost));
+    if (policy.strategy !== 'manual') set.releaseEarlierStep(messageRoom(policy, config.tokenBudget, cost));
     // Under manual, a summary replaces whole turns: their last answer does not stay beside it.
     else if (input.followsSummary === true) set.releaseEarlierStep(0);
     set.keep(summaryPlace(stored));

@@ -76,8 +76,8 @@ export interface Explanation {
   readonly tooLarge: boolean;
 }
 
-/** Explains a page of the log as of `view`. */
-export function explain(rows: Rows, context: string, view: WindowView, query: ExplainQuery): Explanation {
+/** Explains a page of the log as of `view`. `recalledTokens`: of the passages that the read adds. */
+export function explain(rows: Rows, context: string, view: WindowView, query: ExplainQuery, recalledTokens = 0): Explanation {
   const chosen = fitUnits(rows, context, view, query);
   const shown = new Map<number, WindowItem>();
   for (const item of chosen.units.items) if (item.place > 0) shown.set(item.place, item);
@@ -122,7 +122,7 @@ export function explain(rows: Rows, context: string, view: WindowView, query: Ex
     messages,
     left_out: fold ? leftOut : undefined,
     next_seq: to < view.lastSeq ? to + 1 : null,
-    arithmetic: arithmeticOf(view, chosen),
+    arithmetic: arithmeticOf(view, chosen, recalledTokens),
     tooLarge,
   };
 }
@@ -299,7 +299,7 @@ function ruleOf(cut: CutRecord, seq: number): MessageRule {
 }
 
 /** Counted tokens, except `used_tokens`, `fixed_tokens` and the budgets, which are the provider's. */
-function arithmeticOf(view: WindowView, { units, budget }: FittingUnits) {
+function arithmeticOf(view: WindowView, { units, budget }: FittingUnits, recalledTokens: number) {
   const { settings, window, leadingSeq } = view;
   const replacement = { messages: 0, tokens: 0 };
   const pinned = { messages: 0, tokens: 0 };
@@ -328,6 +328,6 @@ function arithmeticOf(view: WindowView, { units, budget }: FittingUnits) {
     pinned,
     rest,
     sum: { messages: units.count, tokens: units.tokens },
-    used_tokens: usedTokens(units.tokens, settings),
+    used_tokens: usedTokens(units.tokens + recalledTokens, settings),
   };
 }

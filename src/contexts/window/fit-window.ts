@@ -2,7 +2,7 @@
  * The window that a model is sent: the stored window, or as much of it as fits a budget. Units are left out in the order of
  * unit-set.ts; the floor always stays, with shorter results if it must, and even over the budget. The stored window is never changed.
  */
-import { countedBudget } from '../records/budget.ts';
+import { countedBudget, messageRoom } from '../records/budget.ts';
 import { REPLACEMENT_SPAN } from '../records/message.ts';
 import type { MessageRow, Place } from '../records/message.ts';
 import { findFirstMessages } from './first-messages.ts';
@@ -11,7 +11,7 @@ import { show } from './skip-parts.ts';
 import type { Rows } from '../records/tables.ts';
 import type { UnitSet } from './unit-set.ts';
 import { decodeCompaction } from '../records/window-history.ts';
-import type { WindowView } from '../records/window-history.ts';
+import type { Revision, WindowView } from '../records/window-history.ts';
 import { summaryPlace, type WindowState } from '../records/window-state.ts';
 import { NONE_SHRUNK, RowSource, WindowItem } from './window-items.ts';
 import type { ShrunkResult } from './window-items.ts';
@@ -21,6 +21,14 @@ export interface ProjectionQuery {
   readonly budgetTokens: number | null;
   /** The stored window whole, whatever it costs. */
   readonly full: boolean;
+}
+
+/** A read of a window. */
+export interface WindowRead {
+  readonly rows: Rows;
+  readonly context: string;
+  readonly view: WindowView;
+  readonly query: ProjectionQuery;
 }
 
 /** One message of the answer. */
@@ -74,13 +82,21 @@ export interface FittingUnits {
 interface FitQuery extends ProjectionQuery {
   /** The budget of which the first messages get their share; absent: that of the query. */
   readonly firstBudget?: number;
+  /** The budget is all for messages. */
+  readonly withoutRecall?: boolean;
+}
+
+/** Whether a read leaves out no message of the stored window. */
+export function isWholeWindow({ window, settings }: { readonly window: Pick<WindowState, 'tokens'>; readonly settings: Revision }, query: ProjectionQuery): boolean {
+  return query.full || window.tokens <= messageRoom(settings.policy, query.budgetTokens ?? settings.tokenBudget, settings);
 }
 
 /** The units that fit the query's budget. */
 export function fitUnits(rows: Rows, context: string, view: WindowView, query: FitQuery): FittingUnits {
   const { window, lastSeq, leadingSeq, settings } = view;
   const budget = query.budgetTokens ?? settings.tokenBudget;
-  const target = query.full ? Number.POSITIVE_INFINITY : countedBudget(budget, settings);
+  const room = query.withoutRecall === true ? countedBudget(budget, settings) : messageRoom(settings.policy, budget, settings);
+  const target = query.full ? Number.POSITIVE_INFINITY : room;
   const hasFloor = view.version >= view.rulesSince;
   // Without a floor, no usage report drives the newest turn or the opening out of a budget that holds them by our own count.
   const tokensMax = hasFloor ? target : Math.max(target, budget);

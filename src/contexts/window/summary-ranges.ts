@@ -155,7 +155,7 @@ function windowWithin(target: Summarised, tokens: number, from: Position): Windo
   const view = windowNow(rows, context);
   if (view === null) return header.window;
   const budgetTokens = usedTokens(Math.max(1, Math.floor(tokens)), header);
-  const query = { budgetTokens, full: false, firstBudget: config.tokenBudget };
+  const query = { budgetTokens, full: false, firstBudget: config.tokenBudget, withoutRecall: true };
   const { units } = fitUnits(rows, context, view, query);
   const { turnStart } = units;
   const kept = units.items.filter((item) => item.place > 0 && units.keeps(item));

@@ -4,19 +4,19 @@
  * The answer must be the same on every replica and at any later time. So it reads only records of cuts and settings, and messages
  * that the window still holds. Others may have been archived or erased: that one has left is a change, whatever it contained.
  */
-import { countedBudget } from '../records/budget.ts';
-import { fitUnits } from './fit-window.ts';
-import type { ProjectionQuery } from './fit-window.ts';
+import { fitUnits, isWholeWindow } from './fit-window.ts';
+import type { ProjectionQuery, WindowRead } from './fit-window.ts';
 import { messageOf, rowParts } from '../records/message.ts';
 import type { MessageRow, Place } from '../records/message.ts';
 import { isReasoning } from '../records/part-marks.ts';
 import { messageAt } from '../records/past-messages.ts';
 import { forEachSeq, minus, within } from '../../base/seq-ranges.ts';
+import { mayLackMessages, newestQuestion } from './recall-turn.ts';
 import { shrunkResults } from './shrink-results.ts';
 import { show } from './skip-parts.ts';
 import type { Rows } from '../records/tables.ts';
 import type { UnitSet } from './unit-set.ts';
-import { Cuts, revisionAt, versionOfSeq, windowAt } from '../records/window-history.ts';
+import { Cuts, isEdit, revisionAt, versionOfSeq, windowAt } from '../records/window-history.ts';
 import type { Revision, WindowView } from '../records/window-history.ts';
 import { readWindow, RowSource } from './window-items.ts';
 import type { ShrunkResult, WindowItem } from './window-items.ts';
@@ -31,14 +31,6 @@ export interface Prompt extends ProjectionQuery {
   readonly storedAfter: number;
   /** Upper bound of the counted tokens of that window; may be infinite. */
   readonly tokensMax: number;
-}
-
-/** A read of a window. */
-export interface WindowRead {
-  readonly rows: Rows;
-  readonly context: string;
-  readonly view: WindowView;
-  readonly query: ProjectionQuery;
 }
 
 /** Whether two contents of a message are the same to a model. */
@@ -71,6 +63,8 @@ export class WindowChanges {
   readonly #edited = new Set<number>();
   #fitted: UnitSet | undefined;
   #kept: ReadonlySet<Place> | undefined;
+  /** The seq of the newest question; 0 if no read of this window can have passages. */
+  #recalledAt: number | undefined;
 
   constructor(read: WindowRead, isAlike: Likeness) {
     this.#read = { ...read, rows: heldRows(read) };
@@ -94,6 +88,7 @@ export class WindowChanges {
     const { view, query } = this.#read;
     // Settings that changed at the version of the read did so before or after it.
     const settings = [this.#revisionAt(prompt.readAt - 1), this.#revisionAt(prompt.readAt)];
+    if (this.#mayHaveOtherPassages(seq, prompt, settings)) return false;
     const isSelected = settings.every((revision) => this.#showsSame(seq, prompt, revision));
     if (!isSelected || this.#firstEdit(prompt.readAt) < seq || this.#shortensUnread(seq, prompt))
       return false;
@@ -105,6 +100,27 @@ export class WindowChanges {
     return (
       !isLarger || this.isUnchangedBefore(seq, { ...prompt, budgetTokens: query.budgetTokens })
     );
+  }
+
+  /** Recalled passages are in the prompts of one turn only, and an edit of any message may change them. */
+  #mayHaveOtherPassages(seq: number, prompt: Prompt, then: readonly Revision[]): boolean {
+    const { view, query } = this.#read;
+    const { policy, tokenBudget } = view.settings;
+    if ([...then, view.settings].every((one) => one.policy.recallTokens === undefined))
+      return false;
+    this.#recalledAt ??= mayLackMessages(this.#read) ? (newestQuestion(this.#read)?.seq ?? 0) : 0;
+    if (this.#recalledAt === 0) return false;
+    if (seq < this.#recalledAt || query.full || query.budgetTokens !== prompt.budgetTokens)
+      return true;
+    const isAlike = (one: Revision) =>
+      one.policy.recallTokens === policy.recallTokens && one.tokenBudget === tokenBudget;
+    if (!then.every(isAlike)) return true;
+    for (let number = this.#grownAfter(prompt.readAt).number; ; number++) {
+      const cut = this.#cuts.at(number);
+      if (cut === null || cut.version > view.version) return false;
+      if (isEdit(cut.kind) && cut.isMetadata !== true && cut.fromSeq <= this.#recalledAt)
+        return true;
+    }
   }
 
   /** Whether a result that was stored after the read is shortened: the model got it whole, from the application. */
@@ -322,20 +338,6 @@ export class WindowChanges {
       () => revisionAt(rows, context, Math.max(0, version)) ?? view.settings,
     );
   }
-}
-
-/** Whether a read leaves out no message of the stored window. */
-export function isWholeWindow(
-  {
-    window,
-    settings,
-  }: { readonly window: Pick<WindowState, 'tokens'>; readonly settings: Revision },
-  query: ProjectionQuery,
-): boolean {
-  return (
-    query.full ||
-    window.tokens <= countedBudget(query.budgetTokens ?? settings.tokenBudget, settings)
-  );
 }
 
 /** The rows without the messages that have left the view's window. Each is read once. */

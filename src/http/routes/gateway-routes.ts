@@ -61,6 +61,10 @@ const HEADERS = {
     enum: Object.keys(POLICIES),
     description: 'Strategy of its policy.',
   },
+  'Fastpaca-Recall': {
+    ...POLICIES.last_n.properties.config.properties.recall_tokens,
+    description: 'recall_tokens of its policy.',
+  },
   'Fastpaca-History': {
     type: 'string',
     enum: ['whole'],
@@ -366,6 +370,7 @@ function optionsOf(
   const budget = isUncut ? undefined : read('Fastpaca-Budget');
   const ifCut: Turn['cuts'] = isInApp && budget === undefined ? 'ifTooLong' : 'aboveBudget';
   const strategy = read('Fastpaca-Policy');
+  const recall = read('Fastpaca-Recall');
   const hasWholeHistory = read('Fastpaca-History') !== undefined;
   const task = read('Fastpaca-Task');
   return {
@@ -374,6 +379,7 @@ function optionsOf(
     isAside: task === undefined ? null : task !== '',
     settings: {
       ...(budget !== undefined && { token_budget: Number(budget) }),
+      ...(recall !== undefined && { recall_tokens: Number(recall) }),
       ...(strategy !== undefined && { policy: { strategy: String(strategy) } }),
     },
   };

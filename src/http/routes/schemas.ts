@@ -142,6 +142,10 @@ export const EXAMPLE_MESSAGE = { role: 'user', parts: [{ type: 'text', text: 'Wh
 const EXAMPLE_STORED = { seq: 1, version: 1, ...EXAMPLE_MESSAGE, token_count: 5, metadata: {}, inserted_at: '2026-01-05T09:30:00.000Z' };
 
 const windowHead = { version: count, config_revision: count } as const;
+const recalled = {
+  description: 'With recall_tokens, once messages have left: those that the window quotes before its newest question. `tokens` are counted ones.',
+  ...closed({ seqs: listOf(count), tokens: count, complete: { ...flag, description: 'False if a bound or the archive has ended the search.' } }),
+} as const;
 const windowRest = {
   used_tokens: count,
   needs_compaction: flag,
@@ -299,22 +303,22 @@ export const COMPONENTS: readonly Component[] = [
     additionalProperties: true,
     examples: [EXAMPLE_STORED],
   },
-  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true, not: { required: ['overhead_tokens'] } },
+  { $id: 'Window', ...withOptional({ ...windowHead, messages: listOf(ref('Message')), ...windowRest }, { recalled, turns: { ...listOf(count), description: 'With turns=true: seqs of the questions, which begin turns.' } }), additionalProperties: true, not: { required: ['overhead_tokens'] } },
   {
     $id: 'ProviderWindow',
-    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, dialect, ui_steps: { type: 'boolean', description: 'Present if ui_steps was applied.' }, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
+    ...closed({ ...windowHead, system: { description: 'System prompt, for providers that take it separately.' }, messages: listOf(anyObject), ...windowRest, recalled, dialect, ui_steps: { type: 'boolean', description: 'Present if ui_steps was applied.' }, prompt_cache_key: text, overhead_tokens: count }, ['version', 'messages', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=…: as Window, with messages in the provider's request shape.",
   },
   {
     $id: 'ResponsesWindow',
-    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, dialect, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
+    ...closed({ ...windowHead, instructions: { ...text, description: 'System text that opens the window.' }, input: listOf(anyObject), ...windowRest, recalled, dialect, prompt_cache_key: text, overhead_tokens: count }, ['version', 'input', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=openai-responses: as Window, with items of OpenAI's Responses API.",
   },
   {
     $id: 'GeminiWindow',
-    ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, dialect, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
+    ...closed({ ...windowHead, systemInstruction: { ...anyObject, description: 'System prompt, as a Content.' }, contents: listOf(anyObject), ...windowRest, recalled, dialect, overhead_tokens: count }, ['version', 'contents', 'overhead_tokens']),
     additionalProperties: true,
     description: "Answer with for=gemini: as Window, with Gemini's contents.",
   },
@@ -419,6 +423,7 @@ export const COMPONENTS: readonly Component[] = [
         description: 'With fold=true: runs of messages that left for the same reason. `at_version` is when the last one left.',
         ...listOf(closed({ from_seq: count, to_seq: count, messages: count, state: { type: 'string', enum: ['dropped', 'summarised'] }, rule: { type: 'string', enum: LEFT_BY }, at_version: count })),
       },
+      recalled,
       omitted: {
         description: 'With for=…: parts of the whole window that this format leaves out. `seq` is null in a replacement.',
         ...listOf(closed({ seq: countOrNull, index: count, type: text, reason: { type: 'string', enum: OMISSIONS } })),

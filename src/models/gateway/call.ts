@@ -47,6 +47,7 @@ export interface Turn {
   readonly settings: {
     readonly token_budget?: number;
     readonly policy?: { readonly strategy: string };
+    readonly recall_tokens?: number;
   };
   /** When a request with its own history is cut: `never`, once the model has shown that it is too long, or also above the budget. */
   readonly cuts: 'never' | 'ifTooLong' | 'aboveBudget';

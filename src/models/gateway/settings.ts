@@ -59,7 +59,10 @@ export async function settingsFor(
 function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
   const { protocol, body, settings } = turn;
   const { token_budget: given = NO_BUDGET } = settings;
-  const policy = { strategy: settings.policy?.strategy ?? 'last_n', config: PIN_FIRST };
+  const policy = {
+    strategy: settings.policy?.strategy ?? 'last_n',
+    config: { ...PIN_FIRST, ...recallOf(turn) },
+  };
   const user = protocol.userOf(body.fields);
   const model = modelOf(turn);
   const metadata = user === null ? {} : { user_id: user };
@@ -92,6 +95,18 @@ function changesOf(turn: Turn, info: ContextInfo): PutSettings {
 
 /** The context's own object if the call does not change it. */
 function policyAfter(turn: Turn, info: ContextInfo): Policy {
+  const policy = strategyAfter(turn, info);
+  const stored = info.policy.config?.['recall_tokens'];
+  const { recall_tokens: tokens = policy.strategy === 'manual' ? 0 : stored } = turn.settings;
+  if ((tokens ?? 0) === (policy.config?.['recall_tokens'] ?? 0)) return policy;
+  return { ...policy, config: { ...policy.config, recall_tokens: tokens } };
+}
+
+function recallOf({ settings: { recall_tokens } }: Turn) {
+  return recall_tokens ? { recall_tokens } : {};
+}
+
+function strategyAfter(turn: Turn, info: ContextInfo): Policy {
   const { policy } = turn.settings;
   const { strategy, config } = info.policy;
   const isUnsized = lacksSize(turn, info);

@@ -3,21 +3,15 @@
  * newest first, which every replica serves from hot storage or the archive. Threads search them.
  */
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
-import { ServiceThread } from '../../base/threads.ts';
 import type { Freshness } from '../queries.ts';
 import type { ContextReads } from '../reads.ts';
 import { decodeSlice } from '../replica-reads.ts';
-import type { Task, Tasks } from './worker.ts';
+import { SearchThreads } from './threads.ts';
 
 /** The seqs of a slice double after each slice below this size. */
 const SMALL_SLICE_BYTES = 96 * 1024;
 /** The most messages that a slice has. */
 export const SPAN_MAX = 256;
-const MIB = 1024 * 1024;
-/** The largest input of each thread. So a search waits only for searches of about its size. */
-const LANE_BYTES = [MIB, 8 * MIB, Infinity];
-/** A burst of calls takes seconds on one thread, and a late answer is better than none. */
-export const WAIT_TIMEOUTS = 3;
 
 /** The fields of a context's JSON that a scan needs. */
 export interface LogInfo {
@@ -67,37 +61,15 @@ export class Scanner {
     waiting: 1024,
     waitingPerClient: 256,
   });
-  readonly #lanes = LANE_BYTES.map((bytesMax) => ({
-    bytesMax,
-    thread: new ServiceThread<Task, unknown>(
-      new URL('./worker.ts', import.meta.url),
-      'fastpaca-search',
-    ),
-    // In bytes. One task runs at a time.
-    queue: new FairQueue({
-      what: 'searches',
-      running: 1,
-      runningPerClient: 1,
-      waiting: 192 * MIB,
-      waitingPerClient: 128 * MIB,
-    }),
-  }));
+  readonly #threads: SearchThreads;
 
-  constructor(reads: ContextReads, timeoutMs: number) {
+  constructor(reads: ContextReads, timeoutMs: number, threads = new SearchThreads(timeoutMs)) {
     this.reads = reads;
+    this.#threads = threads;
     this.timeoutMs = timeoutMs;
   }
 
-  /** Runs a task on the thread for the `bytes` of its input. Throws ApiError overloaded. */
-  async ask<Name extends keyof Tasks>(
-    name: Name,
-    input: Parameters<Tasks[Name]>[0],
-    { bytes, client }: { bytes: number; client: ClientName },
-  ): Promise<ReturnType<Tasks[Name]>> {
-    const { thread, queue } = this.#lanes.find(({ bytesMax }) => bytes <= bytesMax)!;
-    const leave = await queue.enterWithin(this.timeoutMs * WAIT_TIMEOUTS, client, bytes + 1);
-    return thread.ask({ name, input }).finally(leave) as Promise<ReturnType<Tasks[Name]>>;
-  }
+  ask: SearchThreads['ask'] = (name, input, size) => this.#threads.ask(name, input, size);
 
   /**
    * The next slice: one message a line, oldest first. It is empty if the step has only found the

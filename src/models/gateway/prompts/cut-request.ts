@@ -79,7 +79,7 @@ function answerStarts(messages: readonly ItemMessage[]): number[] {
 }
 
 /** Results may have the user's role, and stay with their calls. */
-function isQuestion(message: ItemMessage): boolean {
+export function isQuestion(message: ItemMessage): boolean {
   if (speakerNamed(message.role) !== 'user') return false;
   return itemsOf([message]).every(({ callId }) => callId === undefined);
 }

@@ -11,7 +11,7 @@ import type { ModelCall } from '../call.ts';
 import { itemsOf } from '../history.ts';
 import { isSystem, promptOf } from '../plan.ts';
 import type { OpenTurn, OwnHistory } from '../turn-start.ts';
-import { chooseMessages, isCompaction } from './cut-request.ts';
+import { chooseMessages, isCompaction, isQuestion } from './cut-request.ts';
 import type { Prompt, Sent } from './prompt.ts';
 
 /** Each further window in the search for a cut has at most this share of the one before. */
@@ -22,8 +22,8 @@ const OPENING_SHARE = 0.2;
 interface Selection {
   /** Of the request's messages that stay. */
   readonly indexes: readonly number[];
-  /** The JSON of a summary of the others, and the index that it precedes. */
-  readonly summary?: { readonly json: string; readonly before: number } | undefined;
+  /** The JSON of a summary and of passages of the others, by the index that each precedes. */
+  readonly added?: readonly { readonly json: string; readonly before: number }[];
 }
 
 interface Cut extends Selection {
@@ -178,17 +178,25 @@ export class OwnPrompt implements Prompt {
       alternates,
       openingChars: this.#openingChars,
     });
-    // The summary of another history may have what the program has left out.
-    const maySummarise =
+    // The summary or the passages of another history may have what the program has left out.
+    const mayAdd =
       indexes.length < request.length && !alternates && isExact && !request.some(isCompaction);
-    const summaryAt = maySummarise ? shown.findIndex(isSummary) : -1;
-    const summary =
-      summaryAt === -1
-        ? undefined
-        : { json: JSON.stringify(list[summaryAt]), before: promptOf(request).length };
-    const json = this.#listOf({ indexes, summary });
+    const summaryAt = mayAdd ? shown.findIndex(isSummary) : -1;
+    const summary = { json: JSON.stringify(list[summaryAt]), before: promptOf(request).length };
+    const content = (mayAdd && window.fields.recalled?.text) || null;
+    const passages = {
+      json: JSON.stringify({ role: 'user', content }),
+      before: request.findLastIndex(isQuestion),
+    };
+    const added = [...(summaryAt === -1 ? [] : [summary]), ...(content === null ? [] : [passages])];
+    // The thinking of earlier turns has followed other passages.
+    if (content !== null && this.#staleCount > 0)
+      this.#staleCount = Math.max(this.#staleCount, passages.before);
+    const json = this.#listOf({ indexes, added });
     if (json === null) return null;
-    const others = shown.filter((_, i) => i !== summaryAt);
+    const others = shown.filter(
+      ({ parts }, i) => i !== summaryAt && parts[0]?.['text'] !== content,
+    );
     const isWindow =
       isExact &&
       budget === null &&
@@ -198,11 +206,11 @@ export class OwnPrompt implements Prompt {
     const systemBytes = system == null ? 0 : JSON.stringify(system).length;
     const windowBytes = window.messages.length + systemBytes + (instructions?.length ?? 0);
     const tokens = isWindow ? usedTokens : (usedTokens * (json.length + systemBytes)) / windowBytes;
-    return { json, indexes, summary, version: isWindow ? version : null, usedTokens, tokens };
+    return { json, indexes, added, version: isWindow ? version : null, usedTokens, tokens };
   }
 
   /** The JSON for the model; null if the request is gone. */
-  #listOf({ indexes, summary }: Selection): Buffer | null {
+  #listOf({ indexes, added = [] }: Selection): Buffer | null {
     const { protocol, body } = this.#call;
     const original = body.originalOf(protocol.member);
     if (original === undefined) return null;
@@ -211,10 +219,10 @@ export class OwnPrompt implements Prompt {
     const first = this.#own.count - texts.length;
     const chosen = new Set(indexes.map((index) => index - first));
     const kept = texts.flatMap((text, i) => {
-      const added = summary?.before === first + i ? [summary.json] : [];
-      if (!chosen.has(i)) return added;
+      const ours = added.filter(({ before }) => before === first + i).map(({ json }) => json);
+      if (!chosen.has(i)) return ours;
       const shown = first + i < this.#staleCount ? protocol.withoutThinking?.(text) : text;
-      return shown === null ? added : [...added, shown ?? text];
+      return shown === null ? ours : [...ours, shown ?? text];
     });
     const dropped = texts.filter((_, i) => !chosen.has(i));
     return Buffer.from(`[${(protocol.validCut?.({ kept, dropped }) ?? kept).join(',')}]`);

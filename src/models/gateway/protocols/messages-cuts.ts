@@ -1,7 +1,7 @@
 /** Keeps a request of the Messages API valid when it has only a part of its conversation. */
 import { elementTexts, isObject, type JsonObject } from '../../../base/json.ts';
 import { hasValue } from '../../../base/parts/chat-messages.ts';
-import { OPENING } from '../../../providers/index.ts';
+import { OPENING, turnEndMarks } from '../../../providers/index.ts';
 import type { WindowParts } from '../../../service/index.ts';
 import { MARK, markHolders } from './cache-marks.ts';
 import type { Choice } from './protocol.ts';
@@ -73,9 +73,12 @@ function isCompaction(block: unknown): block is JsonObject {
   return isObject(block) && block['type'] === 'compaction';
 }
 
-/** `sent`: the request's list of messages, if it still has one. */
-export function validWindow(window: WindowParts, sent: unknown): WindowParts {
-  return fromCompaction(withLastMark(window, sent));
+export function validWindow(window: WindowParts, request: JsonObject): WindowParts {
+  const { messages: sent } = request;
+  const newest: unknown = Array.isArray(sent) ? sent.at(-1) : null;
+  const mark = isObject(newest) ? markHolders(newest).at(-1)?.[MARK] : undefined;
+  const marked = withTurnEndMarks(withLastMark(window, mark), mark ?? request[MARK]);
+  return fromCompaction(marked);
 }
 
 /** A signed summary takes the place of the messages before it, and must open the request. */
@@ -93,9 +96,7 @@ function fromCompaction(window: WindowParts): WindowParts {
 }
 
 /** A translation drops cache marks. Without that of its last message, no request would fill the cache. */
-function withLastMark(window: WindowParts, sent: unknown): WindowParts {
-  const newest: unknown = Array.isArray(sent) ? sent.at(-1) : null;
-  const mark = isObject(newest) ? markHolders(newest).at(-1)?.[MARK] : undefined;
+function withLastMark(window: WindowParts, mark: unknown): WindowParts {
   if (mark === undefined || window.fields.changed?.length === 0) return window;
   const texts = elementTexts(String(window.messages));
   const last: JsonObject = JSON.parse(texts.pop() ?? '{}');
@@ -104,4 +105,13 @@ function withLastMark(window: WindowParts, sent: unknown): WindowParts {
   if (last['role'] !== 'user' || !isObject(block) || markHolders(last).length > 0) return window;
   const marked = JSON.stringify({ ...last, content: blocks.with(-1, { ...block, [MARK]: mark }) });
   return { ...window, messages: Buffer.from(`[${[...texts, marked].join(',')}]`) };
+}
+
+/** The program's mark follows the recalled passages, which the next turn lacks. */
+function withTurnEndMarks(window: WindowParts, mark: unknown): WindowParts {
+  if (!isObject(mark) || !window.fields.recalled?.text) return window;
+  const texts = elementTexts(String(window.messages));
+  const marked = turnEndMarks(texts, JSON.stringify(mark));
+  const messages = Buffer.from(`[${texts.map((text, i) => marked.get(i) ?? text).join(',')}]`);
+  return { ...window, messages };
 }

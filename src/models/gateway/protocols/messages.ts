@@ -68,10 +68,11 @@ export const messages: Protocol = {
   // A thread is a history that the provider keeps.
   changesOf: () => ({ thread: undefined }),
   usageRequestOf: () => ({}),
-  withWindow({ messages: sent, ...request }, given) {
+  withWindow(fields, given) {
+    const { messages: sent, ...request } = fields;
     const system = systemOf(request, given);
     const others = system === null ? request : { ...request, system };
-    const shown = windowMessages(validWindow(given, sent), { sent, others, messageOf });
+    const shown = windowMessages(validWindow(given, fields), { sent, others, messageOf });
     const list = shown.includes('"role":"system"')
       ? Buffer.from(`[${withNotesPlaced(elementTexts(String(shown))).join(',')}]`)
       : shown;

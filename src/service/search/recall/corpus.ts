@@ -10,7 +10,15 @@ import type { TimeRange } from '../../queries.ts';
 import { bufferOf, lineAt, lineStarts, partsOf, plainTextOf } from '../lines.ts';
 import { seqOf, speakerOf, timeOf } from '../lines.ts';
 import type { Terms } from './terms.ts';
-import { mayBeCopy, PIECE_LENGTH, spansOf, textOf, type Span } from './texts.ts';
+import {
+  mayBeCopy,
+  PIECE_LENGTH,
+  spansOf,
+  textMessageOf,
+  textOf,
+  type MessageReader,
+  type Span,
+} from './texts.ts';
 
 /** A longer message stays parsed, and its search may end after this many characters. */
 const LONG_LENGTH = 256 * 1024;
@@ -74,20 +82,26 @@ export class Corpus {
   readonly matches = new Map<number, Matches>();
   readonly searched = { contexts: 0, complete: true };
   readonly #terms: Terms;
+  readonly #read: MessageReader;
   readonly #stopAt: number;
   /** By position. Null is the gap after a context. */
   readonly #sources: (Source | null)[] = [];
   /** By their parts. Most contexts of a scope begin with the same one. */
   readonly #systemPrompts = new Map<string, Found>();
 
-  private constructor(terms: Terms, ms: number) {
+  private constructor(terms: Terms, ms: number, read: MessageReader) {
+    this.#read = read;
     this.#terms = terms;
     this.#stopAt = performance.now() + ms;
   }
 
   /** Searches the newest slices first, until the time is over. */
-  static search({ logs, range, ms }: Scanned, terms: Terms): Corpus {
-    const corpus = new Corpus(terms, ms);
+  static search(
+    { logs, range, ms }: Scanned,
+    terms: Terms,
+    read: MessageReader = textMessageOf,
+  ): Corpus {
+    const corpus = new Corpus(terms, ms, read);
     for (const log of logs) {
       if (corpus.#isLate()) break;
       const sources = log.slices.map((lines) => corpus.#sourceOf(log, bufferOf(lines), range));
@@ -122,7 +136,7 @@ export class Corpus {
     const [own, line] = [at - start, this.lineOf(at)];
     const index = own - firstWhere(0, own, (i) => offsets[i] === offsets[own]);
     const isAlone = index === 0 && offsets[own + 1] !== offsets[own];
-    line.spans ??= spansOf(line.context, lineAt(bytes, offsets[own] ?? 0));
+    line.spans ??= spansOf(line.context, this.#read(lineAt(bytes, offsets[own] ?? 0)));
     return line.spans.at(isAlone && side === 'last' ? -1 : index);
   }
 
@@ -156,7 +170,9 @@ export class Corpus {
     const known = isSystem ? this.#systemPrompts.get(parts) : undefined;
     if (known !== undefined) return known;
     const isCut = (length: number): boolean => length > LONG_LENGTH && this.#isLate();
-    const spans = this.#terms.mayBeIn(parts) ? spansOf(source.log.context, line, isCut) : [];
+    const spans = this.#terms.mayBeIn(parts)
+      ? spansOf(source.log.context, this.#read(line, isCut))
+      : [];
     if (parts.length > LONG_LENGTH) lineIn(source, offset).spans = spans;
     const all = spans.map((span) =>
       isCut(span.start) ? null : this.#matchesIn(textOf(span), line),

@@ -160,7 +160,11 @@ function frameTokens(context: string, { count }: Budget): number {
 }
 
 /** Takes the end with the lesser matches off a piece until it fits. */
-function shortened(piece: Span, weigh: Ranking['weigh'], fits: (span: Span) => boolean): Span {
+export function shortened(
+  piece: Span,
+  weigh: Ranking['weigh'],
+  fits: (span: Span) => boolean,
+): Span {
   const { text } = piece.message;
   let span = piece;
   while (!fits(span) && span.end - span.start > SHORTEST) {

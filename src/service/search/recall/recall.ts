@@ -8,8 +8,9 @@ import type { Ingest } from '../../../ingest/index.ts';
 import type { Listing } from '../../listing.ts';
 import type { Consistency, ReadAnswer, TimeRange } from '../../queries.ts';
 import { decodeSettings, decodeSlice } from '../../replica-reads.ts';
-import { freshnessAfter, scanOf, SPAN_MAX, WAIT_TIMEOUTS } from '../scan.ts';
+import { freshnessAfter, scanOf, SPAN_MAX } from '../scan.ts';
 import type { LogInfo, Scanner } from '../scan.ts';
+import { WAIT_TIMEOUTS } from '../threads.ts';
 import { Turns } from './turns.ts';
 import { windowsOf } from './windows.ts';
 

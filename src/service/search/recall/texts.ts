@@ -49,9 +49,15 @@ export function mayBeCopy(text: string): boolean {
   return /from_seq|used_tokens|snippet|recall"/.test(text);
 }
 
-/** Its text is empty if it has none, or only copies. */
-export function textMessageOf(line: string, isEnough?: IsEnough): TextMessage {
-  const { seq, role, inserted_at, parts } = messageOf(line);
+export type MessageReader = (line: string, isEnough?: IsEnough) => TextMessage;
+
+/** Its text is empty if it has none, or only copies. `select` chooses what is read. */
+export function textMessageOf(
+  line: string,
+  isEnough?: IsEnough,
+  select = (message: StoredMessage) => message,
+): TextMessage {
+  const { seq, role, inserted_at, parts } = select(messageOf(line));
   const own = mayBeCopy(line) ? parts.filter((part) => !isCopy(part)) : parts;
   return { seq, role, inserted_at, text: readableText(own, isEnough) };
 }
@@ -65,8 +71,7 @@ export function textOf({ message, start, end }: Span): string {
   return message.text.slice(start, end);
 }
 
-export function spansOf(context: string, line: string, isEnough?: IsEnough): Span[] {
-  const message = textMessageOf(line, isEnough);
+export function spansOf(context: string, message: TextMessage): Span[] {
   const spans: Span[] = [];
   for (let start = 0, end; start < message.text.length; start = end) {
     const left = message.text.length - start;

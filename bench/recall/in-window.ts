@@ -1,0 +1,110 @@
+/** Windows with `recall_tokens`: how often they have all evidence for a question, and how long a read takes. */
+import { call } from '../../test/support/processes.ts';
+import { printShares } from './hits.ts';
+import type { Sample, Turn } from './locomo.ts';
+
+const BUDGET = 4000;
+const RECALL = 1000;
+const SIZES = [1000, 10_000, 100_000];
+const READS = 100;
+const BATCH = 1000;
+
+interface Window {
+  readonly messages: readonly {
+    readonly seq?: number;
+    readonly parts: readonly { text: string }[];
+  }[];
+  readonly used_tokens: number;
+  readonly recalled?: { readonly seqs: readonly number[]; readonly complete: boolean };
+}
+
+async function post(url: string, body: object): Promise<void> {
+  const { status, text } = await call(url, 'POST', body);
+  if (status >= 300) throw new Error(text);
+}
+
+/** `isOneByOne`: as a chat grows, so that its window is anywhere between its target and its trigger. */
+async function fill(
+  context: string,
+  turns: readonly Turn[],
+  { recall = RECALL, isOneByOne = false },
+) {
+  const policy = { strategy: 'last_n', config: { recall_tokens: recall } };
+  const create = { token_budget: BUDGET, policy };
+  const step = isOneByOne ? 1 : BATCH;
+  for (let at = 0; at < turns.length; at += step) {
+    const messages = turns.slice(at, at + step).map(({ role, content }) => ({ role, content }));
+    await post(`${context}/messages`, { messages, create });
+  }
+}
+
+async function windowFor(context: string, question: string) {
+  await post(`${context}/messages`, { message: { role: 'user', content: question } });
+  const began = performance.now();
+  const { text } = await call(`${context}/context`);
+  const ms = performance.now() - began;
+  const window: Window = JSON.parse(text);
+  if (!(window.used_tokens <= BUDGET) || window.recalled?.complete === false)
+    throw new Error(text.slice(-300));
+  return { window, ms };
+}
+
+/** Each conversation is one context, and each question follows its last turn. */
+export async function measureEvidence(url: string, samples: readonly Sample[]): Promise<void> {
+  for (const recall of [0, RECALL]) {
+    const results: boolean[][] = [];
+    for (const [index, { sessions, questions }] of samples.entries()) {
+      const context = `${url}/v1/contexts/c-${recall}-${index}`;
+      const turns = sessions.flat();
+      await fill(context, turns, { recall, isOneByOne: true });
+      const hits: boolean[] = [];
+      for (const { text, evidence } of questions) {
+        const { window } = await windowFor(context, text);
+        const shown = bare(window.messages.map(({ parts }) => parts[0]?.text).join());
+        const seqs = [
+          ...window.messages.map(({ seq = 0 }) => seq),
+          ...(window.recalled?.seqs ?? []),
+        ];
+        const whole = seqs
+          .flatMap((seq) => turns[seq - 1] ?? [])
+          .filter(({ content }) => shown.includes(bare(content)));
+        hits.push(evidence.every((id) => whole.some((turn) => turn.id === id)));
+        await post(`${context}/rewind`, { to_seq: turns.length });
+      }
+      results.push(hits);
+    }
+    console.log(`token_budget ${BUDGET}, recall_tokens ${recall}:`);
+    printShares(results);
+  }
+}
+
+function bare(text: string): string {
+  return text.replaceAll(/\s+/g, '');
+}
+
+/** Each read is the first after a new question. */
+export async function measureReads(url: string, samples: readonly Sample[]): Promise<void> {
+  const all = samples.flatMap(({ sessions }) => sessions.flat());
+  const questions = samples.flatMap((sample) => sample.questions);
+  console.log('| Messages | recall_tokens | Median ms | First read, ms |\n|--:|--:|--:|--:|');
+  for (const [size, recall] of [...SIZES.map((count) => [count, RECALL]), [10_000, 0]] as [
+    number,
+    number,
+  ][]) {
+    const context = `${url}/v1/contexts/timed-${size}-${recall}`;
+    const turns = Array.from({ length: size }, (_, i): Turn => {
+      const turn = all[i % all.length] as Turn;
+      // Equal texts would be ranked as repeats.
+      return { ...turn, content: `${turn.content} ${Math.floor(i / all.length)}` };
+    });
+    await fill(context, turns, { recall });
+    const times: number[] = [];
+    for (let i = 0; i < READS; i++) {
+      const { text = '' } = questions[Math.floor((i * questions.length) / READS)] ?? {};
+      times.push((await windowFor(context, text)).ms);
+      await post(`${context}/messages`, { message: { role: 'assistant', content: 'I see.' } });
+    }
+    const median = times.toSorted((a, b) => a - b)[READS >> 1] ?? 0;
+    console.log(`| ${size} | ${recall} | ${median.toFixed(1)} | ${times[0]?.toFixed(0)} |`);
+  }
+}

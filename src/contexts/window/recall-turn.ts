@@ -1,0 +1,91 @@
+/**
+ * The turn for which a window recalls passages. All that chooses them is taken from the moment of
+ * its question, so that they stay the same through its steps.
+ */
+import { minus, rangesOf, type SeqRanges } from '../../base/seq-ranges.ts';
+import { CALIBRATION_ONE, countedBudget, recallTokens } from '../records/budget.ts';
+import type { MessageRow } from '../records/message.ts';
+import { messageAt, Removals } from '../records/past-messages.ts';
+import { Cuts, isEdit, revisionAt, windowAt, type WindowView } from '../records/window-history.ts';
+import { logRanges } from '../records/window-state.ts';
+import { isWholeWindow, projectView, type WindowRead } from './fit-window.ts';
+import { isQuestion } from './floor.ts';
+
+export interface Question {
+  readonly seq: number;
+  readonly row: MessageRow;
+}
+
+export interface RecallTurn extends Question {
+  /** The messages that the model had when it was asked. */
+  readonly shown: SeqRanges;
+  /** Counted tokens for the passages. */
+  readonly tokens: number;
+}
+
+/** Null if the read has no passages: it keeps no room for them, or nothing has left its window. */
+export function recallTurnOf(read: WindowRead): RecallTurn | null {
+  const { rows, context, view, query } = read;
+  const budget = query.budgetTokens ?? view.settings.tokenBudget;
+  const room = query.full ? 0 : recallTokens(view.settings.policy, budget);
+  const question = room === 0 ? null : newestQuestion(read);
+  if (question === null) return null;
+  const asked = viewWhenAsked(read, question);
+  const shown = shownIn({ ...read, view: asked });
+  const earlier = new Removals(rows, context).current(1, question.seq, view.version);
+  if (minus(earlier, shown).length === 0) return null;
+  const taken = isWholeWindow(view, query)
+    ? view.window.tokens
+    : projectView(rows, context, view, query).countedTokens;
+  // The budget goes first, if the floor or a new calibration has taken some of the room.
+  const left = countedBudget(budget, view.settings) - taken;
+  const tokens = Math.floor(Math.min(left, (room * CALIBRATION_ONE) / asked.settings.calibration));
+  return tokens > 0 ? { ...question, shown, tokens } : null;
+}
+
+/** False only if the read shows every current message whole. It reads no message. */
+export function mayLackMessages(read: WindowRead): boolean {
+  const { rows, context, view } = read;
+  const current = new Removals(rows, context).current(1, view.lastSeq + 1, view.version);
+  return !showsAllWhole(read) || minus(current, logRanges(view.window, view.lastSeq)).length > 0;
+}
+
+export function newestQuestion({ rows, context, view }: WindowRead): Question | null {
+  const ranges = logRanges(view.window, view.lastSeq);
+  for (let i = ranges.length - 2; i >= 0; i -= 2) {
+    for (let seq = (ranges[i + 1] ?? 0) - 1; seq >= (ranges[i] ?? 0); seq--) {
+      const row = messageAt(rows, context, seq, view.version);
+      if (row !== null && isQuestion(row)) return { seq, row };
+    }
+  }
+  return null;
+}
+
+/** The window after the append that stored the question, under the present budget and policy. */
+function viewWhenAsked({ rows, context, view }: WindowRead, { row }: Question): WindowView {
+  const cuts = new Cuts(rows, context);
+  const cut = cuts.at(cuts.first(({ version }) => version >= row.version));
+  // An append cuts only after its last message.
+  const isOfAppend = cut?.stampMs === row.writtenMs && !isEdit(cut.kind);
+  const version = isOfAppend ? Math.min(cut.version, view.version) : row.version;
+  const then = version === view.version ? view : windowAt(rows, context, version);
+  const { calibration, fixedTokens } = revisionAt(rows, context, version - 1) ?? view.settings;
+  const settings = { ...view.settings, calibration, fixedTokens };
+  return { ...(then === null || 'code' in then ? view : then), settings };
+}
+
+/** A message of which a policy has taken the greater part counts as having left. */
+function shownIn(read: WindowRead): SeqRanges {
+  const { rows, context, view, query } = read;
+  if (showsAllWhole(read)) return logRanges(view.window, view.lastSeq);
+  const { elements } = projectView(rows, context, view, query);
+  return rangesOf(
+    elements.flatMap(({ seq, row, tokens }) => (seq > 0 && 2 * tokens >= row.tokens ? seq : [])),
+  );
+}
+
+/** Of the messages of the stored window. */
+function showsAllWhole({ view, query }: WindowRead): boolean {
+  const { stripped, shrink, reduced } = view.window;
+  return stripped.length === 0 && (shrink ?? reduced) === undefined && isWholeWindow(view, query);
+}

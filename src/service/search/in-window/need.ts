@@ -1,0 +1,154 @@
+/**
+ * The part of a window's read that concerns recall. A read is synchronous, so it first answers with
+ * what it needs. Its caller then searches (window-recall.ts), and reads again with the passages.
+ */
+import { hash } from 'node:crypto';
+import { readableText } from '../../../base/parts/message-texts.ts';
+import { forEachSeq, type SeqRanges } from '../../../base/seq-ranges.ts';
+import {
+  encodeMessageRow,
+  incarnationOf,
+  LargeTexts,
+  messageAt,
+  PartRole,
+  Removals,
+  RoleKind,
+  type ContextHeader,
+  type ProjectionElement,
+  type RecallTurn,
+  type Rows,
+  type WindowRead,
+} from '../../../contexts/index.ts';
+import { messageRow, renderMessage, timestamp } from '../../render.ts';
+
+/** Of a longer question, only its beginning and its end are read. */
+const QUESTION_CHARS_MAX = 4000;
+/** Lines that are read in one turn of the event loop. */
+const LINES_BYTES_MAX = 256 * 1024;
+/** Member of the metadata of the message that has the passages. */
+const RECALLED = 'fastpaca_recalled';
+
+export interface RecallNeed extends Pick<RecallTurn, 'seq' | 'shown' | 'tokens'> {
+  /** Equal keys have equal passages. */
+  readonly key: string;
+  /** See `stateOf`. */
+  readonly state: string;
+  readonly question: string;
+  /** Null unless messages have changed since the version of the read. */
+  readonly atVersion: number | null;
+}
+
+export interface Passages {
+  /** '' if nothing matches. */
+  readonly text: string;
+  readonly tokens: number;
+  /** Of the messages that it quotes, ascending. */
+  readonly seqs: readonly number[];
+  /** All earlier messages were searched. */
+  readonly isComplete: boolean;
+}
+
+export interface Recalled extends Passages {
+  readonly key: string;
+}
+
+export interface LinesQuery {
+  readonly fromSeq: number;
+  readonly toSeq: number;
+  readonly atVersion: number | null;
+}
+
+/** Changes whenever a message that is stored already does. */
+export function stateOf(header: ContextHeader): string {
+  const { createdAt, editedVersion, erasedVersion } = header;
+  return [createdAt, incarnationOf(header), editedVersion, erasedVersion].join();
+}
+
+export function needOf(read: WindowRead, header: ContextHeader, turn: RecallTurn): RecallNeed {
+  const { rows, context, view } = read;
+  const { seq, row, shown, tokens } = turn;
+  const json = new LargeTexts(rows, context).inline(renderMessage(seq, row));
+  const text = readableText(JSON.parse(Buffer.from(json).toString()).parts);
+  const half = QUESTION_CHARS_MAX / 2;
+  const question =
+    text.length <= QUESTION_CHARS_MAX ? text : `${text.slice(-half)}\n${text.slice(0, half)}`;
+  const state = stateOf(header);
+  const atVersion = header.editedVersion > view.version ? view.version : null;
+  const key = hash('sha256', JSON.stringify([state, seq, shown, tokens, atVersion]), 'base64');
+  return { key, state, seq, shown, tokens, question, atVersion };
+}
+
+/** The message of the user that has the passages. As in a replacement, it has no seq. */
+export function recalledElement({ row }: RecallTurn, passages: Passages): ProjectionElement {
+  const { text, tokens, seqs } = passages;
+  const partsText = Buffer.from(JSON.stringify([{ type: 'text', text }]));
+  const part = {
+    start: 1,
+    end: partsText.length - 1,
+    kind: 'text',
+    role: PartRole.none,
+    callId: '',
+    tokens,
+  };
+  const message = {
+    roleText: Buffer.from('"user"'),
+    roleKind: RoleKind.user,
+    idText: Buffer.alloc(0),
+    partsText,
+    metadataText: Buffer.from(JSON.stringify({ [RECALLED]: seqs })),
+    parts: [part],
+    tokens,
+    tokensGiven: false,
+  };
+  const { version, stampMs, writtenMs } = row;
+  const stored = { version, stampMs, writtenMs, links: [], windowTokens: 0, windowCount: 0 };
+  const made = messageRow(encodeMessageRow(message, stored));
+  return {
+    source: 'replacement',
+    seq: 0,
+    position: 0,
+    row: made,
+    kept: null,
+    tokens,
+    isLegacy: true,
+  };
+}
+
+/** f64 of the first seq that it lacks, then one message a line (../lines.ts). Throws ColdMiss. */
+export function linesAnswer(rows: Rows, id: string, query: LinesQuery): Buffer {
+  const { fromSeq, toSeq, atVersion } = query;
+  const version = atVersion ?? Number.MAX_SAFE_INTEGER;
+  const texts = new LargeTexts(rows, id);
+  const lines: Uint8Array[] = [Buffer.alloc(8)];
+  let bytes = 0;
+  let next = toSeq + 1;
+  for (const seq of seqsIn(new Removals(rows, id).current(fromSeq, toSeq + 1, version))) {
+    if (bytes >= LINES_BYTES_MAX) {
+      next = seq;
+      break;
+    }
+    const row = messageAt(rows, id, seq, version);
+    if (row === null || row.isErased === true || row.roleKind === RoleKind.system) continue;
+    const role = Buffer.from(row.bytes.subarray(row.roleStart, row.roleEnd));
+    const parts = Buffer.from(texts.inline(row.bytes.subarray(row.partsStart, row.partsEnd)));
+    // JSON has line breaks only between its tokens.
+    const json = parts.toString().replace(/[\n\r]/g, ' ');
+    const line = `{"seq":${seq},"role":${role},"parts":${json},"token_count":0,"inserted_at":"${timestamp(row.stampMs)}"}\n`;
+    lines.push(Buffer.from(line));
+    bytes += line.length;
+  }
+  const body = Buffer.concat(lines);
+  body.writeDoubleBE(next);
+  return body;
+}
+
+export function decodeLines(body: Buffer): { nextSeq: number; lines: Uint8Array } {
+  // A copy, because a thread would be sent the whole buffer behind a view.
+  return { nextSeq: body.readDoubleBE(0), lines: new Uint8Array(body.subarray(8)) };
+}
+
+function seqsIn(ranges: SeqRanges): number[] {
+  const seqs: number[] = [];
+  forEachSeq(ranges, (seq) => seqs.push(seq));
+  return seqs;
+}
