@@ -115,9 +115,11 @@ export class Node {
     while (this.closing === null && !this.cluster.health.ready().ready) await sleep(READY_POLL_MS, undefined, { ref: false });
     await sleep(UPSTREAM_GRACE_MS, undefined, { ref: false });
     if (this.closing !== null) return;
-    const { ok, summary } = await checkUpstream();
+    const report = await checkUpstream();
     if (this.closing !== null) return;
-    this.base.logger[ok ? 'info' : 'warn']({ type: 'upstream_checked', ok, summary }, 'upstream checked');
+    for (const { ok, summary } of report.anthropic === undefined ? [report] : [report, report.anthropic]) {
+      this.base.logger[ok ? 'info' : 'warn']({ type: 'upstream_checked', ok, summary }, 'upstream checked');
+    }
   }
 
   private async stopAll(): Promise<void> {
@@ -304,9 +306,9 @@ type OpenModels = (parts: Models.Parts) => ReturnType<typeof Models.openModels>;
 /** A node without an upstream does not load the code that calls models. */
 async function loadModels({ upstream: settings }: Config): Promise<OpenModels | null> {
   if (settings === null) return null;
-  const { openModels, openUpstream } = await import('./models/index.ts');
-  const upstream = await openUpstream(settings);
-  return (parts) => openModels(settings, parts, upstream);
+  const { openModels, openUpstreams } = await import('./models/index.ts');
+  const upstreams = await openUpstreams(settings);
+  return (parts) => openModels(settings, parts, upstreams);
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */

@@ -89,7 +89,7 @@ async function main(): Promise<void> {
   console.log(walkthrough());
   for (const node of nodes) console.log(`  ${node.name}  pid ${node.child?.pid ?? '-'}  log ${shown(node.logFile)}`);
   console.log('\nKill one (kill -9 PID) and the others go on. Ctrl-C stops all.');
-  if (process.env['FASTPACA_UPSTREAM_URL']) await reportUpstream();
+  if (process.env['FASTPACA_UPSTREAM_URL'] || process.env['FASTPACA_ANTHROPIC_URL']) await reportUpstream();
 }
 
 /** Prints nothing if the node needs a key that this process does not have. Its log has the same. */
@@ -98,8 +98,9 @@ async function reportUpstream(): Promise<void> {
   const headers = key === undefined ? {} : { authorization: `Bearer ${key}` };
   try {
     const response = await fetch(`${nodes[0]?.url}/v1/cluster/upstream`, { headers, dispatcher: direct });
-    const { summary } = (await response.json()) as { readonly summary: string };
+    const { summary, anthropic } = (await response.json()) as { readonly summary: string; readonly anthropic?: { readonly summary: string } };
     if (response.ok) console.log(`\nUpstream ${summary}`);
+    if (anthropic !== undefined) console.log(`Upstream ${anthropic.summary}`);
   } catch {
     // The node has ended, which died() reports.
   }

@@ -9,6 +9,7 @@ import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
 import { readTraceSettings } from './trace-settings.ts';
 import { headerListProblem } from './upstream-headers.ts';
+import { ECHO, endpointsOf, UPSTREAM_SETTINGS, withV1, type Endpoint, type SettingNames } from './upstream-settings.ts';
 
 /** An invalid variable. The message is one line: its name, the value, what is allowed. */
 export class ConfigError extends Error {
@@ -39,9 +40,6 @@ export interface TlsConfig {
 type ArchiverConfig = ArchiveOptions['config'];
 
 const MiB = 1024 * 1024;
-
-/** In place of the upstream's URL: the built-in stand-in for a model server. */
-export const ECHO = 'echo';
 
 export interface Variable {
   /** '': unset. */
@@ -111,8 +109,10 @@ export const VARIABLES = {
   FASTPACA_TLS_CLIENT_AUTH: { defaultText: 'none', meaning: 'Whether clients need a certificate from FASTPACA_TLS_CA: none or require. /health never needs one.' },
   FASTPACA_COMPACTION_WEBHOOK: { defaultText: '', meaning: 'http or https URL that gets a POST when a window needs compaction. Unset: none.', isSecret: true },
   FASTPACA_COMPACTION_WEBHOOK_SECRET: { defaultText: '', meaning: 'Key that signs webhook calls, 16 characters or more. Required with the webhook.', isSecret: true, refuseEmpty: true },
-  FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1, or echo for a built-in stand-in. It writes summaries and answers the gateway. Unset: the node calls no model.", isSecret: true },
-  FASTPACA_UPSTREAM_KEY: { defaultText: '', meaning: 'Key of the upstream. A node that has it, and no keys of its own, starts only on loopback.', isSecret: true, refuseEmpty: true },
+  FASTPACA_UPSTREAM_URL: { defaultText: '', meaning: "Base URL of a model server with OpenAI's API, such as https://api.openai.com/v1, or echo for a built-in stand-in. It writes summaries and answers the gateway. Without it and FASTPACA_ANTHROPIC_URL, the node calls no model.", isSecret: true },
+  FASTPACA_UPSTREAM_KEY: { defaultText: '', meaning: 'Key of FASTPACA_UPSTREAM_URL. A node that has it, and no keys of its own, starts only on loopback.', isSecret: true, refuseEmpty: true },
+  FASTPACA_ANTHROPIC_URL: { defaultText: '', meaning: "Base URL of a model server for Anthropic's Messages API, such as https://api.anthropic.com, or echo. Unset: FASTPACA_UPSTREAM_URL gets these calls too.", isSecret: true },
+  FASTPACA_ANTHROPIC_KEY: { defaultText: '', meaning: 'Key of FASTPACA_ANTHROPIC_URL. A node that has it, and no keys of its own, starts only on loopback.', isSecret: true, refuseEmpty: true },
   FASTPACA_UPSTREAM_HEADERS: { defaultText: '', meaning: 'Comma-separated names of further request headers that the gateway passes on to the upstream. Headers of credentials and of the connection are refused.' },
   FASTPACA_UPSTREAM_TIMEOUT_MS: { defaultText: '600000', meaning: 'Longest silence of the upstream. A call of the gateway may last six times as long.' },
   FASTPACA_GATEWAY_CALLS: { defaultText: '2048', meaning: 'Calls of the gateway that this node has under way at once. One client or tenant gets half.' },
@@ -192,9 +192,11 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     webhook: webhookConfig(from),
     upstream: upstreamConfig(from),
   });
-  if (config.upstream?.key != null && isOpen(config) && !isLoopback(host)) {
-    const message = `Anyone who reaches ${host} could spend FASTPACA_UPSTREAM_KEY. Set FASTPACA_API_KEY, or FASTPACA_HOST=127.0.0.1.`;
-    throw new ConfigError('FASTPACA_API_KEY', message, 'FASTPACA_UPSTREAM_KEY');
+  const keyed = endpointsOf(config.upstream).find(({ key }) => key !== null);
+  if (keyed !== undefined && isOpen(config) && !isLoopback(host)) {
+    const { key } = UPSTREAM_SETTINGS[keyed.api];
+    const message = `Anyone who reaches ${host} could spend ${key}. Set FASTPACA_API_KEY, or FASTPACA_HOST=127.0.0.1.`;
+    throw new ConfigError('FASTPACA_API_KEY', message, key);
   }
   return config;
 }
@@ -206,11 +208,6 @@ export function isLoopback(host: string): boolean {
 /** Whether the API asks for no credential. */
 export function isOpen({ apiKeys, keysFile, jwt }: Pick<Config, 'apiKeys' | 'keysFile' | 'jwt'>): boolean {
   return apiKeys.length === 0 && keysFile === null && jwt === null;
-}
-
-/** Without the URL's path and query, which may have a key. */
-export function upstreamName({ url }: { readonly url: string }): string {
-  return url === ECHO ? ECHO : new URL(url).origin;
 }
 
 function tokenModel(from: Reader): string {
@@ -276,21 +273,33 @@ function otlpEndpoint(from: Reader): string | null {
   return url;
 }
 
+/** `url` and `key` are those of OpenAI's API. */
 function upstreamConfig(from: Reader) {
-  const allowed = `${ECHO}, or a URL that starts with http:// or https://, without a user name`;
-  const url = from.optional('FASTPACA_UPSTREAM_URL', /^(?:echo|https?:\/\/[^\s#]+)$/, allowed);
-  const key = from.optional('FASTPACA_UPSTREAM_KEY', /^(?!["'])[!-~]+$/, 'visible ASCII characters without spaces');
+  const openai = endpoint(from, UPSTREAM_SETTINGS.openai);
+  const anthropic = endpoint(from, UPSTREAM_SETTINGS.anthropic);
   const summaryModel = from.optional('FASTPACA_SUMMARY_MODEL', /^(?!["'])[!-~]{1,256}$/, 'the name of a model, without spaces');
   const summaryConcurrency = from.integer('FASTPACA_SUMMARY_CONCURRENCY', 1, 1024);
   const timeoutMs = from.integer('FASTPACA_UPSTREAM_TIMEOUT_MS', 100, 86_400_000);
   const callsMax = from.integer('FASTPACA_GATEWAY_CALLS', 1, 100_000);
   const headers = upstreamHeaders(from);
-  if (url === null && headers.length > 0) throw missing('FASTPACA_UPSTREAM_URL', 'FASTPACA_UPSTREAM_HEADERS');
-  if (url === null && (key ?? summaryModel) !== null) throw missing('FASTPACA_UPSTREAM_URL', key === null ? 'FASTPACA_SUMMARY_MODEL' : 'FASTPACA_UPSTREAM_KEY');
+  if (openai === null && anthropic === null) {
+    if (headers.length > 0) throw missing('FASTPACA_UPSTREAM_URL', 'FASTPACA_UPSTREAM_HEADERS');
+    if (summaryModel !== null) throw missing('FASTPACA_UPSTREAM_URL', 'FASTPACA_SUMMARY_MODEL');
+    return null;
+  }
+  const second = anthropic && { anthropic: Object.freeze({ ...anthropic, url: withV1(anthropic.url) }) };
+  return Object.freeze({ url: openai?.url ?? null, key: openai?.key ?? null, ...second, headers, summaryModel, summaryConcurrency, timeoutMs, callsMax });
+}
+
+function endpoint(from: Reader, names: SettingNames): Endpoint | null {
+  const allowed = `${ECHO}, or a URL that starts with http:// or https://, without a user name`;
+  const url = from.optional(names.url, /^(?:echo|https?:\/\/[^\s#]+)$/, allowed);
+  const key = from.optional(names.key, /^(?!["'])[!-~]+$/, 'visible ASCII characters without spaces');
+  if (url === null && key !== null) throw missing(names.url, names.key);
   if (url === null) return null;
   const parsed = URL.parse(url);
-  if (url !== ECHO && (parsed === null || parsed.username !== '' || parsed.password !== '')) throw from.bad('FASTPACA_UPSTREAM_URL', allowed);
-  return Object.freeze({ url, key, headers, summaryModel, summaryConcurrency, timeoutMs, callsMax });
+  if (url !== ECHO && (parsed === null || parsed.username !== '' || parsed.password !== '')) throw from.bad(names.url, allowed);
+  return { url, key };
 }
 
 /** Names in lower case. */

@@ -1,5 +1,6 @@
 /** Settings as options of the command line: FASTPACA_LOG_LEVEL is --log-level. */
 import { VARIABLES, type Variable } from './config.ts';
+import { UPSTREAM_SETTINGS } from './upstream-settings.ts';
 
 /** Values by the names of their variables. */
 export type Settings = Readonly<Record<string, string>>;
@@ -19,7 +20,8 @@ export function takeSettings(args: readonly string[]): { settings: Settings; oth
   const rest = [...args];
   for (let arg = rest.shift(); arg !== undefined; arg = rest.shift()) {
     const [option, attached] = arg.split(/=(.*)/s);
-    const whole = option === '--upstream' ? '--upstream-url' : option;
+    const isShort = Object.values(UPSTREAM_SETTINGS).some((names) => names.option === option);
+    const whole = isShort ? `${option}-url` : option;
     const [name, variable] = ALL.find(([known]) => optionOf(known) === whole) ?? [];
     if (name === undefined || variable === undefined) {
       others.push(arg);

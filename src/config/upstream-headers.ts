@@ -38,7 +38,7 @@ export function headerListProblem(names: readonly string[]): string | null {
       return `entry ${index + 1} is not the name of a header; write names without values, such as x-team,x-project`;
     }
     if (CREDENTIALS.includes(name)) {
-      return `it names ${name}, which can carry a credential for the store; remove it, and set FASTPACA_UPSTREAM_KEY if the upstream needs a key`;
+      return `it names ${name}, which can carry a credential for the store; remove it, and set FASTPACA_UPSTREAM_KEY or FASTPACA_ANTHROPIC_KEY if the upstream needs a key`;
     }
     if (CONNECTION.includes(name)) {
       return `it names ${name}, which the node sets for its own connection to the upstream; remove it`;

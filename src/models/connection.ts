@@ -1,6 +1,7 @@
 /** Connections to the upstream: the proxy that they take, and the explanation of their failures. */
 import { globalAgent } from 'node:https';
 import { Agent, EnvHttpProxyAgent, Pool, type Dispatcher } from 'undici';
+import type { SettingNames } from '../config/upstream-settings.ts';
 import { ANSWER_BYTES_MAX } from './answer-body.ts';
 
 /** Causes of a connection that broke after it was made. */
@@ -11,14 +12,14 @@ const TOO_LARGE = 'UND_ERR_RES_EXCEEDED_MAX_SIZE';
 const PROXY_REFUSAL = /^Proxy (?:response|Authentication Required) \((\d{3})\)/;
 
 /** By the error's code. The first that matches applies. */
-const REMEDIES: readonly (readonly [RegExp, string])[] = [
+const remediesFor = ({ url }: SettingNames): readonly (readonly [RegExp, string])[] => [
   [
     /SELF_SIGNED|^UNABLE_TO_(?:GET_ISSUER|VERIFY_LEAF)|^CERT_UNTRUSTED/,
     "The node does not trust its certificate. Start the node with NODE_EXTRA_CA_CERTS set to the PEM file of the certificate's authority.",
   ],
   [
     /^ERR_TLS_CERT_ALTNAME_INVALID$|^UND_ERR_PRX_TLS$/,
-    'Its certificate is for another host. Use the name of the certificate in FASTPACA_UPSTREAM_URL.',
+    `Its certificate is for another host. Use the name of the certificate in ${url}.`,
   ],
   [
     /^CERT_(?:HAS_EXPIRED|NOT_YET_VALID)$/,
@@ -26,7 +27,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   ],
   [
     /^ERR_SSL_(?:WRONG_VERSION_NUMBER|PACKET_LENGTH_TOO_LONG)$/,
-    'It does not speak TLS. Begin FASTPACA_UPSTREAM_URL with http://.',
+    `It does not speak TLS. Begin ${url} with http://.`,
   ],
   [UNREADABLE, 'Its answer is not compressed as its Content-Encoding says.'],
   [new RegExp(TOO_LARGE), `Its answer has more than ${ANSWER_BYTES_MAX} bytes.`],
@@ -67,7 +68,7 @@ export interface ConnectionFailure {
   readonly mayHaveWorked: boolean;
 }
 
-export function explainFailure(error: unknown): ConnectionFailure {
+export function explainFailure(error: unknown, names: SettingNames): ConnectionFailure {
   const { code, name, message } = (error ?? {}) as Partial<NodeJS.ErrnoException>;
   const proxyStatus = PROXY_REFUSAL.exec(message ?? '')?.[1];
   if (proxyStatus !== undefined) {
@@ -80,7 +81,7 @@ export function explainFailure(error: unknown): ConnectionFailure {
     : null;
   return {
     cause,
-    remedy: REMEDIES.find(([pattern]) => pattern.test(cause))?.[1] ?? general,
+    remedy: remediesFor(names).find(([pattern]) => pattern.test(cause))?.[1] ?? general,
     mayHaveWorked: BROKEN.test(cause) || UNREADABLE.test(cause) || cause === TOO_LARGE,
   };
 }

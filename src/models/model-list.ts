@@ -2,7 +2,7 @@
 import { isObject, type JsonObject } from '../base/json.ts';
 import type { Upstream } from './upstream.ts';
 
-/** Members in the lists of vLLM, LiteLLM, OpenRouter, Groq, Mistral and llama.cpp. */
+/** Members in the lists of vLLM, Anthropic, LiteLLM, OpenRouter, Groq, Mistral and llama.cpp. */
 const SIZE_FIELDS = [
   'max_model_len',
   'max_input_tokens',
@@ -11,6 +11,10 @@ const SIZE_FIELDS = [
   'max_context_length',
   'n_ctx',
 ];
+
+/** Anthropic's list has pages, of 20 models unless the request asks for more. */
+const PAGE_SIZE = 1000;
+const PAGES_MAX = 10;
 
 export interface ListedModel {
   readonly id: string;
@@ -23,8 +27,18 @@ export async function listModels(
   upstream: Pick<Upstream, 'call'>,
   signal?: AbortSignal,
 ): Promise<ListedModel[]> {
-  const { data } = await upstream.call('/models', undefined, signal);
-  const entries = Array.isArray(data) ? data.filter(isObject) : [];
+  let entries: JsonObject[] = [];
+  let target = '/models';
+  for (let page = 0; page < PAGES_MAX; page++) {
+    const {
+      data,
+      has_more: hasMore,
+      last_id: last,
+    } = await upstream.call(target, undefined, signal);
+    if (Array.isArray(data)) entries = entries.concat(data.filter(isObject));
+    if (hasMore !== true || typeof last !== 'string') break;
+    target = `/models?${new URLSearchParams({ limit: String(PAGE_SIZE), after_id: last })}`;
+  }
   return entries.flatMap((entry) => {
     const { id } = entry;
     return typeof id === 'string' ? [{ id, size: sizeOf(entry) }] : [];

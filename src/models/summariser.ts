@@ -1,6 +1,5 @@
 /** Has the upstream write one piece of a summary, and learns how much its model takes. */
 import { ApiError, stopping } from '../base/errors.ts';
-import type { JsonObject } from '../base/json.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { within } from '../base/pause.ts';
 import { headOf, partText, SUMMARY_PREFIX } from '../service/index.ts';
@@ -10,6 +9,8 @@ import { listModels } from './model-list.ts';
 import { OpenCall, type CallParts } from './open-call.ts';
 import { persist } from './persist.ts';
 import { SHRINK, withoutQuotes } from './refusal.ts';
+import { SUMMARY_APIS, type Completion, type SummaryRequest } from './summary-apis.ts';
+import type { SummaryRouter } from './summary-router.ts';
 import { UpstreamError, type Upstream } from './upstream.ts';
 
 /** Bounds of a call in counted tokens. Half is for new messages, and a quarter for each summary. */
@@ -23,7 +24,7 @@ const WORDS_PER_TOKEN = 0.6;
 /** Ollama silently drops the start of a prompt that is too long, and counts only the rest. */
 const READ_TOKENS_MIN = 1024;
 /** Values of finish_reason after which the text is a fragment. It would replace the whole summary. */
-const BROKEN_OFF = ['content_filter', 'error', 'abort', 'insufficient_system_resource'];
+const BROKEN_OFF = ['content_filter', 'refusal', 'error', 'abort', 'insufficient_system_resource'];
 /** Some templates open the thoughts in the prompt. A tag within a line may be a quotation. */
 const THOUGHTS = /^\s*<think>.*?(?:<\/think>|$)|^(?:(?!<think>).)*?\n<\/think>\n/s;
 const LAST_RECORDS_MS = 500;
@@ -44,17 +45,8 @@ const FIRST_LIMITS: Limits = {
   thinks: false,
 };
 
-interface Completion {
-  readonly choices?: readonly { message?: { content?: unknown }; finish_reason?: string }[];
-  readonly usage?: {
-    readonly prompt_tokens?: number;
-    readonly total_tokens?: number;
-    readonly completion_tokens_details?: { readonly reasoning_tokens?: number };
-  };
-}
-
-export interface SummariserOptions extends CallParts {
-  readonly upstream: Upstream;
+export interface SummariserOptions extends Omit<CallParts, 'upstream'> {
+  readonly router: Pick<SummaryRouter, 'upstreamOf'>;
   /** Null: that of each context. */
   readonly model: string | null;
 }
@@ -78,14 +70,15 @@ export class Summariser {
 
   /** Works on the next piece. False if none is due. Throws UpstreamError and ApiError. */
   async step(context: string, contextModel: string): Promise<boolean> {
-    const { store } = this.#options;
+    const { store, router } = this.#options;
     const named = this.#options.model ?? contextModel;
     const trial = this.#known(`${named} ${context}`);
     const limits = trial ?? this.#known(named) ?? FIRST_LIMITS;
     const tokens = Math.floor(limits.callTokens / 2) - INSTRUCTION_TOKENS;
     const piece = await store.summaries.piece(context, { tokens, shorten: true }, CLIENT);
     if (piece === null) return false;
-    const model = named || (await this.#onlyModel());
+    const upstream = await router.upstreamOf(named);
+    const model = named || (await onlyModel(upstream));
     const { body, size, chars, room } = requestOf(piece, limits);
     const retry = (change: Partial<Limits>): true => {
       const expiresAt = Date.now() + LIMITS_MS;
@@ -99,9 +92,9 @@ export class Summariser {
       );
       return retry({ callTokens: Math.max(CALL_TOKENS_MIN, smaller) });
     };
-    let answer: JsonObject & Completion;
+    let answer: Completion;
     try {
-      answer = await this.#ask(context, { model, ...body });
+      answer = await this.#ask(upstream, context, { model, ...body });
     } catch (error) {
       if (!(error instanceof UpstreamError)) throw error;
       const { refusal } = error;
@@ -125,23 +118,26 @@ export class Summariser {
     return true;
   }
 
-  #ask(context: string, request: { readonly model: string }): Promise<JsonObject> {
+  #ask(upstream: Upstream, context: string, request: SummaryRequest): Promise<Completion> {
     const abort = new AbortController();
-    const answer = this.#askAside(context, request, abort).finally(() => this.#calls.delete(abort));
+    const answer = this.#askAside(upstream, request, { context, abort }).finally(() =>
+      this.#calls.delete(abort),
+    );
     this.#calls.set(abort, answer);
     return answer;
   }
 
   /** Calls the model, and leaves a record of the call however it ends. */
   async #askAside(
-    context: string,
-    request: { readonly model: string },
-    abort: AbortController,
-  ): Promise<JsonObject> {
-    const { upstream } = this.#options;
+    upstream: Upstream,
+    request: SummaryRequest,
+    { context, abort }: { readonly context: string; readonly abort: AbortController },
+  ): Promise<Completion> {
+    const parts = { ...this.#options, upstream };
+    const api = SUMMARY_APIS[upstream.api];
     const { model } = request;
-    const meter = new CallMeter(this.#options, { prefix: 'summary-', model, isAside: true });
-    const open = await OpenCall.prepare(this.#options, { context, client: CLIENT, meter, abort });
+    const meter = new CallMeter(parts, { prefix: 'summary-', model, isAside: true });
+    const open = await OpenCall.prepare(parts, { context, client: CLIENT, meter, abort });
     await open.begin({ request: '', rights: [], create: null, model, turn: null });
     const late = new ApiError(
       'upstream_timeout',
@@ -150,10 +146,10 @@ export class Summariser {
     const timer = setTimeout(() => abort.abort(late), upstream.timeoutMs);
     open.meter.start();
     try {
-      const answer = await upstream.call('/chat/completions', request, abort.signal);
+      const answer = await upstream.call(api.path, api.bodyOf(request), abort.signal);
       open.meter.noteOutput();
       await open.end(completed(answer));
-      return answer;
+      return api.completionOf(answer);
     } catch (error) {
       const { aborted, reason } = abort.signal;
       await open.end(aborted ? brokenOff(reason, null) : refused(error as UpstreamError));
@@ -168,13 +164,13 @@ export class Summariser {
     const limits = this.#limits.get(key);
     return limits !== undefined && limits.expiresAt > Date.now() ? limits : undefined;
   }
+}
 
-  /** Servers such as llama.cpp and vLLM have one model. */
-  async #onlyModel(): Promise<string> {
-    const [only, other] = await listModels(this.#options.upstream);
-    if (only !== undefined && other === undefined) return only.id;
-    throw new Error('a context has no model: set its model, or FASTPACA_SUMMARY_MODEL');
-  }
+/** Servers such as llama.cpp and vLLM have one model. */
+async function onlyModel(upstream: Upstream): Promise<string> {
+  const [only, other] = await listModels(upstream);
+  if (only !== undefined && other === undefined) return only.id;
+  throw new Error('a context has no model: set its model, or FASTPACA_SUMMARY_MODEL');
 }
 
 /** `size`: the counted tokens of the request and its answer. */
@@ -205,15 +201,16 @@ function requestOf(piece: Piece, { callTokens, field, thinks }: Limits) {
 }
 
 /** `lacksRoom`: thinking has taken tokens that the text needed. */
-function textOf({ choices, usage }: Completion) {
+function textOf({ choices, usage, hasThinking = false }: Completion) {
   const { message, finish_reason: reason = '' } = choices?.[0] ?? {};
-  // Mistral's reasoning models answer with a list of parts.
+  // Claude and Mistral's reasoning models answer with a list of parts.
   const texts = Array.isArray(message?.content)
     ? message.content.map((part) => part?.type === 'text' && part.text)
     : [message?.content];
   const content = texts.filter((part) => typeof part === 'string').join('');
   const text = content.replace(THOUGHTS, '').trim();
-  const hasThought = text === '' || (usage?.completion_tokens_details?.reasoning_tokens ?? 0) > 0;
+  const hasThought =
+    text === '' || hasThinking || (usage?.completion_tokens_details?.reasoning_tokens ?? 0) > 0;
   const isCutOff = reason === 'length';
   return { text, reason, isCutOff, lacksRoom: isCutOff && hasThought };
 }

@@ -1,6 +1,6 @@
-/** Checks whether the upstream answers, and describes the result for an operator. */
+/** Checks whether the upstreams answer, and describes the result for an operator. */
 import { counted, numberOf } from '../base/amounts.ts';
-import { upstreamName, type Config } from '../config/config.ts';
+import { upstreamName } from '../config/upstream-settings.ts';
 import { listModels, type ListedModel } from './model-list.ts';
 import { UpstreamError, type Upstream } from './upstream.ts';
 
@@ -14,14 +14,22 @@ export interface UpstreamReport {
   /** One line without credentials. It begins with the upstream's name. */
   readonly summary: string;
   readonly models: readonly ListedModel[];
+  /** The second upstream, if the node has both. */
+  readonly anthropic?: UpstreamReport;
 }
 
-type Settings = Pick<NonNullable<Config['upstream']>, 'url' | 'key'>;
+/** Takes one upstream, or OpenAI's and then Anthropic's. */
+export async function checkUpstreams(upstreams: readonly Upstream[]): Promise<UpstreamReport> {
+  const [first, anthropic] = await Promise.all(upstreams.map(checkUpstream));
+  if (first === undefined) throw new Error('there is no upstream to check');
+  return { ...first, ...(anthropic && { anthropic }) };
+}
 
-export async function checkUpstream(upstream: Upstream, settings: Settings) {
+async function checkUpstream(upstream: Upstream): Promise<UpstreamReport> {
+  const { url, key } = upstream.names;
   const report = (ok: boolean, finding: string, models: ListedModel[] = []): UpstreamReport => ({
     ok,
-    summary: `${upstreamName(settings)} ${finding}`,
+    summary: `${upstreamName(upstream)} ${finding}`,
     models,
   });
   const signal = AbortSignal.timeout(WAIT_MS);
@@ -31,15 +39,15 @@ export async function checkUpstream(upstream: Upstream, settings: Settings) {
   } catch (error) {
     if (!(error instanceof UpstreamError)) throw error;
     if (signal.aborted) {
-      return report(false, `fails: it did not list its models within ${WAIT_MS / 1000} s`);
+      return report(false, `fails: it did not list its models within ${WAIT_MS / 1000} s (${url})`);
     }
     // A node without keys passes on those of the programs.
-    if ([401, 403].includes(error.status) && settings.key === null) {
-      return report(true, "answers, and asks for a key: a program's, or FASTPACA_UPSTREAM_KEY");
+    if ([401, 403].includes(error.status) && !upstream.hasKey) {
+      return report(true, `answers, and asks for a key: a program's, or ${key}`);
     }
     // Some servers that answer calls have no such list.
     if ([404, 405].includes(error.status)) {
-      return report(true, 'answers, and has no list of models: check the path of its URL');
+      return report(true, `answers, and has no list of models: check the path of ${url}`);
     }
     return report(false, `fails: ${error.message.replace(/^the upstream /, 'it ')}`);
   }

@@ -4,7 +4,11 @@ import type { Dispatcher } from 'undici';
 import type { ModelApi } from '../base/base-urls.ts';
 import { ApiError } from '../base/errors.ts';
 import { isObject, parseOr, type JsonObject } from '../base/json.ts';
-import type { Config } from '../config/config.ts';
+import {
+  UPSTREAM_SETTINGS,
+  type Endpoint,
+  type SettingNames,
+} from '../config/upstream-settings.ts';
 import { reportReader, type ReportReader } from '../service/index.ts';
 import { decompressed, type AnswerBody } from './answer-body.ts';
 import { createDispatcher, explainFailure, type ConnectionSettings } from './connection.ts';
@@ -65,6 +69,7 @@ export interface UpstreamAnswer {
   readonly body: AnswerBody;
   /** The URL that was called, without its query. */
   readonly address: string;
+  readonly names: SettingNames;
   /** Dollars, if a header says what the call has cost. */
   readonly chargedUsd: number | null;
   /** The body of an error, without the key and the URL's query. */
@@ -93,15 +98,15 @@ interface Sending {
   readonly signal: AbortSignal;
 }
 
-type UpstreamSettings = Pick<NonNullable<Config['upstream']>, 'url' | 'key'> &
+export type UpstreamSettings = Endpoint &
   ConnectionSettings & {
     /** The API of the calls that the store makes by itself. Absent: OpenAI's. */
     readonly api?: ModelApi;
   };
 
-/** An error of a connection, with the address that was called. */
+/** An error of a connection, with the address that was called and the settings that name it. */
 interface CallFailure extends Error {
-  upstreamAddress?: string;
+  upstream?: Pick<UpstreamAnswer, 'address' | 'names'>;
 }
 
 export class Upstream {
@@ -109,6 +114,8 @@ export class Upstream {
   /** The longest silence. */
   readonly timeoutMs: number;
   readonly api: ModelApi;
+  /** Of its settings, for advice. */
+  readonly names: SettingNames;
   readonly #base: URL;
   readonly #key: string | null;
   /** Texts that no answer may show. */
@@ -122,6 +129,7 @@ export class Upstream {
     this.timeoutMs = timeoutMs;
     this.#base = new URL(url);
     this.api = api;
+    this.names = UPSTREAM_SETTINGS[api];
     this.#key = key;
     const parameters = [...this.#base.searchParams].filter(([name]) => !name.includes('version'));
     this.#secrets = [
@@ -146,35 +154,41 @@ export class Upstream {
     return this.#agent.destroy();
   }
 
-  /** A GET without `json`. Throws UpstreamError. */
+  /** A GET without `json`. `target`: a path, which may have a query. Throws UpstreamError. */
   async call(
-    path: string,
+    target: string,
     json?: object,
     signal = AbortSignal.timeout(this.timeoutMs),
   ): Promise<JsonObject> {
+    const [path = '', search] = target.split('?');
+    const query = search?.split('&') ?? [];
     const body = json === undefined ? null : jsonBody(json);
     const unanswered = (error: unknown): never => {
-      const { cause, remedy, mayHaveWorked } = explainFailure(error);
-      const advice = remedy === null ? ': check FASTPACA_UPSTREAM_URL' : `. ${remedy}`;
+      const { cause, remedy, mayHaveWorked } = explainFailure(error, this.names);
+      const advice = remedy === null ? `: check ${this.names.url}` : `. ${remedy}`;
       const message = `the upstream did not answer (${cause}) at ${this.#addressOf(path)}${advice}`;
       throw new UpstreamError(message, { mayHaveWorked });
     };
-    const opened = await this.open(path, { body, signal }).catch(unanswered);
+    const opened = await this.open(path, { body, query, signal }).catch(unanswered);
     if (opened.error !== null) throw opened.error;
     const answer = parseOr(await opened.body.text().catch(unanswered), null);
-    if (isObject(answer) && isObject(answer['error'])) throw errorWithin(answer['error']);
+    if (isObject(answer) && isObject(answer['error'])) {
+      const error = errorWithin(answer['error']);
+      error.message += ` (${this.names.url})`;
+      throw error;
+    }
     if (isObject(answer)) return withCharge(answer, opened.chargedUsd);
-    throw new UpstreamError('the upstream answered without JSON: check FASTPACA_UPSTREAM_URL');
+    throw new UpstreamError(`the upstream answered without JSON: check ${this.names.url}`);
   }
 
   /** Resolves with the headers of the answer. Throws the errors of undici. */
   async open(path: string, sending: Sending): Promise<UpstreamAnswer> {
-    const address = this.#addressOf(path);
-    const locate = (error: CallFailure): void => void (error.upstreamAddress = address);
+    const called = { address: this.#addressOf(path), names: this.names };
+    const locate = (error: CallFailure): void => void (error.upstream = called);
     try {
       const { statusCode: status, headers, body: raw } = await this.#request(path, sending);
       const body = (await decompressed({ headers, body: raw })).on('error', locate);
-      return await this.#answerOf({ status, headers, body, address });
+      return await this.#answerOf({ status, headers, body, ...called });
     } catch (error) {
       if (error instanceof Error) locate(error);
       throw error;
@@ -218,7 +232,7 @@ export class Upstream {
   }
 
   async #answerOf(
-    head: Pick<UpstreamAnswer, 'status' | 'headers' | 'body' | 'address'>,
+    head: Pick<UpstreamAnswer, 'status' | 'headers' | 'body' | 'address' | 'names'>,
   ): Promise<UpstreamAnswer> {
     const { status } = head;
     const withoutSecrets = (given: string) => masked(given, this.#secrets);
@@ -226,11 +240,14 @@ export class Upstream {
     if (status < 300) return { ...answer, text: '', error: null };
     const text = withoutSecrets(await answer.body.text());
     const retryAfterMs = delayOf(String(answer.headers['retry-after']));
-    const error = new UpstreamError(`the upstream answered ${status}${adviceFor(status)}`, {
-      status,
-      body: text,
-      retryAfterMs,
-    });
+    const error = new UpstreamError(
+      `the upstream answered ${status}${adviceFor(status, this.names)}`,
+      {
+        status,
+        body: text,
+        retryAfterMs,
+      },
+    );
     return { ...answer, text, error };
   }
 }
@@ -283,8 +300,9 @@ function errorCodeIn(text: string): string {
 /** The error for a program whose call of the upstream has failed. */
 export function failureOf(error: unknown, signal: AbortSignal): ApiError {
   if (signal.aborted) return signal.reason;
-  const { cause, remedy, mayHaveWorked } = explainFailure(error);
-  const address = (error as CallFailure | null)?.upstreamAddress;
+  const { address, names = UPSTREAM_SETTINGS.openai } =
+    (error as CallFailure | null)?.upstream ?? {};
+  const { cause, remedy, mayHaveWorked } = explainFailure(error, names);
   const upstream = address === undefined ? 'upstream' : `upstream at ${address}`;
   if (/^UND_ERR_(?:HEADERS|BODY)_TIMEOUT$/.test(cause)) {
     return new ApiError(
@@ -293,7 +311,7 @@ export function failureOf(error: unknown, signal: AbortSignal): ApiError {
     );
   }
   const advice =
-    remedy ?? 'Check that the model server runs at the URL of --upstream or FASTPACA_UPSTREAM_URL.';
+    remedy ?? `Check that the model server runs at the URL of ${names.option} or ${names.url}.`;
   return new ApiError(
     'upstream_failed',
     `The call of the ${upstream} failed (${cause}). ${advice}`,
@@ -301,11 +319,12 @@ export function failureOf(error: unknown, signal: AbortSignal): ApiError {
   );
 }
 
-function adviceFor(status: number): string {
-  if (status === 401 || status === 403) return ': check FASTPACA_UPSTREAM_KEY';
-  if (status < 400) return ': set FASTPACA_UPSTREAM_URL to the address that it redirects to';
-  const isRefusal = [400, 404, 422].includes(status);
-  return isRefusal ? ': check the model, and that FASTPACA_UPSTREAM_URL has its /v1' : '';
+function adviceFor(status: number, { url, key }: SettingNames): string {
+  if (status === 401 || status === 403) return `: check ${key}`;
+  if (status < 400) return `: set ${url} to the address that it redirects to`;
+  if (![400, 404, 422].includes(status)) return ` (${url})`;
+  const needsV1 = url === UPSTREAM_SETTINGS.openai.url;
+  return `: check the model, and ${needsV1 ? `that ${url} has its /v1` : url}`;
 }
 
 /** Retry-After has seconds or a date. */

@@ -1,6 +1,7 @@
 /** The log for a person at a terminal: the addresses of the node, then problems as plain lines. */
 import { resolve } from 'node:path';
 import { isLoopback, isOpen, type Config } from '../config/config.ts';
+import { endpointsOf } from '../config/upstream-settings.ts';
 import { PROGRAM_VERSION } from '../base/constants.ts';
 import { createLogger, type NodeLogger } from './log.ts';
 
@@ -26,17 +27,20 @@ export function localUrl({ host, port, tls }: Pick<Config, 'host' | 'port' | 'tl
 /** Prints the greeting once the node is ready, and lines of the level `shown` and above. */
 export function createTerminalLogger(config: Config, shown: Config['logLevel']): NodeLogger {
   let hasGreeted = false;
-  // The greeting's last row. It follows later if the upstream is slow.
-  let lastRow = config.upstream === null ? upstreamRow(NO_UPSTREAM) : '';
+  // The greeting's last rows. They follow later if an upstream is slow.
+  let lastRows = config.upstream === null ? `${upstreamRow(NO_UPSTREAM)}\n` : '';
+  let unchecked = endpointsOf(config.upstream).length;
   const textOf = (line: Line): string => {
     const isReadiness = line.type === 'readiness';
     if (isReadiness && line['status'] === 'ready' && !hasGreeted) {
       hasGreeted = true;
-      return greeting(config) + lastRow;
+      return greeting(config) + lastRows;
     }
     if (line.type === 'upstream_checked') {
-      lastRow = upstreamRow(String(line['summary']));
-      return hasGreeted ? lastRow : '';
+      unchecked--;
+      const row = upstreamRow(String(line['summary'])) + (unchecked === 0 ? '\n' : '');
+      lastRows += row;
+      return hasGreeted ? row : '';
     }
     // A node that waits for others must say so.
     const isAwaited = isReadiness && config.clusterSeeds.length > 0;
@@ -61,7 +65,7 @@ function greeting(config: Config): string {
 }
 
 function upstreamRow(summary: string): string {
-  return `  Upstream ${summary}\n\n`;
+  return `  Upstream ${summary}\n`;
 }
 
 function accessOf(config: Config): string {

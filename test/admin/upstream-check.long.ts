@@ -49,6 +49,11 @@ test('the banner names echo and its size, or says that there is no upstream', as
   await (await start(t, ['--pretty'])).shows(/Upstream none: .*--upstream echo/);
 });
 
+test('the banner has a row for each upstream', async (t) => {
+  const { shows } = await start(t, ['--pretty', '--upstream', 'echo', '--anthropic', 'echo']);
+  await shows(/Upstream echo answers.*\n {2}Upstream echo \(Anthropic's API\) answers.*\n\n/);
+});
+
 test('a local cluster names echo, and its nodes continue one conversation', async (t) => {
   const { port, shows } = await start(t, ['--cluster', '--upstream', 'echo']);
   await shows(ECHO_ROW);

@@ -93,11 +93,19 @@ async function checkModels(command: Command, session: Session, waiting: number |
   await checkSummaries(command, session, waiting);
 }
 
+interface UpstreamReport {
+  readonly ok: boolean;
+  readonly summary: string;
+  readonly anthropic?: UpstreamReport;
+}
+
 async function checkUpstream(command: Command, { client }: Session): Promise<void> {
   try {
-    const { ok, summary } = await client.request<{ ok: boolean; summary: string }>({ path: '/cluster/upstream' });
-    (isJson(command) ? note : print)(`Upstream ${summary}`);
-    if (!ok) process.exitCode = ExitCode.refused;
+    const report = await client.request<UpstreamReport>({ path: '/cluster/upstream' });
+    for (const { ok, summary } of report.anthropic === undefined ? [report] : [report, report.anthropic]) {
+      (isJson(command) ? note : print)(`Upstream ${summary}`);
+      if (!ok) process.exitCode = ExitCode.refused;
+    }
   } catch (error) {
     // The node has no upstream, or is of an earlier release.
     if (!hasCode(error, 'not_found')) throw error;
@@ -116,6 +124,6 @@ async function checkSummaries(command: Command, { client }: Session, waiting: nu
     process.exitCode = ExitCode.refused;
   } else if (without.length > 0 && waiting !== 0) {
     const due = waiting === null ? '' : `Summaries are due in ${counted(waiting, 'conversation')}. `;
-    say(`${due}No upstream is set on ${without.join(', ')}: set FASTPACA_UPSTREAM_URL, or write summaries with compactWith.`);
+    say(`${due}No upstream is set on ${without.join(', ')}: set FASTPACA_UPSTREAM_URL or FASTPACA_ANTHROPIC_URL, or write summaries with compactWith.`);
   } else if (waiting === null) say('The summaries job has no problems.');
 }

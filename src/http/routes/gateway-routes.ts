@@ -246,7 +246,7 @@ function gatewayOf({ gateway }: ApiRouteDeps): Gateway {
   if (gateway) return gateway;
   throw new ApiError(
     'not_found',
-    'This node calls no model. An operator must set FASTPACA_UPSTREAM_URL.',
+    "This node calls no model. An operator must set FASTPACA_UPSTREAM_URL, or FASTPACA_ANTHROPIC_URL for Anthropic's API.",
   );
 }
 

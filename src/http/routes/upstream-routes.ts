@@ -8,11 +8,16 @@ const MODEL = closed({
   id: text,
   size: { ...count, type: ['integer', 'null'], description: 'In tokens. Null if not listed.' },
 });
-const REPORT = closed({
+const FINDINGS = {
   ok: { type: 'boolean', description: 'False if calls of a model would fail too.' },
   summary: { ...text, description: 'One line for a person, without credentials.' },
   models: listOf(MODEL),
-});
+} as const;
+const ANTHROPIC = {
+  ...closed(FINDINGS),
+  description: 'The same of FASTPACA_ANTHROPIC_URL, if the node has both upstreams.',
+} as const;
+const REPORT = closed({ ...FINDINGS, anthropic: ANTHROPIC }, ['ok', 'summary', 'models']);
 
 export function mountUpstreamRoutes(api: Api, { checkUpstream, sender }: ApiRouteDeps): void {
   const getUpstream = operation({
@@ -24,6 +29,9 @@ export function mountUpstreamRoutes(api: Api, { checkUpstream, sender }: ApiRout
   });
   api.get('/cluster/upstream', { schema: getUpstream }, async (_request, reply) => {
     if (checkUpstream) return sender.sendValue(reply, 200, await checkUpstream());
-    throw new ApiError('not_found', 'This node has no upstream. Set FASTPACA_UPSTREAM_URL.');
+    throw new ApiError(
+      'not_found',
+      'This node has no upstream. Set FASTPACA_UPSTREAM_URL or FASTPACA_ANTHROPIC_URL.',
+    );
   });
 }

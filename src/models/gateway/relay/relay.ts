@@ -52,8 +52,7 @@ export function relayFailure(failure: ApiError, response: JsonObject | null = nu
 export function relayRefusal(answer: UpstreamAnswer, { vendor, respond }: Relay): Relayed | null {
   if (answer.error === null) return null;
   if (answer.status < 400) {
-    const advice =
-      'An operator must set FASTPACA_UPSTREAM_URL to the address that it redirects to.';
+    const advice = `An operator must set ${answer.names.url} to the address that it redirects to.`;
     return relayFailure(
       new ApiError(
         'upstream_failed',

@@ -70,7 +70,7 @@ export class Reply {
       if (given === null) {
         throw new ApiError(
           'upstream_failed',
-          `The upstream at ${answer.address} answered without JSON. An operator must check FASTPACA_UPSTREAM_URL.`,
+          `The upstream at ${answer.address} answered without JSON. An operator must check ${answer.names.url}.`,
         );
       }
       const response = protocol.withOwn(given, own);
