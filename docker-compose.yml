@@ -5,8 +5,8 @@
 #
 # The API is open. deploy/compose/access.yml adds keys and an audit trail, deploy/compose/backup.yml nightly backups.
 #
-# For summaries, set FASTPACA_UPSTREAM_URL in your shell or in .env. With FASTPACA_UPSTREAM_KEY, the nodes refuse an open
-# API: add deploy/compose/access.yml, and give a key the right generate.
+# For the gateway and summaries, set FASTPACA_UPSTREAM_URL or FASTPACA_ANTHROPIC_URL in your shell or in .env. With the key
+# of either, the nodes refuse an open API: add deploy/compose/access.yml, and give a key the right generate.
 
 x-node: &node
   build: .
@@ -33,6 +33,8 @@ x-environment: &environment
   # Without a value, Compose passes a variable on only if it is set.
   FASTPACA_UPSTREAM_URL:
   FASTPACA_UPSTREAM_KEY:
+  FASTPACA_ANTHROPIC_URL:
+  FASTPACA_ANTHROPIC_KEY:
   FASTPACA_UPSTREAM_HEADERS:
   FASTPACA_SUMMARY_MODEL:
 

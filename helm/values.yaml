@@ -68,7 +68,7 @@ archiver:
 
 # The model server that writes summaries: docs/summaries.md.
 upstream:
-  # Base URL of OpenAI's API, such as https://api.openai.com/v1. Empty: the members call no model.
+  # Base URL of OpenAI's API, such as https://api.openai.com/v1. Without it and anthropic.url, the members call no model.
   url: ""
   # Its key, or an existing Secret and its key. Both empty: the server needs none.
   key: ""
@@ -80,6 +80,15 @@ upstream:
   headers: []
   # Name of a Secret whose key ca.crt has the authority of its certificate. Sets NODE_EXTRA_CA_CERTS.
   caSecret: ""
+
+# A model server of its own for Anthropic's Messages API. upstream.summaryModel, headers and caSecret apply to it too.
+anthropic:
+  # Base URL, such as https://api.anthropic.com. Empty: upstream.url gets these calls.
+  url: ""
+  # Its key, or an existing Secret and its key. Both empty: the server needs none.
+  key: ""
+  existingSecret: ""
+  existingSecretKey: anthropic-key
 
 # Encrypted backups to a restic repository: docs/off-site.md.
 backup:
@@ -151,12 +160,13 @@ networkPolicy:
   # Items of ingress.from, such as the ingress controller and Prometheus.
   from: []
   egress:
-    # Limits outgoing traffic to the members, DNS, the ports of auth.jwt.jwksUrl and upstream.url, and `rules`.
+    # Limits outgoing traffic to the members, DNS, the ports of auth.jwt.jwksUrl, upstream.url and anthropic.url, and `rules`.
     enabled: false
     # Items of egress.to for auth.jwt.jwksUrl. Empty: any address, since a policy cannot name a host.
     jwksTo: []
-    # The same for upstream.url.
+    # The same for upstream.url and anthropic.url.
     upstreamTo: []
+    anthropicTo: []
     # Items of egress, such as Postgres, the webhook and the trace collector.
     rules: []
 

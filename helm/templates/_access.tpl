@@ -34,6 +34,9 @@ FASTPACA_AUDIT: stdout
 {{- with (.Values.upstream | default dict).url }}
 FASTPACA_UPSTREAM_URL: {{ . | quote }}
 {{- end }}
+{{- with (.Values.anthropic | default dict).url }}
+FASTPACA_ANTHROPIC_URL: {{ . | quote }}
+{{- end }}
 {{- with (.Values.upstream | default dict).headers }}
 FASTPACA_UPSTREAM_HEADERS: {{ join "," . | quote }}
 {{- end }}
@@ -60,14 +63,17 @@ FASTPACA_SUMMARY_MODEL: {{ . | quote }}
 {{- if and $jwt.jwksUrl $jwt.jwksSecret }}{{ fail "give auth.jwt.jwksUrl or auth.jwt.jwksSecret, not both" }}{{ end }}
 {{- if and (or $jwt.issuer $jwt.audience $jwt.contexts $jwt.tenant $jwt.rights) (not (or $jwt.existingSecret $jwt.jwksUrl $jwt.jwksSecret)) }}{{ fail "auth.jwt.contexts, tenant, rights, issuer and audience need auth.jwt.existingSecret, jwksUrl or jwksSecret" }}{{ end }}
 {{- if and $jwt.existingSecret (hasKey $config "FASTPACA_JWT_SECRET") }}{{ fail "give auth.jwt.existingSecret or config.FASTPACA_JWT_SECRET, not both" }}{{ end }}
-{{- $upstream := .Values.upstream | default dict }}
-{{- $hasKey := or $upstream.key $upstream.existingSecret }}
-{{- if and $upstream.key $upstream.existingSecret }}{{ fail "give upstream.key or upstream.existingSecret, not both" }}{{ end }}
-{{- /* Secrets of configSecrets may have the URL, or keys. */}}
-{{- if not .Values.configSecrets }}
-{{- if and (or $hasKey $upstream.headers $upstream.summaryModel) (not $upstream.url) }}{{ fail "upstream.key, existingSecret, headers and summaryModel need upstream.url" }}{{ end }}
-{{- if and $hasKey (include "fastpaca.isOpen" .) }}{{ fail "anyone could spend the upstream's key: set auth.enabled, auth.keysSecret or auth.jwt" }}{{ end }}
+{{- /* Secrets of configSecrets may have a URL, or keys. */}}
+{{- range $name := list "upstream" "anthropic" }}
+{{- $server := get $.Values $name | default dict }}
+{{- if and $server.key $server.existingSecret }}{{ fail (printf "give %s.key or %s.existingSecret, not both" $name $name) }}{{ end }}
+{{- if and (or $server.key $server.existingSecret) (not $.Values.configSecrets) }}
+{{- if not $server.url }}{{ fail (printf "%s.key and existingSecret need %s.url" $name $name) }}{{ end }}
+{{- if include "fastpaca.isOpen" $ }}{{ fail (printf "anyone could spend the key of %s.url: set auth.enabled, auth.keysSecret or auth.jwt" $name) }}{{ end }}
 {{- end }}
+{{- end }}
+{{- $upstream := .Values.upstream | default dict }}
+{{- if and (or $upstream.headers $upstream.summaryModel) (not (or $upstream.url (.Values.anthropic | default dict).url .Values.configSecrets)) }}{{ fail "upstream.headers and summaryModel need upstream.url or anthropic.url" }}{{ end }}
 {{- range $name, $_ := include "fastpaca.accessVariables" . | fromYaml }}
 {{- if hasKey $config $name }}{{ fail (printf "another value sets %s already: remove config.%s" $name $name) }}{{ end }}
 {{- end }}

@@ -52,6 +52,12 @@ spec:
       to: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- end }}
+    {{- with (.Values.anthropic | default dict).url }}
+    - ports: [{port: {{ include "fastpaca.port" . }}, protocol: TCP}]
+      {{- with $egress.anthropicTo }}
+      to: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
     {{- with $egress.rules }}{{ toYaml . | nindent 4 }}{{ end }}
   {{- end }}
 {{- end }}

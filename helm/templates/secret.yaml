@@ -40,14 +40,16 @@ type: Opaque
 data:
   DATABASE_URL: {{ .Values.archiver.databaseUrl | b64enc | quote }}
 {{- end }}
-{{- with (.Values.upstream | default dict).key }}
+{{- range $name := list "upstream" "anthropic" }}
+{{- with (get $.Values $name | default dict).key }}
 ---
 apiVersion: v1
 kind: Secret
 metadata:
-  name: {{ include "fastpaca.name" $ }}-upstream
+  name: {{ include "fastpaca.name" $ }}-{{ $name }}
   labels: {{- include "fastpaca.labels" $ | nindent 4 }}
 type: Opaque
 data:
-  upstream-key: {{ . | b64enc | quote }}
+  {{ $name }}-key: {{ . | b64enc | quote }}
+{{- end }}
 {{- end }}

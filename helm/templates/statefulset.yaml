@@ -1,6 +1,7 @@
 {{- $databaseCa := and .Values.archiver.enabled .Values.archiver.caSecret -}}
 {{- $jwt := .Values.auth.jwt | default dict -}}
 {{- $upstream := .Values.upstream | default dict -}}
+{{- $anthropic := .Values.anthropic | default dict -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -30,12 +31,15 @@ spec:
         {{- with $upstream.key }}
         checksum/upstream-key: {{ sha256sum . }}
         {{- end }}
+        {{- with $anthropic.key }}
+        checksum/anthropic-key: {{ sha256sum . }}
+        {{- end }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
       serviceAccountName: {{ include "fastpaca.name" . }}
       {{- include "fastpaca.pod" . | nindent 6 }}
       # preStop takes 5 s, the stop of a node at most 10 s, and the gateway's answers 45 s.
-      terminationGracePeriodSeconds: {{ if $upstream.url }}75{{ else }}30{{ end }}
+      terminationGracePeriodSeconds: {{ if or $upstream.url $anthropic.url }}75{{ else }}30{{ end }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
@@ -112,6 +116,13 @@ spec:
             {{- else if $upstream.existingSecret }}
             - name: FASTPACA_UPSTREAM_KEY
               valueFrom: {secretKeyRef: {name: {{ $upstream.existingSecret | quote }}, key: {{ $upstream.existingSecretKey | default "upstream-key" | quote }}}}
+            {{- end }}
+            {{- if $anthropic.key }}
+            - name: FASTPACA_ANTHROPIC_KEY
+              valueFrom: {secretKeyRef: {name: {{ include "fastpaca.name" . }}-anthropic, key: anthropic-key}}
+            {{- else if $anthropic.existingSecret }}
+            - name: FASTPACA_ANTHROPIC_KEY
+              valueFrom: {secretKeyRef: {name: {{ $anthropic.existingSecret | quote }}, key: {{ $anthropic.existingSecretKey | default "anthropic-key" | quote }}}}
             {{- end }}
             {{- if .Values.metrics.token }}
             - name: FASTPACA_METRICS_TOKEN

@@ -105,7 +105,16 @@ test('limited egress includes the members, DNS, the key set and the upstream', a
 test('values of an older release, as --reuse-values passes them, give the same pods', async () => {
   const dir = newDirectory();
   cpSync(CHART, dir, { recursive: true });
-  const added = ['keysSecret', 'jwt', 'tenantLimits', 'corsOrigins', 'audit', 'egress', 'upstream'];
+  const added = [
+    'keysSecret',
+    'jwt',
+    'tenantLimits',
+    'corsOrigins',
+    'audit',
+    'egress',
+    'upstream',
+    'anthropic',
+  ];
   const values = parse(readFileSync(join(CHART, 'values.yaml'), 'utf8'), (key, value) =>
     added.includes(String(key)) ? undefined : value,
   );
@@ -114,4 +123,36 @@ test('values of an older release, as --reuse-values passes them, give the same p
   const pods = async (chart: string): Promise<string> =>
     (await run(HELM, ['template', 'demo', chart, ...only], HELM_ENV)).stdout;
   assert.equal(await pods(dir), await pods(CHART));
+});
+
+test("the upstream for Anthropic's API has its own key, port and time to stop", async () => {
+  const url = 'anthropic.url=https://claude.example:8444';
+  const manifests = await render({
+    set: [
+      url,
+      'anthropic.key=hunter2',
+      'upstream.summaryModel=small',
+      'networkPolicy.egress.enabled=true',
+      'networkPolicy.egress.anthropicTo[0].ipBlock.cidr=192.0.2.0/24',
+    ],
+  });
+  const { upstream } = configOf(manifests);
+  assert.deepEqual(upstream?.anthropic, { url: 'https://claude.example:8444/v1', key: 'hunter2' });
+  assert.deepEqual([upstream?.url, upstream?.key], [null, null]);
+  assert.equal(podSpec(manifests).terminationGracePeriodSeconds, 75);
+  assert.deepEqual(the(manifests, 'NetworkPolicy', '-fastpaca').spec?.egress?.at(-1), {
+    ports: [{ port: 8444, protocol: 'TCP' }],
+    to: [{ ipBlock: { cidr: '192.0.2.0/24' } }],
+  });
+  const existing = await render({ set: [url, 'anthropic.existingSecret=models'] });
+  assert.match(JSON.stringify(existing), /{"name":"models","key":"anthropic-key"}/);
+
+  const refusals: [string, RegExp][] = [
+    ['upstream.url=http://models,anthropic.key=k', /need anthropic\.url/],
+    [`${url},upstream.key=k`, /need upstream\.url/],
+    [`${url},anthropic.key=k,anthropic.existingSecret=models`, /not both/],
+    [`${url},anthropic.key=k,auth.enabled=false`, /could spend/],
+    ['config.FASTPACA_ANTHROPIC_KEY=k', /FASTPACA_ANTHROPIC_KEY/],
+  ];
+  for (const [set, says] of refusals) await assert.rejects(render({ set: [set] }), says);
 });

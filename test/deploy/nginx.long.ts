@@ -74,9 +74,12 @@ test('timeouts exceed those of the server, POST is not repeated, and exports are
   assert.ok(seconds('proxy_read_timeout', server) * 1000 > Number(VARIABLES.FASTPACA_REQUEST_TIMEOUT_MS.defaultText), 'the node answers 503 with the outcome first');
   const streams = location('~ /stream$');
   for (const name of ['proxy_read_timeout', 'proxy_send_timeout']) assert.ok(seconds(name, streams) * 1000 > 2 * CLIENT_HEARTBEAT.pingMs, name);
-  const paths = '^/v1/(contexts/.+/)?(chat/completions|responses|embeddings)$';
-  const gateway = location(`~ ${paths}`);
-  for (const path of ['/v1/responses', '/v1/contexts/team/a/chat/completions']) assert.match(path, new RegExp(paths));
+  // nginx takes the first expression that matches.
+  const patterns = [...text.matchAll(/location ~ (\S+) \{/g)].map(([, pattern = '']) => pattern);
+  const locationOf = (path: string): string => location(`~ ${patterns.find((pattern) => new RegExp(pattern).test(path))}`);
+  const gateway = locationOf('/v1/responses');
+  for (const path of ['/contexts/team/a/chat/completions', '/apps/shop/responses', '/messages', '/contexts/a/v1/messages', '/apps/shop/messages', '/apps/shop/v1/messages']) assert.equal(locationOf(`/v1${path}`), gateway, path);
+  assert.equal(locationOf('/v1/contexts/a/messages'), location('~ /messages$'));
   assert.ok(seconds('proxy_read_timeout', gateway) * 1000 > Number(VARIABLES.FASTPACA_UPSTREAM_TIMEOUT_MS.defaultText) + 60_000);
   for (const block of [streams, gateway, location('~ /messages$')]) assert.match(block, /proxy_buffering off;/);
   assert.doesNotMatch(text, /non_idempotent/, 'nginx would send an append twice');
