@@ -1,50 +1,17 @@
 /** Real programs talk to a real llama-server through the gateway, for ten times its context. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { createServer, request } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { text as bodyOf } from 'node:stream/consumers';
-import { test, type TestContext } from 'node:test';
+import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { ClusterProcesses, until } from '../../support/processes.ts';
 import { ROOT } from '../../support/programs.ts';
 import { tool } from '../../support/tools.ts';
 import { PROGRAMS } from './gateway-programs.ts';
-import { MODELS, serveModel, TEXT } from './llama-server.ts';
+import { serveModel, TEXT } from './llama-server.ts';
+import { CONTEXT_TOKENS, MODEL, questions, result, steer } from './long-chat.ts';
 import { post, type Json } from './server-formats.ts';
-
-const CONTEXT_TOKENS = 1024;
-const MODEL = MODELS.find(({ name }) => name.startsWith('Qwen')) ?? assert.fail();
-const COMPLAINT = 'I ordered a chain, a lamp and two tyres, and nothing has arrived yet. ';
-const questions = Array.from(
-  { length: 26 },
-  (_, i) => `Question ${i}. ${COMPLAINT.repeat(14)}Why?`,
-);
-const result = 'The parcel left our store on Monday, and will arrive on Friday.';
-
-/**
- * The model calls its tool in every answer. This proxy stops it before the call if it has no tool
- * or a result has come, and records the status of each answer.
- */
-async function steer(t: TestContext, server: string) {
-  const statuses: number[] = [];
-  const proxy = createServer(async (given, out) => {
-    const { url, method } = given;
-    const body = JSON.parse((await bodyOf(given)) || '{}');
-    if (!body.tools || (body.messages ?? body.input).at(-1).role !== 'user')
-      body.stop = ['\n<tool_call>'];
-    request(server + url, { method }, (answer) => {
-      if (method === 'POST') statuses.push(answer.statusCode ?? 0);
-      answer.pipe(out.writeHead(answer.statusCode ?? 0, answer.headers));
-    }).end(method === 'POST' ? JSON.stringify(body) : undefined);
-  }).listen(0, '127.0.0.1');
-  await once(proxy, 'listening');
-  t.after(() => proxy.close().closeAllConnections());
-  return { url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/v1`, statuses };
-}
 
 /** The texts, calls and results of a conversation in any layout, without prompt and reasoning. */
 function linesOf(value: Json, role = ''): string[] {

@@ -1,0 +1,44 @@
+/** A chat with a tool, of ten times the context of a real llama-server, for tests of the gateway. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer, request } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { text as bodyOf } from 'node:stream/consumers';
+import type { TestContext } from 'node:test';
+import { MODELS } from './llama-server.ts';
+import type { Json } from './server-formats.ts';
+
+export const CONTEXT_TOKENS = 1024;
+export const MODEL = MODELS.find(({ name }) => name.startsWith('Qwen')) ?? assert.fail();
+const COMPLAINT = 'I ordered a chain, a lamp and two tyres, and nothing has arrived yet. ';
+export const questions = Array.from(
+  { length: 26 },
+  (_, i) => `Question ${i}. ${COMPLAINT.repeat(14)}Why?`,
+);
+export const result = 'The parcel left our store on Monday, and will arrive on Friday.';
+
+function isQuestion({ role, content }: Json): boolean {
+  return role === 'user' && content[0].type !== 'tool_result';
+}
+
+/**
+ * The model calls its tool in every answer. This proxy stops it before the call if it has no tool
+ * or a result has come, and records the status of each answer.
+ */
+export async function steer(t: TestContext, server: string) {
+  const statuses: number[] = [];
+  const proxy = createServer(async (given, out) => {
+    const { url, method } = given;
+    const body = JSON.parse((await bodyOf(given)) || '{}');
+    const stop = url?.startsWith('/v1/messages') ? 'stop_sequences' : 'stop';
+    if (!body.tools || !isQuestion((body.messages ?? body.input).at(-1)))
+      body[stop] = ['\n<tool_call>'];
+    request(server + url, { method }, (answer) => {
+      if (method === 'POST') statuses.push(answer.statusCode ?? 0);
+      answer.pipe(out.writeHead(answer.statusCode ?? 0, answer.headers));
+    }).end(method === 'POST' ? JSON.stringify(body) : undefined);
+  }).listen(0, '127.0.0.1');
+  await once(proxy, 'listening');
+  t.after(() => proxy.close().closeAllConnections());
+  return { url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/v1`, statuses };
+}
