@@ -2,6 +2,7 @@
  * `npm run bench -- recordings FOLDER`: replays cassettes of VCR.py, such as those of Pydantic AI,
  * through a node. Each request has only its new messages, and a stand-in serves the recorded
  * answer. A last question then makes the node send the whole conversation from its log.
+ * An exchange of the Messages API also goes whole to an application's URL, and is read back there.
  * Exits with 1 if a difference has no explanation. `--verbose` names the exchanges of each class.
  */
 import { once } from 'node:events';
@@ -15,10 +16,18 @@ import { call, ClusterProcesses } from '../test/support/processes.ts';
 import {
   continuation,
   conversationsIn,
+  MESSAGES,
   renamesCall,
   type Exchange,
 } from './recordings/cassettes.ts';
-import { isAnswered, judgeAnswer, judgeSentBack, programChange } from './recordings/judge.ts';
+import {
+  isAnswered,
+  judgeAnswer,
+  judgeSentBack,
+  objects,
+  programChange,
+} from './recordings/judge.ts';
+import { endsWith, judgeBlocksSentBack } from './recordings/messages.ts';
 
 const UNEXPLAINED = 'UNEXPLAINED';
 const LAST_QUESTION = { role: 'user', content: 'One more question.' };
@@ -30,6 +39,8 @@ const SET = ['messages', 'input', 'store', 'include', 'stream_options'];
 interface Played {
   readonly body: JsonObject;
   readonly got: readonly JsonObject[];
+  /** The id of the context that the node names. */
+  readonly context: string | null;
   readonly answer: { readonly status: number; readonly text: string };
 }
 
@@ -58,16 +69,16 @@ const cluster = await ClusterProcesses.start(1, {
   FASTPACA_UPSTREAM_URL: `http://127.0.0.1:${(upstream.address() as AddressInfo).port}/v1`,
 });
 
-function note(topic: string, verdict: string | null, { name }: Exchange): void {
-  const key = `${topic}: ${verdict ?? UNEXPLAINED}`;
+function note(topic: string, verdict: string | null, { name, path }: Exchange): void {
+  const key = `${path === MESSAGES ? 'Anthropic' : 'OpenAI'}. ${topic}: ${verdict ?? UNEXPLAINED}`;
   classes.set(key, [...(classes.get(key) ?? []), name]);
 }
 
-async function send(context: string, exchange: Exchange, messages: unknown): Promise<Played> {
-  const { path, member, request } = exchange;
+async function send(base: string, exchange: Exchange, messages: unknown): Promise<Played> {
+  const { path, query, member, request } = exchange;
   standIn.serves = exchange;
   standIn.body = {};
-  const response = await fetch(`${context}/${path}`, {
+  const response = await fetch(`${base}/${path}${query}`, {
     method: 'POST',
     headers: { 'content-type': 'application/json', 'fastpaca-budget': '1000000' },
     body: JSON.stringify({ ...request, [member]: messages }),
@@ -75,7 +86,12 @@ async function send(context: string, exchange: Exchange, messages: unknown): Pro
   const answer = { status: response.status, text: await response.text() };
   const got = standIn.body[member] ?? [];
   const list = typeof got === 'string' ? [{ role: 'user', content: got }] : (got as JsonObject[]);
-  return { body: standIn.body, got: list, answer };
+  return {
+    body: standIn.body,
+    got: list,
+    answer,
+    context: response.headers.get('fastpaca-context'),
+  };
 }
 
 /** One for each exchange, and one for the last question. `dialect` undefined: that of the model. */
@@ -100,7 +116,17 @@ function between(before: Played, { got }: Played, added: readonly JsonObject[]) 
   const others = [...got.slice(0, before.got.length), ...got.slice(end)];
   if (!isDeepStrictEqual(others, [...before.got, ...added])) return null;
   const back = got.slice(before.got.length, end);
-  return back.filter(({ content, output }) => (content ?? output) !== MADE_RESULT);
+  return back.filter((message) => !isMadeResult(message));
+}
+
+function isMadeResult({ content, output }: JsonObject): boolean {
+  const blocks = objects(content);
+  return blocks.length > 0 ? blocks.every(isMadeResult) : (content ?? output) === MADE_RESULT;
+}
+
+function judgeBack(exchange: Exchange, back: readonly JsonObject[], { got }: Played) {
+  if (exchange.path === MESSAGES) return judgeBlocksSentBack(exchange, back);
+  return judgeSentBack(exchange, back, got);
 }
 
 function judgeRequest(exchanges: readonly Exchange[], played: readonly Played[], i: number) {
@@ -119,7 +145,7 @@ function judgeRequest(exchanges: readonly Exchange[], played: readonly Played[],
   if (back === null) return null;
   if (isDeepStrictEqual(own.got, exchange.messages)) return 'equal';
   if (isDeepStrictEqual(back, answer)) return 'equal, but for an earlier answer';
-  const verdict = judgeSentBack(before, back, earlier.got);
+  const verdict = judgeBack(before, back, earlier);
   if (verdict !== 'as written') return verdict && `the answer went back ${verdict}`;
   return exchange.hadState ? 'the recorded upstream kept the history' : programChange(answer, back);
 }
@@ -134,13 +160,40 @@ async function replay(exchanges: readonly Exchange[], id: string): Promise<void>
   const [before, after] = played.slice(exchanges.length - 1);
   if (before !== undefined && after !== undefined) {
     const back = between(before, after, [LAST_QUESTION]);
-    note('Last answers, from the log', back && judgeSentBack(last, back, before.got), last);
+    note('Last answers, from the log', back && judgeBack(last, back, before), last);
   }
   const { name } = dialectOf(String(last.request['model']));
   if (name === 'none') return;
   const inDialect = await play(exchanges, `${id}-${name}`);
   const isSame = inDialect.every(({ got }, i) => isDeepStrictEqual(got, played[i]?.got));
   note('Conversations with a dialect', isSame ? 'unchanged' : `changed by ${name}`, last);
+}
+
+/** Sends the requests as they were recorded, and reads the log after each answer. */
+async function replayWhole(exchanges: readonly Exchange[], app: string): Promise<void> {
+  const { url } = cluster.node(0);
+  for (const [i, exchange] of exchanges.entries()) {
+    const { body, answer, context } = await send(
+      `${url}/v1/apps/${app}`,
+      exchange,
+      exchange.messages,
+    );
+    const isSame = JSON.stringify(body) === JSON.stringify(exchange.request);
+    note(
+      'Whole requests',
+      isSame && answer.text === exchange.body ? 'unchanged both ways' : null,
+      exchange,
+    );
+    if (!isAnswered(exchange)) continue;
+    const before = exchanges[i - 1];
+    const added = before === undefined ? exchange.messages : continuation(before, exchange).added;
+    const { json } = await call(`${url}/v1/contexts/${context}/messages?limit=1000`);
+    note(
+      'Read back',
+      endsWith(objects(json['messages']), added, exchange) ? 'equal' : null,
+      exchange,
+    );
+  }
 }
 
 const hosts = new Set<string>();
@@ -153,6 +206,7 @@ try {
     for (const { host } of exchanges) hosts.add(host);
     count += exchanges.length;
     if (exchanges.length > 0) await replay(exchanges, `c${count}`);
+    if (exchanges[0]?.path === MESSAGES) await replayWhole(exchanges, `a${count}`);
   }
 } finally {
   await cluster.stop();

@@ -1,16 +1,19 @@
-/** Reads the exchanges with OpenAI's two APIs from cassettes of VCR.py, and finds the conversations in them. */
+/** Reads the exchanges with the gateway's three APIs from cassettes of VCR.py, and finds the conversations in them. */
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { parse } from 'yaml';
 import { isObject, parseOr, type JsonObject } from '../../src/base/json.ts';
 
-const PATH = /\/(chat\/completions|responses)(?:[?#].*)?$/;
+const PATH = /\/(chat\/completions|responses|v1\/messages)([?#].*)?$/;
+/** The path of Anthropic's Messages API. */
+export const MESSAGES = 'v1/messages';
 
 export interface Exchange {
   readonly name: string;
   readonly host: string;
   readonly path: string;
+  readonly query: string;
   /** The member of the request that has its messages. */
   readonly member: 'messages' | 'input';
   /** Without the members that name a state of the upstream. */
@@ -37,7 +40,7 @@ interface Interaction {
 export function* conversationsIn(folder: string): Generator<Exchange[]> {
   for (const file of globSync('**/*.yaml', { cwd: folder }).toSorted()) {
     const text = readFileSync(join(folder, file), 'utf8');
-    if (!/uri: .*\/(chat\/completions|responses)/.test(text)) continue;
+    if (!/uri: .*\/(chat\/completions|responses|v1\/messages)/.test(text)) continue;
     const cassette = parse(text, { version: '1.1', maxAliasCount: -1, logLevel: 'error' });
     const interactions: Interaction[] = cassette?.interactions ?? [];
     const conversations: Exchange[][] = [];
@@ -53,7 +56,7 @@ export function* conversationsIn(folder: string): Generator<Exchange[]> {
 }
 
 function exchangeOf({ request, response }: Interaction, name: string): Exchange | null {
-  const [, path] = PATH.exec(request.uri) ?? [];
+  const [, path, query = ''] = PATH.exec(request.uri) ?? [];
   const sent = request.parsed_body ?? parseOr(String(request.body), null);
   if (path === undefined || request.method !== 'POST' || !isObject(sent)) return null;
   const { previous_response_id, conversation, ...fields } = JSON.parse(JSON.stringify(sent));
@@ -64,6 +67,7 @@ function exchangeOf({ request, response }: Interaction, name: string): Exchange 
     name,
     host: new URL(request.uri).host,
     path,
+    query,
     member,
     request: fields,
     messages: typeof given === 'string' ? [{ role: 'user', content: given }] : given,
@@ -98,6 +102,7 @@ function isOfModel({ role, type, execution }: JsonObject): boolean {
 
 /** Whether the program's copy of an answer has a call under an id that the provider did not write. */
 export function renamesCall(before: Exchange, next: Exchange): boolean {
+  if (before.path === MESSAGES) return false;
   const member = before.path === 'responses' ? 'call_id' : 'id';
   const { answer } = continuation(before, next);
   const calls = before.path === 'responses' ? answer : answer.flatMap((m) => m['tool_calls'] ?? []);

@@ -8,22 +8,23 @@ const OWN = ['id', 'previous_response_id', 'store', 'conversation'];
 /** Fields of an answer that docs/providers.md says do not go back. */
 const NOT_SENT_BACK = ['audio', 'executed_tools', 'created_by'];
 
-function objects(value: unknown): JsonObject[] {
+export function objects(value: unknown): JsonObject[] {
   return [value].flat().filter(isObject);
 }
 
-function isStream({ contentType }: Exchange): boolean {
+export function isStream({ contentType }: Exchange): boolean {
   return contentType.startsWith('text/event-stream');
 }
 
 /** Some recordings have status 200, and a body that is no answer. */
 export function isAnswered(exchange: Exchange): boolean {
   const [body] = objects(parseOr(exchange.body, null));
-  const isAnswer = isStream(exchange) || Array.isArray(body?.['choices'] ?? body?.['output']);
+  const isAnswer =
+    isStream(exchange) || Array.isArray(body?.['choices'] ?? body?.['output'] ?? body?.['content']);
   return exchange.status === 200 && isAnswer;
 }
 
-function chunksOf(body: string): JsonObject[] {
+export function chunksOf(body: string): JsonObject[] {
   return objects([...body.matchAll(/^data: ?(.*)$/gm)].map(([, data = '']) => parseOr(data, null)));
 }
 
