@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { Client, ContextEntry } from '../../sdk/src/index.ts';
 import type { Runs } from './both-ways.ts';
 import type { Call } from './model.ts';
-import { itemsOf, textOf, type Answer, type Item } from './wire.ts';
+import { blocksOf, itemsOf, textOf, type Answer, type Block, type Item } from './wire.ts';
 
 interface Conversation {
   /** One line for each question, answer, call of a tool and result. */
@@ -23,7 +23,18 @@ function linesOf(item: Item): string[] {
   if (item.type === 'tool_search_output') return [`tool: ${JSON.stringify(item.tools)}`];
   if (item.tool_calls) return item.tool_calls.flatMap((call) => linesOf(call.function));
   if (item.arguments !== undefined) return [`call: ${item.name} ${item.arguments}`];
+  const blocks = blocksOf(item);
+  if (blocks.some(({ type }) => type?.startsWith('tool_')))
+    return blocks.flatMap((block) => blockLinesOf(block, item));
   return [`${item.role ?? 'tool'}: ${textOf(item)}`];
+}
+
+/** In the Messages API, calls and results are blocks of a message. */
+function blockLinesOf(block: Block, message: Item): string[] {
+  if (block.type === 'thinking') return [];
+  if (block.type === 'tool_use') return [`call: ${block.name} ${JSON.stringify(block.input)}`];
+  if (block.type === 'tool_result') return [`tool: ${textOf(block)}`];
+  return linesOf({ ...message, content: [block] });
 }
 
 function answerLinesOf(answer: Answer): string[] {

@@ -13,6 +13,8 @@ function totalOf(calls: readonly Call[]) {
   return {
     calls: calls.length,
     input_tokens: calls.reduce((sum, call) => sum + call.inputTokens, 0),
+    cached_tokens: calls.reduce((sum, call) => sum + call.cacheReadTokens, 0),
+    cache_write_tokens: calls.reduce((sum, call) => sum + call.cacheWriteTokens, 0),
     output_tokens: calls.reduce((sum, call) => sum + call.outputTokens, 0),
   };
 }
@@ -37,9 +39,11 @@ export function assertSameCalls(t: TestContext, { direct, through }: Runs): void
   assert.deepEqual(totalOf(through.calls), totalOf(direct.calls));
 }
 
-export async function assertBill({ app, store, through }: Runs): Promise<void> {
-  const { total } = await store.costs({ metadata: { app } });
-  const { calls, input_tokens, output_tokens, unmeasured_calls } = total;
-  assert.deepEqual({ calls, input_tokens, output_tokens }, totalOf(through.calls));
-  assert.equal(unmeasured_calls, 0);
+/** `metadata` narrows the bill of the application. */
+export async function assertBill(
+  { app, store, through }: Runs,
+  metadata: Record<string, string> = {},
+): Promise<void> {
+  const { total } = await store.costs({ metadata: { app, ...metadata } });
+  assert.partialDeepStrictEqual(total, { ...totalOf(through.calls), unmeasured_calls: 0 });
 }

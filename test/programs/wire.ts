@@ -1,11 +1,21 @@
 /** Requests and answers of Chat Completions and of the Responses API, for the scripted model. */
 import type { ServerResponse } from 'node:http';
 
-/** A message of Chat Completions, or an item of the Responses API. */
+/** A part of a message. All fields but the first two are those of the Messages API. */
+export interface Block {
+  readonly type?: string;
+  readonly text?: string;
+  readonly name?: string;
+  readonly input?: object;
+  readonly content?: string | readonly Block[];
+  readonly signature?: string;
+}
+
+/** A message of Chat Completions or of the Messages API, or an item of the Responses API. */
 export interface Item {
   readonly type?: string;
   readonly role?: string;
-  readonly content?: string | readonly { readonly text?: string }[] | null;
+  readonly content?: string | readonly Block[] | null;
   readonly output?: string;
   readonly name?: string;
   readonly arguments?: string;
@@ -18,6 +28,8 @@ export interface Body {
   readonly stream?: boolean;
   readonly stream_options?: { readonly include_usage?: boolean };
   readonly instructions?: string;
+  readonly system?: string | readonly Block[];
+  readonly thinking?: object;
   readonly tools?: readonly object[];
   readonly messages?: readonly Item[];
   readonly input?: readonly Item[];
@@ -35,7 +47,10 @@ export type Answer = string | ToolCall;
 export interface Reply {
   readonly id: string;
   readonly answer: Answer;
+  /** With the tokens that were read from the cache or written to it. */
   readonly inputTokens: number;
+  readonly cacheReadTokens: number;
+  readonly cacheWriteTokens: number;
   readonly outputTokens: number;
 }
 
@@ -45,9 +60,13 @@ export function itemsOf(body: Body): readonly Item[] {
   return body.messages ?? body.input ?? [];
 }
 
-export function textOf({ content, output }: Item): string {
-  if (typeof content === 'string') return content;
-  return output ?? (content ?? []).map((part) => part.text).join('');
+export function blocksOf({ content }: Item): readonly Block[] {
+  return typeof content === 'string' ? [{ type: 'text', text: content }] : (content ?? []);
+}
+
+export function textOf(item: Item): string {
+  const texts = blocksOf(item).map((block) => block.text ?? textOf(block));
+  return item.output ?? texts.join('');
 }
 
 /** The text of the newest question or result. Pydantic AI can put a system message after it. */

@@ -1,0 +1,83 @@
+/** The Claude Agent SDK asks for a title, reads files, starts a subagent and compacts. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { startBothWays, type Run } from './both-ways.ts';
+import { launchClaude, readFile, SESSION_HEADER, steady, TITLE } from './claude-agent.ts';
+import { assertContexts } from './contexts.ts';
+import type { Request, Script } from './model.ts';
+import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
+import { lastTextOf, type Answer } from './wire.ts';
+
+const SUBTASK = 'Check the prices of f20.py.';
+const DONE = 'All prices are right.';
+const STEPS = 12;
+/** Of the million tokens that Claude Code takes its model to have. */
+const COMPACT_AT_PERCENT = '2.2';
+
+type Kind = 'agent' | 'subagent' | 'title' | 'summary';
+
+function kindOf({ body, headers }: Request): Kind {
+  if (!body.tools?.length) return 'title';
+  if (lastTextOf(body).includes('Respond with TEXT ONLY')) return 'summary';
+  return headers['x-claude-code-agent-id'] === undefined ? 'agent' : 'subagent';
+}
+
+function answerAgent(step: number): Answer {
+  if (step !== 2) return step < STEPS ? readFile(step) : DONE;
+  const task = { description: 'Check one file', prompt: SUBTASK, subagent_type: 'general-purpose' };
+  return { name: 'Agent', arguments: { ...task, run_in_background: false } };
+}
+
+function script(): Script {
+  let step = 0;
+  function answer(request: Request): Answer {
+    switch (kindOf(request)) {
+      case 'title':
+        return TITLE;
+      case 'summary':
+        return `<summary>The prices up to f${step}.py are right.</summary>`;
+      case 'subagent':
+        return lastTextOf(request.body).endsWith(SUBTASK) ? readFile(20) : 'That file is right.';
+      case 'agent':
+        return answerAgent(++step);
+    }
+  }
+  return { answer, steady };
+}
+
+const runBothWays = await startBothWays();
+const runs = await runBothWays({
+  app: 'claude-code',
+  launch: (url) => launchClaude(url, { CLAUDE_AUTOCOMPACT_PCT_OVERRIDE: COMPACT_AT_PERCENT }),
+  script,
+});
+
+test('the agent finishes its task both ways', () => {
+  assertFinished(runs.direct, DONE);
+  assertFinished(runs.through, DONE);
+});
+
+test('the model gets the same calls both ways', (t) => assertSameCalls(t, runs));
+
+test('the model gets the same query, version and betas both ways', () => {
+  const headsOf = ({ calls }: Run) =>
+    new Map(
+      calls.map(({ id, url, headers }) => [
+        id,
+        [url, headers['anthropic-version'], headers['anthropic-beta']],
+      ]),
+    );
+  assert.deepEqual(headsOf(runs.through), headsOf(runs.direct));
+});
+
+test("the session's bill has what the model reported", () => {
+  const session_id = String(runs.through.calls[0]?.headers[SESSION_HEADER]);
+  return assertBill(runs, { session_id });
+});
+
+test('the task, its title and its subagent have one context each', async () => {
+  const callsOf = (kind: Kind) => runs.through.calls.filter((call) => kindOf(call) === kind);
+  assert.equal(callsOf('summary').length, 1);
+  const conversations = [callsOf('agent'), callsOf('title'), callsOf('subagent')];
+  await assertContexts(runs, conversations, SESSION_HEADER);
+});
