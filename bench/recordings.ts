@@ -27,7 +27,7 @@ import {
   objects,
   programChange,
 } from './recordings/judge.ts';
-import { endsWith, judgeBlocksSentBack } from './recordings/messages.ts';
+import { endsWith, judgeBlocksSentBack, judgeRepeatedIds } from './recordings/messages.ts';
 
 const UNEXPLAINED = 'UNEXPLAINED';
 const LAST_QUESTION = { role: 'user', content: 'One more question.' };
@@ -142,7 +142,7 @@ function judgeRequest(exchanges: readonly Exchange[], played: readonly Played[],
   }
   const { answer, added } = continuation(before, exchange);
   const back = between(earlier, own, added);
-  if (back === null) return null;
+  if (back === null) return judgeRepeatedIds(exchange, own.got);
   if (isDeepStrictEqual(own.got, exchange.messages)) return 'equal';
   if (isDeepStrictEqual(back, answer)) return 'equal, but for an earlier answer';
   const verdict = judgeBack(before, back, earlier);

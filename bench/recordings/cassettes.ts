@@ -82,6 +82,8 @@ function goesOn(before: Exchange, next: Exchange): boolean {
   if (before.status !== 200 || before.path !== next.path) return false;
   if (next.hadState) return true;
   const { answer, added } = continuation(before, next);
+  // A request with an answer of the program's own is a changed history, which no log completes.
+  if (next.path === MESSAGES && [...answer, ...added].filter(isOfModel).length > 1) return false;
   const opening = next.messages.slice(0, before.messages.length);
   return answer.length > 0 && added.length > 0 && isDeepStrictEqual(opening, before.messages);
 }

@@ -88,7 +88,7 @@ function writtenIn(exchange: Exchange): JsonObject[] {
 }
 
 /** The strings below members of these names, joined. */
-function joined(value: unknown, names: RegExp, name = ''): string {
+export function joined(value: unknown, names: RegExp, name = ''): string {
   if (typeof value === 'string') return names.test(name) ? value : '';
   if (Array.isArray(value)) return value.map((each) => joined(each, names, name)).join('');
   if (!isObject(value)) return '';

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { isObject, parseOr, type JsonObject } from '../../src/base/json.ts';
 import type { Exchange } from './cassettes.ts';
-import { chunksOf, isStream, objects } from './judge.ts';
+import { chunksOf, isStream, joined, objects } from './judge.ts';
 
 type Block = Record<string, unknown>;
 
@@ -35,9 +35,26 @@ export function judgeBlocksSentBack(exchange: Exchange, back: readonly JsonObjec
   const isBack = (content: unknown) => isDeepStrictEqual(back, [{ role: 'assistant', content }]);
   const written = contentOf(exchange);
   if (isBack(written)) return 'as written';
+  const open = written.at(-1);
+  if (open?.['type'] === 'server_tool_use') {
+    const asCall = written.with(-1, { ...open, type: 'tool_use' });
+    if (isBack(asCall)) return 'with a client call for the open server call of a paused turn';
+  }
   const said = written.filter(({ type, text }) => type !== 'text' || String(text).trim() !== '');
   if (said.length === 0 && back.length === 0) return 'left out: it says nothing';
   return isBack(said) ? 'without blank texts, which the API refuses' : null;
+}
+
+/** Explains a request whose calls repeat an id, if the model got the same words under distinct ids. */
+export function judgeRepeatedIds({ messages }: Exchange, got: readonly JsonObject[]) {
+  const repeatsId = (list: readonly JsonObject[]): boolean => {
+    const ids = list.flatMap(({ content }) => objects(content)).flatMap(({ id }) => id ?? []);
+    return new Set(ids).size < ids.length;
+  };
+  const words = /^(?:content|text|name|tool_name)$/;
+  const isMended = repeatsId(messages) && !repeatsId(got);
+  const isSame = joined(got, words) === joined(messages, words);
+  return isMended && isSame ? 'translated: the program repeats the id of a call' : null;
 }
 
 /** The role and the content of each block. Cache marks move, so the parts of a log have none. */
