@@ -10,7 +10,7 @@ import { steady, TASK, TITLE } from './claude-agent.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request, Script } from './model.ts';
 import { assertBill, assertFinished } from './verdicts.ts';
-import { itemsOf, lastTextOf, textOf, type Answer } from './wire.ts';
+import { blocksOf, itemsOf, lastTextOf, textOf, type Answer } from './wire.ts';
 
 const SIZE = 24_000;
 const STEPS = 30;
@@ -18,6 +18,12 @@ const DONE = 'All prices are right.';
 
 function isTitle({ body }: Request): boolean {
   return !body.tools?.length;
+}
+
+/** The input of the oldest call of a tool that the request still has. */
+function firstCallOf({ body }: Request): string {
+  const blocks = itemsOf(body).flatMap(blocksOf);
+  return JSON.stringify(blocks.find(({ type }) => type === 'tool_use')?.input ?? null);
 }
 
 function script(): Script {
@@ -46,11 +52,27 @@ test('directly, the agent dies when it outgrows the model', () => {
   assert.ok(direct.calls.length < STEPS);
 });
 
-test('through the store, the agent finishes all steps with valid requests', (t) => {
+test('through the store, the agent finishes all steps', (t) => {
   t.diagnostic(`input tokens: ${steps.map((call) => call.inputTokens).join(' ')}`);
-  assert.deepEqual(through.faults, []);
   assertFinished(through, DONE);
   assert.equal(steps.length, STEPS + 1);
+});
+
+test('a cut costs at most one refusal, which is for its thinking', () => {
+  const beginnings = new Set(steps.slice(1).map(firstCallOf));
+  const cuts = beginnings.size - 1;
+  assert.ok(cuts > 0 && cuts <= STEPS / 4, `${cuts} cuts`);
+  assert.ok(through.faults.length <= cuts, through.faults.join('\n'));
+  for (const fault of through.faults) assert.match(fault, /Invalid `signature`/);
+});
+
+test('thinking goes back to the model, unless a cut has just outdated it', () => {
+  for (const [step, call] of steps.entries()) {
+    const before = steps[step - 1];
+    if (before === undefined || firstCallOf(call) !== firstCallOf(before)) continue;
+    const newest = itemsOf(call.body).findLast(({ role }) => role === 'assistant') ?? {};
+    assert.equal(blocksOf(newest)[0]?.type, 'thinking', `step ${step}`);
+  }
 });
 
 test('requests are not cut while they fit', () => {

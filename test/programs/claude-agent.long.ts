@@ -75,9 +75,12 @@ test("the session's bill has what the model reported", () => {
   return assertBill(runs, { session_id });
 });
 
-test('the task, its title and its subagent have one context each', async () => {
-  const callsOf = (kind: Kind) => runs.through.calls.filter((call) => kindOf(call) === kind);
+test('the task, its title, its subagent and what follows the compaction have one context each', async () => {
+  const callsOf = (...kinds: Kind[]) =>
+    runs.through.calls.filter((call) => kinds.includes(kindOf(call)));
   assert.equal(callsOf('summary').length, 1);
-  const conversations = [callsOf('agent'), callsOf('title'), callsOf('subagent')];
-  await assertContexts(runs, conversations, SESSION_HEADER);
+  const agent = callsOf('agent', 'summary');
+  const resumed = agent.findIndex((call) => kindOf(call) === 'summary') + 1;
+  const task = [agent.slice(0, resumed), agent.slice(resumed)];
+  await assertContexts(runs, [...task, callsOf('title'), callsOf('subagent')], SESSION_HEADER);
 });

@@ -42,12 +42,14 @@ function answerLinesOf(answer: Answer): string[] {
   return linesOf({ name: answer.name, arguments: JSON.stringify(answer.arguments) });
 }
 
-/** Each call adds its answer, and what follows the previous answer in its request. */
+/** Each call adds its answer, and what follows the newest earlier answer in its request. */
 function expected(calls: readonly Call[], sessionHeader?: string): Conversation {
   const transcript: string[] = [];
+  const answers: string[] = [];
   for (const { body, answer } of calls) {
     const request = itemsOf(body).flatMap(linesOf);
-    const known = request.lastIndexOf(transcript.at(-1) ?? '') + 1;
+    const known = request.findLastIndex((line) => answers.includes(line)) + 1;
+    answers.push(...answerLinesOf(answer));
     transcript.push(...request.slice(known), ...answerLinesOf(answer));
   }
   return {

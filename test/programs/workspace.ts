@@ -4,7 +4,7 @@
  */
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, rm, utimes, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -16,6 +16,7 @@ import { tool } from '../support/tools.ts';
 
 /** Ends a program that loops. */
 const RUN_MS_MAX = 240_000;
+const FILE_TIME_S = 1_767_225_600;
 
 export interface Launch {
   readonly command: string;
@@ -43,9 +44,11 @@ async function fill(root: string, files: Launch['files'] = {}): Promise<void> {
   await rm(root, { recursive: true, force: true });
   for (const folder of ['home', 'repo', 'tmp'])
     await mkdir(join(root, folder), { recursive: true });
-  for (const [path, content] of Object.entries(files)) {
+  for (const [index, [path, content]] of Object.entries(files).entries()) {
     await mkdir(dirname(join(root, path)), { recursive: true });
     await writeFile(join(root, path), content);
+    // Claude Code lists files by their time, and equal times would differ from run to run.
+    await utimes(join(root, path), FILE_TIME_S + index, FILE_TIME_S + index);
   }
   execFileSync(tool('git'), ['init', '--quiet', '--initial-branch=main', join(root, 'repo')]);
 }
