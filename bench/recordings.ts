@@ -150,6 +150,15 @@ function judgeRequest(exchanges: readonly Exchange[], played: readonly Played[],
   return exchange.hadState ? 'the recorded upstream kept the history' : programChange(answer, back);
 }
 
+/** A window of the Messages API begins with the user, even if its conversation does not. */
+function judgeLast(last: Exchange, before: Played, after: Played): string | null {
+  const needsOpening = last.path === MESSAGES && before.got[0]?.['role'] === 'assistant';
+  const got = needsOpening ? after.got.slice(1) : after.got;
+  const back = between(before, { ...after, got }, [LAST_QUESTION]);
+  const verdict = back && judgeBack(last, back, before);
+  return verdict && needsOpening ? `${verdict}, and the window opens with the user` : verdict;
+}
+
 async function replay(exchanges: readonly Exchange[], id: string): Promise<void> {
   const played = await play(exchanges, id, 'none');
   for (const [i, exchange] of exchanges.entries()) {
@@ -159,8 +168,7 @@ async function replay(exchanges: readonly Exchange[], id: string): Promise<void>
   const last = exchanges.at(-1) as Exchange;
   const [before, after] = played.slice(exchanges.length - 1);
   if (before !== undefined && after !== undefined) {
-    const back = between(before, after, [LAST_QUESTION]);
-    note('Last answers, from the log', back && judgeBack(last, back, before), last);
+    note('Last answers, from the log', judgeLast(last, before, after), last);
   }
   const { name } = dialectOf(String(last.request['model']));
   if (name === 'none') return;

@@ -30,6 +30,10 @@ export function contentOf(exchange: Exchange): JsonObject[] {
   );
 }
 
+function isBlank({ type, text }: JsonObject): boolean {
+  return type === 'text' && String(text).trim() === '';
+}
+
 /** How an answer went back to the model; null if it is not the provider's. */
 export function judgeBlocksSentBack(exchange: Exchange, back: readonly JsonObject[]) {
   const isBack = (content: unknown) => isDeepStrictEqual(back, [{ role: 'assistant', content }]);
@@ -40,9 +44,12 @@ export function judgeBlocksSentBack(exchange: Exchange, back: readonly JsonObjec
     const asCall = written.with(-1, { ...open, type: 'tool_use' });
     if (isBack(asCall)) return 'with a client call for the open server call of a paused turn';
   }
-  const said = written.filter(({ type, text }) => type !== 'text' || String(text).trim() !== '');
+  const said = written.filter((block) => !isBlank(block));
   if (said.length === 0 && back.length === 0) return 'left out: it says nothing';
-  return isBack(said) ? 'without blank texts, which the API refuses' : null;
+  if (isBack(said)) return 'without blank texts, which the API refuses';
+  const blank = written.findIndex(isBlank);
+  const valid = said.filter(({ type }, index) => type !== 'thinking' || index < blank);
+  return blank !== -1 && isBack(valid) ? 'without a blank text and the thinking bound to it' : null;
 }
 
 /** Explains a request whose calls repeat an id, if the model got the same words under distinct ids. */
