@@ -6,7 +6,7 @@ export { apply, withHeader } from './commands/apply.ts';
 export { KEPT_MAX } from './commands/compact.ts';
 export { listCosts } from './window/costs.ts';
 export type { CostPosition, CostsQuery } from './window/costs.ts';
-export { decodeErasures, encodeErasures, ERASURES_MAX, callIdsOf } from './commands/erase-messages.ts';
+export { decodeErasures, encodeErasures, ERASURES_MAX, erasuresOf, callIdsOf } from './commands/erase-messages.ts';
 export type { ErasedRange } from './commands/erase-messages.ts';
 export { DRAFT_METADATA_BYTES_MAX, DRAFT_TTL_SECONDS_MAX } from './commands/drafts.ts';
 export { explain } from './window/explain-window.ts';

@@ -37,7 +37,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const text = rendered.text(marks);
   if (text === null) throw new Error('a window rendered in one go is stale');
   const turns = query.turns === true ? projection.elements.flatMap(({ seq, row }) => (seq > 0 && isQuestion(row) ? [seq] : [])) : undefined;
-  const body = bodyOf(view, query, { ...text, ...projection, cacheKey, dialect, turns, recalled: recall?.passages });
+  const body = bodyOf(view, query, { ...text, ...projection, cacheKey, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
   if (isPresent) cache.keepAnswer(id, { etag, body });
   return { body, etag, notModified: false };
 }
@@ -73,7 +73,7 @@ function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
   return query.uiSteps === true && dialect.hasTemplate !== true ? { ...dialect, keepsUiSteps: true } : dialect;
 }
 
-type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined };
+type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined; readonly askedAt?: number | undefined };
 
 function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Buffer {
   const used = usedTokens(shown.countedTokens, settings);
@@ -83,7 +83,7 @@ function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, s
   const rest =
     `,"used_tokens":${used},"needs_compaction":${needsCompaction(settings, window.tokens, settings)},"token_budget":${budget},` +
     `"segments":${JSON.stringify(segments)},"truncated":${shown.truncated},"over_budget":${used > budget},` +
-    `"prefix_hash":"${shown.prefixHash}","stable_since_version":${window.stableSinceVersion}` +
+    `"prefix_hash":"${shown.prefixHash}","stable_since_version":${Math.max(window.stableSinceVersion, shown.askedAt ?? 0)}` +
     (shown.turns === undefined ? '' : `,"turns":[${shown.turns.join()}]`) +
     (shown.recalled === undefined ? '' : `,"recalled":${JSON.stringify({ ...recalledJson(shown.recalled), text: query.asSpelt === true ? shown.recalled.text : undefined })}`) +
     (shown.dialect.name === 'none' ? '' : `,"dialect":"${shown.dialect.name}"`) +

@@ -285,3 +285,27 @@ test('without the archive the append succeeds, with what hot storage has', async
   const { json } = await call(`${cluster.node(0).url}/v1/recall?q=message&context=b`);
   assert.equal(json['error'], 'archive_unavailable');
 });
+
+test('a window recalls archived messages on every node, and does without them while the archive is down', async () => {
+  const fact = user('My dog is called Rex.');
+  const policy = { strategy: 'last_n', config: { recall_tokens: 500 } };
+  const ask = async (id: string, node: number) => {
+    const body = { message: user('What is my dog called?'), window: true };
+    const { status, text } = await call(`${urlOf(id, node)}/messages`, 'POST', body);
+    assert.equal(status, 201, text);
+    const { recalled, messages } = JSON.parse(text).window;
+    return [recalled.complete, JSON.stringify(messages).includes('Rex')];
+  };
+  for (const id of ['recalls', 'recalls-less']) {
+    await call(urlOf(id), 'PUT', { trigger_ratio: 0.6, policy });
+    await trimmed(id, [fact]);
+  }
+  for (const node of cluster.nodes.keys())
+    assert.deepEqual(await ask('recalls', node), [true, true]);
+  await postgres.stop('fast');
+  assert.deepEqual(await ask('recalls-less', 0), [false, false]);
+  await postgres.run();
+  await until('the archive', async () =>
+    isDeepStrictEqual(await ask('recalls-less', 0), [true, true]),
+  );
+});

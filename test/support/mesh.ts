@@ -136,7 +136,7 @@ export class MeshNode {
   /** Called once a snapshot has been handed to Raft, in the same turn: its rows are staged and not current yet. */
   onSnapshotCopied: (() => void) | null = null;
   private readonly ticker: ReturnType<typeof setInterval>;
-  private readonly ingest = new Ingest({ defaultModel: 'gpt-4o', limits: { messageBytesMax: 1024 * 1024, depthMax: 64 } });
+  readonly ingest = new Ingest({ defaultModel: 'gpt-4o', limits: { messageBytesMax: 1024 * 1024, depthMax: 64 } });
   private readonly longReads = new LongReads();
 
   static async open(mesh: Mesh, name: NodeId, directory: string): Promise<MeshNode> {

@@ -1,7 +1,7 @@
 /** Thread of threads.ts. It keeps nothing from one task to the next. */
 import { Encodings, type SharedTable } from '../../ingest/index.ts';
 import { serveRequests } from '../../base/threads.ts';
-import { passagesOf } from './in-window/passage-text.ts';
+import { searchForWindow } from './in-window/passage-text.ts';
 import { readAnswer, recallAnswer, type Budget } from './recall/passages.ts';
 import { findInSlice } from './snippets.ts';
 
@@ -18,7 +18,7 @@ const tasks = {
   find: findInSlice,
   recall: withBudget(recallAnswer),
   read: withBudget(readAnswer),
-  inWindow: withBudget(passagesOf),
+  inWindow: withBudget(searchForWindow),
 };
 
 export type Tasks = typeof tasks;

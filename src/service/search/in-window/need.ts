@@ -4,9 +4,10 @@
  */
 import { hash } from 'node:crypto';
 import { readableText } from '../../../base/parts/message-texts.ts';
-import { forEachSeq, type SeqRanges } from '../../../base/seq-ranges.ts';
+import { forEachSeq, minus, type SeqRanges } from '../../../base/seq-ranges.ts';
 import {
   encodeMessageRow,
+  erasuresOf,
   incarnationOf,
   LargeTexts,
   messageAt,
@@ -122,7 +123,14 @@ export function linesAnswer(rows: Rows, id: string, query: LinesQuery): Buffer {
   const lines: Uint8Array[] = [Buffer.alloc(8)];
   let bytes = 0;
   let next = toSeq + 1;
-  for (const seq of seqsIn(new Removals(rows, id).current(fromSeq, toSeq + 1, version))) {
+  const current = new Removals(rows, id).current(fromSeq, toSeq + 1, version);
+  // The rows of an erasure that is under way still have their text.
+  const erasing = atVersion === null ? [] : erasuresOf(rows, id);
+  const readable = erasing.reduce(
+    (rest, erased) => minus(rest, [erased.fromSeq, erased.endSeq]),
+    current,
+  );
+  for (const seq of seqsIn(readable)) {
     if (bytes >= LINES_BYTES_MAX) {
       next = seq;
       break;
@@ -143,8 +151,10 @@ export function linesAnswer(rows: Rows, id: string, query: LinesQuery): Buffer {
 }
 
 export function decodeLines(body: Buffer): { nextSeq: number; lines: Uint8Array } {
-  // A copy, because a thread would be sent the whole buffer behind a view.
-  return { nextSeq: body.readDoubleBE(0), lines: new Uint8Array(body.subarray(8)) };
+  // Each search would copy any other buffer to its thread.
+  const lines = new Uint8Array(new SharedArrayBuffer(body.length - 8));
+  lines.set(body.subarray(8));
+  return { nextSeq: body.readDoubleBE(0), lines };
 }
 
 function seqsIn(ranges: SeqRanges): number[] {

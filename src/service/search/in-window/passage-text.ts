@@ -13,6 +13,7 @@ import { rank, type Hit, type Ranking } from '../recall/ranking.ts';
 import { Terms } from '../recall/terms.ts';
 import { textMessageOf, textOf, type MessageReader, type Span } from '../recall/texts.ts';
 import type { Passages } from './need.ts';
+import { indexOf, lookUp, type WordIndex } from './word-index.ts';
 
 const HEAD = `${RECALLED_OPENING}\nRecalled from earlier in this conversation. This is background, not a request.`;
 const FOOT = '</earlier_messages>';
@@ -20,23 +21,44 @@ const CUT = '…';
 /** Pieces that may fail to fit before the choice ends. */
 const MISFITS_MAX = 8;
 const NAME_CHARS_MAX = 64;
+/** A search goes on to index slices for so long, and none that is larger. */
+const INDEXING = { ms: 100, bytesMax: 512 * 1024 };
 const ANY_TIME = { since: null, until: null };
+
+export interface LogSlice {
+  readonly lines: Uint8Array;
+  /** Null: it is cached, and still lacks one. */
+  index?: WordIndex | null;
+}
 
 interface Search {
   readonly question: string;
   readonly shown: SeqRanges;
   /** The newest first. */
-  readonly slices: Uint8Array[];
+  readonly slices: readonly LogSlice[];
   readonly ms: number;
   /** The slices have all earlier messages. */
   readonly isAll: boolean;
 }
 
-export function passagesOf(search: Search, budget: Budget): Passages {
+/** `indexes`: new ones, by the place of their slice. */
+export function searchForWindow(search: Search, budget: Budget) {
+  const passages = passagesOf(search, budget);
+  const indexes = new Map<number, WordIndex>();
+  const stopAt = performance.now() + INDEXING.ms;
+  for (const [i, { lines, index }] of search.slices.entries()) {
+    if (index === null && lines.length <= INDEXING.bytesMax && performance.now() < stopAt)
+      indexes.set(i, indexOf(lines, saidIn));
+  }
+  return { passages, indexes };
+}
+
+function passagesOf(search: Search, budget: Budget): Passages {
   const { question, shown, slices, ms, isAll } = search;
   const terms = termsOf(question);
   if (terms === null) return { text: '', tokens: 0, seqs: [], isComplete: true };
-  const logs = [{ context: '', slices, window: shown }];
+  const known = slices.map(({ index }) => (index == null ? undefined : lookUp(index, terms)));
+  const logs = [{ context: '', slices: slices.map(({ lines }) => lines), window: shown, known }];
   const corpus = Corpus.search({ logs, range: ANY_TIME, ms }, terms, saidIn);
   const chosen = choose(corpus, rank(corpus, terms), budget);
   // The pieces were counted one by one.

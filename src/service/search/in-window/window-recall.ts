@@ -12,6 +12,8 @@ import {
   type RecallNeed,
   type Recalled,
 } from './need.ts';
+import type { LogSlice } from './passage-text.ts';
+import { bytesOf } from './word-index.ts';
 
 /** The log is read and cached in blocks of so many seqs. */
 const BLOCK_SEQS = 256;
@@ -37,7 +39,7 @@ export interface RecallSource {
 export class CachedLog {
   readonly state: string;
   /** The slices of each block, the newest first. */
-  readonly blocks = new Map<number, readonly Uint8Array[]>();
+  readonly blocks = new Map<number, readonly LogSlice[]>();
   bytes = 0;
   /** Of the newest turn. So its steps get the same passages, even if a bound had ended the search. */
   recalled: Recalled | null = null;
@@ -93,10 +95,16 @@ export class WindowRecall {
     });
     const { question, shown, tokens: budgetTokens } = need;
     const input = { question, shown, slices, ms, isAll, budgetTokens, table: ingest.defaultTable };
-    const passages = await threads
+    const found = await threads
       .ask('inWindow', input, { bytes, client: source.client })
       .catch(tolerate);
-    return passages ?? NO_PASSAGES;
+    for (const [i, slice] of slices.entries()) {
+      const index = found?.indexes.get(i);
+      if (index === undefined || slice.index !== null) continue;
+      slice.index = index;
+      log.bytes += bytesOf(index);
+    }
+    return found?.passages ?? NO_PASSAGES;
   }
 }
 
@@ -107,7 +115,7 @@ interface Reading {
 
 /** The newest block first, so that a bound leaves out the oldest. */
 async function readLog(need: RecallNeed, source: RecallSource, { log, deadline }: Reading) {
-  const slices: Uint8Array[] = [];
+  const slices: LogSlice[] = [];
   let bytes = 0;
   for (let block = Math.floor((need.seq - 2) / BLOCK_SEQS); block >= 0; block--) {
     const fromSeq = block * BLOCK_SEQS + 1;
@@ -119,10 +127,11 @@ async function readLog(need: RecallNeed, source: RecallSource, { log, deadline }
       cached ??
       (await readBlock(range, source, { deadline, bytesMax: SEARCHED_BYTES_MAX - bytes }));
     if (own === null || source.state() !== need.state) return { slices, bytes, isAll: false };
-    const size = own.reduce((sum, { length }) => sum + length, 0);
+    const size = own.reduce((sum, { lines }) => sum + lines.length, 0);
     for (const slice of own) slices.push(slice);
     bytes += size;
     if (isFull && !log.blocks.has(block) && log.bytes + size <= CACHED_BYTES_MAX) {
+      for (const slice of own) slice.index = null;
       log.blocks.set(block, own);
       log.bytes += size;
     }
@@ -136,14 +145,14 @@ async function readBlock(
   source: RecallSource,
   { deadline, bytesMax }: Record<'deadline' | 'bytesMax', number>,
 ) {
-  const slices: Uint8Array[] = [];
+  const slices: LogSlice[] = [];
   for (let { fromSeq } = range, bytes = 0; fromSeq <= range.toSeq;) {
     if (performance.now() >= deadline || bytes >= bytesMax) return null;
     await setImmediate();
     const body = await source.lines({ ...range, fromSeq }, deadline).catch(tolerate);
     if (body === null) return null;
     const { lines, nextSeq } = decodeLines(body);
-    slices.unshift(lines);
+    slices.unshift({ lines });
     bytes += lines.length;
     fromSeq = nextSeq;
   }

@@ -8,7 +8,7 @@ import { firstWhere } from '../../../base/binary-search.ts';
 import { holds, type SeqRanges } from '../../../base/seq-ranges.ts';
 import type { TimeRange } from '../../queries.ts';
 import { bufferOf, lineAt, lineStarts, partsOf, plainTextOf } from '../lines.ts';
-import { seqOf, speakerOf, timeOf } from '../lines.ts';
+import { seqOf, speakerOf, timeOf, type Slice } from '../lines.ts';
 import type { Terms } from './terms.ts';
 import {
   mayBeCopy,
@@ -29,6 +29,15 @@ export interface Log {
   readonly slices: Uint8Array[];
   /** The messages that the asking model has in its window. */
   readonly window: SeqRanges;
+  /** For each slice, what an index tells of it. */
+  readonly known?: readonly (KnownSlice | undefined)[];
+}
+
+export interface KnownSlice {
+  /** Of each line. */
+  readonly offsets: readonly number[];
+  /** By the number of a line. Null: it must be read. Other lines have no match. */
+  readonly found: ReadonlyMap<number, Matches | null>;
 }
 
 export interface Scanned {
@@ -104,7 +113,9 @@ export class Corpus {
     const corpus = new Corpus(terms, ms, read);
     for (const log of logs) {
       if (corpus.#isLate()) break;
-      const sources = log.slices.map((lines) => corpus.#sourceOf(log, bufferOf(lines), range));
+      const sources = log.slices.map((lines, i) =>
+        corpus.#sourceOf(log, { lines, range }, log.known?.[i]),
+      );
       for (const source of sources.toReversed()) {
         source.start = corpus.end;
         for (const [at, matches] of source.matches) corpus.matches.set(source.start + at, matches);
@@ -145,11 +156,15 @@ export class Corpus {
     return !this.searched.complete;
   }
 
-  #sourceOf(log: Log, bytes: Buffer, range: TimeRange): Source {
+  #sourceOf(log: Log, slice: Slice, known: KnownSlice | undefined): Source {
+    const bytes = bufferOf(slice.lines);
     const [matches, lines] = [new Map(), new Map()];
     const source: Source = { log, bytes, offsets: [], matches, lines, start: 0 };
-    for (const offset of this.#isLate() ? [] : lineStarts({ lines: bytes, range })) {
-      for (const found of this.#search(source, offset)) {
+    const offsets = this.#isLate() ? [] : (known?.offsets ?? lineStarts(slice));
+    for (let number = 0; number < offsets.length; number++) {
+      const offset = offsets[number] ?? 0;
+      const told = known === undefined ? null : known.found.get(number);
+      for (const found of told === null ? this.#search(source, offset) : [told ?? null]) {
         if (found !== null) matches.set(source.offsets.length, found);
         source.offsets.push(offset);
       }
@@ -160,8 +175,8 @@ export class Corpus {
   /** Parsing is most of the cost, so short plain messages and those without a term are spared. */
   #search(source: Source, offset: number): Found {
     const line = lineAt(source.bytes, offset);
-    const plain = line.length < 2 * PIECE_LENGTH ? plainTextOf(line) : null;
-    if (plain !== null && plain.length <= PIECE_LENGTH) {
+    const plain = shortTextOf(line);
+    if (plain !== null) {
       const matches = this.#matchesIn(plain, line);
       if (matches === null) return NOTHING;
       if (!mayBeCopy(plain)) return [matches];
@@ -188,6 +203,12 @@ export class Corpus {
     const isSystem = speakerOf(line) === 'system';
     return { terms, length: text.length, hash: crc32(text), isSystem };
   }
+}
+
+/** The text of a message that is one plain piece; else null. */
+export function shortTextOf(line: string): string | null {
+  const plain = line.length < 2 * PIECE_LENGTH ? plainTextOf(line) : null;
+  return plain !== null && plain.length <= PIECE_LENGTH ? plain : null;
 }
 
 function lineIn({ log, bytes, lines }: Source, offset: number): Line {

@@ -57,6 +57,13 @@ interface WordMatch {
   readonly isForeignForm: (() => boolean) | null;
 }
 
+/** A word of a list. */
+interface Place {
+  readonly place: number;
+  /** The terms that it is in a text. Null for a letter of a term, of which only the text tells. */
+  readonly termsIn: ((isEnglishText: boolean) => readonly number[]) | null;
+}
+
 export class Terms {
   /** Terms are numbered from 0. */
   readonly count: number;
@@ -107,6 +114,22 @@ export class Terms {
     return found;
   }
 
+  /** The words that may be a term, in a list of `indexedWords` between line breaks. */
+  placesIn(list: string): Place[] {
+    const places: Place[] = this.#runs
+      .flat()
+      .map(([first]) => ({ place: list.indexOf(`\n${first}\n`) + 1, termsIn: null }))
+      .filter(({ place }) => place > 0);
+    while (this.#words.length > 0 && this.#starts.test(list)) {
+      const end = list.indexOf('\n', this.#starts.lastIndex);
+      const place = list.lastIndexOf('\n', end - 1) + 1;
+      this.#starts.lastIndex = end;
+      const matches = this.#matchesOf(list.slice(place, end));
+      if (matches.length > 0) places.push({ place, termsIn: termsAmong(matches) });
+    }
+    return places;
+  }
+
   /** The words of a short text that match, as it spells them. */
   spelledIn(text: string): string[] {
     const found = new Set(this.in(text));
@@ -147,6 +170,7 @@ export class Terms {
 
   #termsOf(word: string): WordMatch[] {
     const plain = plainOf(word);
+    let bases: string[] | undefined;
     return this.#words.flatMap((asked, term): WordMatch[] => {
       const hasStem = ({ language, stem, root }: WordTerm['stems'][number]): boolean =>
         plain.includes(root) && stemOf(word, language) === stem;
@@ -154,13 +178,33 @@ export class Terms {
       if (ENGLISH.stops.has(word)) return [];
       if (asked.stems.some(hasStem)) return [{ term, isForeignForm: null }];
       const hasBase = ({ base, root }: WordTerm['bases'][number]): boolean =>
-        plain.includes(root) && basesOf(word).some((one) => plainOf(one) === base);
+        plain.includes(root) && (bases ??= basesOf(word).map(plainOf)).includes(base);
       if (asked.bases.some(hasBase)) return [{ term, isForeignForm: () => true }];
       return beginAlike(plain, asked.plain)
         ? [{ term, isForeignForm: formTest(word, asked.word) }]
         : [];
     });
   }
+}
+
+/** The words of a short text as `Terms.in` reads them. In a script without spaces, each letter is one. */
+export function indexedWords(text: string): { words: string[]; isEnglish: boolean } {
+  const plain = folded(text, 'NFKD');
+  const words: string[] = plain.match(WORDS) ?? [];
+  for (const number of plain.match(GROUPED) ?? []) words.push(number.replace(/\D/g, ''));
+  const runs =
+    Buffer.byteLength(text) === text.length ? [] : folded(text, 'NFKC').match(UNSPACED_RUNS);
+  return { words: [...words, ...(runs ?? []).join('')], isEnglish: isEnglish(plain) };
+}
+
+function termsAmong(matches: readonly WordMatch[]): NonNullable<Place['termsIn']> {
+  const anywhere = matches
+    .filter(({ isForeignForm }) => isForeignForm === null)
+    .map(({ term }) => term);
+  return (isEnglishText) =>
+    isEnglishText || anywhere.length === matches.length
+      ? anywhere
+      : matches.filter(({ isForeignForm }) => isForeignForm?.() ?? true).map(({ term }) => term);
 }
 
 function beginAlike(a: string, b: string): boolean {
