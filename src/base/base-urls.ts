@@ -10,7 +10,7 @@ export type ModelApi = 'openai' | 'anthropic';
 
 const NAMED = BASE_URLS.filter(Boolean).map((route) => route.replace(/:\w+/, '[^/?]+'));
 /** Many programs add a /v1 of their own to a base URL. */
-const URL_PARTS = new RegExp(`^/v1(?:(${NAMED.join('|')})(/v1(?=/))?)?(/[^?]*)(.*)$`);
+const URL_PARTS = new RegExp(`^/v1(${NAMED.join('|')})?(/v1(?=/))*(/[^?]*)(.*)$`);
 
 export interface SplitUrl {
   readonly base: string;

@@ -32,9 +32,11 @@ export class SummaryRouter {
   /** `model` '': the context has none. Throws if no upstream is known to have the model. */
   async upstreamOf(model: string): Promise<Upstream> {
     if (this.#openai === this.#anthropic || model === '') return this.#openai;
-    if (CLAUDE.test(model)) return this.#anthropic;
+    const isClaude = CLAUDE.test(model);
     const failures: unknown[] = [];
-    for (const upstream of [this.#openai, this.#anthropic]) {
+    for (const upstream of isClaude
+      ? [this.#anthropic, this.#openai]
+      : [this.#openai, this.#anthropic]) {
       try {
         if ((await this.#idsAt(upstream)).includes(model)) return upstream;
       } catch (error) {
@@ -42,6 +44,7 @@ export class SummaryRouter {
       }
     }
     if (failures.length > 0) throw failures[0];
+    if (isClaude) return this.#anthropic;
     // Lists lack some names that work, such as those of Azure's deployments.
     if (model === this.#summaryModel) return this.#openai;
     throw new Error(`no upstream lists the model ${model}: set FASTPACA_SUMMARY_MODEL`);

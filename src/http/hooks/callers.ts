@@ -12,6 +12,7 @@ import {
   type Authenticator,
   type Grant,
 } from '../../access/index.ts';
+import { splitAtBase } from '../../base/base-urls.ts';
 import { isTenantName, TENANT_NAMES } from '../../base/tenant-names.ts';
 import { storedId } from '../../contexts/index.ts';
 import { invalid } from '../../base/validation.ts';
@@ -82,7 +83,10 @@ function headerCredentialOf({ raw }: FastifyRequest): string | null {
   const { headers, url = '' } = raw;
   if (headers.authorization !== undefined) return bearerOf(raw);
   const key = headers['x-api-key'];
-  return typeof key === 'string' && modelApiOf(url, headers) === 'anthropic' ? key : null;
+  if (typeof key !== 'string') return null;
+  // Such a call of the append gets advice on its base URL, and not on its key.
+  const isMisdirected = 'anthropic-version' in headers && splitAtBase(url)?.path === '/messages';
+  return isMisdirected || modelApiOf(url, headers) === 'anthropic' ? key : null;
 }
 
 function queryTokenOf({ query }: FastifyRequest): string {

@@ -43,7 +43,7 @@ import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { modelPathOf, passedParts } from './passed-request.ts';
 import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
 
-const NAMED_CALL = /^\/v1\/(?:chat\/completions|responses|messages)(?:\?|$)/;
+const NAMED_CALL = /^(?:\/v1)+\/(?:chat\/completions|responses|messages)(?:\?|$)/;
 const RESPONSE_CALL = /^\/v1\/responses\/([^/?]+)/;
 const NO_BODY = Buffer.alloc(0);
 /** OpenAI's packages retry after 409. After a stop or an erasure, that would undo it. */

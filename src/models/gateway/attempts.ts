@@ -155,7 +155,7 @@ export class Attempts {
     const { store, sizes } = this.#parts;
     const info = await this.#turn.conversation.info();
     if (info === null || (await store.atomicCalls()) === null) return;
-    const fit = (await settingsFor(this.#call, info, sizes)).change?.fit;
+    const fit = (await settingsFor(this.#call, info, sizes, { wasRefused: true })).change?.fit;
     if (fit !== undefined) await store.put(this.#turn.context, { fit });
   }
 }

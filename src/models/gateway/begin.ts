@@ -113,11 +113,11 @@ class CallStart {
     const begun = await start.begin({ ...plan, copies }, state);
     if (begun?.kind !== 'turn') return begun;
     const isLeftToProvider = begun.wholeCount !== null && protocol.isEditedByProvider(body.fields);
-    if (!plan.isOwnHistory && !isLeftToProvider) return begun;
+    const { tooLongAt, freshCount } = receiptOf(log.messages.findLast(receiptOf)) ?? {};
+    if (!plan.isOwnHistory && !isLeftToProvider) return { ...begun, freshCount };
     const count = this.#request.messages.length;
-    const { tooLongAt, staleCount } = receiptOf(log.messages.findLast(receiptOf)) ?? {};
     const isExact = !plan.isOwnHistory;
-    return { ...begun, own: { isExact, count, tooLongAt, staleCount, conversation } };
+    return { ...begun, freshCount, own: { isExact, count, tooLongAt, conversation } };
   }
 
   async #plan(first: LogEnd): Promise<Exclude<Plan, { kind: 'readMore' }>> {

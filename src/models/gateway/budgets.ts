@@ -25,6 +25,7 @@ export async function fitOf(
   request: Request,
   info: ContextInfo | null,
   sizes: ModelSizes,
+  { wasRefused = false } = {},
 ): Promise<ModelFit> {
   const model = sizedName(request);
   const stored = storedFit(info);
@@ -32,8 +33,12 @@ export async function fitOf(
   const kept = isKept ? { tokens: stored.size, learntAt: stored.learntAt } : null;
   const { tokens, source, learntAt } = await sizes.of(model, kept);
   const size = source === 'learnt' || source === 'listed' ? tokens : 0;
-  const factor = request.protocol.isEditedByProvider(request.body.fields) ? EDITED_FACTOR : 1;
-  const budget = factor * budgetWithin(tokens, request, info?.fixed_tokens ?? 0);
+  const within = budgetWithin(tokens, request, info?.fixed_tokens ?? 0);
+  // A refusal shows that the provider frees too little, and the context then keeps the plain budget.
+  const mayExceed =
+    !wasRefused && source !== 'default' && (stored?.budget ?? BUDGET_MAX) > 2 * within;
+  const isEdited = mayExceed && request.protocol.isEditedByProvider(request.body.fields);
+  const budget = isEdited ? EDITED_FACTOR * within : within;
   const fit = { model, size, learntAt, budget: Math.min(BUDGET_MAX, budget) };
   if (stored === null) return fit;
   // A name that nobody knows may be mistyped, and must not cut a long conversation.

@@ -35,8 +35,9 @@ export async function settingsFor(
   turn: Turn,
   info: ContextInfo | null,
   sizes: ModelSizes,
+  after = { wasRefused: false },
 ): Promise<CallSettings> {
-  const fit = await fitOf(turn, info, sizes);
+  const fit = await fitOf(turn, info, sizes, after);
   if (info === null) return firstSettings(turn, fit);
   const mayWrite = turn.rights.includes('write');
   const changes = mayWrite ? changesOf(turn, info) : {};

@@ -25,7 +25,7 @@ import { settingsFor, type CallSettings } from './settings.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
 /** Of a request whose program keeps the history. */
-export interface OwnHistory extends Pick<Receipt, 'tooLongAt' | 'staleCount'> {
+export interface OwnHistory extends Pick<Receipt, 'tooLongAt'> {
   /** The log has just the request's messages. */
   readonly isExact: boolean;
   /** Messages of the request. */
@@ -50,6 +50,8 @@ export interface OpenTurn extends Pick<Begun, 'version' | 'countedTokens'> {
   readonly wholeCount: number | null;
   readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history' | 'echo'>;
   readonly key: CallKey | null;
+  /** Of the answer before. See Receipt. */
+  readonly freshCount?: number | undefined;
   /** Absent if the store keeps the history. */
   readonly own?: OwnHistory;
   /** Absent unless later requests find the conversation by this answer. */

@@ -1,4 +1,5 @@
 /** Messages of Anthropic's Messages API as they were spelt. */
+import { isReasoning } from '../../contexts/index.ts';
 import {
   isBlank,
   isClientCall,
@@ -11,7 +12,6 @@ import {
 import { addSource, hasSource, noteSources } from '../formats/anthropic-blocks.ts';
 import { isObject, objectOf, objectsOf, stringOf, wellFormed, type JsonObject } from '../json.ts';
 
-const THINKING: readonly unknown[] = ['thinking', 'redacted_thinking'];
 /** A translation changes such an id only if the window has it twice. */
 const VALID_ID = /^[\w-]{1,40}$/;
 
@@ -50,7 +50,7 @@ function isRefusedCall(item: AssistantItem): boolean {
 function sentBack({ message, isAnswer }: Source, lacksThinking: boolean): JsonObject {
   if (!Array.isArray(message['content']) || (!isAnswer && !lacksThinking)) return message;
   const blocks = objectsOf(message, 'content').filter(({ type, text }) =>
-    type === 'text' ? !isBlank(String(text)) : !lacksThinking || !THINKING.includes(type),
+    type === 'text' ? !isBlank(String(text)) : !lacksThinking || !isReasoning(String(type)),
   );
   const content = blocks.map((block) => {
     if (!Array.isArray(block['citations'])) return block;
@@ -64,7 +64,7 @@ function sentBack({ message, isAnswer }: Source, lacksThinking: boolean): JsonOb
 function saysSomething({ content }: JsonObject): boolean {
   if (!Array.isArray(content)) return true;
   const last: unknown = content.at(-1);
-  return isObject(last) && !THINKING.includes(last['type']);
+  return isObject(last) && !isReasoning(String(last['type']));
 }
 
 /** Whether the request has the sources that the blocks cite, and the code that made their calls. */

@@ -29,7 +29,7 @@ const callsOf = async (id: string) => (await get(`${id}/costs?include=failed`))[
 
 test('the model gets the request, its version, betas and query as they came', async () => {
   const request = { ...HI, system: [text('Be brief.', { cache_control: MARK })], novel: { a: 1 } };
-  for (const base of ['', '/v1/apps/as-came', '/v1/contexts/as-came']) {
+  for (const base of ['', '/v1', '/v1/apps/as-came', '/v1/contexts/as-came/v1']) {
     let query: string | undefined;
     model.next.push((seen) => {
       query = seen.out.req.url;
@@ -51,7 +51,7 @@ test('the model gets the request, its version, betas and query as they came', as
 
 test('a header names the context, and /messages of a context stays the append', async () => {
   model.next.push(sayHello);
-  await at('').messages.create(HI, { headers: { 'fastpaca-context': 'named' } });
+  await at('/v1').messages.create(HI, { headers: { 'fastpaca-context': 'named' } });
   const appended = await call(`${url}/v1/contexts/named/messages`, 'POST', {
     message: HI.messages[0],
   });
@@ -92,6 +92,8 @@ test("the store's key comes as x-api-key only here, and its errors have Anthropi
   }
   const headers = { 'x-api-key': key, 'anthropic-version': '2023-06-01' };
   assert.equal((await call(`${locked.url}/v1/contexts`, 'GET', undefined, headers)).status, 401);
+  const misled = await call(`${locked.url}/v1/contexts/c/messages`, 'POST', HI, headers);
+  assert.match(misled.text, /end the base URL/);
   await assert.rejects(at('/v1/contexts/c').messages.create({ ...HI, messages: [] }), {
     type: 'invalid_request_error',
     apiMessage: 'messages must be a list with at least one message.',

@@ -210,7 +210,8 @@ export class AppStart {
       );
       if (begun?.kind !== 'turn') return begun;
       const own = this.#ownHistory(found, hasHistory && plan.hasPrompt);
-      return { ...begun, own, marksOf: marking(this.#trail, hasHistory) };
+      const { freshCount } = receiptOf(last) ?? {};
+      return { ...begun, own, freshCount, marksOf: marking(this.#trail, hasHistory) };
     } catch (error) {
       if (error instanceof ApiError && GONE.includes(error.code)) return null;
       throw error;
@@ -221,8 +222,7 @@ export class AppStart {
     // Another model may take more.
     const isSameModel = (info.model_fit?.model ?? info.model) === sizedName(this.#call);
     const tooLongAt = isSameModel ? receiptOf(last)?.tooLongAt : undefined;
-    const { staleCount } = receiptOf(last) ?? {};
-    return { isExact, count: this.#messages.length, tooLongAt, staleCount, conversation };
+    return { isExact, count: this.#messages.length, tooLongAt, conversation };
   }
 
   async #fork(source: string, atSeq: number): Promise<string> {

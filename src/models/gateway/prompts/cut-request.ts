@@ -52,9 +52,12 @@ export function chooseMessages(
     i <= lastQuestion &&
     isQuestion(message) &&
     (isShown(i) || (needsQuestion && i === lastQuestion));
-  const compaction = request.findLastIndex(isCompaction);
+  const remark = request.findLastIndex((message, i) => i > newestQuestion && isRemark(message));
+  const steps = new Set(
+    [remark, request.findLastIndex(isCompaction)].flatMap((i) => stepAround(request, i)),
+  );
   const alwaysStays = (i: number) =>
-    i < promptEnd || i >= tailStart || i === newestQuestion || i === compaction;
+    i < promptEnd || i >= tailStart || i === newestQuestion || steps.has(i);
   // An agent describes its machine in such a message, or changes its tools.
   const setsUp = (i: number, message: ItemMessage) =>
     isSystem(message) && !alternates && (i < openingEnd || !message.parts.every(isText));
@@ -78,10 +81,30 @@ function answerStarts(messages: readonly ItemMessage[]): number[] {
   return starts;
 }
 
+/** The answer at or before this index, with the results of its calls. None for -1. */
+function stepAround(request: readonly ItemMessage[], index: number): number[] {
+  const start = request.findLastIndex((message, i) => i <= index && isAnswer(message));
+  if (start === -1) return [];
+  const end = request.findIndex((message, i) => i > index && !hasResults(message));
+  return [...request.keys()].slice(start, end === -1 ? undefined : end);
+}
+
+export function isAnswer({ role }: ItemMessage): boolean {
+  return speakerNamed(role) === 'assistant';
+}
+
+function hasResults(message: ItemMessage): boolean {
+  return !isAnswer(message) && itemsOf([message]).some(({ callId }) => callId !== undefined);
+}
+
+/** Words of the user beside results, as after an interruption. */
+function isRemark(message: ItemMessage): boolean {
+  return hasResults(message) && itemsOf([message]).some(({ callId }) => callId === undefined);
+}
+
 /** Results may have the user's role, and stay with their calls. */
 export function isQuestion(message: ItemMessage): boolean {
-  if (speakerNamed(message.role) !== 'user') return false;
-  return itemsOf([message]).every(({ callId }) => callId === undefined);
+  return speakerNamed(message.role) === 'user' && !hasResults(message);
 }
 
 function isText({ text }: JsonObject): boolean {
@@ -90,5 +113,5 @@ function isText({ text }: JsonObject): boolean {
 
 /** The provider's own summary of the messages before it. */
 export function isCompaction({ parts }: ItemMessage): boolean {
-  return parts.length === 1 && parts[0]?.['type'] === 'compaction';
+  return parts.some(({ type }) => type === 'compaction');
 }

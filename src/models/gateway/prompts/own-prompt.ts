@@ -11,7 +11,7 @@ import type { ModelCall } from '../call.ts';
 import { itemsOf } from '../history.ts';
 import { isSystem, promptOf } from '../plan.ts';
 import type { OpenTurn, OwnHistory } from '../turn-start.ts';
-import { chooseMessages, isCompaction, isQuestion } from './cut-request.ts';
+import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
 import type { Prompt, Sent } from './prompt.ts';
 
 /** Each further window in the search for a cut has at most this share of the one before. */
@@ -44,9 +44,9 @@ export class OwnPrompt implements Prompt {
   readonly #bytes: number;
   #cut: Cut | null = null;
   #isTooLong = false;
-  #hasDroppedThinking = false;
   #openingChars: number;
-  #staleCount: number;
+  /** See Receipt. */
+  #freshCount: number;
 
   constructor(call: ModelCall, turn: OpenTurn, own: OwnHistory) {
     const { protocol, body } = call;
@@ -55,7 +55,7 @@ export class OwnPrompt implements Prompt {
     this.#own = own;
     this.#openingChars = OPENING_SHARE * turn.budget * CHARS_PER_TOKEN;
     this.#bytes = body.bytesOf(protocol.member);
-    this.#staleCount = Math.min(own.staleCount ?? 0, own.count);
+    this.#freshCount = turn.freshCount ?? own.count;
   }
 
   get version(): number | null {
@@ -104,9 +104,8 @@ export class OwnPrompt implements Prompt {
   async dropThinking(): Promise<boolean> {
     const { protocol, body } = this.#call;
     const { count } = this.#own;
-    if (!this.#mayHaveStaleThinking || this.#hasDroppedThinking) return false;
-    this.#hasDroppedThinking = true;
-    this.#staleCount = count;
+    if (!this.#mayHaveStaleThinking || this.#freshCount === 0) return false;
+    this.#freshCount = 0;
     const json = this.#listOf(this.#cut ?? { indexes: Array.from({ length: count }, (_, i) => i) });
     if (json === null) return false;
     if (this.#cut === null) body.replace({ [protocol.member]: json });
@@ -130,14 +129,14 @@ export class OwnPrompt implements Prompt {
     const shown = this.#isTooLong ? this.#bytes : undefined;
     return {
       tooLongAt: holds ? before : shown,
-      staleCount: this.#mayHaveStaleThinking ? this.#staleCount : undefined,
+      freshCount: this.#mayHaveStaleThinking ? this.#freshCount + 1 : undefined,
       ...(this.version === null && { differs }),
     };
   }
 
   get #mayHaveStaleThinking(): boolean {
-    if (this.#call.protocol.withoutThinking === undefined) return false;
-    return this.#cut !== null || this.#own.staleCount !== undefined;
+    if (this.#call.protocol.withFreshThinking === undefined) return false;
+    return this.#cut !== null || this.#turn.freshCount !== undefined;
   }
 
   #mustBeCut(): boolean {
@@ -190,8 +189,11 @@ export class OwnPrompt implements Prompt {
     };
     const added = [...(summaryAt === -1 ? [] : [summary]), ...(content === null ? [] : [passages])];
     // The thinking of earlier turns has followed other passages.
-    if (content !== null && this.#staleCount > 0)
-      this.#staleCount = Math.max(this.#staleCount, passages.before);
+    if (content !== null)
+      this.#freshCount = Math.min(
+        this.#freshCount,
+        request.slice(passages.before).filter(isAnswer).length,
+      );
     const json = this.#listOf({ indexes, added });
     if (json === null) return null;
     const others = shown.filter(
@@ -218,14 +220,15 @@ export class OwnPrompt implements Prompt {
     // A system prompt that is a member of its own counts as a message.
     const first = this.#own.count - texts.length;
     const chosen = new Set(indexes.map((index) => index - first));
-    const kept = texts.flatMap((text, i) => {
+    const all = texts.flatMap((text, i) => {
       const ours = added.filter(({ before }) => before === first + i).map(({ json }) => json);
-      if (!chosen.has(i)) return ours;
-      const shown = first + i < this.#staleCount ? protocol.withoutThinking?.(text) : text;
-      return shown === null ? ours : [...ours, shown ?? text];
+      return chosen.has(i) ? [...ours, text] : ours;
     });
+    const kept = protocol.withFreshThinking?.(all, this.#freshCount) ?? all;
     const dropped = texts.filter((_, i) => !chosen.has(i));
-    return Buffer.from(`[${(protocol.validCut?.({ kept, dropped }) ?? kept).join(',')}]`);
+    return Buffer.from(
+      `[${(protocol.validCut?.({ kept, dropped }, body.fields) ?? kept).join(',')}]`,
+    );
   }
 
   #window(budget: number | null): Promise<WindowParts> {

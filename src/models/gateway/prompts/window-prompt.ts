@@ -9,7 +9,8 @@ export class WindowPrompt implements Prompt {
   readonly #call: ModelCall;
   readonly #turn: OpenTurn;
   #version: number;
-  #lacksThinking = false;
+  /** See Receipt. */
+  #freshCount: number | undefined;
   /** A window that is smaller than the context's: its budget, and the messages of both. */
   #smaller: { readonly budget: number; readonly sent: number; readonly kept: number } | null = null;
 
@@ -17,6 +18,7 @@ export class WindowPrompt implements Prompt {
     this.#call = call;
     this.#turn = turn;
     this.#version = turn.version;
+    this.#freshCount = call.protocol.withFreshThinking && turn.freshCount;
   }
 
   get version(): number | null {
@@ -28,7 +30,8 @@ export class WindowPrompt implements Prompt {
   }
 
   async prepare(): Promise<void> {
-    const { wholeCount, isWindowWhole, budget } = this.#turn;
+    const { isWindowWhole, budget } = this.#turn;
+    const wholeCount = this.#freshCount === undefined ? this.#turn.wholeCount : null;
     if (wholeCount !== null && isWindowWhole) return;
     let window = await this.#window();
     if (window.fields.token_budget > budget && window.fields.used_tokens > budget) {
@@ -54,8 +57,8 @@ export class WindowPrompt implements Prompt {
   }
 
   async dropThinking(): Promise<boolean> {
-    if (this.#lacksThinking || this.#call.protocol.withoutThinking === undefined) return false;
-    this.#lacksThinking = true;
+    if (this.#freshCount === 0 || this.#call.protocol.withFreshThinking === undefined) return false;
+    this.#freshCount = 0;
     this.#use(await this.#window());
     return true;
   }
@@ -69,9 +72,11 @@ export class WindowPrompt implements Prompt {
   noteTooLong(): void {}
 
   facts() {
-    return this.#smaller === null
-      ? {}
-      : { differs: { sent: this.#smaller.sent, kept: this.#smaller.kept } };
+    const smaller = this.#smaller;
+    return {
+      freshCount: this.#freshCount === undefined ? undefined : this.#freshCount + 1,
+      ...(smaller !== null && { differs: { sent: smaller.sent, kept: smaller.kept } }),
+    };
   }
 
   async #smallerWindow(tokens: number, larger: Buffer): Promise<WindowParts> {
@@ -92,10 +97,10 @@ export class WindowPrompt implements Prompt {
   #use(window: WindowParts): void {
     const { protocol, body } = this.#call;
     const members = protocol.withWindow(body.fields, window);
-    if (this.#lacksThinking) {
+    if (this.#freshCount !== undefined) {
       const texts = elementTexts(String(members[protocol.member]));
-      const bare = texts.flatMap((text) => protocol.withoutThinking?.(text) ?? []);
-      members[protocol.member] = Buffer.from(`[${bare.join(',')}]`);
+      const fresh = protocol.withFreshThinking?.(texts, this.#freshCount) ?? texts;
+      members[protocol.member] = Buffer.from(`[${fresh.join(',')}]`);
     }
     body.replace(members);
   }

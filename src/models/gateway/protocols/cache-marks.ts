@@ -9,6 +9,14 @@ const MARKS_MAX = 4;
 
 type Holder = Record<string, unknown>;
 
+/** Written again, it has the same numbers, also those that a double cannot hold. */
+export function parseMessage(text: string): JsonObject {
+  const { rawJSON } = JSON as unknown as { rawJSON: (source: string) => unknown };
+  return JSON.parse(text, (_name, value: unknown, context?: { source?: string }) =>
+    typeof value === 'number' && context?.source ? rawJSON(context.source) : value,
+  );
+}
+
 interface Request {
   /** Its members other than the messages. */
   readonly others: JsonObject;
@@ -19,7 +27,7 @@ interface Request {
 export function withValidMarks(texts: readonly string[], { others, isPrompt }: Request): string[] {
   const marks = texts.flatMap((text, index) => {
     if (!text.includes(`"${MARK}":`)) return [];
-    const message: JsonObject = JSON.parse(text);
+    const message = parseMessage(text);
     return markHolders(message).map((holder) => ({ holder, message, index }));
   });
   const fixed = markHolders(others);
@@ -45,18 +53,20 @@ export function withValidMarks(texts: readonly string[], { others, isPrompt }: R
 /** The objects with a mark, in their order: a message and its parts, or a request and its tools. */
 export function markHolders(object: JsonObject): Holder[] {
   const elements = Object.values(object).filter(Array.isArray).flat().filter(isObject);
-  const all = [...elements.flatMap((element) => [...innerBlocks(element), element]), object];
-  return all.filter((holder) => isObject(holder[MARK]));
+  return [...elements.flatMap(withInner), object].filter((holder) => isObject(holder[MARK]));
 }
 
-export function withoutMarks({ [MARK]: _, ...block }: JsonObject): JsonObject {
-  if (!innerBlocks(block).some((inner) => MARK in inner)) return block;
-  return { ...block, content: innerBlocks(block).map(({ [MARK]: _mark, ...inner }) => inner) };
+export function withoutMarks(block: JsonObject): JsonObject {
+  if (withInner(block).every((each) => !(MARK in each))) return block;
+  const copy = structuredClone(block);
+  for (const each of withInner(copy)) delete each[MARK];
+  return copy;
 }
 
-/** Of a tool's result. */
-function innerBlocks({ content }: JsonObject): JsonObject[] {
-  return Array.isArray(content) ? content.filter(isObject) : [];
+/** A block behind those within it, as in a tool's result or the source of a document. */
+function withInner(block: Holder): Holder[] {
+  const inner = [block['content'], block['source']].flat().filter(isObject);
+  return [...inner.flatMap(withInner), block];
 }
 
 function isLong({ [MARK]: mark }: JsonObject): boolean {

@@ -1,13 +1,14 @@
 /** Keeps a request of the Messages API valid when it has only a part of its conversation. */
 import { elementTexts, isObject, type JsonObject } from '../../../base/json.ts';
 import { hasValue } from '../../../base/parts/chat-messages.ts';
+import { RECALLED_OPENING } from '../../../base/parts/quoted-text.ts';
+import { isReasoning } from '../../../contexts/index.ts';
 import { OPENING, turnEndMarks } from '../../../providers/index.ts';
 import type { WindowParts } from '../../../service/index.ts';
-import { MARK, markHolders } from './cache-marks.ts';
+import { MARK, markHolders, parseMessage, withValidMarks } from './cache-marks.ts';
 import type { Choice } from './protocol.ts';
 
 const STAND_IN = JSON.stringify({ role: 'user', content: OPENING });
-const THINKING: readonly unknown[] = ['thinking', 'redacted_thinking'];
 /** Blocks that a citation counts or refers to. */
 const CITABLE = /"type":\s*"(?:document|search_result|web_search_result)"/;
 
@@ -16,14 +17,39 @@ export function blocksOf(content: unknown): unknown[] {
   return typeof content === 'string' ? [{ type: 'text', text: content }] : [content ?? []].flat();
 }
 
-export function validCut({ kept, dropped }: Choice): string[] {
+export function validCut({ kept, dropped }: Choice, request: JsonObject): string[] {
   // Citations count the sources of the whole request.
   const hasLostSource = dropped.some((message) => CITABLE.test(message));
-  const messages = withNotesPlaced(hasLostSource ? kept.map(withoutCitations) : kept);
+  const cited = hasLostSource ? kept.map(withoutCitations) : kept;
+  const messages = withPassagesMarked(withNotesPlaced(withKnownCallers(cited)), request);
   const first: JsonObject = JSON.parse(messages[0] ?? '{}');
   if (first['role'] !== 'assistant' || blocksOf(first['content']).some(isCompaction))
     return messages;
   return [STAND_IN, ...messages];
+}
+
+/** A call may name the code that has made it only if the request has that. */
+function withKnownCallers(texts: readonly string[]): string[] {
+  const all = texts.filter((text) => text.includes('"server_tool_use"')).map(parseMessage);
+  const ids = new Set(
+    all
+      .flatMap(({ content }) => blocksOf(content))
+      .filter(isObject)
+      .map(({ id }) => id),
+  );
+  return texts.map((text) => {
+    if (!text.includes('"tool_id"')) return text;
+    return withBlocks(text, (block) => {
+      const id = isObject(block['caller']) ? block['caller']['tool_id'] : undefined;
+      return id === undefined || ids.has(id) ? block : { ...block, caller: undefined };
+    });
+  });
+}
+
+function withPassagesMarked(texts: string[], { messages: sent, ...others }: JsonObject): string[] {
+  if (!texts.some((text) => text.includes(`"${RECALLED_OPENING}`))) return texts;
+  const marked = withTurnEnds(texts, newestMark(sent) ?? others[MARK]);
+  return withValidMarks(marked, { others, isPrompt: () => false });
 }
 
 /** A system message with content must follow the user or a server tool, and no user may follow it. */
@@ -51,20 +77,30 @@ export function withNotesPlaced(texts: readonly string[]): string[] {
   return placed;
 }
 
-/** Null for a message that has nothing else. */
-export function withoutThinking(text: string): string | null {
-  const message: JsonObject = JSON.parse(text);
-  const blocks = blocksOf(message['content']);
-  const content = blocks.filter((block) => !isObject(block) || !THINKING.includes(block['type']));
-  if (content.length === blocks.length) return text;
-  return content.length === 0 ? null : JSON.stringify({ ...message, content });
+export function withFreshThinking(texts: readonly string[], count: number): string[] {
+  const answers = texts.flatMap((text, i) => (JSON.parse(text).role === 'assistant' ? i : []));
+  const stale = new Set(answers.slice(0, Math.max(0, answers.length - count)));
+  return texts.flatMap((text, i) => {
+    if (!stale.has(i) || !text.includes('thinking"')) return text;
+    const message = parseMessage(text);
+    const content = blocksOf(message['content']).filter(
+      (block) => !isObject(block) || !isReasoning(String(block['type'])),
+    );
+    return content.length === 0 ? [] : JSON.stringify({ ...message, content });
+  });
 }
 
 function withoutCitations(text: string): string {
   if (!text.includes('"cited_text"')) return text;
-  const message: JsonObject = JSON.parse(text);
+  return withBlocks(text, (block) =>
+    block['type'] === 'text' ? { ...block, citations: undefined } : block,
+  );
+}
+
+function withBlocks(text: string, change: (block: JsonObject) => JsonObject): string {
+  const message = parseMessage(text);
   const content = blocksOf(message['content']).map((block) =>
-    isObject(block) && block['type'] === 'text' ? { ...block, citations: undefined } : block,
+    isObject(block) ? change(block) : block,
   );
   return JSON.stringify({ ...message, content });
 }
@@ -73,12 +109,18 @@ function isCompaction(block: unknown): block is JsonObject {
   return isObject(block) && block['type'] === 'compaction';
 }
 
-export function validWindow(window: WindowParts, request: JsonObject): WindowParts {
-  const { messages: sent } = request;
+export function validWindow(given: WindowParts, request: JsonObject): WindowParts {
+  const mark = newestMark(request['messages']);
+  const window = withLastMark(given, mark);
+  if (!window.fields.recalled?.text) return fromCompaction(window);
+  const texts = withTurnEnds(elementTexts(String(window.messages)), mark ?? request[MARK]);
+  return fromCompaction({ ...window, messages: Buffer.from(`[${texts.join(',')}]`) });
+}
+
+/** `sent`: the request's list of messages, if it still has one. */
+function newestMark(sent: unknown): unknown {
   const newest: unknown = Array.isArray(sent) ? sent.at(-1) : null;
-  const mark = isObject(newest) ? markHolders(newest).at(-1)?.[MARK] : undefined;
-  const marked = withTurnEndMarks(withLastMark(window, mark), mark ?? request[MARK]);
-  return fromCompaction(marked);
+  return isObject(newest) ? markHolders(newest).at(-1)?.[MARK] : undefined;
 }
 
 /** A signed summary takes the place of the messages before it, and must open the request. */
@@ -108,10 +150,8 @@ function withLastMark(window: WindowParts, mark: unknown): WindowParts {
 }
 
 /** The program's mark follows the recalled passages, which the next turn lacks. */
-function withTurnEndMarks(window: WindowParts, mark: unknown): WindowParts {
-  if (!isObject(mark) || !window.fields.recalled?.text) return window;
-  const texts = elementTexts(String(window.messages));
+function withTurnEnds(texts: string[], mark: unknown): string[] {
+  if (!isObject(mark)) return texts;
   const marked = turnEndMarks(texts, JSON.stringify(mark));
-  const messages = Buffer.from(`[${texts.map((text, i) => marked.get(i) ?? text).join(',')}]`);
-  return { ...window, messages };
+  return texts.map((text, i) => marked.get(i) ?? text);
 }

@@ -11,7 +11,7 @@ import {
   validCut,
   validWindow,
   withNotesPlaced,
-  withoutThinking,
+  withFreshThinking,
 } from './messages-cuts.ts';
 import { eventOf, eventsOf, MessageAccumulator } from './messages-stream.ts';
 import { openai } from './openai.ts';
@@ -55,11 +55,7 @@ export const messages: Protocol = {
     return typeof own === 'string' ? own : id;
   },
   roomOf: ({ max_tokens, tools }) => openai.roomOf({ max_tokens, tools }),
-  isEditedByProvider({ context_management: management }) {
-    const edits = isObject(management) ? [management['edits']].flat().filter(isObject) : [];
-    // Claude Code names the edit of thinking in every request, and that bounds no history.
-    return edits.some(({ type }) => !String(type).startsWith('clear_thinking'));
-  },
+  isEditedByProvider: openai.isEditedByProvider,
 
   hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
   leastTokensOf: (window) =>
@@ -79,7 +75,7 @@ export const messages: Protocol = {
     return { messages: list, ...(system && { system: Buffer.from(JSON.stringify(system)) }) };
   },
   validCut,
-  withoutThinking,
+  withFreshThinking,
 
   namesContext: false,
   ownOf: () => ({}),

@@ -38,7 +38,12 @@ export const openai = {
     return { answerTokens: asked > 0 ? asked : null, fixedChars };
   },
   hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
-  isEditedByProvider: ({ context_management: management }) => hasValue(management),
+  isEditedByProvider({ context_management: given }) {
+    // Anthropic's form also comes in Chat Completions, for LiteLLM.
+    const edits = [isObject(given) ? given['edits'] : given].flat().filter(isObject);
+    // Claude Code names the edit of thinking in every request, and that bounds no history.
+    return edits.some(({ type }) => !String(type).startsWith('clear_thinking'));
+  },
   leastTokensOf(window) {
     const items: JsonObject[] = JSON.parse(String(window));
     // The provider reads nothing before its own compaction.

@@ -90,9 +90,9 @@ export interface Protocol extends Vendor {
   /** The same for a request whose messages are not stored, and follow the window. Only an API with `previous` has it. */
   afterWindow?(request: JsonObject, window: WindowParts): Record<string, Buffer>;
   /** Mends the messages that a cut has left of a request. Absent: they are valid as they are. */
-  validCut?(choice: Choice): string[];
-  /** The JSON of a message without its thinking, or null. Only an API that binds thinking to the messages before it has this. */
-  withoutThinking?(message: string): string | null;
+  validCut?(choice: Choice, request: JsonObject): string[];
+  /** Leaves only the newest `count` answers their thinking. Absent if thinking is not bound to the messages before it. */
+  withFreshThinking?(messages: readonly string[], count: number): string[];
 
   /** A response names its context from its first event on. */
   readonly namesContext: boolean;

@@ -10,7 +10,8 @@ export const STREAM_HEADERS = {
   'cache-control': 'no-cache, no-transform',
   'x-accel-buffering': 'no',
 };
-const QUIET_MS = 20_000;
+/** Claude Code warns of a stream that is quiet for 20 s. */
+const QUIET_MS = 15_000;
 
 export class ProgramStream {
   /** The events before an answer's first output that the program has got: none, those that open any answer, or more. */
