@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { windowAt, type Command, type NewMessage } from '../../src/contexts/index.ts';
+import { CALL_FORMAT, windowAt, type Command, type NewMessage } from '../../src/contexts/index.ts';
 import { replyError } from '../../src/service/reply-errors.ts';
 import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, result, system, text, textOf, tool, user, type Part, projected } from '../support/contexts-fixture.ts';
 import { checkSums, erase, fork } from './models/edits.ts';
@@ -102,6 +102,8 @@ describe('erased messages', () => {
 
   it('a rewind to a window whose summary was erased leaves the summary out', async () => {
     const rows = created({}, [user(), user()]);
+    // From CALL_FORMAT on, the erasure withdraws the summary at once.
+    rows.format = CALL_FORMAT - 1;
     rows.run(append([], { rewindTo: 1 }));
     rows.run(compact([user()], { keepFromSeq: 1 }));
     rows.run(append([], { rewindTo: 1, erase: true }));
@@ -168,6 +170,7 @@ describe('erased messages', () => {
   it('can have been removed before, or be only in the archive', async () => {
     const rows = lively();
     rows.run(edit(2, null));
+    rows.run(compact([]));
     const { version } = rows.head;
     assert.deepEqual(rows.run(edit(2, null, true)).reply, { ok: true, type: 'edit', seq: 2, version, tokens: 0 });
     assert.equal(codeOf(rows.run(edit(9, null, true)).reply), 'message_not_found');

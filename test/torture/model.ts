@@ -20,6 +20,8 @@ export type State = Readonly<typeof EMPTY>;
 export const EMPTY = {
   status: 'active' as 'active' | 'tombstoned' | 'purged',
   hasSummaries: false,
+  /** The state is that of an erasure, which takes one more version if it withdraws a replacement. */
+  mayWithdraw: false,
   version: 0,
   /** After a restore, the next change skips the versions up to this one. */
   skipTo: 0,
@@ -37,7 +39,9 @@ export const messagesIn = (json: Answer['json']) => (json['messages'] ?? []) as 
 const logIn = (json: Answer['json']): string =>
   `v${json['version']} ${messagesIn(json).map(lineOf).join(' ')}`;
 export const hasVersion = (state: State, version: unknown): boolean =>
-  state.hasSummaries ? Number(version) >= state.version : version === state.version;
+  state.hasSummaries || state.mayWithdraw
+    ? Number(version) >= state.version
+    : version === state.version;
 export const showsLog = (json: Answer['json'], state: State): boolean =>
   hasVersion(state, json['version']) &&
   messagesIn(json).map(lineOf).join() === linesOf(state).join();
@@ -64,7 +68,7 @@ export class Conversation {
   }
 
   propose(change: Partial<State>): void {
-    this.states.push({ ...this.state, ...change });
+    this.states.push({ ...this.state, mayWithdraw: false, ...change });
     for (const { marker } of this.state.stored) this.markers.add(marker);
     for (const { marker } of this.state.stored) marker.holders.add(this);
   }

@@ -15,6 +15,8 @@ const SUMMARISED = {
   policy: { strategy: 'summary', config: { summary_tokens: 3000 } },
 };
 
+const mayHaveReplacement = ({ state }: Conversation) => state.stored.some(({ seq }) => seq === 0);
+
 export class Writer extends Client {
   user = '';
   readonly followers = new Map<Conversation, Follower>();
@@ -50,8 +52,13 @@ export class Writer extends Client {
     const stored = erases ? await this.#erase(chat, ({ seq }) => seq > toSeq) : chat.state.stored;
     const messages = chat.state.messages.filter(({ seq }) => seq <= toSeq);
     const base = { ...chat.state, version: chat.state.version + 1, messages, stored };
+    const mayWithdraw = erases && mayHaveReplacement(chat);
     const path = `${chat.path}/rewind?erase=${erases}`;
-    await this.#keyed(chat, ['POST', path, { to_seq: toSeq }], [this.marker(chat)], base);
+    await this.#keyed(chat, ['POST', path, { to_seq: toSeq }], [this.marker(chat)], {
+      ...base,
+      mayWithdraw,
+    });
+    await this.#learnVersion(chat);
   }
 
   async edit(chat: Conversation, seq: number): Promise<void> {
@@ -107,7 +114,9 @@ export class Writer extends Client {
     const stored = await this.#erase(chat, (entry) => entry.seq === seq);
     const messages = chat.state.messages.filter((entry) => entry.seq !== seq);
     const path = `${chat.path}/messages/${seq}?erase=true&if_version=`;
-    await this.#writeIf(chat, (version) => ['DELETE', path + version], { messages, stored });
+    const change = { messages, stored, mayWithdraw: mayHaveReplacement(chat) };
+    await this.#writeIf(chat, (version) => ['DELETE', path + version], change);
+    await this.#learnVersion(chat);
   }
 
   async keepId(chat: Conversation): Promise<void> {
@@ -167,6 +176,14 @@ export class Writer extends Client {
     return chat.state.stored.filter((entry) => !isErased(entry));
   }
 
+  /** Makes the version exact again after an erasure. */
+  async #learnVersion(chat: Conversation): Promise<void> {
+    if (!chat.state.mayWithdraw) return;
+    const version = Number((await checkRead(this, chat, 'context'))['version']);
+    chat.propose({ version });
+    chat.acknowledge();
+  }
+
   /** Appends the markers to `base`, with an idempotency key. */
   async #keyed(chat: Conversation, [method, path, rest]: Request, markers: Marker[], base: State) {
     const body = { ...rest, messages: markers.map(({ message }) => message) };
@@ -175,7 +192,14 @@ export class Writer extends Client {
     const [version, lastSeq] = [base.version + added.length, base.lastSeq + added.length];
     const [messages, stored] = [base.messages.concat(added), base.stored.concat(added)];
     const keyed = [...base.keyed, { request, markers, version }];
-    await this.#write(chat, request, { version, lastSeq, messages, stored, keyed });
+    await this.#write(chat, request, {
+      version,
+      lastSeq,
+      messages,
+      stored,
+      keyed,
+      mayWithdraw: base.mayWithdraw,
+    });
   }
 
   async #write(chat: Conversation, request: Request, change: Partial<State>): Promise<void> {

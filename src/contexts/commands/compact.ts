@@ -37,15 +37,28 @@ export function compact(target: Target, command: CommandOf<'compact'>): Outcome 
   return replaceWindow(target, replacement, keepFromSeq === 0 ? lastSeq + 1 : keepFromSeq);
 }
 
-function replaceWindow(target: Target, replacement: readonly NewMessage[], keepFrom: number): Outcome {
+interface Withdrawal {
+  /** Messages before the window's first that return to it. */
+  readonly opening: readonly number[];
+  /** Messages up to here stay away, as after the compaction that is withdrawn. */
+  readonly toSeq: number;
+}
+
+/** A compaction that takes the replacement and the summary out of the window, and keeps all messages of the log. */
+export function withdrawReplacement(target: Target, withdrawal: Withdrawal): Outcome {
+  return replaceWindow(target, [], 1, withdrawal);
+}
+
+function replaceWindow(target: Target, replacement: readonly NewMessage[], keepFrom: number, withdrawal?: Withdrawal): Outcome {
   const { rows, context, header, config, stampMs } = target;
   const { window: before, configRevision, lastSeq } = header;
   const version = header.version + 1;
   const writes = replacementWrites(target, replacement);
   const source = new RowSource(withWrites(rows, writes), context, { heads: needsTexts(config, before) ? undefined : rows.heads?.(context) });
-  const { window, late } = replacedWindow(target, source, keepFrom, replacement.length);
+  const pinned = [...new Set([...(withdrawal?.opening ?? []), ...before.pinned])].sort((a, b) => a - b);
+  const { window, late } = replacedWindow({ ...target, header: { ...header, window: { ...before, pinned } } }, source, keepFrom, replacement.length);
 
-  const toSeq = Math.min(window.firstSeq, window.pinned[0] ?? window.firstSeq) - 1;
+  const toSeq = withdrawal?.toSeq ?? Math.min(window.firstSeq, window.pinned[0] ?? window.firstSeq) - 1;
   const cut = { version, stampMs, fromSeq: Math.min(1, toSeq), toSeq, replacementCount: replacement.length, countAfter: window.count, tokensAfter: window.tokens };
   const cutCount = header.cutCount + 1;
   writes.push({ table: 'compaction', context, key: version, value: encodeCompaction({ ...cut, countBefore: before.count, tokensBefore: before.tokens }) });

@@ -3,7 +3,8 @@
  * (past-messages.ts), and a cut of the window's history records each change.
  */
 import { equalBytes } from '../../base/codec.ts';
-import { LIFE_FORMAT, REFILL_DUE, withRules } from '../records/context-record.ts';
+import { erasuresOf } from '../records/erasures.ts';
+import { CALL_FORMAT, LIFE_FORMAT, REFILL_DUE, withRules } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { isOfModel, isQuestion, stepStarts } from '../window/floor.ts';
 import { EDITS_MAX, encodeMessageRow, formerKey, messageOf, replacementKey, RoleKind, rowLinks } from '../records/message.ts';
@@ -286,7 +287,9 @@ function rewoundWindow({ rows, context, header, format }: Target, after: Pick<Ro
   // The caller chooses the summary: an edit since may have withdrawn that one.
   const then = withSummary(view.window, undefined);
   // An erasure may have deleted the summary meanwhile. Then only reading the rest tells its sums.
-  const hasSummary = then.replacementVersion === 0 || after.get('replacement', context, replacementKey(then.replacementVersion, 0)) !== undefined;
+  const made = then.replacementVersion;
+  const isErasing = format >= CALL_FORMAT && header.erasing && erasuresOf(rows, context).some(({ sinceVersion, version }) => made >= sinceVersion && made < version);
+  const hasSummary = made === 0 || (!isErasing && after.get('replacement', context, replacementKey(made, 0)) !== undefined);
   if (!hasSummary && countOf(liveRanges(then, lastSeq)) > 2 * SPAN_MAX) return remaining();
   const end = header.lastSeq + 1;
   const cuts = new Cuts(rows, context);

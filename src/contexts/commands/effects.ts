@@ -19,7 +19,8 @@ import { answer, type Outcome, type Reply } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
 import type { RowKey, Write } from '../records/tables.ts';
 import { discardCall, recordUnfinished, unlistCallAside } from './calls.ts';
-import { eraseFurther, erasuresOf } from './erase-messages.ts';
+import { erasuresOf } from '../records/erasures.ts';
+import { eraseFurther } from './erase-messages.ts';
 import { PURGE_STEP_ROWS_MAX } from './purge.ts';
 import type { StepCommand, Transaction } from './transaction.ts';
 

@@ -6,8 +6,7 @@
 import { isTrimmed } from '../records/archive-marks.ts';
 import { readAttachment, withoutErased } from '../records/attachments.ts';
 import { needsCompaction } from '../records/budget.ts';
-import { list, record, row, UINT } from '../../base/codec.ts';
-import type { ValueOf } from '../../base/codec.ts';
+import { decodeErasures, encodeErasures, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
 import type { CommandOf } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { discardDrafts, isChunkLeft } from '../records/draft-rows.ts';
@@ -26,26 +25,6 @@ import { listing } from '../records/tables.ts';
 import type { RowKey, Rows, Table, Write } from '../records/tables.ts';
 import { withoutCalls } from '../records/tool-calls.ts';
 import { versionOfSeq } from '../records/window-history.ts';
-
-const ERASURE = record({
-  /** Of the context after the command that asked for it. */
-  version: UINT,
-  /** Messages from `fromSeq` up to, not including, `endSeq`. */
-  fromSeq: UINT,
-  endSeq: UINT,
-  /** Replacements of compactions from this version on: they may summarise the messages. 0: also keys and open drafts. */
-  sinceVersion: UINT,
-});
-export interface ErasedRange extends ValueOf<typeof ERASURE> {}
-export const { encode: encodeErasures, decode: decodeErasures } = row(list(ERASURE));
-
-/** Erasures of one context that are under way; further ones are refused. */
-export const ERASURES_MAX = 1000;
-
-/** The context's erasures that are under way. */
-export function erasuresOf(rows: Rows, context: string): readonly ErasedRange[] {
-  return decodeErasures(rows.get('purging', context, '')) ?? [];
-}
 
 /** Whether another erasure can be listed. */
 export function canErase({ rows, context, header }: Target): boolean {

@@ -7,7 +7,7 @@ import type { CommandOf } from '../records/commands.ts';
 import { incarnationOf, withRules } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { erasedRow } from '../records/message.ts';
-import { erasuresOf } from './erase-messages.ts';
+import { erasuresOf } from '../records/erasures.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { decodeMessageRow } from '../records/message.ts';
 import { answer, refuse } from '../records/outcome.ts';

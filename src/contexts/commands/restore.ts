@@ -30,7 +30,7 @@ import { listing } from '../records/tables.ts';
 import type { Rows, Table, Write } from '../records/tables.ts';
 import { decodeCompaction, decodeCut, decodeRevision } from '../records/window-history.ts';
 import { withWrites } from '../window/window-items.ts';
-import { decodeErasures } from './erase-messages.ts';
+import { decodeErasures } from '../records/erasures.ts';
 import { expiresAt, indexedMetadata, purge, type Proposal } from './purge.ts';
 import { withUsedVersions } from './skip-versions.ts';
 import { UNDO_FORMAT } from './tombstone.ts';

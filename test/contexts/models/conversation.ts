@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import { decodeMessageRow, inWindow, PartRole, rowLinks, rowParts, windowAt, type Command, type ContextEvent } from '../../../src/contexts/index.ts';
-import { versionOfSeq } from '../../../src/contexts/records/window-history.ts';
+import { Cuts, versionOfSeq } from '../../../src/contexts/records/window-history.ts';
 import { PROVIDERS, renderFor } from '../../../src/providers/provider-formats.ts';
 import { renderMessage } from '../../../src/service/render.ts';
 import { LogReplay } from '../../../src/streams/replay.ts';
@@ -58,6 +58,7 @@ class Conversation {
   #lived = new Map<number, readonly unknown[]>();
   #events: string[] = [];
   #since = 0;
+  #hasCompacted = false;
 
   constructor(budget: number, counts: Map<string, number>) {
     this.#budget = budget;
@@ -115,6 +116,11 @@ class Conversation {
     assert.equal(reply.ok, isDone, `${why}: ${codeOf(reply)}`);
     if (!reply.ok) assert.deepEqual(this.#rows.head, before, `${why}: refused`);
     if (this.#log.erasures > erasures) this.#drafts.discard({ withOpen: command.type === 'clear' });
+    // An erasure withdraws a replacement that may quote the message, by a compaction of its own.
+    const last = new Cuts(this.#rows, 'c').at(this.#rows.head.cutCount);
+    const mayWithdraw = this.#log.erasures > erasures && this.#hasCompacted;
+    if (mayWithdraw && last?.kind === 'compact' && last.version > before.version) this.#log.version++;
+    this.#hasCompacted ||= command.type === 'compact';
     for (const event of events) if (event.type === 'message_removed' || event.type === 'message_replaced') this.#checkResults(event.seq, why);
     this.#events.push(...events.flatMap(announced));
     this.#count(reply.ok ? command.type : 'refused');
