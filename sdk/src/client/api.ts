@@ -215,6 +215,13 @@ export interface components {
             over_budget: boolean;
             prefix_hash: string;
             stable_since_version: number;
+            /** With recall_tokens, once messages have left: those that the window quotes before its newest question. `tokens` are counted ones. */
+            recalled?: {
+                seqs: number[];
+                tokens: number;
+                /** False if a bound or the archive has ended the search. */
+                complete: boolean;
+            };
             /** With turns=true: seqs of the questions, which begin turns. */
             turns?: number[];
         } & Record<string, unknown>;
@@ -274,6 +281,13 @@ export interface components {
                 rule: "compact" | "last_n" | "skip_parts" | "late_result" | "bounds" | "budget" | "cache_cost" | "cache_expired";
                 at_version: number;
             }[];
+            /** With recall_tokens, once messages have left: those that the window quotes before its newest question. `tokens` are counted ones. */
+            recalled?: {
+                seqs: number[];
+                tokens: number;
+                /** False if a bound or the archive has ended the search. */
+                complete: boolean;
+            };
             /** With for=…: parts of the whole window that this format leaves out. `seq` is null in a replacement. */
             omitted?: {
                 seq: number | null;
@@ -688,6 +702,8 @@ export interface components {
                 piece: string | null;
                 /** The summary so far, which has no seq, and the next messages. */
                 messages: components["schemas"]["Message"][];
+                /** The same as one text for a model, with the length to keep to. */
+                prompt: string;
                 /** The messages have files in base64. */
                 has_files: boolean;
                 instructions: string;
@@ -806,6 +822,11 @@ export interface components {
              * @default false
              */
             pin_first_messages?: boolean;
+            /**
+             * Tokens of the budget, at most half, for earlier messages that match the newest question.
+             * @default 0
+             */
+            recall_tokens?: number;
             /** The provider's prompt cache. The server then cuts when that costs least. */
             cache?: ("anthropic" | "openai" | "gemini") | {
                 /** Price of an uncached token, as a multiple of the input price. */
