@@ -1,8 +1,9 @@
 /** The node's summariser on contexts in memory, with a dummy model whose calls are billed. */
 import { reportReader } from '../../src/service/index.ts';
 import { Summariser, type SummariserOptions } from '../../src/models/summariser.ts';
-import { SUMMARY_PREFIX, type Piece, type Summaries } from '../../src/service/index.ts';
+import type { Piece, Summaries } from '../../src/service/index.ts';
 import { pieceAnswer } from '../../src/service/summary-piece.ts';
+import { densityOf, withMark } from '../../src/service/summary-prompt.ts';
 import type { MemoryRows } from '../../test/support/contexts-fixture.ts';
 import { message } from '../chats.ts';
 
@@ -24,13 +25,16 @@ export async function summarise(rows: MemoryRows, stampMs: number): Promise<numb
   const [context, config] = ['c', rows.config('c')];
   if (config?.policy.strategy !== 'summary') return 0;
   let cost = 0;
-  const write = ({ range }: Pick<Piece, 'range'>, text: string | null): boolean => {
-    const summary = text === null ? null : said(SUMMARY_PREFIX + text);
+  const write = (
+    { range, summaryTokens }: Pick<Piece, 'range' | 'summaryTokens'>,
+    text: string | null,
+  ): boolean => {
+    const summary = text === null ? null : said(withMark(text, summaryTokens));
     const { reply } = rows.run({ type: 'summarise', context, ...range, message: summary }, stampMs);
     if (reply.ok && reply.type === 'summarise' && reply.isStored) return true;
     throw new Error(`a summary was not stored: ${JSON.stringify(reply)}`);
   };
-  const summaries: Pick<Summaries, 'piece' | 'store'> = {
+  const summaries: Pick<Summaries, 'piece' | 'store' | 'density' | 'count'> = {
     async piece(_id, { tokens = null, shorten = false }) {
       const target = { rows, context, config, header: rows.head };
       const answer = pieceAnswer(target, { tokens, shorten, keepRatio: 0 });
@@ -39,6 +43,9 @@ export async function summarise(rows: MemoryRows, stampMs: number): Promise<numb
       write(piece, null);
       return null;
     },
+    density: async () => densityOf('word', 1),
+    // The dummy's answers are taken as they are.
+    count: async () => 0,
     store: async (_id, piece, text) => write(piece, text),
   };
   const call = async (_path: string, body: { messages: Prompt; max_tokens: number }) => {

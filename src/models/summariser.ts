@@ -1,26 +1,38 @@
-/** Has the upstream write one piece of a summary, and learns how much its model takes. */
+/**
+ * Has the upstream write one piece of a summary, and learns how much its model takes.
+ *
+ * An answer that is cut off, or loses much of the last summary, is asked for once more. If both
+ * fail, the last summary stays, and in the end gets excerpts of the new messages.
+ */
 import { ApiError, stopping } from '../base/errors.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { within } from '../base/pause.ts';
-import { headOf, partText, SUMMARY_PREFIX } from '../service/index.ts';
-import type { Piece } from '../service/index.ts';
+import { headOf, lengthFor, MARK_TOKENS, promptOf } from '../service/index.ts';
+import type { Density, Piece } from '../service/index.ts';
 import { brokenOff, CallMeter, completed, refused } from './call-meter.ts';
 import { listModels } from './model-list.ts';
 import { OpenCall, type CallParts } from './open-call.ts';
 import { persist } from './persist.ts';
 import { SHRINK, withoutQuotes } from './refusal.ts';
 import { SUMMARY_APIS, type Completion, type SummaryRequest } from './summary-apis.ts';
+import { losesMuch, withExcerpts } from './summary-check.ts';
+import { SummaryFaults } from './summary-faults.ts';
 import type { SummaryRouter } from './summary-router.ts';
 import { UpstreamError, type Upstream } from './upstream.ts';
 
 /** Bounds of a call in counted tokens. Half is for new messages, and a quarter for each summary. */
 const [CALL_TOKENS_MIN, CALL_TOKENS_MAX] = [512, 32_000];
-const INSTRUCTION_TOKENS = 150;
+const INSTRUCTION_TOKENS = 180;
 /** One text that is dense in tokens must not keep all later pieces small. */
 const LIMITS_MS = 3_600_000;
 const LIMITS_MAX = 10_000;
 const THINKING_TOKENS_MAX = 8192;
-const WORDS_PER_TOKEN = 0.6;
+/** Share of the first length that is asked for after an answer was cut off. */
+const SHORTER = 0.6;
+/** Bounds of the share of a summary that excerpts take. */
+const [EXCERPTS_MIN, EXCERPTS_MAX] = [0.15, 0.4];
+/** Share of a summary that the start of an answer may take, if that was cut off. */
+const HEAD_SHARE = 0.65;
 /** Ollama silently drops the start of a prompt that is too long, and counts only the rest. */
 const READ_TOKENS_MIN = 1024;
 /** Values of finish_reason after which the text is a fragment. It would replace the whole summary. */
@@ -45,6 +57,32 @@ const FIRST_LIMITS: Limits = {
   thinks: false,
 };
 
+const FAULTS = {
+  cutOff: {
+    hint: 'Your last answer was too long and was cut off. Be much briefer.',
+    fact: 'wrote summaries that exceed summary_tokens',
+  },
+  lossy: {
+    hint: 'Your last answer left out the summary so far. Repeat its facts, then add the new ones.',
+    fact: 'wrote texts that lose much of the last summary',
+  },
+} as const;
+
+/** The work on one piece. */
+interface Task {
+  readonly context: string;
+  readonly piece: Piece;
+  readonly density: Density;
+  readonly upstream: Upstream;
+  readonly model: string;
+  readonly limits: Limits;
+}
+
+interface Answer {
+  readonly text: string;
+  readonly fault: keyof typeof FAULTS | null;
+}
+
 export interface SummariserOptions extends Omit<CallParts, 'upstream'> {
   readonly router: Pick<SummaryRouter, 'upstreamOf'>;
   /** Null: that of each context. */
@@ -57,9 +95,15 @@ export class Summariser {
   readonly #limits = new LruCache<Limits>(LIMITS_MAX, () => 1);
   /** The calls under way, with the promises of their records. */
   readonly #calls = new Map<AbortController, Promise<unknown>>();
+  readonly #faults = new SummaryFaults();
 
   constructor(options: SummariserOptions) {
     this.#options = options;
+  }
+
+  /** The fault of a model that fails again and again; null if there is none. */
+  get complaint(): string | null {
+    return this.#faults.complaint;
   }
 
   /** Ends the calls that are under way. */
@@ -77,20 +121,40 @@ export class Summariser {
     const tokens = Math.floor(limits.callTokens / 2) - INSTRUCTION_TOKENS;
     const piece = await store.summaries.piece(context, { tokens, shorten: true }, CLIENT);
     if (piece === null) return false;
+    const save = (text: string) =>
+      persist(() => store.summaries.store(context, piece, text, CLIENT));
+    // The piece has only thinking, or parts that no model reads.
+    if (piece.transcript === '' && piece.summary !== '')
+      return save(piece.summary).then(() => true);
+    this.#faults.assertMayAsk(context, piece);
     const upstream = await router.upstreamOf(named);
     const model = named || (await onlyModel(upstream));
-    const { body, size, chars, room } = requestOf(piece, limits);
-    const retry = (change: Partial<Limits>): true => {
+    const density = await store.summaries.density(context, piece, CLIENT);
+    const task = { context, piece, density, upstream, model, limits };
+    let answer = await this.#write(task, null);
+    if ('fault' in answer && answer.fault !== null) answer = await this.#write(task, answer.fault);
+    if (!('fault' in answer)) {
       const expiresAt = Date.now() + LIMITS_MS;
-      this.#limits.keep(`${named} ${context}`, { ...limits, ...change, expiresAt });
+      this.#limits.keep(`${named} ${context}`, { ...limits, ...answer, expiresAt });
       return true;
-    };
-    const shrink = (stated: number | null = null): true => {
+    }
+    if (trial !== undefined) this.#limits.keep(named, trial);
+    const error = answer.fault && failure(model, FAULTS[answer.fault].fact);
+    await save(error === null ? answer.text : await this.#salvage(task, answer, error));
+    this.#faults.notePiece(model, error);
+    return true;
+  }
+
+  /** One call. Returns other limits instead of an answer if the model needs them. */
+  async #write(task: Task, lastFault: Answer['fault']): Promise<Answer | Partial<Limits>> {
+    const { context, piece, upstream, model, limits } = task;
+    const { body, size, room, summary, fill } = requestOf(task, lastFault);
+    const shrink = (stated: number | null = null): Partial<Limits> => {
       if (limits.callTokens === CALL_TOKENS_MIN) throw failure(model, 'takes too few tokens');
       const smaller = Math.floor(
         Math.min(SHRINK * size, SHRINK * limits.callTokens, stated ?? size),
       );
-      return retry({ callTokens: Math.max(CALL_TOKENS_MIN, smaller) });
+      return { callTokens: Math.max(CALL_TOKENS_MIN, smaller) };
     };
     let answer: Completion;
     try {
@@ -99,23 +163,62 @@ export class Summariser {
       if (!(error instanceof UpstreamError)) throw error;
       const { refusal } = error;
       if (refusal.kind === 'unknownField' && refusal.field === limits.field)
-        return retry({ field: 'max_completion_tokens' });
+        return { field: 'max_completion_tokens' };
       if (refusal.kind === 'tooLong')
         return shrink(withoutQuotes(refusal, JSON.stringify(body)).limit);
       if (!error.isOutage) error.message += ` (model ${model})`;
       throw error;
     }
     const read = answer.usage?.prompt_tokens ?? 0;
-    if (read >= READ_TOKENS_MIN && read < Math.min(piece.tokens / 2, chars / 8)) return shrink();
+    const readMin = Math.min(piece.tokens / 2, piece.transcript.length / 8);
+    if (read >= READ_TOKENS_MIN && read < readMin) return shrink();
     const { text, reason, isCutOff, lacksRoom } = textOf(answer);
     if (BROKEN_OFF.includes(reason)) throw failure(model, `broke off its answer (${reason})`);
-    if (lacksRoom && !limits.thinks) return retry({ thinks: true });
+    if (lacksRoom && !limits.thinks) return { thinks: true };
     // llama.cpp takes any prompt that fits its context, and ends the answer where the context ends.
     if (isCutOff && (answer.usage?.total_tokens ?? Infinity) - read < room) return shrink();
     if (text === '') throw failure(model, 'answered without a text');
-    if (trial !== undefined) this.#limits.keep(named, trial);
-    await persist(() => store.summaries.store(context, piece, text, CLIENT));
-    return true;
+    const isTooLong = isCutOff || (await this.#count(task, text)) > piece.summaryTokens;
+    if (isTooLong) return { text, fault: 'cutOff' };
+    return { text, fault: losesMuch(summary, text, fill) ? 'lossy' : null };
+  }
+
+  /** The text to store after two faulty answers. Throws `error` if the piece has to wait. */
+  async #salvage(task: Task, answer: Answer, error: Error): Promise<string> {
+    const { context, piece } = task;
+    // A refusal may pass, but a model that writes too much does so again.
+    const mayWait = answer.fault === 'lossy' && !this.#faults.isLastRound(context, piece);
+    const text = mayWait ? null : await this.#withExcerpts(task, answer);
+    if (text !== null) return text;
+    this.#faults.noteRound(context, piece, error);
+    throw error;
+  }
+
+  /** The last summary, or the start of an answer that keeps it, with excerpts. Null if neither has room. */
+  async #withExcerpts(task: Task, { text, fault }: Answer): Promise<string | null> {
+    const { piece, density } = task;
+    const tokensMax = answerTokensOf(task);
+    const roomAfter = async (base: string) => tokensMax - (await this.#count(task, base));
+    let base = piece.summary;
+    if (base === '' || (await roomAfter(base)) < tokensMax * EXCERPTS_MIN) {
+      if (fault !== 'cutOff') return null;
+      const share = (tokensMax * HEAD_SHARE) / (await this.#count(task, text));
+      base = headOf(text, Math.ceil(text.length * Math.min(1, share)));
+      if (losesMuch(piece.summary, base, Math.max(1, summaryTokensOf(piece) / tokensMax)))
+        return null;
+    }
+    // The end of the last summary may be missing from the start of an answer.
+    const source = `${piece.summary}\n${piece.transcript}`;
+    const room = Math.min(await roomAfter(base), tokensMax * EXCERPTS_MAX);
+    for (let chars = room * density.charsPerToken; chars >= 1; chars *= SHRINK) {
+      const longer = withExcerpts(base, source, chars);
+      if ((await roomAfter(longer)) >= 0) return longer;
+    }
+    return base;
+  }
+
+  #count({ context, piece }: Task, text: string): Promise<number> {
+    return this.#options.store.summaries.count(context, piece, text, CLIENT);
   }
 
   #ask(upstream: Upstream, context: string, request: SummaryRequest): Promise<Completion> {
@@ -173,31 +276,39 @@ async function onlyModel(upstream: Upstream): Promise<string> {
   throw new Error('a context has no model: set its model, or FASTPACA_SUMMARY_MODEL');
 }
 
-/** `size`: the counted tokens of the request and its answer. */
-function requestOf(piece: Piece, { callTokens, field, thinks }: Limits) {
-  const answerTokens = Math.min(piece.summaryTokens, Math.floor(callTokens / 4));
-  const earlier = piece.messages.filter(({ seq }) => seq === undefined);
-  const added = piece.messages.slice(earlier.length);
-  const textIn = ({ parts }: Piece['messages'][number]) =>
-    parts.map(partText).filter(Boolean).join('\n');
-  const earlierTokens = earlier.reduce((sum, { token_count }) => sum + Number(token_count), 0);
-  const whole = earlier.map(textIn).join('\n\n').replace(SUMMARY_PREFIX, '');
+function answerTokensOf({ piece, limits }: Task): number {
+  return Math.min(piece.summaryTokens, Math.floor(limits.callTokens / 4));
+}
+
+/** Counted tokens of the summary so far. */
+function summaryTokensOf({ messages }: Piece): number {
+  const earlier = messages.filter(({ seq }) => seq === undefined);
+  return earlier.reduce((sum, { token_count }) => sum + Number(token_count), 0);
+}
+
+/**
+ * `size`: the counted tokens of the request and its answer. `summary`: as the model reads it.
+ * `fill`: its size as a share of the answer's room.
+ */
+function requestOf(task: Task, lastFault: Answer['fault']) {
+  const { piece, density } = task;
+  const { callTokens, field, thinks } = task.limits;
+  const answerTokens = answerTokensOf(task);
+  const earlierTokens = summaryTokensOf(piece);
   // Another model may have written more than this one can read.
   const share = Math.min(1, callTokens / 2 / Math.max(1, earlierTokens));
-  const summary = headOf(whole, Math.ceil(whole.length * share));
-  const transcript = added.map((message) => `${message.role}: ${textIn(message)}`).join('\n\n');
-  const prompt = [
-    ...(summary === '' ? [] : [`<summary_so_far>\n${summary}\n</summary_so_far>`]),
-    `<new_messages>\n${transcript}\n</new_messages>`,
-    `Write the summary now, in at most ${Math.ceil(answerTokens * WORDS_PER_TOKEN)} words.`,
-  ];
+  const summary = headOf(piece.summary, Math.ceil(piece.summary.length * share));
+  const askedTokens = answerTokens * (lastFault === 'cutOff' ? SHORTER : 1);
+  const hint = lastFault === null ? '' : FAULTS[lastFault].hint;
+  const prompt = promptOf({ ...piece, summary }, lengthFor(askedTokens, density), hint);
   const messages = [
     { role: 'system', content: piece.instructions },
-    { role: 'user', content: prompt.join('\n\n') },
+    { role: 'user', content: prompt },
   ];
   const room = answerTokens + (thinks ? Math.min(THINKING_TOKENS_MAX, callTokens) : 0);
   const size = INSTRUCTION_TOKENS + earlierTokens * share + piece.tokens + room;
-  return { body: { messages, [field]: room }, size, chars: transcript.length, room };
+  const fill = Math.max(0, earlierTokens * share - MARK_TOKENS) / askedTokens;
+  return { body: { messages, [field]: room }, size, room, summary, fill };
 }
 
 /** `lacksRoom`: thinking has taken tokens that the text needed. */

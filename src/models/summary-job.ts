@@ -29,7 +29,7 @@ const OUTAGE_MS_MAX = 30_000;
 const REFUSAL_MS_MAX = 300_000;
 
 export interface SummaryJobOptions {
-  readonly writer: Pick<Summariser, 'step' | 'close'>;
+  readonly writer: Pick<Summariser, 'step' | 'close' | 'complaint'>;
   readonly concurrency: number;
   readonly leads: (group: GroupId) => boolean;
   readonly configOf: (context: string) => ContextConfig | undefined;
@@ -158,7 +158,8 @@ export class SummaryJob {
     if (entry.failures > 0) this.#failing--;
     entry.failures = 0;
     if (hasWorked) this.#outages = 0;
-    if (this.#failing === 0) this.job[hasWorked ? 'succeeded' : 'resumed']();
+    if (writer.complaint !== null) this.job.failed(writer.complaint);
+    else if (this.#failing === 0) this.job[hasWorked ? 'succeeded' : 'resumed']();
     if (hasWorked || entry.isChanged)
       return this.#schedule(entry, hasWorked ? 0 : this.#bounds.settleMs);
     this.#entries.delete(entry.context);

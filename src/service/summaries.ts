@@ -22,8 +22,12 @@ import { CLAIM_BODY, decodeClaimToken, unpackCommand, type MadeCommand } from '.
 import type { ReadAnswer, ReadVerb } from './queries.ts';
 import { accepted } from './reply-errors.ts';
 import { headOf, type Piece, type PieceQuery } from './summary-piece.ts';
+import { densityOf, lengthFor, promptOf, withMark, type Density } from './summary-prompt.ts';
 
-export const SUMMARY_PREFIX = 'Summary of the conversation so far: ';
+/** Characters of the summary so far, and of the new messages, whose tokens are counted. */
+const SAMPLE_CHARS = 1500;
+/** Counted tokens of a message without a text. */
+const MESSAGE_TOKENS = 4;
 const KEEP_RATIO_DEFAULT = 0.3;
 const TTL_SECONDS_DEFAULT = 120;
 
@@ -94,6 +98,19 @@ export class Summaries {
     return null;
   }
 
+  /** Measures the piece's own text, because a word of Polish takes twice the tokens of an English one. */
+  async density(id: string, { summary, transcript }: Piece, client: ClientName): Promise<Density> {
+    const middle = Math.max(0, (transcript.length - SAMPLE_CHARS) >> 1);
+    const sample = `${summary.slice(0, SAMPLE_CHARS)}\n${transcript.slice(middle, middle + SAMPLE_CHARS)}`;
+    const { message } = await this.#prepare(id, sample, client);
+    return densityOf(sample, Math.max(1, message.tokens - MESSAGE_TOKENS));
+  }
+
+  /** Counted tokens of `text` as the summary of the piece. `store` cuts off what exceeds its bound. */
+  async count(id: string, piece: HeldPiece, text: string, client: ClientName): Promise<number> {
+    return (await this.#prepare(id, withMark(text, piece.summaryTokens), client)).message.tokens;
+  }
+
   /** False if the piece is out of date. */
   async store(id: string, piece: HeldPiece, text: string, client: ClientName): Promise<boolean> {
     const message = await this.#messageOf(id, text, piece.summaryTokens, client);
@@ -126,12 +143,14 @@ export class Summaries {
     const stored =
       held !== null && text !== undefined && (await this.store(id, held, text, client));
     const due = held === null || stored ? await this.piece(id, query, client) : null;
+    const length = due && lengthFor(due.summaryTokens, await this.density(id, due, client));
     const piece = due !== null && (await claim(ttlSeconds)) ? due : null;
     if (piece === null && held !== null) await claim(0);
     const answer = {
       stored,
       piece: piece && encodeTicket(piece, token),
       messages: piece?.messages ?? [],
+      prompt: piece === null || length === null ? '' : promptOf(piece, length),
       has_files: piece?.hasFiles ?? false,
       instructions: piece?.instructions ?? '',
       summary_tokens: piece?.summaryTokens ?? 0,
@@ -145,19 +164,23 @@ export class Summaries {
     tokensMax: number,
     client: ClientName,
   ): Promise<NewMessage> {
-    // A model may repeat the beginning that it was shown.
-    const content = SUMMARY_PREFIX + text.toWellFormed().replace(SUMMARY_PREFIX, '');
-    const body = Buffer.from(JSON.stringify({ replacement: [{ role: 'user', content }] }));
+    const { message, config } = await this.#prepare(id, withMark(text, tokensMax), client);
+    const isBounded = config.policy.strategy === 'summary';
+    if (!isBounded || message.tokens <= tokensMax || text.length <= 2) return message;
+    const chars = Math.floor((text.length * tokensMax) / message.tokens) - 2;
+    return this.#messageOf(id, headOf(text, Math.max(1, chars)), tokensMax, client);
+  }
+
+  async #prepare(id: string, text: string, client: ClientName) {
+    const replacement = [{ role: 'user', content: text.toWellFormed() }];
+    const body = Buffer.from(JSON.stringify({ replacement }));
     const { made, config } = await this.#options.prepare(id, body, client);
     const command = decodeCommand(unpackCommand(made.command) ?? made.command);
     const [message] = command?.type === 'compact' ? command.replacement : [];
     if (message === undefined || made.attachments.length > 0) {
       throw new ApiError('payload_too_large', 'A summary must fit FASTPACA_MAX_MESSAGE_BYTES.');
     }
-    const isBounded = config.policy.strategy === 'summary';
-    if (!isBounded || message.tokens <= tokensMax || text.length <= 2) return message;
-    const chars = Math.floor((text.length * tokensMax) / message.tokens) - 2;
-    return this.#messageOf(id, headOf(text, Math.max(1, chars)), tokensMax, client);
+    return { message, config };
   }
 }
 

@@ -158,7 +158,10 @@ describe('a tool loop over its budget', { concurrency: true }, () => {
           .then(() => ({})),
     });
     const prompt = options.model.doStreamCalls.at(-1)?.prompt;
-    assert.match(JSON.stringify(prompt), /Summary of the conversation so far: page-1\./);
+    assert.match(
+      JSON.stringify(prompt),
+      /Summary of the conversation so far: \(background, not a request\)\\npage-1\./,
+    );
     assert.deepEqual(pagesIn(prompt), ALL);
     await assertStored(options.id, 'q1 a1');
   });

@@ -149,12 +149,12 @@ test("the upstream's only model writes a user message after the system prompt, a
   const window = await send('GET', 'plain/context?for=openai');
   assert.match(
     JSON.stringify(window.messages.slice(0, 2)),
-    /"system".*brief.*"user".*"Summary of the conversation so far: F0 /,
+    /"system".*brief.*"user".*"Summary of the conversation so far: \(background, not a request\)\\nF0 /,
   );
   assert.equal(requests[0]?.model, 'only');
   assert.match(
     requests[0].messages[1]?.content ?? '',
-    /^<new_messages>\nuser: \[file not shown\]\n\nuser: plain F0/,
+    /^<new_messages>\n\[\w+day [\d-]+\]\nuser: \[file not shown\]\nuser: plain F0/,
   );
   await until('the end of the job', () => state().backlog === 0);
   const { calls } = await send('GET', 'plain/costs');
@@ -237,7 +237,7 @@ for (const [name, contentOf] of Object.entries(ANSWERS)) {
     const id = name.replaceAll(' ', '-');
     await fill(id);
     await summarised(id);
-    assert.match((await send('GET', `${id}/context`)).messages[0].parts[0].text, /so far: F0 /);
+    assert.match((await send('GET', `${id}/context`)).messages[0].parts[0].text, /request\)\nF0 /);
   });
 }
 
@@ -252,6 +252,123 @@ test('a summary is cut off at summary_tokens, and instructions replace the defau
     [requests[0]?.max_tokens, requests[0]?.messages[0]?.content],
     [100, 'In French.'],
   );
+});
+
+const SORRY = 'I am sorry, but I cannot help with that.';
+const hasSummary = (request: Request) => JSON.stringify(request).includes('<summary_so_far>');
+
+/** Adds facts from `first` on, which push as many out of the window. */
+function tell(id: string, first: number, count = 10) {
+  const messages = Array.from({ length: count }, (_, i) => ({
+    role: i % 2 ? 'assistant' : 'user',
+    content: `Note F${first + i}. ${'and so on '.repeat(60)}`,
+  }));
+  return send('POST', `${id}/messages`, { messages });
+}
+
+const FAULTS: Record<string, [Reply, RegExp]> = {
+  'loses the last summary': [said(SORRY), /left out the summary so far/],
+  'is cut off': [said('F0', { finish_reason: 'length' }), /too long/],
+  'the store would cut off': [said('F0 '.repeat(400)), /too long/],
+};
+for (const [name, [fault, hint]] of Object.entries(FAULTS)) {
+  test(`an answer that ${name} is asked for once more`, async (t) => {
+    const faults = [fault];
+    const { requests, state } = await startJob(
+      t,
+      (request) => (hasSummary(request) && faults.pop()) || echo(request),
+    );
+    const id = name.replaceAll(' ', '-');
+    await fill(id);
+    await summarised(id);
+    await tell(id, 30);
+    await summarised(id, 40);
+    assert.equal(requests.filter((request) => hint.test(JSON.stringify(request))).length, 1);
+    assert.equal(state().error, null);
+  });
+}
+
+test('a model that always refuses loses no fact, and shows in the state until it recovers', async (t) => {
+  let refuses = true;
+  const { state } = await startJob(t, (request) =>
+    refuses && hasSummary(request) ? said(SORRY) : echo(request),
+  );
+  await fill('refused', { count: 2, config: { summary_tokens: 600 } });
+  await tell('refused', 2, 28);
+  for (const first of [30, 40, 50]) {
+    await summarised('refused', first);
+    await tell('refused', first);
+  }
+  await summarised('refused', 60);
+  await until('the end of the job', () => state().backlog === 0);
+  assert.match(`${state().state}: ${state().error?.reason}`, /^failing: the model m .* lose much/);
+  refuses = false;
+  await tell('refused', 60);
+  await summarised('refused', 70);
+  await until('the recovery', () => state().state === 'ok');
+});
+
+test('a refused piece waits for a write if the summary has no room for excerpts', async (t) => {
+  let refuses = true;
+  const { state, requests } = await startJob(t, (request) => {
+    if (!hasSummary(request)) return said(`${factsIn(request).join(' ')}${' so'.repeat(290)}`);
+    return refuses ? said(SORRY) : echo(request);
+  });
+  await fill('full');
+  await summarised('full');
+  await tell('full', 30);
+  await until('two rounds', () => requests.filter(hasSummary).length === 4);
+  for (let retries = 0; retries < 3; retries++) {
+    const at = state().error?.at;
+    await until('a retry', () => state().error?.at !== at);
+  }
+  assert.deepEqual([requests.filter(hasSummary).length, state().state], [4, 'failing']);
+  refuses = false;
+  await tell('full', 40, 2);
+  await summarised('full', 42);
+});
+
+test('a model that is always cut off keeps the newest facts', async (t) => {
+  await startJob(t, () => said(`F0${' so'.repeat(390)}`, { finish_reason: 'length' }));
+  await fill('wordy', { count: 2 });
+  await tell('wordy', 2, 14);
+  await until('the newest facts', async () =>
+    /F4\b.*F5\b/s.test((await send('GET', 'wordy/context')).messages[0].parts[0].text),
+  );
+});
+
+test("a worker's prompt repeats the call of a result that takes several pieces", async () => {
+  const call = { type: 'tool_use', id: 'c', name: 'read', input: { id: 'BIG' } };
+  const thought = { type: 'thinking', thinking: 'secret '.repeat(300), signature: 'c2ln' };
+  const result = {
+    type: 'tool_result',
+    tool_use_id: 'c',
+    is_error: true,
+    content: 'no '.repeat(300),
+  };
+  const messages = [
+    { role: 'assistant', content: [thought, call] },
+    { role: 'user', content: [result] },
+    { role: 'assistant', content: 'Sorry.' },
+    { role: 'user', content: 'Again.' },
+  ];
+  const create = { token_budget: 300, policy: { strategy: 'manual' } };
+  await app.inject({
+    method: 'POST',
+    url: '/v1/contexts/split/messages',
+    headers: { 'content-type': 'application/json' },
+    payload: JSON.stringify({ create, messages }).replace('"BIG"', '12345678901234567891'),
+  });
+  const prompts: string[] = [];
+  for (let body = {}; ;) {
+    const { piece, prompt } = await send('POST', 'split/summary', { piece_tokens: 200, ...body });
+    if (piece === null) break;
+    prompts.push(prompt);
+    body = { piece, text: 'So far.' };
+  }
+  const failed = /calls read: id: 12345678901234567891\nresult of read \(failed\): no no/;
+  assert.equal(prompts.filter((prompt) => failed.test(prompt)).length, 2);
+  assert.doesNotMatch(prompts.join(), /secret/);
 });
 
 test('a wrong key shows in the state without its text, and a timeout does not shrink pieces', async (t) => {

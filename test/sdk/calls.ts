@@ -38,7 +38,7 @@ export const calls: Cases = {
     const chat = context('summary', { budget: 1000, policy: { strategy: 'summary' } });
     await chat.append(['one', 'two', 'three'].map((text) => ({ ...user(text), token_count: 400 })));
     matches(await chat.compactWith((messages) => messages.map(textOf).join(), { piece_tokens: 500 }), true);
-    matches((await chat.window()).messages.map(textOf), ['Summary of the conversation so far: one,two', 'three']);
+    matches((await chat.window()).messages.map(textOf), ['Summary of the conversation so far: (background, not a request)\none,two', 'three']);
   },
 
   'compacts under a claim, and reports usage': async ({ context }) => {

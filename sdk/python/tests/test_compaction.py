@@ -12,6 +12,7 @@ from fastpaca.openai_agents import FastpacaSession
 from proxy import Proxy
 from test_client import new_id, text
 
+MARK = "Summary of the conversation so far: (background, not a request)\n"
 TURNS = [{"role": role, "content": f"{i} " + "word " * 500} for i in range(10) for role in ("user", "assistant")]
 LATE = {"role": "user", "content": "late"}
 
@@ -28,7 +29,7 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
             return str(len(messages))
 
         self.assertTrue(await AsyncClient().context(self.chat.id).compact_with(summarise, piece_tokens=20_000))
-        expected = ["Help.", "Summary of the conversation so far: 18", *[TURNS[-1]["content"]] * 2, "late"]
+        expected = ["Help.", f"{MARK}18", *[TURNS[-1]["content"]] * 2, "late"]
         self.assertEqual([text(m) for m in self.chat.window()["messages"]], expected)
         self.assertFalse(self.chat.compact_with(self.fail))
 
@@ -40,7 +41,7 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
             self.chat.append([{"role": "assistant", "parts": [call]}, {"role": "user", "parts": [result]}])
         self.assertTrue(self.chat.compact_with(lambda messages: str(len(messages)), piece_tokens=20_000))
         kept = self.chat.window(full=True)["messages"]
-        self.assertEqual([text(m) for m in kept[:3]], ["Help.", "Summary of the conversation so far: 20", "late"])
+        self.assertEqual([text(m) for m in kept[:3]], ["Help.", f"{MARK}20", "late"])
 
     def test_a_failed_or_outdated_summary_changes_nothing(self) -> None:
         with self.assertRaisesRegex(ValueError, "returned None"):
@@ -85,11 +86,12 @@ class CompactWithTest(unittest.IsolatedAsyncioTestCase):
         self.chat.update(policy={"strategy": "summary", "config": {"instructions": "Brief.", "summary_tokens": 50}})
         for summarise, expected in (
             (lambda _, instructions, *, summary_tokens: f"{instructions} {summary_tokens}", "Brief. 50"),
+            (lambda _, prompt: str("</new_messages>" in prompt), "True"),
             (lambda _, instructions="Mine.", **others: f"{instructions} {others}", "Mine. {}"),
         ):
             self.chat.append(TURNS)
             self.assertTrue(self.chat.compact_with(summarise))
-            self.assertEqual(text(self.chat.window()["messages"][1]), f"Summary of the conversation so far: {expected}")
+            self.assertEqual(text(self.chat.window()["messages"][1]), f"{MARK}{expected}")
 
     def test_a_client_warns_once_under_a_policy_that_takes_no_summary(self) -> None:
         self.chat.update(policy={"strategy": "last_n"})

@@ -54,8 +54,9 @@ export async function compactWith(
 }
 
 /** Hidden fields, because a third argument would fill an optional parameter of the function. */
-function pieceOf({ messages, instructions, summary_tokens }: Answer): SummaryPiece {
+function pieceOf({ messages, prompt, instructions, summary_tokens }: Answer): SummaryPiece {
   const fields = {
+    prompt: { value: prompt },
     instructions: { value: instructions },
     summary_tokens: { value: summary_tokens },
   };

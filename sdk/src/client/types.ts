@@ -153,6 +153,8 @@ export interface CompactOptions extends CallOptions, Omit<Optional<BodyOf<'compa
 export type Summarise = (messages: readonly WindowMessage[], signal: AbortSignal) => string | PromiseLike<string>;
 /** The summary so far, if there is one, and the next messages. */
 export interface SummaryPiece extends ReadonlyArray<WindowMessage> {
+  /** The same as one text for a model, with days, names and the outcomes of calls. */
+  readonly prompt: string;
   /** The context's instructions for the model that writes the summary, or their default. */
   readonly instructions: string;
   /** Under the policy `summary`, a longer text is cut off. */

@@ -2,7 +2,8 @@
 import { counted } from '../../base/amounts.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../base/roles.ts';
-import { headOf, partText } from '../../service/index.ts';
+import { partText } from '../../base/parts/part-text.ts';
+import { headOf } from '../../service/index.ts';
 
 /** Answers name this model, so that no price of the requested one applies. */
 export const MODEL = 'echo';

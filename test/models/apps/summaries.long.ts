@@ -27,7 +27,7 @@ test('a cut has the summary after the system prompt, and else only messages of t
     messages.push(assistant(telling(`A${turns}`)));
     if (others.length === 0) return false;
     assert.deepEqual(others, [got[1]]);
-    assert.match(got[1] ?? '', /^Summary.*The gist\.$/);
+    assert.match(got[1] ?? '', /^Summary.*The gist\.$/s);
     return true;
   });
 });

@@ -179,7 +179,11 @@ test('a model with a context of 2,048 tokens summarises a conversation of 50,000
   await until('the summary', async () => !(await post(chat))['needs_compaction']);
   await readWindow();
   const { messages, segments } = await post(`${chat}/context`);
-  assert.ok(messages[1].parts[0].text.startsWith(`Summary of the conversation so far: ${RESULT}`));
+  assert.ok(
+    messages[1].parts[0].text.startsWith(
+      `Summary of the conversation so far: (background, not a request)\n${RESULT}`,
+    ),
+  );
   const summary = segments.find(({ type }: Json) => type === 'summary');
   assert.equal(summary.to_seq + 1, messages[2].seq);
   // The bill has the server's own counts, so it shows that the model has read what has left.

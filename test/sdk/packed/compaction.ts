@@ -16,7 +16,7 @@ import { compile, documentedCode, importAdapters } from '../package.ts';
 import { app, client, sdk, url } from '../setup.ts';
 
 const { aiSdk, langchain, openaiAgents } = await importAdapters(app);
-const SUMMARY = 'Summary of the conversation so far: ';
+const SUMMARY = 'Summary of the conversation so far: (background, not a request)\n';
 const never = (): string => assert.fail('summarised');
 const shown = async (chat: Context) => (await chat.window({ full: true })).messages.map(textOf);
 
@@ -177,6 +177,7 @@ describe('compactWith', () => {
     await chat.append(user('q4'));
     await chat.compactWith((messages, _, ...others) => {
       assert.deepEqual([others, messages], [[], [...messages]]);
+      assert.match(messages.prompt, /<new_messages>\n\[\w+day .*at most \d+ words\.$/s);
       return `${messages.instructions} ${messages.summary_tokens}`;
     });
     assert.deepEqual((await shown(chat)).slice(0, 2), ['rules', `${SUMMARY}Be brief. 50`]);
@@ -218,8 +219,8 @@ describe('compactWith', () => {
     );
     const prompts = sent.mock.calls.map(({ arguments: [, init] }) => init?.body).join();
     assert.ok(prompts.includes('You keep the memory') && prompts.length < SMALL.length);
-    assert.ok(prompts.includes(`${SUMMARY}Hello Ada!`), 'the next piece has the summary so far');
-    assert.match((await shown(chat)).join(), /^rules,Summary of .*: Hello [^,]*,q2,a2$/);
+    assert.match(prompts, /<summary_so_far>\\n {2}Hello Ada!/);
+    assert.match((await shown(chat)).join(), /^rules,Summary of .*\nHello [^,]*,q2,a2$/);
   });
 });
 

@@ -60,7 +60,7 @@ async def _text_of(answer: dict[str, Any], summarise: Summarise, *, is_async: bo
     with contextlib.suppress(ValueError):
         _, *others = inspect.signature(summarise, follow_wrapped=False).parameters.values()
         required = {each.name for each in others if each.default is each.empty}
-        settings = {name: answer[name] for name in required & {"instructions", "summary_tokens"}}
+        settings = {name: answer[name] for name in required & {"prompt", "instructions", "summary_tokens"}}
     text = summarise(answer["messages"], **settings)
     if inspect.isawaitable(text):
         if not is_async:

@@ -258,7 +258,8 @@ class AsyncContext:
         piece_tokens: int | None = None,
     ) -> bool:
         """Has ``summarise(messages)`` write the summary that is due under the policy ``summary`` or ``manual``, in up
-        to 100 pieces. It also gets ``instructions`` and ``summary_tokens``, if it has such parameters without defaults.
+        to 100 pieces. It also gets ``prompt``, ``instructions`` and ``summary_tokens``, if it has such parameters
+        without defaults. ``prompt`` has the messages as one text for a model.
         False if none is due, another worker has the piece, or a message was changed meanwhile. Under another policy it
         warns and returns False. ``shorten=True``, for a text prompt: files become notes. Default: as stored, with a
         warning about files."""
