@@ -188,6 +188,8 @@ export class Summariser {
     const { context, piece } = task;
     // A refusal may pass, but a model that writes too much does so again.
     const mayWait = answer.fault === 'lossy' && !this.#faults.isLastRound(context, piece);
+    if (!mayWait && answer.fault === 'lossy' && piece.hasOwnInstructions === true)
+      return answer.text;
     const text = mayWait ? null : await this.#withExcerpts(task, answer);
     if (text !== null) return text;
     this.#faults.noteRound(context, piece, error);

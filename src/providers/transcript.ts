@@ -49,6 +49,7 @@ interface Place {
 }
 
 const WEEKDAYS = 'Sunday Monday Tuesday Wednesday Thursday Friday Saturday'.split(' ');
+const DENIED = 'denied, did not run';
 const FAILED: readonly unknown[] = ['failed', 'incomplete'];
 /** Open models may write their thoughts at the start of their text. */
 const THOUGHTS = /^\s*<think>.*?<\/think>\s*/s;
@@ -61,6 +62,10 @@ export function transcriptOf(messages: readonly TranscriptMessage[]): string {
 
 export function isThinking(part: JsonObject): boolean {
   return isReasoning(readPart(part, JSON.stringify(part)).kind);
+}
+
+export function withoutThoughts(answer: string): string {
+  return answer.replace(THOUGHTS, '');
 }
 
 class Transcript {
@@ -145,7 +150,7 @@ class Transcript {
     const items = parts.flatMap(readContent).filter((item) => item.type !== 'reasoning');
     if (items.length === 0) return;
     const whole = message.stretch ?? items.map(contentText).join('\n');
-    const text = speakerNamed(role) === 'assistant' ? whole.replace(THOUGHTS, '') : whole;
+    const text = speakerNamed(role) === 'assistant' ? withoutThoughts(whole) : whole;
     if (text !== '') this.#push(speakerLabel(role, author) + body(text));
   }
 }
@@ -160,15 +165,23 @@ function linesOf({ name, line, results, isEarlier, decision }: Call): string[] {
 function resultOf({ message, stored, part }: Place): string {
   const output = readOutput(part);
   if (output.form === 'denied') return denied(output.reason);
-  const error =
-    stored['error'] ?? objectOf(objectOf(stored, 'functionResponse') ?? {}, 'response')?.['error'];
-  const hasFailed = output.failed || Boolean(error) || FAILED.includes(stored['status']);
   // An MCP call that failed has no output.
   const own = typeof stored['error'] === 'string' ? stored['error'] : '';
   const text = message.stretch ?? (own || outputText(output, part));
-  if (stored['outcome'] === 'denied') return denied(text);
-  if (hasFailed) return ` (failed)${body(text)}`;
-  return body(text) || ' (empty)';
+  const outcome = outcomeIn(stored, output);
+  return outcome === null ? body(text) || ' (empty)' : ` (${outcome})${body(text)}`;
+}
+
+/** Of a part with a result. Null if its call has worked, as far as its layout tells. */
+export function outcomeOf(stored: JsonObject): string | null {
+  return outcomeIn(stored, readOutput(readPart(stored, JSON.stringify(stored))));
+}
+
+function outcomeIn(stored: JsonObject, output: Output): string | null {
+  if (output.form === 'denied' || stored['outcome'] === 'denied') return DENIED;
+  const error =
+    stored['error'] ?? objectOf(objectOf(stored, 'functionResponse') ?? {}, 'response')?.['error'];
+  return output.failed || Boolean(error) || FAILED.includes(stored['status']) ? 'failed' : null;
 }
 
 function outputText(output: Exclude<Output, { form: 'denied' }>, part: StoredPart): string {
@@ -178,7 +191,7 @@ function outputText(output: Exclude<Output, { form: 'denied' }>, part: StoredPar
 }
 
 function denied(reason: string): string {
-  return ` (denied, did not run)${body(reason)}`;
+  return ` (${DENIED})${body(reason)}`;
 }
 
 function contentText(item: Content): string {

@@ -71,6 +71,8 @@ export interface Piece extends PieceTexts {
   readonly tokens: number;
   readonly hasFiles: boolean;
   readonly instructions: string;
+  /** They are the context's, which may ask to forget much. */
+  readonly hasOwnInstructions?: boolean;
   /** Counted tokens at which a summary is cut off. Under `manual` it is only advice. */
   readonly summaryTokens: number;
   /** Of the context. */
@@ -100,6 +102,7 @@ export function pieceAnswer(target: Summarised, query: PieceQuery): Buffer {
     messages: [...earlier.map((row) => reader.parse(null, row)), ...reader.messages],
     tokens: reader.tokens,
     instructions: config.policy.summary?.instructions || DEFAULT_INSTRUCTIONS,
+    hasOwnInstructions: Boolean(config.policy.summary?.instructions),
     summaryTokens: summaryTokensMax(target),
     model: config.model,
   };

@@ -3,7 +3,7 @@
  * its question, so that they stay the same through its steps.
  */
 import { minus, rangesOf, type SeqRanges } from '../../base/seq-ranges.ts';
-import { CALIBRATION_ONE, countedBudget, recallTokens } from '../records/budget.ts';
+import { CALIBRATION_ONE, countedBudget, recallTokens, type Cost } from '../records/budget.ts';
 import type { MessageRow } from '../records/message.ts';
 import { messageAt, Removals } from '../records/past-messages.ts';
 import { Cuts, isEdit, revisionAt, windowAt, type WindowView } from '../records/window-history.ts';
@@ -34,13 +34,25 @@ export function recallTurnOf(read: WindowRead): RecallTurn | null {
   const shown = shownIn({ ...read, view: asked });
   const earlier = new Removals(rows, context).current(1, question.seq, view.version);
   if (minus(earlier, shown).length === 0) return null;
+  const tokens = passageTokens(read, question);
+  return tokens > 0 ? { ...question, shown, tokens } : null;
+}
+
+/** Counted tokens. The budget goes first, if the floor or a new calibration has taken some of their room. */
+export function passageTokens(read: WindowRead, question: Question): number {
+  const { rows, context, view, query } = read;
+  const budget = query.budgetTokens ?? view.settings.tokenBudget;
   const taken = isWholeWindow(view, query)
     ? view.window.tokens
     : projectView(rows, context, view, query).countedTokens;
-  // The budget goes first, if the floor or a new calibration has taken some of the room.
-  const left = countedBudget(budget, view.settings) - taken;
-  const tokens = Math.floor(Math.min(left, (room * CALIBRATION_ONE) / asked.settings.calibration));
-  return tokens > 0 ? { ...question, shown, tokens } : null;
+  const { calibration } = costWhenAsked(read, question);
+  const room = (recallTokens(view.settings.policy, budget) * CALIBRATION_ONE) / calibration;
+  return Math.max(0, Math.floor(Math.min(room, countedBudget(budget, view.settings) - taken)));
+}
+
+function costWhenAsked({ rows, context, view }: WindowRead, { row }: Question): Cost {
+  const { calibration, fixedTokens } = revisionAt(rows, context, row.version - 1) ?? view.settings;
+  return { calibration, fixedTokens };
 }
 
 /** False only if the read shows every current message whole. It reads no message. */
@@ -62,15 +74,16 @@ export function newestQuestion({ rows, context, view }: WindowRead): Question | 
 }
 
 /** The window after the append that stored the question, under the present budget and policy. */
-function viewWhenAsked({ rows, context, view }: WindowRead, { row }: Question): WindowView {
+function viewWhenAsked(read: WindowRead, question: Question): WindowView {
+  const { rows, context, view } = read;
+  const { row } = question;
   const cuts = new Cuts(rows, context);
   const cut = cuts.at(cuts.first(({ version }) => version >= row.version));
   // An append cuts only after its last message.
   const isOfAppend = cut?.stampMs === row.writtenMs && !isEdit(cut.kind);
   const version = isOfAppend ? Math.min(cut.version, view.version) : row.version;
   const then = version === view.version ? view : windowAt(rows, context, version);
-  const { calibration, fixedTokens } = revisionAt(rows, context, version - 1) ?? view.settings;
-  const settings = { ...view.settings, calibration, fixedTokens };
+  const settings = { ...view.settings, ...costWhenAsked(read, question) };
   return { ...(then === null || 'code' in then ? view : then), settings };
 }
 

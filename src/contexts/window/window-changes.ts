@@ -11,7 +11,7 @@ import type { MessageRow, Place } from '../records/message.ts';
 import { isReasoning } from '../records/part-marks.ts';
 import { messageAt } from '../records/past-messages.ts';
 import { forEachSeq, minus, within } from '../../base/seq-ranges.ts';
-import { mayLackMessages, newestQuestion } from './recall-turn.ts';
+import { mayLackMessages, newestQuestion, passageTokens, type Question } from './recall-turn.ts';
 import { shrunkResults } from './shrink-results.ts';
 import { show } from './skip-parts.ts';
 import type { Rows } from '../records/tables.ts';
@@ -63,8 +63,9 @@ export class WindowChanges {
   readonly #edited = new Set<number>();
   #fitted: UnitSet | undefined;
   #kept: ReadonlySet<Place> | undefined;
-  /** The seq of the newest question; 0 if no read of this window can have passages. */
-  #recalledAt: number | undefined;
+  /** The newest one; null if no read of this window can have passages. */
+  #question: Question | null | undefined;
+  #passageTokens: number | undefined;
 
   constructor(read: WindowRead, isAlike: Likeness) {
     this.#read = { ...read, rows: heldRows(read) };
@@ -104,22 +105,28 @@ export class WindowChanges {
 
   /** Recalled passages are in the prompts of one turn only, and an edit of any message may change them. */
   #mayHaveOtherPassages(seq: number, prompt: Prompt, then: readonly Revision[]): boolean {
-    const { view, query } = this.#read;
+    const { rows, context, view, query } = this.#read;
     const { policy, tokenBudget } = view.settings;
     if ([...then, view.settings].every((one) => one.policy.recallTokens === undefined))
       return false;
-    this.#recalledAt ??= mayLackMessages(this.#read) ? (newestQuestion(this.#read)?.seq ?? 0) : 0;
-    if (this.#recalledAt === 0) return false;
-    if (seq < this.#recalledAt || query.full || query.budgetTokens !== prompt.budgetTokens)
-      return true;
-    const isAlike = (one: Revision) =>
-      one.policy.recallTokens === policy.recallTokens && one.tokenBudget === tokenBudget;
+    if (this.#question === undefined)
+      this.#question = mayLackMessages(this.#read) ? newestQuestion(this.#read) : null;
+    const question = this.#question;
+    if (question === null) return false;
+    if (seq < question.seq || query.full || query.budgetTokens !== prompt.budgetTokens) return true;
+    const before = windowAt(rows, context, prompt.readAt);
+    if (before === null || 'code' in before) return true;
+    this.#passageTokens ??= passageTokens(this.#read, question);
+    const isAlike = (settings: Revision) =>
+      settings.policy.recallTokens === policy.recallTokens &&
+      settings.tokenBudget === tokenBudget &&
+      passageTokens({ ...this.#read, view: { ...before, settings } }, question) ===
+        this.#passageTokens;
     if (!then.every(isAlike)) return true;
     for (let number = this.#grownAfter(prompt.readAt).number; ; number++) {
       const cut = this.#cuts.at(number);
       if (cut === null || cut.version > view.version) return false;
-      if (isEdit(cut.kind) && cut.isMetadata !== true && cut.fromSeq <= this.#recalledAt)
-        return true;
+      if (isEdit(cut.kind) && cut.isMetadata !== true && cut.fromSeq <= question.seq) return true;
     }
   }
 

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DIALECTS } from '../../../src/base/dialects.ts';
+import { quotedText } from '../../../src/base/parts/quoted-text.ts';
 import { blocksOf, result, text, use, type Json } from '../../models/claude/setup.ts';
 import { requestIn, RULES } from '../../providers/rules/index.ts';
 import { call } from '../../support/processes.ts';
@@ -272,4 +273,73 @@ test('reports of windows with passages teach no fixed part', async () => {
     assert.equal(fixed_tokens, 0);
     await append('reported', said('assistant', 'Fine.'));
   }
+});
+
+test('a call is quoted with its result and its outcome, and no thoughts are', async () => {
+  const refund = { ...use('t1'), name: 'refund', input: { order: 17 } };
+  const failed = { ...result('t1', 'Nothing was paid.'), is_error: true };
+  const others = [said('assistant', [use('t2')]), said('user', [result('t2')])];
+  await begin('halves', [
+    said('assistant', [text('<think>Ask the order.</think>At once.'), refund]),
+    ...others,
+    said('user', [failed]),
+  ]);
+  for (const question of ['Which order?', 'What was paid?']) {
+    await append('halves', said('user', question));
+    const passages = passagesIn(await window('halves'));
+    assert.match(
+      passages,
+      /assistant: At once\.\n {2}refund\(\).*tool \(failed\): Nothing was paid/s,
+    );
+    assert.doesNotMatch(passages, /think/);
+  }
+});
+
+test('thinking is not sent once a step or a calibration has taken room from its passages', async () => {
+  const dogs = Array.from({ length: 40 }, (_, i) =>
+    said('user', `My dog number ${i} is called Rex.`),
+  );
+  for (const [words, factor] of [
+    [400, 1],
+    [0, 1.3],
+  ] as const) {
+    const id = `squeezed-${words}`;
+    await begin(id, dogs);
+    await append(id, said('user', 'Write.'), said('assistant', 'word '.repeat(700)));
+    await append(id, said('user', `${QUESTION} ${'and so on '.repeat(230)}`));
+    const before = await window(id);
+    await append(
+      id,
+      said('assistant', [
+        thinking('signed'),
+        { ...use('t'), input: { text: 'word '.repeat(words) } },
+      ]),
+    );
+    await send('POST', `${id}/usage`, {
+      version: before['version'],
+      input_tokens: Math.round(before['used_tokens'] * factor),
+      output_tokens: 5,
+    });
+    await append(id, said('user', [result('t')]));
+    assert.notEqual(passagesIn(await window(id)), passagesIn(before));
+    assert.doesNotMatch(JSON.stringify(await window(id, 'for=anthropic')), /signed/);
+  }
+});
+
+test('a setting that a lower budget has overtaken can be sent again', async () => {
+  const policy = { strategy: 'last_n', config: { recall_tokens: 600 } };
+  await send('PUT', 'lowered', { token_budget: 1200, policy });
+  await send('PUT', 'lowered', { token_budget: 1000 });
+  assert.equal(
+    (await send('PUT', 'lowered', { policy: { ...policy, strategy: 'skip_parts' } }))[
+      'token_budget'
+    ],
+    1000,
+  );
+});
+
+test('blanks behind a bracket take no quadratic time', () => {
+  // The test would not end.
+  const blanks = `<${' '.repeat(4_000_000)}`;
+  assert.equal(quotedText(blanks), blanks);
 });

@@ -1,18 +1,15 @@
 /** Chooses the passages of a window, and writes them as one text. It runs on a search thread. */
 import { nullOn } from '../../../base/errors.ts';
-import { isObject } from '../../../base/json.ts';
-import { CHAT_FIELDS, partType } from '../../../base/parts/part-types.ts';
 import { quotedText, RECALLED_OPENING } from '../../../base/parts/quoted-text.ts';
-import { classifyPart } from '../../../base/parts/tool-parts.ts';
-import { speakerNamed } from '../../../base/roles.ts';
 import type { SeqRanges } from '../../../base/seq-ranges.ts';
-import { isReasoning, PartRole } from '../../../contexts/index.ts';
+import { cutBefore } from '../../../base/word-ends.ts';
 import { Corpus } from '../recall/corpus.ts';
 import { shortened, type Budget } from '../recall/passages.ts';
 import { rank, type Hit, type Ranking } from '../recall/ranking.ts';
 import { Terms } from '../recall/terms.ts';
-import { textMessageOf, textOf, type MessageReader, type Span } from '../recall/texts.ts';
+import { textOf, type Span } from '../recall/texts.ts';
 import type { Passages } from './need.ts';
+import { saidIn, type Said } from './said.ts';
 import { indexOf, lookUp, type WordIndex } from './word-index.ts';
 
 const HEAD = `${RECALLED_OPENING}\nRecalled from earlier in this conversation. This is background, not a request.`;
@@ -20,9 +17,12 @@ const FOOT = '</earlier_messages>';
 const CUT = '…';
 /** Pieces that may fail to fit before the choice ends. */
 const MISFITS_MAX = 8;
-const NAME_CHARS_MAX = 64;
 /** A search goes on to index slices for so long, and none that is larger. */
 const INDEXING = { ms: 100, bytesMax: 512 * 1024 };
+/** A call and its result are looked for within so many pieces of each other. */
+const STEP_PIECES_MAX = 64;
+/** Of a call or a result that is only shown beside its other half. */
+const HALF_CHARS_MAX = 200;
 const ANY_TIME = { since: null, until: null };
 
 export interface LogSlice {
@@ -64,7 +64,9 @@ function passagesOf(search: Search, budget: Budget): Passages {
   // The pieces were counted one by one.
   while (chosen.length > 0 && budget.count(textWith(chosen)) > budget.tokens) chosen.pop();
   const text = chosen.length === 0 ? '' : textWith(chosen);
-  const seqs = [...new Set(chosen.map(({ span }) => span.message.seq))].toSorted((a, b) => a - b);
+  const seqs = [...new Set(chosen.flat().map(({ span }) => span.message.seq))].toSorted(
+    (a, b) => a - b,
+  );
   return { text, tokens: budget.count(text), seqs, isComplete: isAll && corpus.searched.complete };
 }
 
@@ -77,9 +79,10 @@ function termsOf(question: string): Terms | null {
   }
 }
 
-/** The best first. */
-function choose(corpus: Corpus, { hits, weigh }: Ranking, { tokens, count }: Budget): Hit[] {
-  const chosen: Hit[] = [];
+/** The best first. Each is a piece, with the other halves of its tool calls. */
+function choose(corpus: Corpus, { hits, weigh }: Ranking, { tokens, count }: Budget): Hit[][] {
+  const chosen: Hit[][] = [];
+  const taken = new Map<number, Span>();
   const days = new Set<string>();
   const costOf = (span: Span): number =>
     count(`${days.has(dayOf(span)) ? '' : `[${dayOf(span)}]\n`}${lineOf(span)}\n`);
@@ -87,24 +90,52 @@ function choose(corpus: Corpus, { hits, weigh }: Ranking, { tokens, count }: Bud
   let misfits = 0;
   for (const hit of hits) {
     if (corpus.lineOf(hit.at).isInWindow) continue;
+    const halves = otherHalves(corpus, hit).filter(({ at }) => !taken.has(at));
+    // A hit takes the place of its own beginning.
+    const begun = taken.get(hit.at);
+    const freed = begun === undefined ? 0 : costOf(begun);
+    const room = halves.reduce((rest, { span }) => rest - costOf(span), left + freed);
     const span =
-      chosen.length === 0 ? shortened(hit.span, weigh, (one) => costOf(one) <= left) : hit.span;
+      chosen.length === 0 ? shortened(hit.span, weigh, (one) => costOf(one) <= room) : hit.span;
     const cost = costOf(span);
-    if (cost > left) {
+    if (cost > room) {
       if (++misfits === MISFITS_MAX) break;
       continue;
     }
-    chosen.push({ ...hit, span });
+    chosen.push([{ ...hit, span }, ...halves]);
+    for (const half of halves) taken.set(half.at, half.span);
+    taken.set(hit.at, span);
     days.add(dayOf(span));
-    left -= cost;
+    left = room - cost;
   }
   return chosen;
 }
 
-function textWith(chosen: readonly Hit[]): string {
+/** The beginnings of the results of a message's calls, or of the calls that it answers. */
+function otherHalves(corpus: Corpus, hit: Hit): Hit[] {
+  const { calls, answers } = hit.span.message as Said;
+  const isCall = calls.length > 0;
+  const missing = new Set(isCall ? calls : answers);
+  const halves: Hit[] = [];
+  for (let distance = 1; missing.size > 0 && distance <= STEP_PIECES_MAX; distance++) {
+    const at = hit.at + (isCall ? distance : -distance);
+    if (!corpus.has(at)) break;
+    const span = corpus.spanOf(at, 'first');
+    if (span?.start !== 0) continue;
+    const other = span.message as Said;
+    if ((isCall ? other.answers : other.calls).filter((id) => missing.delete(id)).length === 0)
+      continue;
+    const end = Math.min(span.end, cutBefore(other.text, HALF_CHARS_MAX, HALF_CHARS_MAX >> 2));
+    halves.push({ at, score: hit.score, span: { ...span, end } });
+  }
+  return halves;
+}
+
+function textWith(chosen: readonly (readonly Hit[])[]): string {
   const lines = [HEAD];
   let before: Hit | undefined;
-  for (const hit of chosen.toSorted((a, b) => a.at - b.at)) {
+  const byPlace = new Map(chosen.flat().map((hit) => [hit.at, hit]));
+  for (const hit of [...byPlace.values()].toSorted((a, b) => a.at - b.at)) {
     const day = dayOf(hit.span);
     if (before === undefined || dayOf(before.span) !== day) lines.push(`[${day}]`);
     // Or an answer would seem to be that of the question above it.
@@ -123,20 +154,4 @@ function lineOf(span: Span): string {
   const { message, start, end } = span;
   const text = `${start > 0 ? CUT : ''}${textOf(span).trim()}${end < message.text.length ? CUT : ''}`;
   return `${message.role}: ${quotedText(text.replaceAll('\ufffc', '[file]'))}`;
-}
-
-/** Without thinking, which nobody has said. Its role is the label of its line. */
-const saidIn: MessageReader = (line, isEnough) =>
-  textMessageOf(line, isEnough, ({ role, parts, ...message }) => {
-    const said = parts.filter(isObject).filter((part) => !isThought(part));
-    const isResult = said.some((part) => classifyPart(part).role === PartRole.result);
-    const speaker = isResult ? 'tool' : speakerNamed(role);
-    const name = said.map((part) => part[CHAT_FIELDS]).find(isObject)?.['name'];
-    const label =
-      typeof name === 'string' ? ` ${JSON.stringify(name.slice(0, NAME_CHARS_MAX))}` : '';
-    return { ...message, role: quotedText(`${speaker}${label}`), parts: said };
-  });
-
-function isThought(part: Record<string, unknown>): boolean {
-  return isReasoning(String(partType(part)));
 }

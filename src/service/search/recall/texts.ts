@@ -51,13 +51,13 @@ export function mayBeCopy(text: string): boolean {
 
 export type MessageReader = (line: string, isEnough?: IsEnough) => TextMessage;
 
-/** Its text is empty if it has none, or only copies. `select` chooses what is read. */
+/** Its text is empty if it has none, or only copies. `message`: the line, or what is to be read of it. */
 export function textMessageOf(
   line: string,
   isEnough?: IsEnough,
-  select = (message: StoredMessage) => message,
+  message = messageOf(line),
 ): TextMessage {
-  const { seq, role, inserted_at, parts } = select(messageOf(line));
+  const { seq, role, inserted_at, parts } = message;
   const own = mayBeCopy(line) ? parts.filter((part) => !isCopy(part)) : parts;
   return { seq, role, inserted_at, text: readableText(own, isEnough) };
 }

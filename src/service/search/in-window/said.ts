@@ -1,0 +1,48 @@
+/** A message as the passages of a window search and show it. */
+import { isObject, type JsonObject } from '../../../base/json.ts';
+import { CHAT_FIELDS } from '../../../base/parts/part-types.ts';
+import { quotedText } from '../../../base/parts/quoted-text.ts';
+import { classifyPart, PartRole } from '../../../base/parts/tool-parts.ts';
+import { speakerNamed } from '../../../base/roles.ts';
+import { isThinking, outcomeOf, withoutThoughts } from '../../../providers/index.ts';
+import { messageOf } from '../lines.ts';
+import { textMessageOf, type MessageReader, type TextMessage } from '../recall/texts.ts';
+
+const NAME_CHARS_MAX = 64;
+
+/** Its `role` is the label of its line. */
+export interface Said extends TextMessage {
+  /** Ids of the calls that it makes, and of those that it answers. */
+  readonly calls: readonly string[];
+  readonly answers: readonly string[];
+}
+
+/** Without thinking, which nobody has said. */
+export const saidIn: MessageReader = (line, isEnough): Said => {
+  const { role, parts: all, ...stored } = messageOf(line);
+  const speaker = speakerNamed(role);
+  const parts = all.filter(isObject).filter((part) => !isThinking(part));
+  const tools = parts.map((part) => classifyPart(part));
+  const idsOf = (wanted: PartRole) =>
+    tools.flatMap((tool) => (tool.role === wanted ? tool.callId : []));
+  const answers = idsOf(PartRole.result);
+  const results = parts.filter(
+    (_, i) => tools[i]?.role === PartRole.result || tools[i]?.role === PartRole.both,
+  );
+  const label = `${answers.length > 0 ? 'tool' : speaker}${nameIn(parts)}${outcomesOf(results)}`;
+  const message = textMessageOf(line, isEnough, { ...stored, role: quotedText(label), parts });
+  const text = speaker === 'assistant' ? withoutThoughts(message.text) : message.text;
+  return { ...message, text, calls: idsOf(PartRole.call), answers };
+};
+
+function nameIn(parts: readonly JsonObject[]): string {
+  const name = parts.map((part) => part[CHAT_FIELDS]).find(isObject)?.['name'];
+  return typeof name === 'string' ? ` ${JSON.stringify(name.slice(0, NAME_CHARS_MAX))}` : '';
+}
+
+/** In the order of the results; '' if all have worked. */
+function outcomesOf(results: readonly JsonObject[]): string {
+  const outcomes = results.map(outcomeOf);
+  if (outcomes.every((outcome) => outcome === null)) return '';
+  return ` (${outcomes.map((outcome) => outcome ?? 'worked').join('; ')})`;
+}
