@@ -244,6 +244,29 @@ describe('ranking', () => {
     assert.deepEqual(textsOf(await user.recall('What did we discuss?')), []);
     assert.deepEqual(textsOf(await user.recall('discuss', { range }, true)), []);
   });
+
+  test('a time range with few matches also shows its other conversations', async () => {
+    const user = userWith(['Brakes?'], ['Water basil twice a week.'], ['Soup?']);
+    const [range, q] = [{ since: 0, until: null }, 'What did we discuss last week?'];
+    const answer = await user.recall(q, { range });
+    assert.deepEqual(textsOf(answer), ['Water basil twice a week.', 'Soup?', 'Brakes?']);
+    assert.ok(answer.searched.complete && encoding.count(answer.json) <= answer.used_tokens);
+    assert.equal(textsOf(await user.recall(q)).length, 1);
+    assert.equal(textsOf(await user.recall(q, { range }, true)).length, 1);
+  });
+
+  test('the other conversations of a time range take only what the matches leave', async () => {
+    const user = userWith(['A week.'], ...filler(20).map((note) => [note]));
+    const range = { since: 0, until: null };
+    for (let budgetTokens = 110; budgetTokens < 600; budgetTokens += 35) {
+      const answer = await user.recall('week', { range, budgetTokens });
+      assert.equal(textsOf(answer)[0], 'A week.');
+      assert.ok(encoding.count(answer.json) <= answer.used_tokens);
+      assert.ok(answer.used_tokens <= budgetTokens);
+    }
+    const many = userWith(['Soup?'], filler(100));
+    assert.ok(!textsOf(await many.recall('note', { range, budgetTokens: 500 })).includes('Soup?'));
+  });
 });
 
 describe('an overview', () => {

@@ -17,6 +17,8 @@ const CUT = '…';
 const TOKEN_LENGTH = 8;
 /** Tokens of a message in an overview, with its fields: a few words, a sentence, a paragraph. */
 const GLIMPSE_TOKENS = { min: 48, usual: 64, max: 256 };
+/** Matches that take less of the budget are followed by the other conversations of their time. */
+const FEW_MATCHES_SHARE = 1 / 2;
 /** Anthropic and Gemini give results of tools the user's role. */
 const TOOL_RESULT = /"(?:tool_result|functionResponse)"/;
 
@@ -92,7 +94,15 @@ export function recallAnswer(search: Search, budget: Budget): string {
   const mayOutline = (range.since ?? range.until) !== null && !withMatches && searched.complete;
   if (passages.size === 0 && mayOutline) return overviewAnswer(search, budget);
   const all = [...passages.values()].map(({ spans, score }) => passageOf(spans, score, terms));
-  return answerOf(all, budget.tokens - left, { searched });
+  const used = budget.tokens - left;
+  if (!mayOutline || used >= budget.tokens * FEW_MATCHES_SHARE) {
+    return answerOf(all, used, { searched });
+  }
+  const logs = search.logs.filter(({ context }) => !all.some((one) => one.context === context));
+  const others = overviewOf({ ...search, logs }, { ...budget, tokens: left });
+  return answerOf([...all, ...others.passages], used + others.tokens, {
+    searched: { ...searched, complete: others.isComplete },
+  });
 }
 
 function* windowsLast(hits: Iterable<Hit>, corpus: Corpus, search: Search): Generator<Hit> {
@@ -104,8 +114,18 @@ function* windowsLast(hits: Iterable<Hit>, corpus: Corpus, search: Search): Gene
   if (!search.hidesWindows) yield* last;
 }
 
+function overviewAnswer(search: Search, budget: Budget): string {
+  const searched = { contexts: search.logs.length, complete: search.isAll };
+  const empty = budget.count(answerOf([], budget.tokens, { searched }));
+  const room = { ...budget, tokens: budget.tokens - empty };
+  const { passages, tokens, isComplete } = overviewOf(search, room);
+  if (passages.length === 0 && !isComplete) throw tooSmall(budget);
+  searched.complete &&= isComplete;
+  return answerOf(passages, empty + tokens, { searched });
+}
+
 /** One passage for each conversation, the newest first. They share the budget equally. */
-function overviewAnswer({ logs, range, isAll, hidesWindows }: Search, budget: Budget): string {
+function overviewOf({ logs, range, hidesWindows }: Search, budget: Budget) {
   const conversations = logs.flatMap(({ context, slices, window }) => {
     const lines = slices
       .toReversed()
@@ -114,9 +134,8 @@ function overviewAnswer({ logs, range, isAll, hidesWindows }: Search, budget: Bu
       .filter((line) => !hidesWindows || !holds(window, seqOf(line)));
     return lines.length === 0 ? [] : { context, lines, time: Date.parse(timeOf(lines.at(-1)!)) };
   });
-  const searched = { contexts: logs.length, complete: isAll };
   const passages: object[] = [];
-  let left = budget.tokens - budget.count(answerOf([], budget.tokens, { searched }));
+  let left = budget.tokens;
   for (const [i, { context, lines }] of conversations.sort((a, b) => b.time - a.time).entries()) {
     const frame = frameTokens(context, budget);
     const share = Math.max(GLIMPSE_TOKENS.min, left / (conversations.length - i) - frame);
@@ -124,15 +143,11 @@ function overviewAnswer({ logs, range, isAll, hidesWindows }: Search, budget: Bu
     if (spans.length === 0) continue;
     const passage = passageOf(spans, 0);
     const tokens = budget.count(JSON.stringify(passage)) + 1;
-    if (tokens > left) {
-      if (passages.length === 0) throw tooSmall(budget);
-      searched.complete = false;
-      break;
-    }
+    if (tokens > left) return { passages, tokens: budget.tokens - left, isComplete: false };
     passages.push(passage);
     left -= tokens;
   }
-  return answerOf(passages, budget.tokens - left, { searched });
+  return { passages, tokens: budget.tokens - left, isComplete: true };
 }
 
 /** The beginnings of all messages if they fit; else of the user's, evenly spread. */
