@@ -8,12 +8,15 @@ import { fromStored, isFromLangChain, toStored } from './adapters/langchain/lang
 import { isAnswer, KnownAnswers } from './adapters/langchain/model-calls.ts';
 import { usageHandler, type UsageHandler } from './adapters/langchain/usage-handler.ts';
 import { Reports, type UsageOptions } from './adapters/usage.ts';
+import { recalledSeqs } from './client/recalled.ts';
 import { saveRest } from './adapters/oversize.ts';
 import { toBase64 } from './client/blobs.ts';
 
 const FIELDS = ['id', 'name', 'additional_kwargs', 'response_metadata', 'tool_calls', 'invalid_tool_calls', 'usage_metadata', 'artifact', 'status', 'metadata'];
 /** Marks a message that was read from a history, so that no other history bills it. */
 const STORED = Symbol('stored');
+/** Id of a window's recalled passages. Unlike a symbol, it survives a copy. */
+const RECALLED_ID = 'fastpaca-recalled';
 
 export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   lc_namespace = ['fastpaca', 'client'];
@@ -48,6 +51,7 @@ export class FastpacaChatMessageHistory extends BaseListChatMessageHistory {
   }
 
   override async addMessages(messages: BaseMessage[]): Promise<void> {
+    messages = messages.filter(({ id }) => id !== RECALLED_ID);
     if (messages.length === 0) return;
     const appended = await saveRest(messages.map((message) => fromStored(storedOf(message))), (stored) => this.#context.append(stored));
     const reports = this.#known.take(this.#context, messages.filter((message) => isAnswer(message) && !(STORED in message)));
@@ -94,7 +98,7 @@ function toMessages(stored: readonly WindowEntry[]): BaseMessage[] {
         answer ??= add(new AIMessage(''));
         answer.tool_calls?.push({ type: 'tool_call', id: item.call_id, name: item.name, args: JSON.parse(item.arguments) as Record<string, unknown> });
       } else if (item.type === 'function_call_output') add(new ToolMessage({ tool_call_id: item.call_id, status: item.status === 'completed' ? 'success' : 'error', content: toContent(item.output) }));
-      else if (item.role !== 'assistant') add(item.role === 'system' ? new SystemMessage(textOf(item.content)) : new HumanMessage({ content: toContent(item.content) }));
+      else if (item.role !== 'assistant') add(item.role === 'system' ? new SystemMessage(textOf(item.content)) : new HumanMessage({ content: toContent(item.content), ...(recalledSeqs(message) && { id: RECALLED_ID }) }));
       else if (answer?.tool_calls?.length) answer.content = [answer.content, textOf(item.content)].filter((text) => text !== '').join('\n\n');
       else answer = add(new AIMessage(textOf(item.content)));
     }

@@ -9,6 +9,7 @@ import { hasCode } from './client/errors.ts';
 import { ifExists, LAYOUT, layoutOf, readHistory, retryRaces, sortedJson, textOf, type HistoryMessage, type Item, type ItemPart } from './adapters/history.ts';
 import { RunBill, type Names } from './adapters/openai-agents/run-bill.ts';
 import { saveRest } from './adapters/oversize.ts';
+import { recalledText } from './client/recalled.ts';
 import type { UsageOptions } from './adapters/usage.ts';
 import type { Message, NewMessage, NewPart, Part } from './client/types.ts';
 
@@ -32,6 +33,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   readonly #bill: RunBill | undefined;
   /** The version before the last write, to which its calls belong. */
   #version: number | undefined;
+  /** The recalled passages of the last window. An application may add a history back that it has read. */
+  #recalled: string | undefined;
   readonly #options: Pick<SessionOptions, 'history' | 'compaction' | keyof UsageOptions>;
 
   constructor(options: SessionOptions | (ConversationByContext & Pick<SessionOptions, 'compaction' | keyof UsageOptions>)) {
@@ -71,6 +74,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   }
 
   async addItems(items: AgentInputItem[]): Promise<void> {
+    items = items.filter((item) => recalledText(item) !== this.#recalled);
     if (items.length === 0) return;
     const written = await saveRest(items.map(fromItem), (messages) => this.#context.append(messages));
     this.#version = written.version - items.length;
@@ -175,10 +179,19 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     const context = this.#context;
     const { history } = this.#options;
     const isWindow = await usesWindow(context, history);
-    if (isWindow && (history === undefined || !isWhole(await context.explain()))) return readWindow(context);
+    if (isWindow && (history === undefined || !isWhole(await context.explain()))) return this.#readWindow();
     const messages = await readHistory(context, isOwn);
     if (!isWindow) return toItems(messages);
-    return messages.every(isOwn) ? toItems(messages).map(withHostedOutput) : readWindow(context);
+    return messages.every(isOwn) ? toItems(messages).map(withHostedOutput) : this.#readWindow();
+  }
+
+  async #readWindow(): Promise<AgentInputItem[]> {
+    const { instructions, input } = await this.#context.window({ for: 'openai-responses' });
+    const system = instructions === undefined ? [] : [{ role: 'system', content: instructions }];
+    // An item that a dialect has joined with its question is followed by no question.
+    const passages = input.findLast((item, i) => recalledText(item) !== null && input[i + 1]?.['role'] === 'user');
+    this.#recalled = recalledText(passages ?? {}) ?? undefined;
+    return withToolNames([...system, ...reopenCalls(input).map(fromWindow)] as AgentInputItem[]);
   }
 }
 
@@ -251,12 +264,6 @@ function toContent(part: ItemPart): { type: 'input_text'; text: string } | { typ
     default:
       return { type: 'input_text', text: part.text };
   }
-}
-
-async function readWindow(context: Context): Promise<AgentInputItem[]> {
-  const { instructions, input } = await context.window({ for: 'openai-responses' });
-  const system = instructions === undefined ? [] : [{ role: 'system', content: instructions }];
-  return withToolNames([...system, ...reopenCalls(input).map(fromWindow)] as AgentInputItem[]);
 }
 
 /**

@@ -72,7 +72,7 @@ function hasDefaults({ token_budget, trigger_ratio, policy }: ContextInfo): bool
   const { limit, target_ratio, pin, ...others }: Readonly<Record<string, unknown>> = {
     ...policy.config,
   };
-  if ('max_result_tokens' in others || 'cache' in others) return false;
+  if (['max_result_tokens', 'cache', 'recall_tokens'].some((name) => name in others)) return false;
   const isDefaultPolicy = policy.strategy === 'last_n' && limit === 400 && target_ratio === 0.5;
   return token_budget === 8000 && trigger_ratio === 0.7 && isDefaultPolicy && pin === true;
 }

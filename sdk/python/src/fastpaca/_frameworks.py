@@ -23,6 +23,11 @@ OPENING = "[The conversation shown begins with the assistant.]"
 """User text before a window whose question was cut. Providers want the user to speak first."""
 
 
+def is_recalled(message: Mapping[str, Any]) -> bool:
+    """Whether this message of a window has the passages for its question. It is no message of the log."""
+    return "seq" not in message and "fastpaca_recalled" in message.get("metadata", {})
+
+
 def async_client(client: Client | AsyncClient | None) -> AsyncClient:
     """The same client for asyncio; by default that of ``FASTPACA_URL``."""
     return client_over(AsyncioNet(), client)

@@ -64,6 +64,13 @@ class Version(TypedDict):
     version: int
 
 
+class WindowRecall(TypedDict):
+    seqs: list[int]
+    tokens: int
+    complete: bool
+    """False if a bound or the archive has ended the search."""
+
+
 class _Window(TypedDict):
     version: int
     config_revision: int
@@ -95,6 +102,8 @@ class Window(_Window, total=False):
     dialect: str
     turns: list[int]
     """With ``turns=True``: the seqs of the questions, each of which begins a turn."""
+    recalled: WindowRecall
+    """With ``recall_tokens``, once messages have left: those that the window quotes before its newest question."""
 
 
 class _Context(TypedDict):

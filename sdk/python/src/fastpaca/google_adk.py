@@ -36,7 +36,7 @@ from google.adk.tools.function_tool import FunctionTool
 from google.adk.tools.tool_context import ToolContext
 
 from ._adapters.adk_events import NAME, Json, decode, delta_of, encode, timestamp_of
-from ._adapters.adk_window import decode_window, is_hidden
+from ._adapters.adk_window import decode_window, is_hidden, may_recall, show_recalled
 from ._adapters.usage import report_usage
 from ._blocking import Client
 from ._client import AsyncClient
@@ -89,6 +89,8 @@ class FastpacaSessionService(BaseSessionService):
         self._prefix = prefix
         self._reports_usage = report_usage
         self._locks: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()
+        # Session objects whose window lacks content. A run reads its session before it has a question.
+        self._recalling: WeakValueDictionary[int, Session] = WeakValueDictionary()
 
     async def create_session(
         self, *, app_name: str, user_id: str, state: Json | None = None, session_id: str | None = None
@@ -118,7 +120,10 @@ class FastpacaSessionService(BaseSessionService):
             return None
         session = _session_of(key, log, await self._shared_state(key))
         if config is None and self._history == "window":
-            session.events = decode_window(log[1:], await context.window())
+            window = await context.window()
+            session.events = decode_window(log[1:], window)
+            if may_recall(log[1:], window):
+                self._recalling[id(session)] = session
         else:
             session.events = [decode(message) for message in _select(log[1:], config)]
         return session
@@ -160,17 +165,19 @@ class FastpacaSessionService(BaseSessionService):
         async with self._locks.setdefault(id(session), asyncio.Lock()):
             if event.author == "user" and event.get_function_responses():
                 await _reveal(context, session, event.invocation_id)
-            version = await self._append(context, session, message)
+            recalls = event.author == "user" and bool(message["parts"]) and id(session) in self._recalling
+            written = await self._append(context, session, message, {"attachments": "links"} if recalls else None)
             session.last_update_time = event.timestamp
             await super().append_event(session, event)
+            if recalls:
+                show_recalled(session.events, written["window"])
             await self._share(key, delta_of(message))
         # An event that is older than its session is a copy, as in a fork.
         if self._reports_usage and event.timestamp >= max(_marker(session)[2], time.time() - CALL_SECONDS_MAX):
-            await _report(context, event, id=event.id, version=version)
+            await _report(context, event, id=event.id, version=written["messages"][0]["version"] - 1)
         return event
 
-    async def _append(self, context: AsyncContext, session: Session, message: Json) -> int:
-        """Returns the version before the message."""
+    async def _append(self, context: AsyncContext, session: Session, message: Json, window: Any) -> Any:
         _, known, created = _marker(session)
         attempts = 0
         while True:
@@ -178,14 +185,14 @@ class FastpacaSessionService(BaseSessionService):
             version = int(known) if known and attempts == 1 else await _version_if_current(context, session)
             try:
                 # partial() has the type of the first overload, which takes one message.
-                written: Any = await save_rest([message], partial(context.append, if_version=version))
+                written: Any = await save_rest([message], partial(context.append, if_version=version, window=window))
             except FastpacaError as error:
                 is_outdated = error.code == "conflict" or (error.status in (404, 409, 410) and attempts == 1)
                 if not is_outdated or attempts == APPEND_ATTEMPTS:
                     raise
             else:
                 session._storage_update_marker = f"{written['messages'][0]['seq']}:{written['version']}:{created}"
-                return version
+                return written
 
     async def _share(self, key: SessionKey, delta: Json) -> None:
         """Each key is upserted by itself, so that concurrent sessions keep each other's keys."""

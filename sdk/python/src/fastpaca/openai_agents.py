@@ -7,6 +7,7 @@ import sys
 from collections.abc import Mapping
 from contextvars import ContextVar
 from dataclasses import replace
+from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 from ._adapters.agents_calls import UNANSWERED as UNANSWERED
@@ -71,6 +72,8 @@ class FastpacaSession:
         if history == "window" and session_settings is not None and session_settings.limit is not None:
             raise ValueError(f"limit={session_settings.limit} would replace the window. Set a token budget instead.")
         self._history = history
+        # The recalled passages of the last window. An application may add a history back that it has read.
+        self._recalled: TResponseInputItem | None = None
         self._context = async_context(source, client, settings)
         self._bill = RunBill(self._context if report_usage else None)
         # A compaction session hides the usage of its runs.
@@ -85,12 +88,21 @@ class FastpacaSession:
         return cast("_Metered", self._bill.meter(target, str(provider or "")))
 
     async def fit_input(self, data: CallModelData[Any]) -> ModelInputData:
-        """A ``call_model_input_filter`` that sends the window at each step of a tool loop."""
+        """A ``call_model_input_filter`` that sends the window at each step of a tool loop, and at the first step
+        if the window has recalled passages for the question."""
         given = data.model_data
-        call = given.input[-1].get("call_id") if given.input else None
-        window = await self._window() if call and await self._uses_window() else []
+        last: Any = given.input[-1] if given.input else {}
+        call = last.get("call_id")
+        window: list[Any] = []
+        with ignore("context_not_found"):
+            if (call or last.get("role") == "user") and await self._uses_window():
+                window = await self._window()
         # An agent that runs as a tool inherits the filter, but not the session.
-        return replace(given, input=window) if any(item.get("call_id") == call for item in window) else given
+        if call:
+            is_own = any(item.get("call_id") == call for item in window)
+        else:
+            is_own = window[-2:-1] == [self._recalled] and _texts_of(window[-1]) == _texts_of(last)
+        return replace(given, input=window) if is_own else given
 
     async def get_items(
         self, limit: int | None = None, *, wrapper: RunContextWrapper[Any] | None = None
@@ -108,7 +120,7 @@ class FastpacaSession:
     async def add_items(
         self, items: list[TResponseInputItem], *, wrapper: RunContextWrapper[Any] | None = None
     ) -> None:
-        if items:
+        if items := [item for item in items if item != self._recalled]:
             messages = [_from_item(cast("dict[str, Any]", item)) for item in items]
             written = await save_rest(messages, self._context.append)
             await self._bill.follow(wrapper, written["messages"][0]["version"] - 1)
@@ -193,6 +205,7 @@ class FastpacaSession:
         window = await self._context.window(for_="openai-responses")
         system = [{"role": "system", "content": window["instructions"]}] if "instructions" in window else []
         own = [_to_item(message) for message in log if _is_own(message)]
+        self._recalled = _passages_in(window["input"]) if "recalled" in window else None
         return cast("list[TResponseInputItem]", [*system, *with_valid_ids(reopened(window["input"], own))])
 
     async def _items_of(self, messages: list[Message]) -> list[TResponseInputItem]:
@@ -225,6 +238,17 @@ def _session_settings(fields: Mapping[str, Any]) -> SessionSettings:
     if unknown := fields.keys() - SessionSettings().to_dict().keys():
         raise TypeError(f"session_settings has unknown fields {sorted(unknown)}. Pass those of SessionSettings.")
     return SessionSettings(**fields)
+
+
+def _passages_in(items: list[Any]) -> Any:
+    """The item with recalled passages, or None. If a dialect has joined it with its question, no question follows."""
+    asked = [item for item, after in pairwise(items) if item.get("role") == after.get("role") == "user"]
+    return next((item for item in reversed(asked) if "".join(_texts_of(item)).startswith("<earlier_messages>")), None)
+
+
+def _texts_of(item: Mapping[str, Any]) -> list[str]:
+    content = item.get("content", [])
+    return [content] if isinstance(content, str) else [part["text"] for part in content if "text" in part]
 
 
 def _is_whole(explanation: Mapping[str, Any]) -> bool:

@@ -11,7 +11,7 @@ from typing import Any
 import anyio
 from pydantic_ai import AgentRunResult, RunContext, UserError, UserPromptNode
 from pydantic_ai.capabilities import AbstractCapability, AgentNode, CapabilityOrdering, WrapRunHandler
-from pydantic_ai.messages import ModelMessage, ModelRequest, repair_messages
+from pydantic_ai.messages import ModelMessage, ModelRequest, UserPromptPart, repair_messages
 from pydantic_ai.models import ModelRequestContext
 
 from ._adapters.pydantic_messages import (
@@ -24,13 +24,14 @@ from ._adapters.pydantic_messages import (
     set_dynamic_prompts,
     with_opening,
 )
+from ._adapters.pydantic_recalled import with_passages
 from ._adapters.pydantic_ui import begin_turn, last_requests, new_requests, ui_id_of
 from ._adapters.pydantic_usage import Meter
 from ._blocking import Client, Context
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import ignore
-from ._frameworks import History, async_context, checked_history, read_log
+from ._frameworks import History, async_context, checked_history, is_recalled, read_log
 from ._oversize import save_rest
 from ._types import Window
 
@@ -70,6 +71,8 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
         self._request: ModelMessage | None = None
         # Id for the browser's question, until that is saved.
         self._question_id: str | None = None
+        # What the last window has recalled.
+        self._passages: UserPromptPart | None = None
 
     async def messages(self) -> list[ModelMessage]:
         """All messages, also those outside the window."""
@@ -97,6 +100,7 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
             )
         turn = last_requests(ctx.messages)
         self._question_id = await begin_turn(self._context, turn)
+        self._passages = None
         stored: list[ModelMessage] = []
         with ignore("context_not_found"):
             stored = await self._load(None)
@@ -160,6 +164,8 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
         # Further attempts are part of the same request.
         if request is not None:
             self._billed, self._is_window = self._context if self._reports_usage else None, is_window
+        if self._passages is not None:
+            request_context.messages = with_passages(request_context.messages, self._passages)
         return request_context
 
     async def _save(self, messages: list[ModelMessage], *, is_last: bool = False) -> int | None:
@@ -202,7 +208,9 @@ class FastpacaHistory(Meter, AbstractCapability[Any]):
             return decode_for_run(await read_log(self._context))
         window = await self._context.window(at_version=version)
         self._window_version = window["version"]
-        stored = window["messages"]
+        stored = [message for message in window["messages"] if not is_recalled(message)]
+        recalled = next(filter(is_recalled, window["messages"]), None)
+        self._passages = None if recalled is None else UserPromptPart(recalled["parts"][0]["text"])
         if any(is_claude_thinking(part) for message in stored for part in message["parts"]):
             outdated = await self._outdated_thinking(window)
             for message in stored:

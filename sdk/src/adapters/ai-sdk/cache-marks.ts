@@ -3,6 +3,7 @@
  * neither that model, nor the instructions, nor the messages that the AI SDK makes of a step.
  */
 import type { ModelMessage, SystemModelMessage } from 'ai';
+import { recalledText } from '../../client/recalled.ts';
 
 type Options = NonNullable<ModelMessage['providerOptions']>;
 type Marked = { readonly providerOptions?: Options | undefined };
@@ -30,7 +31,7 @@ export function withMarks(prompt: Prompt, cache: Cache): Prompt {
   const instructions = prompt.instructions.map((each, i, all) =>
     i === all.length - 1 ? withOptions(each, { ...marks.ends, ...marks.instructions }) : each,
   );
-  const ends = requestEnds(prompt.messages, 'bedrock' in marks.ends);
+  const ends = turnEnds(prompt.messages) ?? requestEnds(prompt.messages, 'bedrock' in marks.ends);
   const messages = prompt.messages
     .map(withoutMarks)
     .map((each, i) => (ends.includes(i) ? withOptions(each, marks.ends) : each));
@@ -58,6 +59,19 @@ function marksFor({ model, ttl, key }: Cache): Record<'instructions' | 'ends' | 
       instructions[owner] = { promptCacheBreakpoint: { mode: 'explicit' } };
   }
   return { instructions, ends, call };
+}
+
+/**
+ * Null unless the request ends with recalled passages and their question. The next turn lacks
+ * those, so the ends of the two turns before them are marked.
+ */
+function turnEnds(messages: readonly ModelMessage[]): number[] | null {
+  const last = messages.findLastIndex(({ role }) => role === 'assistant');
+  if (!messages.slice(last + 1).some((each) => recalledText(each) !== null)) return null;
+  const ends = messages.flatMap(({ role }, i) =>
+    role !== 'user' && messages[i + 1]?.role === 'user' ? [i] : [],
+  );
+  return ends.length === 0 ? null : ends.slice(-REQUEST_ENDS);
 }
 
 /** Indices of the last messages of this request and of the one before. */

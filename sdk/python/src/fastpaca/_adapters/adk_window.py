@@ -11,15 +11,17 @@ content depends on its invocation:
 from __future__ import annotations
 
 from collections.abc import Mapping
+from itertools import pairwise
 from typing import Any
 
 from google.adk.events import Event
 
-from .._frameworks import OPENING, layout_of
+from .._frameworks import OPENING, is_recalled, layout_of
 from .adk_events import NAME, Json, decode
 
 PENDING_SHARE = 4
 """Invocations that stay whole add at most this share (1/4) of the budget."""
+RECALLED_ID = "fastpaca-recalled"
 
 
 def decode_window(log: list[Any], window: Mapping[str, Any]) -> list[Event]:
@@ -32,7 +34,7 @@ def decode_window(log: list[Any], window: Mapping[str, Any]) -> list[Event]:
     live = {seq: kept for seq, kept in live.items() if _count_links(kept) >= _count_links(hidden.get(seq, kept))}
     shown = live | _pending(resumable, live, window["token_budget"] // PENDING_SHARE)
 
-    opening = [message for message in window["messages"] if "seq" not in message and message["parts"]]
+    opening = [m for m in window["messages"] if "seq" not in m and m["parts"] and not is_recalled(m)]
     opening_seq = min(live, default=None)
     visible = [message for message in log if shown.get(message["seq"], {}).get("parts")]
     is_cut = any(message["seq"] not in shown for message in log)
@@ -47,6 +49,24 @@ def decode_window(log: list[Any], window: Mapping[str, Any]) -> list[Event]:
             events += map(decode, opening)
         events.append(decode(shown[seq]) if seq in shown else _outside(message, keeps_parts=seq in hidden))
     return events if live else [*events, *map(decode, opening)]
+
+
+def may_recall(log: list[Any], window: Mapping[str, Any]) -> bool:
+    """Whether the window lacks content, which that of the next question may recall."""
+    shown = {message.get("seq"): message["parts"] for message in window["messages"]}
+    return any(shown.get(message["seq"]) != message["parts"] for message in log)
+
+
+def show_recalled(events: list[Event], window: Mapping[str, Any]) -> None:
+    """Puts the window's passages before their question, in place of earlier ones."""
+    events[:] = [event for event in events if event.id != RECALLED_ID]
+    for passages, question in pairwise(window["messages"]):
+        if not is_recalled(passages):
+            continue
+        ids = [event.id for event in events]
+        question_id = _fields(question).get("id", f"fastpaca-{question['seq']}")
+        if question_id in ids:
+            events.insert(ids.index(question_id), decode(passages).model_copy(update={"id": RECALLED_ID}))
 
 
 def is_hidden(event: Event) -> bool:
