@@ -4,6 +4,8 @@ import { asTyped } from '../../src/base/parts/native-parts.ts';
 import { ROLES } from '../../src/base/roles.ts';
 import { classifyPart, INPUT_FIELDS, isChatResult, NO_ID, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
+import { recalledSeqs } from '../../sdk/src/client/recalled.ts';
+import { seqsText } from './diagnostics/recalled.ts';
 import type { Message, WindowMessage } from '../../sdk/src/index.ts';
 import { ago, oneLine, paragraph, plain, style, terminalColumns, truncated } from './terminal.ts';
 
@@ -136,6 +138,8 @@ export function renderTurns(turns: readonly Turn[], options: RenderOptions = {})
 /** Empty for a message whose results are shown with their calls. */
 function renderTurn({ message, reasoning, text, files, calls, answers, orphans }: Turn, { full = false, isPartial = false, isLive = false, hasVersions = false }: RenderOptions): string {
   if (!isLive && answers.length > 0 && text === '' && files.length === 0 && calls.length === 0 && orphans.length === 0) return '';
+  const recalled = recalledSeqs(message);
+  if (recalled !== null) return `${styledRole(message.role)}  ${style('dim', `recalled from ${seqsText(recalled)}`)}\n${paragraph(text, 2)}`;
   const seq = 'seq' in message && message.seq !== undefined ? `#${message.seq}` : 'compacted';
   const lines = [`${styledRole(message.role)}  ${style('dim', [seq, ...(message.inserted_at === undefined ? [] : [ago(message.inserted_at)]), ...(hasVersions ? [`version ${message.version}`] : [])].join('  '))}`];
   if (reasoning !== '') lines.push(style('dim', paragraph(reasoning, 2)));

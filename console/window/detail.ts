@@ -1,4 +1,5 @@
 /** One message of the window page: all of its parts, and why they were sent or not. */
+import { seqsText } from 'diagnostics/recalled.ts';
 import { html } from 'htm/preact';
 import { useEffect } from 'preact/hooks';
 import type { JsonObject } from '../../src/base/json.ts';
@@ -33,9 +34,10 @@ export function WindowDetail({ id, version, row, onClose }: WindowDetailProps): 
 }
 
 /** As it was sent. */
-function Value({ row: { compaction, value } }: { readonly row: Sent }): Html {
+function Value({ row: { compaction, recalled, value } }: { readonly row: Sent }): Html {
   return html`
     ${compaction === null ? null : html`<p>From the compaction that made version ${numberOf(compaction)}.</p>`}
+    ${recalled === undefined ? null : html`<p>Recalled for the question below it, from ${seqsText(recalled)}. These passages are not stored.</p>`}
     ${partsOfRequest(value as JsonObject).map((part, index) => html`<${Part} key=${index} part=${part} />`)}
     ${source(value)}`;
 }

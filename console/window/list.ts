@@ -75,10 +75,11 @@ function changesOf({ rule, at_version, returned_at_version: returned, parts_take
   return changes.join('; ');
 }
 
-function sentCells({ seq, position, compaction, role, text, tokens, isEstimate, explained }: Sent): Html {
-  const changes = explained === null ? '' : changesOf(explained);
+function sentCells({ seq, position, compaction, recalled, role, text, tokens, isEstimate, explained }: Sent): Html {
+  const origin = recalled === undefined ? '' : `from ${counted(recalled.length, 'earlier message')}`;
+  const changes = explained === null ? origin : changesOf(explained);
   return html`
-    <span class="place">${compaction === null ? numberOf(seq ?? position) : ''}</span>
+    <span class="place">${compaction === null && recalled === undefined ? numberOf(seq ?? position) : ''}</span>
     <span class="role">${role}</span>
     <span class="text" dir="auto">${text}</span>
     <span class="why">${compaction === null ? changes : ruleOf({ rule: 'compact', version: compaction })}</span>

@@ -1,7 +1,9 @@
 /** The window that a model was sent, beside the log: what was sent, why the rest was not, and what a prompt cache can reuse. */
+import { recalledSeqs } from 'client/recalled.ts';
 import type { ContextInfo, ProviderWindow } from 'client/types.ts';
 import { loadCompactions, summarySentences, summaryState, type Compaction } from 'diagnostics/compactions.ts';
 import { endsWithOwnRequest, NOT_SENT } from 'diagnostics/own-requests.ts';
+import { recallSentences } from 'diagnostics/recalled.ts';
 import { html } from 'htm/preact';
 import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { call, client, contextPath } from '../api.ts';
@@ -99,7 +101,7 @@ function WindowOf({ info, view, cut }: WindowOfProps): Html {
     <${Figures} view=${view} isStored=${isOnlyStored(view)} cut=${cut} reusedTokens=${reusedTokens} />
     ${fixed === 0 ? null : html`<p class="quiet">${numberOf(fixed)} tokens of the window are in no message: the provider adds them to each call, such as for tool definitions.</p>`}
     ${sent === window ? null : html`<p class="quiet">≈ marks an estimate: the message's share of the tokens by its length. "As stored" has the counts.</p>`}
-    ${summarySentences(summaryState(window, info)).map((sentence) => html`<p class="quiet">${sentence}</p>`)}
+    ${[...summarySentences(summaryState(window, info)), ...recallSentences(window)].map((sentence) => html`<p class="quiet">${sentence}</p>`)}
     <${CostsLine} id=${id} version=${version} />
     ${explanation.omitted?.length ? html`<${OmittedParts} omitted=${explanation.omitted} />` : null}
     ${rows.length === 0 ? html`<p class="quiet">The log has no message at this version.</p>` : null}
@@ -123,7 +125,7 @@ function Figures({ view: { version, since, before, window, explanation: { messag
   const share = (tokens: number): number => Math.round((1000 * tokens) / Math.max(budget, used)) / 10;
   return html`
     <dl class="figures">
-      <div><dt>${isStored ? 'Messages' : 'Messages sent'}</dt><dd><strong>${numberOf(window.messages.length)}</strong> of ${numberOf(total)}</dd></div>
+      <div><dt>${isStored ? 'Messages' : 'Messages sent'}</dt><dd><strong>${numberOf(window.messages.filter((one) => recalledSeqs(one) === null).length)}</strong> of ${numberOf(total)}</dd></div>
       <div><dt>Tokens</dt><dd><strong>${numberOf(used)}</strong> of ${numberOf(budget)}</dd></div>
       <div class="reused"><dt>Could come from a prompt cache</dt><dd><strong>${numberOf(reusedTokens)}</strong> ${since === null ? null : html`<label>${before === null ? 'tokens, as version' : 'tokens, unchanged since version'} <input type="number" min="0" max=${version} value=${since} onChange=${(event: Event) => go(linkWith({ since: valueOf(event) }), true)} />${before === null ? ' is not available' : ''}</label>`}</dd></div>
       <div class="new"><dt>New</dt><dd><strong>${numberOf(used - reusedTokens)}</strong></dd></div>

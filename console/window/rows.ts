@@ -1,5 +1,6 @@
 /** Lines of the window page: messages that were sent, and runs of messages that were not, in the order of the log. */
 import type { components } from 'client/api.ts';
+import { recalledSeqs } from 'client/recalled.ts';
 import type { Message, ProviderWindow, Window, WindowMessage } from 'client/types.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { partsOfRequest } from '../conversations/message-parts.ts';
@@ -21,6 +22,8 @@ export interface Sent {
   readonly seq: number | null;
   /** Version of the compaction that it replaces messages by; else null. */
   readonly compaction: number | null;
+  /** Of recalled passages: the seqs that they quote. */
+  readonly recalled?: readonly number[];
   readonly role: string;
   readonly text: string;
   readonly tokens: number;
@@ -89,7 +92,12 @@ export function rowsOf({ window, explanation, opened, reused }: Log): Row[] {
 
 function sentOf(message: WindowMessage, index: number, isReused: boolean, known: ReadonlyMap<number, Explained>): Omit<Sent, 'tokens'> {
   const { seq = null, role, parts } = message;
-  return { type: 'sent', position: index + 1, seq, compaction: seq === null ? (message.version ?? 0) : null, role, text: previewOf(parts), isReused, explained: known.get(seq ?? 0) ?? null, value: message };
+  const sent = { type: 'sent', position: index + 1, seq, role, isReused, explained: known.get(seq ?? 0) ?? null, value: message } as const;
+  const recalled = recalledSeqs(message);
+  if (recalled === null) return { ...sent, compaction: seq === null ? (message.version ?? 0) : null, text: previewOf(parts) };
+  // All passages begin with the same two lines.
+  const text = String(parts[0]?.['text']).split('\n').slice(2, -1).join(' ');
+  return { ...sent, compaction: null, recalled, role: 'recalled', text: previewOf([{ type: 'text', text }]) };
 }
 
 const seqOf = (row: Unsent | Fold): number => (row.type === 'fold' ? row.from_seq : row.explained.seq);

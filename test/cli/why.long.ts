@@ -314,3 +314,34 @@ test('an explained window has the calibrated tokens of its sum', async () => {
   const { out } = await cli('window', 'units', '--explain');
   assert.match(out, /#3 +in +600 [^]*3 messages: 1,800 of/);
 });
+
+test('a phrase that the model got through recall counts as seen, unless the quote lacks it', async () => {
+  const policy = { strategy: 'last_n', config: { limit: 4, recall_tokens: 120 } } as const;
+  const chat = client.context('recalled', { policy });
+  const long = `My locker is B-204. ${'It rains all day. '.repeat(300)}The code is 7391.`;
+  for (const text of [long, 'Hello', 'Thanks', 'Which locker is mine?']) {
+    await chat.append(user(text));
+    await chat.append(ANSWER);
+  }
+  assert.deepEqual((await verdicts('recalled')).slice(-2), ['6 lost 1 last_n 5', '8 had 1 true']);
+  const why = async (phrase: string) => (await cli('why', 'recalled', phrase)).out;
+  assert.match(
+    await why('b-204'),
+    /Had it\. The window had it in a passage recalled from message 1/,
+  );
+  assert.match(await why('7391'), /Did not have it\..* Recall quoted only another part of it\./);
+  assert.match(await why('background'), /^No message has this phrase/);
+
+  const { out } = await cli('window', 'recalled');
+  assert.match(out, /user +recalled from #1\b[^]*B-204[^]*Which locker[^]*Recall quotes 1 earlier/);
+  assert.doesNotMatch(out, /compacted|summary/);
+  const explained = (await cli('window', 'recalled', '--explain')).out;
+  assert.match(explained, /#1 +recalled .*\n[^]*Recall quotes 1 earlier/);
+});
+
+test('import sets recall_tokens with its policy', async () => {
+  const policy = '{"strategy":"last_n","config":{"recall_tokens":500}}';
+  await cli('import', 'samples/conversations.jsonl', '--policy', policy, '--budget', '2000');
+  const { config } = (await client.context('travel-3').info()).policy;
+  assert.partialDeepStrictEqual(config, { recall_tokens: 500 });
+});

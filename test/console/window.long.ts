@@ -51,6 +51,19 @@ describe('the pages of windows and calls', () => {
   const linkOf = (query: string): string => `#/conversations/support-17/window${query}`;
   const figure = (page: Page, name: string) => page.locator('.figures div', { hasText: name });
 
+  test('shows recalled passages as such, and not as a summary', async () => {
+    const chat = browser.client.context('recalled', { policy: { strategy: 'last_n', config: { limit: 4, recall_tokens: 200 } } });
+    for (const content of ['My locker is B-204.', 'Hello', 'Thanks', 'Which locker is mine?']) await chat.append([{ role: 'user', content }, { role: 'assistant', content: 'Noted.' }]);
+    const { messages } = await chat.window();
+    await browser.inAllViews('window-recalled', '#/conversations/recalled/window', async (page) => {
+      await figure(page, 'Messages sent').getByText(`${messages.length - 1} of 8`).waitFor();
+      await page.getByText(/^Recall quotes \d earlier/).waitFor();
+      await page.getByRole('button', { name: /^recalled.*B-204/ }).click();
+      await page.getByText(/^Recalled for the question below it, from #1/).waitFor();
+      assert.doesNotMatch(await page.locator('main').innerText(), /compact|summary/i);
+    });
+  });
+
   test('shows what was sent, why the rest was not, and the parts that were removed', async () => {
     const { messages, used_tokens: used } = await browser.client.context('support-17').window();
     await browser.inAllViews('window', linkOf(''), async (page) => {

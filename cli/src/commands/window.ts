@@ -1,10 +1,12 @@
 /** `fastpaca window`: what the model sees of a conversation, and why. */
 import { Option, type Command } from 'commander';
 import type { components } from '../../../sdk/src/client/api.ts';
+import { recalledSeqs } from '../../../sdk/src/client/recalled.ts';
 import type { Client, Context, Provider, Window } from '../../../sdk/src/index.ts';
 import { summarySentences, summaryState } from '../diagnostics/compactions.ts';
 import { byReason, type Omitted } from '../diagnostics/omissions.ts';
 import { endsWithOwnRequest, loadNextAnswer, NOT_SENT, requestText } from '../diagnostics/own-requests.ts';
+import { recallSentences } from '../diagnostics/recalled.ts';
 import { connect, isJson } from '../connection.ts';
 import { counted, note, print, printJson, style, table } from '../terminal.ts';
 import { wholeNumber } from './ls.ts';
@@ -60,7 +62,7 @@ export function window(program: Command): void {
         ...(window.over_budget ? ['over the budget'] : []),
         ...(window.needs_compaction ? ['needs compaction'] : []),
       ];
-      print(style('dim', [`${counted(turns.length, 'message')}, ${window.used_tokens.toLocaleString('en')} of ${counted(window.token_budget, 'token')}, version ${window.version}`, ...notes].join('; ')));
+      print(style('dim', [`${counted(window.messages.filter((one) => recalledSeqs(one) === null).length, 'message')}, ${window.used_tokens.toLocaleString('en')} of ${counted(window.token_budget, 'token')}, version ${window.version}`, ...notes].join('; ')));
       await printSummary(context, window);
     });
 }
@@ -78,7 +80,7 @@ async function noteOwnRequest(client: Client, id: string, version: number | unde
 }
 
 export async function printSummary(context: Context, shown: Window): Promise<void> {
-  for (const sentence of summarySentences(summaryState(shown, await context.info()))) print(style('dim', sentence));
+  for (const sentence of [...summarySentences(summaryState(shown, await context.info())), ...recallSentences(shown)]) print(style('dim', sentence));
 }
 
 const STATES = {
@@ -86,6 +88,7 @@ const STATES = {
   stripped: { label: 'in part', format: 'yellow' },
   dropped: { label: 'left out', format: 'red' },
   summarised: { label: 'summarised', format: 'magenta' },
+  recalled: { label: 'recalled', format: 'cyan' },
 } as const;
 
 /** See docs/windows.md#explain-a-window. */
@@ -129,15 +132,18 @@ async function explain(client: Client, id: string, { atVersion, configRevision, 
     next = page.next_seq;
   }
   if (asJson && first?.omitted !== undefined) printJson({ omitted: first.omitted });
+  if (asJson && first?.recalled !== undefined) printJson({ recalled: first.recalled });
   if (asJson || first === null) return;
   for await (const message of client.context(id).messages({ attachments: 'links' })) texts.set(message.seq, lineOf(transcript.add(message)));
   // In the unit of used_tokens.
   const scaled = (count: number): number => Math.round(count * first.arithmetic.calibration);
+  const recalled = new Set(first.recalled?.seqs);
+  const stateOf = ({ seq, state }: Explanation['messages'][number]) => STATES[recalled.has(seq) ? 'recalled' : state];
   print(
     table(
       [
         { title: 'MESSAGE', cell: ({ seq }) => `#${seq}`, align: 'right' },
-        { title: 'WINDOW', cell: ({ state }) => STATES[state].label, style: ({ state }) => STATES[state].format },
+        { title: 'WINDOW', cell: (one) => stateOf(one).label, style: (one) => stateOf(one).format },
         { title: 'TOKENS', cell: ({ tokens_shown: shown, token_count: all }) => (shown === all ? String(scaled(all)) : `${scaled(shown)} of ${scaled(all)}`), align: 'right' },
         { title: 'WHY', cell: reasonOf },
         { title: 'TEXT', cell: ({ seq }) => texts.get(seq) ?? '', isText: true },

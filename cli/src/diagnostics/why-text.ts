@@ -33,6 +33,11 @@ export const timeOf = (at: string): string =>
   new Date(at).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
 const placeOf = (seq: number | null): string => (seq === null ? 'the summary' : `message ${seq}`);
 
+function holderOf({ seq, is_recalled }: Extract<Verdict, { state: 'had' }>): string {
+  if (!is_recalled) return placeOf(seq);
+  return seq === null ? 'a recalled passage' : `a passage recalled from message ${seq}`;
+}
+
 function causeOf({ cause, seq, is_shortened, is_summarised }: Loss): string {
   if (is_summarised) return `A summary without the phrase took the place of ${placeOf(seq)}`;
   if (is_shortened)
@@ -45,10 +50,11 @@ function causeOf({ cause, seq, is_shortened, is_summarised }: Loss): string {
 export function reasonOf(verdict: Verdict): string {
   switch (verdict.state) {
     case 'had':
-      return `The window had it in ${placeOf(verdict.seq)}.`;
+      return `The window had it in ${holderOf(verdict)}.`;
     case 'lost': {
       const when = `, at version ${numberOf(verdict.at_version)} of the conversation`;
-      return `${causeOf(verdict)}${verdict.cause === 'budget' ? '' : when}.`;
+      const part = verdict.is_partly_recalled ? ' Recall quoted only another part of it.' : '';
+      return `${causeOf(verdict)}${verdict.cause === 'budget' ? '' : when}.${part}`;
     }
     case 'unsaid':
       return 'No message had the phrase at that time.';
@@ -108,7 +114,7 @@ export function summaryOf(trace: Trace): string[] {
   if (last !== undefined)
     sentences.push(`The last answer without it, #${last.seq}: “${last.text}”`);
   if (now?.state === 'had') {
-    sentences.push(`The window has it now, in ${placeOf(now.seq)}.`);
+    sentences.push(`The window has it now, in ${holderOf(now)}.`);
     // The model may only be asking for it.
     const again = last && mentions.findLast(({ seq }) => seq === now.seq);
     if (again) sentences.push(`There the ${again.role} says: “${again.text}”`);

@@ -9,6 +9,7 @@ import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { keepSpelling, textsOf } from '../../../src/base/parts/message-texts.ts';
 import { matcherOf, textWith } from '../../../src/base/phrases.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
+import { recalledSeqs } from '../../../sdk/src/client/recalled.ts';
 import type { ContextInfo, Message, Window } from '../../../sdk/src/client/types.ts';
 import {
   loadCompactions,
@@ -18,6 +19,7 @@ import {
 } from './compactions.ts';
 import { isImported } from './imported.ts';
 import { ANSWER_MESSAGES_MAX, markOf, type OwnRequest } from './own-requests.ts';
+import { isQuoted } from './recalled.ts';
 
 type Explanation = components['schemas']['Explanation'];
 type Explained = Explanation['messages'][number];
@@ -34,9 +36,9 @@ const AFTER = 140;
 
 export type Cause = NonNullable<Explained['rule']> | 'edit' | 'removal';
 
-/** Whether one window had the phrase. A `seq` of null stands for a summary. */
+/** Whether one window had the phrase. A `seq` of null stands for a summary, unless it is recalled. */
 export type Verdict =
-  | { readonly state: 'had'; readonly seq: number | null }
+  | { readonly state: 'had'; readonly seq: number | null; readonly is_recalled?: true }
   | {
       readonly state: 'lost';
       readonly seq: number | null;
@@ -46,6 +48,8 @@ export type Verdict =
       readonly is_shortened?: true;
       /** After a cut: the window's summary covers the message, but lacks the phrase. */
       readonly is_summarised?: true;
+      /** Recall has quoted a part of the message that lacks the phrase. */
+      readonly is_partly_recalled?: true;
     }
   /** The model got another request, which is not stored. */
   | ({ readonly state: 'differed' } & OwnRequest)
@@ -226,6 +230,8 @@ class Windows {
   readonly #query: TraceQuery;
   readonly #mentions: readonly Mention[];
   readonly #holders = new Map<number, number | null | undefined>();
+  /** By version: the seqs that the window has recalled, and whether their passages have the phrase. */
+  readonly #recalls = new Map<number, { seqs: readonly number[]; hasPhrase: boolean }>();
   readonly #info: ContextInfo;
   #compactions: Promise<readonly Compaction[]> | undefined;
 
@@ -246,10 +252,15 @@ class Windows {
       const holder = await this.#holder(version);
       if (holder !== undefined) return { state: 'had', seq: holder };
       const said = this.#mentions.filter(({ seq, since }) => seq < beforeSeq && since <= version);
+      const recalled = this.#recalled(version, said);
+      if (recalled !== null) return recalled;
       const newest = said.at(-1);
       if (newest === undefined) return { state: 'unsaid' };
       const verdict = await this.#fate(newest, version);
-      return verdict.state === 'lost' ? await this.#latestLoss(verdict, version) : verdict;
+      const last = verdict.state === 'lost' ? await this.#latestLoss(verdict, version) : verdict;
+      if (last.state !== 'lost' || last.cause === 'edit') return last;
+      const isPartly = this.#recalls.get(version)?.seqs.includes(last.seq ?? 0);
+      return isPartly === true ? { ...last, is_partly_recalled: true } : last;
     } catch (error) {
       // Windows with erased messages, and those from before a fork, cannot be read.
       if (hasCode(error, 'invalid_request')) return { state: 'unavailable' };
@@ -269,6 +280,15 @@ class Windows {
     const token_budget = isFull ? arithmetic.token_budget : null;
     const { seq = null, inserted_at: at = cut.made_at } = message ?? {};
     return { seq, at, before: cut.before, after: cut.after, token_budget };
+  }
+
+  /** Null unless a quoted message has the phrase: passages also have a heading, days and roles. */
+  #recalled(version: number, said: readonly Mention[]): Verdict | null {
+    const { seqs = [], hasPhrase = false } = this.#recalls.get(version) ?? {};
+    if (!hasPhrase) return null;
+    const seq = said.findLast((mention) => seqs.includes(mention.seq))?.seq ?? null;
+    const mayBeUnlisted = this.#mentions.length >= MENTIONS_MAX;
+    return seq !== null || mayBeUnlisted ? { state: 'had', seq, is_recalled: true } : null;
   }
 
   /** Corrects the loss of one message by what the windows up to `version` had. */
@@ -301,11 +321,17 @@ class Windows {
     return (this.#compactions ??= loadCompactions(this.#client, id, signal));
   }
 
-  /** The newest message of a window that has the phrase: null for a summary, undefined for none. */
+  /**
+   * The newest message of a window that has the phrase: null for a summary, undefined for none.
+   * Recalled passages do not count: they change with each question, and no cut removes them.
+   */
   async #holder(version: number): Promise<number | null | undefined> {
     if (!this.#holders.has(version)) {
       const { phrase } = this.#query;
-      const { messages } = await this.#window<Window>(version, { attachments: 'links' });
+      const window = await this.#window<Window>(version, { attachments: 'links' });
+      const { seqs = [] } = window.recalled ?? {};
+      this.#recalls.set(version, { seqs, hasPhrase: isQuoted(window, phrase) });
+      const messages = window.messages.filter((message) => recalledSeqs(message) === null);
       const holder = messages.reverse().find(({ parts }) => textWith(parts, phrase) !== undefined);
       this.#holders.set(version, holder && (holder.seq ?? null));
     }
