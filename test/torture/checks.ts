@@ -7,7 +7,7 @@ import type { Answer } from '../support/processes.ts';
 import type { Client } from './client.ts';
 import type { Event } from './journal.ts';
 import { textMarksIn, type Marker } from './markers.ts';
-import { hasVersion, lineOf, linesOf, logOf, messagesIn, showsLog } from './model.ts';
+import { hasVersion, lineOf, linesOf, logOf, messagesIn, passagesIn, showsLog } from './model.ts';
 import type { Conversation, State } from './model.ts';
 import type { Site } from './site.ts';
 
@@ -33,6 +33,15 @@ function showsSummary(json: Answer['json'], { messages }: State): boolean {
   return shown === covered.join() || (begun !== undefined && shown === [...covered, begun].join());
 }
 
+/** Passages quote the current contents of their seqs: nothing that was erased, removed or edited. */
+function showsPassages(json: Answer['json'], { messages }: State): boolean {
+  const { parts = [], metadata } = passagesIn(json) ?? {};
+  const current = (metadata?.fastpaca_recalled ?? []).map(
+    (seq) => messages.find((entry) => entry.seq === seq)?.marker.text ?? 'gone',
+  );
+  return textMarksIn(JSON.stringify(parts)).join() === current.join();
+}
+
 export function readsOf({ id, path, state }: Conversation) {
   const word = state.messages[0]?.marker.text ?? 'nothing';
   const isContext: Read[2] = (json, then) =>
@@ -42,6 +51,7 @@ export function readsOf({ id, path, state }: Conversation) {
   // Without summaries, the choice of messages is not judged, only that each is current.
   const isWindow: Read[2] = (json, then) =>
     hasVersion(then, json['version']) &&
+    showsPassages(json, then) &&
     (!then.hasSummaries || showsSummary(json, then)) &&
     messagesIn(json).every((one) => one.seq === undefined || linesOf(then).includes(lineOf(one)));
   const isRecall: Read[2] = ({ error, passages, searched }, then) => {
@@ -67,6 +77,7 @@ export async function checkRead(
   const answer = await client.send(['GET', path]);
   chat.judge(from, answer, (state) => shows(answer.json, state));
   client.journal.count(event);
+  if (passagesIn(answer.json) !== undefined) client.journal.count('recalled passages');
   return answer.json;
 }
 

@@ -38,7 +38,7 @@ const CHECKS = [
   ...(['stream equals log', 'stream resumed', 'stream reset', 'watermark', 'listing'] as const),
   ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
   ...(['erased marker sought', 'kept text on a disk', 'kept file on a disk'] as const),
-  ...(['kept text in Postgres', 'summary covers the rest'] as const),
+  ...(['kept text in Postgres', 'summary covers the rest', 'recalled passages'] as const),
   ...(['chat equals log', 'answers have their bills', 'call has its record'] as const),
   ...(['erasure ends a call', 'purged calls stay in the costs'] as const),
   ...([

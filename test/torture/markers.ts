@@ -12,6 +12,9 @@ const FILE_BYTES = 52_000;
 /** The tokens that a message claims in a conversation with summaries, so that few fill its window. */
 const HEAVY_TOKENS = 700;
 
+/** A word of every message, so that each question recalls earlier messages. */
+const TOPIC = { type: 'text', text: 'parcel' };
+
 export const textMarksIn = (text: string): string[] => text.match(/markt[0-9a-f]{20}/g) ?? [];
 
 export class Marker {
@@ -44,7 +47,7 @@ export class Marker {
   get message(): object {
     const url = this.hasFile && `data:image/png;base64,${this.file.toString('base64')}`;
     const files = url ? [{ type: 'file', mediaType: 'image/png', url }] : [];
-    const parts = [{ type: 'text', text: this.text }, ...files];
+    const parts = [{ type: 'text', text: this.text }, TOPIC, ...files];
     return { role: 'user', parts, ...(this.isHeavy && { token_count: HEAVY_TOKENS }) };
   }
 

@@ -14,7 +14,11 @@ import type { Marker } from './markers.ts';
 /** Content and its place. Summaries and chunks of drafts have the seq 0. */
 export type Entry = { readonly seq: number; readonly marker: Marker };
 export type KeyedWrite = { request: Request; markers: readonly Marker[]; version: number };
-export type Message = { seq?: number; parts: readonly { text?: string }[] };
+export type Message = {
+  seq?: number;
+  parts: readonly { text?: string }[];
+  metadata?: { fastpaca_recalled?: readonly number[] };
+};
 export type State = Readonly<typeof EMPTY>;
 
 export const EMPTY = {
@@ -35,7 +39,11 @@ export const EMPTY = {
 export const lineOf = ({ seq, parts }: Message): string => `${seq}:${parts[0]?.text ?? ''}`;
 export const linesOf = ({ messages }: State) => messages.map((m) => `${m.seq}:${m.marker.text}`);
 export const logOf = (state: State): string => `v${state.version} ${linesOf(state).join(' ')}`;
-export const messagesIn = (json: Answer['json']) => (json['messages'] ?? []) as Message[];
+const isRecalled = ({ metadata }: Message): boolean => metadata?.fastpaca_recalled !== undefined;
+const allIn = (json: Answer['json']) => (json['messages'] ?? []) as Message[];
+/** Without the passages that a window has recalled. */
+export const messagesIn = (json: Answer['json']) => allIn(json).filter((one) => !isRecalled(one));
+export const passagesIn = (json: Answer['json']) => allIn(json).find(isRecalled);
 const logIn = (json: Answer['json']): string =>
   `v${json['version']} ${messagesIn(json).map(lineOf).join(' ')}`;
 export const hasVersion = (state: State, version: unknown): boolean =>
@@ -90,7 +98,11 @@ export class Conversation {
     const index = allowed.findIndex((s) => (s.status === 'purged' ? isAbsent : shows(s)));
     if (index !== -1) return void (this.floor = Math.max(this.floor, from + index));
     const shown = `${headers.get('fastpaca-node')} shows\n${json['messages'] ? logIn(json) : text}`;
+    const passages = passagesIn(json);
+    const recalled = passages === undefined ? '' : `\nand recalls ${JSON.stringify(passages)}`;
     const states = allowed.map((state) => `${logOf(state)} (${state.status})`).join('\n');
-    assert.fail(`stale, lost or wrong: of ${this.name}, ${shown}\nin place of one of\n${states}`);
+    assert.fail(
+      `stale, lost or wrong: of ${this.name}, ${shown}${recalled}\nin place of one of\n${states}`,
+    );
   }
 }

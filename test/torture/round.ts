@@ -19,6 +19,7 @@ import { AppProgram } from './gateway/app-program.ts';
 import { serveUsers } from './gateway/app-workload.ts';
 import { converse, STYLES } from './gateway/chat-workload.ts';
 import { Program } from './gateway/program.ts';
+import { passagesIn } from './model.ts';
 import { createSite, type Site } from './site.ts';
 import { USERS, write } from './workload.ts';
 import { Writer } from './writer.ts';
@@ -40,6 +41,7 @@ async function read(node: NodeProcess, writer: Writer, dice: Dice): Promise<void
   if (typeof answer === 'boolean') return;
   chat.judge(from, answer, (state) => shows(answer.json, state));
   writer.journal.count(event);
+  if (passagesIn(answer.json) !== undefined) writer.journal.count('recalled passages');
 }
 
 async function checkFiles(site: Site): Promise<void> {

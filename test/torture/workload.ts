@@ -3,7 +3,14 @@ import assert from 'node:assert/strict';
 import { rm } from 'node:fs/promises';
 import { storedId } from '../../src/contexts/index.ts';
 import { execute } from '../support/programs.ts';
-import { awaitErasures, checkArchive, checkContext, checkFile, checkSummary } from './checks.ts';
+import {
+  awaitErasures,
+  checkArchive,
+  checkContext,
+  checkFile,
+  checkRead,
+  checkSummary,
+} from './checks.ts';
 import type { Event } from './journal.ts';
 import { hasVersion, type Conversation } from './model.ts';
 import type { Writer } from './writer.ts';
@@ -177,5 +184,7 @@ export async function write(writer: Writer, isOver: () => boolean): Promise<void
     await step(writer, chat);
     journal.count(event);
     await checkContext(writer, chat);
+    // A node caches what it has searched for a window, and the next step may erase some of that.
+    if (isUpgraded) await checkRead(writer, chat, 'window');
   }
 }

@@ -8,12 +8,13 @@ import { Conversation, EMPTY, hasVersion, showsLog } from './model.ts';
 import type { Entry, KeyedWrite, State } from './model.ts';
 
 /** A short window, so that most messages are only in the archive. */
-const POLICY = { strategy: 'last_n', config: { limit: 4, pin: false } };
+const SHORT = { policy: { strategy: 'last_n', config: { limit: 4, pin: false } } };
 /** The window takes eight messages, and the summary more than a hundred markers. */
 const SUMMARISED = {
   token_budget: 8000,
   policy: { strategy: 'summary', config: { summary_tokens: 3000 } },
 };
+const RECALL_TOKENS = 1000;
 
 const mayHaveReplacement = ({ state }: Conversation) => state.stored.some(({ seq }) => seq === 0);
 
@@ -29,7 +30,7 @@ export class Writer extends Client {
   /** Both tenants count alike, so they use the same ids. */
   async create(hasSummaries: boolean): Promise<Conversation> {
     const [id, metadata] = [this.dice.name(this.user), { user_id: this.user }];
-    const settings = hasSummaries ? SUMMARISED : { policy: POLICY };
+    const settings = this.#withRecall(hasSummaries ? SUMMARISED : SHORT);
     await this.send(['PUT', `/v1/contexts/${id}`, { ...settings, metadata }], 200, 201);
     return this.#follow(new Conversation(this.tenant, id, { hasSummaries }));
   }
@@ -38,7 +39,7 @@ export class Writer extends Client {
   async beginSummaries(chat: Conversation): Promise<void> {
     await this.settle();
     chat.propose({ hasSummaries: true });
-    await this.send(['PUT', chat.path, SUMMARISED], 200);
+    await this.send(['PUT', chat.path, this.#withRecall(SUMMARISED)], 200);
     chat.acknowledge();
   }
 
@@ -159,6 +160,13 @@ export class Writer extends Client {
     const body = { message: marker.message, if_version: chat.state.version + 1000 };
     await this.send(['PUT', `${chat.path}/messages/${chat.state.lastSeq}`, body], 404, 409);
     await checkFile(this, chat, marker);
+  }
+
+  /** Half of the conversations recall. The release does not know the setting. */
+  #withRecall(settings: typeof SHORT | typeof SUMMARISED): object {
+    if (!this.site.phase.isUpgraded || this.dice.chance(0.5)) return settings;
+    const config = { ...settings.policy.config, recall_tokens: RECALL_TOKENS };
+    return { ...settings, policy: { ...settings.policy, config } };
   }
 
   #follow(chat: Conversation): Conversation {
