@@ -15,6 +15,7 @@ const OPERATIONS = [
   ...(['retry after an erasure', 'erase a message', 'rewind with erase', 'keep_id'] as const),
   ...(['purge', 'erase a user', 'backup and restore', 'erasure arrives after a restore'] as const),
   ...(['summary', 'slow summary', 'upstream away', 'piece too long'] as const),
+  ...(['erase a recalled message'] as const),
 ];
 const GATEWAY_OPERATIONS = [
   ...(['Chat Completions', 'Responses', 'whole answer', 'streamed answer'] as const),

@@ -12,7 +12,7 @@ import {
   checkSummary,
 } from './checks.ts';
 import type { Event } from './journal.ts';
-import { hasVersion, type Conversation } from './model.ts';
+import { hasVersion, passagesIn, type Conversation } from './model.ts';
 import type { Writer } from './writer.ts';
 
 /** A backup reads all groups, so only one user restores. One seldom waits for an erasure. */
@@ -122,6 +122,16 @@ async function needSummary(writer: Writer): Promise<void> {
   await writer.append(old ?? (await writer.create(true)), Array(12).fill(false));
 }
 
+/** Erases a message that the window has just recalled, if the conversation has the setting. */
+async function eraseRecalled(writer: Writer, chat: Conversation): Promise<void> {
+  await writer.append(chat, Array(5).fill(false));
+  const json = await checkRead(writer, chat, 'window');
+  const [seq] = passagesIn(json)?.metadata?.fastpaca_recalled ?? [];
+  if (seq === undefined) return;
+  await writer.eraseMessage(chat, seq);
+  writer.journal.count('erase a recalled message');
+}
+
 async function retryAny(writer: Writer, chat: Conversation): Promise<void> {
   await append(writer, chat);
   await writer.retry(chat, writer.dice.pick(chat.state.keyed));
@@ -151,6 +161,7 @@ const UPGRADED_STEPS: typeof STEPS = [
   [1, 'fork', forkAgain],
   [2, 'refused edit', (writer, chat) => writer.refusedEdit(chat)],
   [4, 'append', retryAny],
+  [5, 'append', eraseRecalled],
 ];
 
 export async function write(writer: Writer, isOver: () => boolean): Promise<void> {
