@@ -23,7 +23,7 @@ export interface Part {
 
 const LIMITS = { messageBytesMax: 1 << 30, depthMax: 64 };
 const encoding = new Encoding(o200k.pat_str, buildRankTable(o200k.bpe_ranks), 32_768);
-const count = (text: string): number => encoding.count(text);
+export const count = (text: string): number => encoding.count(text);
 
 /** One message through the server's own parser and token count. */
 export function describeBody(body: Buffer): NewMessage {

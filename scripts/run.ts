@@ -26,6 +26,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'recall',
       'recordings',
       'recovery',
+      'remembered',
       'rolling',
       'scale',
       'streams',
