@@ -6,11 +6,13 @@ import { renderMessage } from '../../src/service/render.ts';
 import { append, MemoryRows, put } from '../../test/support/contexts-fixture.ts';
 import type { Setting, Subject } from './bill.ts';
 import { tokensOf, type Entry, type Shown } from './conversation.ts';
+import { Recall } from './recall.ts';
 import { summarise, SUMMARY_TOKENS } from './summaries.ts';
 
 const TTL_SECONDS = 300;
 const MESSAGE_MS = 5000;
 const PAUSE_MS = 86_400_000;
+const RECALL_TOKENS = 1000;
 
 /** `settingsOf`: the body of PUT, without the budget. */
 function store(name: string, settingsOf: (setting: Setting) => object): Subject {
@@ -22,14 +24,19 @@ function store(name: string, settingsOf: (setting: Setting) => object): Subject 
       const rows = new MemoryRows();
       rows.run(put(mergeSettings(null, parsePut(Buffer.from(body), { depthMax: 8 }))), 0);
       const answers = new Set(calls);
+      const recall = new Recall(rows);
       let extra = 0;
       for (const [at, { message, visit }] of log.entries()) {
         const stampMs = at * MESSAGE_MS + (setting.isCold ? visit * PAUSE_MS : 0);
         const window = answers.has(at) ? rows.window() : null;
+        const recalled = window === null ? null : recall.read();
         // A summary is too late for the read after an append, and in time for the next append.
         extra += await summarise(rows, stampMs);
         if (window !== null) {
-          yield { prompt: window.elements.map((one) => shown(one, log)), extra };
+          const prompt = window.elements.flatMap((one) =>
+            one.seq === recalled?.seq ? [recalled.passages, shown(one, log)] : shown(one, log),
+          );
+          yield { prompt, extra };
           extra = 0;
         }
         rows.run(append([message]), stampMs);
@@ -60,6 +67,10 @@ function cached(strategy: string, config: object = {}): (setting: Setting) => ob
   };
 }
 
+function recalling(budget: number): object {
+  return { recall_tokens: Math.min(RECALL_TOKENS, budget >> 1) };
+}
+
 export const STORE_SUBJECTS: readonly Subject[] = [
   { ...store('`cache`', cached('last_n')), seesPauses: true },
   { ...store('`cache` and `mask`', cached('skip_parts', { mask: true })), seesPauses: true },
@@ -68,6 +79,13 @@ export const STORE_SUBJECTS: readonly Subject[] = [
     return { trigger_ratio: 1, policy: { strategy: 'last_n', config } };
   }),
   store('no settings', () => ({})),
+  store('recall', ({ budget }) => ({ policy: { strategy: 'last_n', config: recalling(budget) } })),
+  {
+    ...store('recall and `cache`', (setting) =>
+      cached('last_n', recalling(setting.budget))(setting),
+    ),
+    seesPauses: true,
+  },
   store('`summary`', () => ({ policy: { strategy: 'summary' } })),
   {
     // As in LangChain, the summary comes on top of the guaranteed messages.

@@ -91,3 +91,25 @@ test('the policy summary shows each new summary with a cut, and is billed for it
   assert.ok(summaries > 2 && [0, 1].includes(paid.length - summaries), `${summaries}, ${paid}`);
   assert.ok(Math.min(...paid) > summaryCost('') + 1000, 'each call pays for its prompt');
 });
+
+test('with recall, all before the previous question comes from the cache, except after a cut', async () => {
+  const conversation = new Conversation([synthetic(40_000, 1)]);
+  const prices = { write: 1.25, read: 0.1 };
+  const setting = { conversation, budget: 16_000, kept: 4000, prices, isCold: false };
+  const subject = STORE_SUBJECTS.find(({ name }) => name === 'Fastpaca, recall');
+  const calls = await Array.fromAsync(subject?.calls(setting) ?? []);
+  const prompts = calls.map(({ prompt }) => prompt.map(({ key }) => key));
+  const isRecalled = (key: string): boolean => key.startsWith('recalled');
+  const seen = { step: 0, turn: 0 };
+  for (const [i, keys] of prompts.entries()) {
+    const before = prompts[i - 1] ?? [];
+    const at = before.findIndex(isRecalled);
+    const isCut = before.some((key) => !isRecalled(key) && !keys.includes(key));
+    if (at === -1 || isCut) continue;
+    const isStep = keys[keys.findIndex(isRecalled) + 1] === before[at + 1];
+    const cached = isStep ? before.length : at;
+    assert.deepEqual(keys.slice(0, cached), before.slice(0, cached));
+    seen[isStep ? 'step' : 'turn']++;
+  }
+  assert.ok(seen.step > 10 && seen.turn > 3, JSON.stringify(seen));
+});
