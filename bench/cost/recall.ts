@@ -1,7 +1,7 @@
 /** The node's recall in the window, on a context in memory that only grows. */
 import { recallTurnOf, windowNow } from '../../src/contexts/index.ts';
 import { decodeLines, linesAnswer, needOf } from '../../src/service/search/in-window/need.ts';
-import { passagesOf } from '../../src/service/search/in-window/passage-text.ts';
+import { searchForWindow } from '../../src/service/search/in-window/passage-text.ts';
 import type { MemoryRows } from '../../test/support/contexts-fixture.ts';
 import { count } from '../chats.ts';
 import type { Shown } from './conversation.ts';
@@ -33,9 +33,9 @@ export class Recall {
     if (read === null || turn === null) return null;
     const { key, seq, question, shown, tokens: budget } = needOf(read, this.#rows.head, turn);
     if (this.#last?.key !== key) {
-      const slices = [this.#linesBefore(seq)];
+      const slices = [{ lines: this.#linesBefore(seq) }];
       const search = { question, shown, slices, ms: Number.MAX_SAFE_INTEGER, isAll: true };
-      const { text, tokens } = passagesOf(search, { tokens: budget, count });
+      const { text, tokens } = searchForWindow(search, { tokens: budget, count }).passages;
       const passages = { key: `recalled ${text}`, tokens, text };
       this.#last = { key, recalled: text === '' ? null : { passages, seq } };
     }
