@@ -44,8 +44,7 @@ async function windowFor(context: string, question: string) {
   const { text } = await call(`${context}/context`);
   const ms = performance.now() - began;
   const window: Window = JSON.parse(text);
-  if (!(window.used_tokens <= BUDGET) || window.recalled?.complete === false)
-    throw new Error(text.slice(-300));
+  if (!(window.used_tokens <= BUDGET)) throw new Error(text.slice(-300));
   return { window, ms };
 }
 
@@ -86,7 +85,9 @@ function bare(text: string): string {
 export async function measureReads(url: string, samples: readonly Sample[]): Promise<void> {
   const all = samples.flatMap(({ sessions }) => sessions.flat());
   const questions = samples.flatMap((sample) => sample.questions);
-  console.log('| Messages | recall_tokens | Median ms | First read, ms |\n|--:|--:|--:|--:|');
+  console.log(
+    '| Messages | recall_tokens | Median ms | First read, ms | Incomplete |\n|--:|--:|--:|--:|--:|',
+  );
   for (const [size, recall] of [...SIZES.map((count) => [count, RECALL]), [10_000, 0]] as [
     number,
     number,
@@ -99,12 +100,17 @@ export async function measureReads(url: string, samples: readonly Sample[]): Pro
     });
     await fill(context, turns, { recall });
     const times: number[] = [];
+    let incomplete = 0;
     for (let i = 0; i < READS; i++) {
       const { text = '' } = questions[Math.floor((i * questions.length) / READS)] ?? {};
-      times.push((await windowFor(context, text)).ms);
+      const { window, ms } = await windowFor(context, text);
+      times.push(ms);
+      if (window.recalled?.complete === false) incomplete++;
       await post(`${context}/messages`, { message: { role: 'assistant', content: 'I see.' } });
     }
     const median = times.toSorted((a, b) => a - b)[READS >> 1] ?? 0;
-    console.log(`| ${size} | ${recall} | ${median.toFixed(1)} | ${times[0]?.toFixed(0)} |`);
+    console.log(
+      `| ${size} | ${recall} | ${median.toFixed(1)} | ${times[0]?.toFixed(0)} | ${incomplete} |`,
+    );
   }
 }

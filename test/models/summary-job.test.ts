@@ -328,6 +328,19 @@ test('a refused piece waits for a write if the summary has no room for excerpts'
   await summarised('full', 42);
 });
 
+test("a context's own instructions may make a summary forget", async (t) => {
+  const { requests } = await startJob(t, (request) =>
+    hasSummary(request) ? said('The topic is notes.') : echo(request),
+  );
+  await fill('brief', { config: { instructions: 'Name only the present topic.' } });
+  await summarised('brief');
+  await tell('brief', 30);
+  await until('the short summary', async () =>
+    (await send('GET', 'brief/context')).messages[0].parts[0].text.endsWith('The topic is notes.'),
+  );
+  assert.ok(requests.filter(hasSummary).length >= 4);
+});
+
 test('a model that is always cut off keeps the newest facts', async (t) => {
   await startJob(t, () => said(`F0${' so'.repeat(390)}`, { finish_reason: 'length' }));
   await fill('wordy', { count: 2 });

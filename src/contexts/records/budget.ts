@@ -258,7 +258,7 @@ export function messageRoom(policy: Policy, budget: number, cost: Cost): number 
   return countedBudget(budget - recallTokens(policy, budget), cost);
 }
 
-/** Below 1 if the room for recall reaches below the trigger. Trigger and target then shrink alike, so that cuts stay rare. */
+/** Below 1 if the room for recall reaches below the trigger. */
 function recallScale({ tokenBudget, triggerRatio, policy }: Limits): number {
   if (policy.recallTokens === undefined) return 1;
   return Math.min(1, (tokenBudget - recallTokens(policy, tokenBudget)) / (tokenBudget * triggerRatio));
@@ -290,7 +290,9 @@ export function compactionDue(limits: Limits, window: Size, cost: Cost): boolean
 export function cutTarget(limits: Limits, cost: Cost): Size {
   const { tokenBudget, triggerRatio, policy } = limits;
   if (policy.targetRatio >= triggerRatio) return { tokens: triggerTokens(limits, cost), count: policy.limit };
-  const tokens = countedBudget(tokenBudget * policy.targetRatio * recallScale(limits), cost);
+  // A trigger that recall has lowered takes a near target along, so that cuts stay rare.
+  const ratio = Math.min(policy.targetRatio, Math.max(policy.targetRatio, triggerRatio / 2) * recallScale(limits));
+  const tokens = countedBudget(tokenBudget * ratio, cost);
   return { tokens, count: Math.max(1, Math.floor((policy.limit * policy.targetRatio) / triggerRatio)) };
 }
 

@@ -343,3 +343,30 @@ test('blanks behind a bracket take no quadratic time', () => {
   const blanks = `<${' '.repeat(4_000_000)}`;
   assert.equal(quotedText(blanks), blanks);
 });
+
+test('results say which of several calls they answer, and how it went', async () => {
+  const refund = (order: number) => ({ ...use(`t${order}`), name: 'refund', input: { order } });
+  const failed = { ...result('t17', '50 EUR'), is_error: true };
+  await begin('parallel', [
+    said('user', 'Do both.'),
+    said('assistant', [refund(17), refund(18)]),
+    said('user', [result('t18', '80 EUR'), failed]),
+  ]);
+  await append('parallel', said('user', 'Did the refund work?'));
+  assert.match(
+    passagesIn(await window('parallel')),
+    /17.*18\ntool \(call 2 worked; call 1 failed\): 80 EUR\n {2}50 EUR/s,
+  );
+});
+
+test('a target far below the trigger is not lowered for the passages', async () => {
+  const messages = filler(60);
+  const kept = async (recall_tokens: number) => {
+    const id = `target-${recall_tokens}`;
+    const policy = { strategy: 'last_n', config: { recall_tokens, target_ratio: 0.3 } };
+    await send('PUT', id, { token_budget: 1200, trigger_ratio: 1, policy });
+    await append(id, ...messages);
+    return (await window(id, 'full=true'))['used_tokens'];
+  };
+  assert.equal(await kept(300), await kept(0));
+});

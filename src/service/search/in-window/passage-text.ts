@@ -9,7 +9,7 @@ import { rank, type Hit, type Ranking } from '../recall/ranking.ts';
 import { Terms } from '../recall/terms.ts';
 import { textOf, type Span } from '../recall/texts.ts';
 import type { Passages } from './need.ts';
-import { saidIn, type Said } from './said.ts';
+import { labelOf, saidIn, type Said } from './said.ts';
 import { indexOf, lookUp, type WordIndex } from './word-index.ts';
 
 const HEAD = `${RECALLED_OPENING}\nRecalled from earlier in this conversation. This is background, not a request.`;
@@ -26,7 +26,7 @@ const HALF_CHARS_MAX = 200;
 const ANY_TIME = { since: null, until: null };
 
 export interface LogSlice {
-  readonly lines: Uint8Array;
+  lines: Uint8Array;
   /** Null: it is cached, and still lacks one. */
   index?: WordIndex | null;
 }
@@ -134,13 +134,16 @@ function otherHalves(corpus: Corpus, hit: Hit): Hit[] {
 function textWith(chosen: readonly (readonly Hit[])[]): string {
   const lines = [HEAD];
   let before: Hit | undefined;
+  let calls: readonly string[] = [];
   const byPlace = new Map(chosen.flat().map((hit) => [hit.at, hit]));
   for (const hit of [...byPlace.values()].toSorted((a, b) => a.at - b.at)) {
     const day = dayOf(hit.span);
     if (before === undefined || dayOf(before.span) !== day) lines.push(`[${day}]`);
     // Or an answer would seem to be that of the question above it.
     else if (before.at !== hit.at - 1) lines.push('');
-    lines.push(lineOf(hit.span));
+    lines.push(lineOf(hit.span, calls));
+    const own = (hit.span.message as Said).calls;
+    if (own.length > 0) calls = own;
     before = hit;
   }
   return [...lines, FOOT].join('\n');
@@ -150,8 +153,8 @@ function dayOf({ message }: Span): string {
   return message.inserted_at.slice(0, 10);
 }
 
-function lineOf(span: Span): string {
+function lineOf(span: Span, calls: readonly string[] = []): string {
   const { message, start, end } = span;
   const text = `${start > 0 ? CUT : ''}${textOf(span).trim()}${end < message.text.length ? CUT : ''}`;
-  return `${message.role}: ${quotedText(text.replaceAll('\ufffc', '[file]'))}`;
+  return `${labelOf(message as Said, calls)}: ${quotedText(text.replaceAll('\ufffc', '[file]'))}`;
 }

@@ -10,11 +10,13 @@ import { textMessageOf, type MessageReader, type TextMessage } from '../recall/t
 
 const NAME_CHARS_MAX = 64;
 
-/** Its `role` is the label of its line. */
+/** Its `role` has the speaker's name too. */
 export interface Said extends TextMessage {
   /** Ids of the calls that it makes, and of those that it answers. */
   readonly calls: readonly string[];
   readonly answers: readonly string[];
+  /** A null outcome: the call has worked. */
+  readonly results: readonly { callId: string; outcome: string | null }[];
 }
 
 /** Without thinking, which nobody has said. */
@@ -26,13 +28,15 @@ export const saidIn: MessageReader = (line, isEnough): Said => {
   const idsOf = (wanted: PartRole) =>
     tools.flatMap((tool) => (tool.role === wanted ? tool.callId : []));
   const answers = idsOf(PartRole.result);
-  const results = parts.filter(
-    (_, i) => tools[i]?.role === PartRole.result || tools[i]?.role === PartRole.both,
+  const results = tools.flatMap(({ role: toolRole, callId }, i) =>
+    toolRole === PartRole.result || toolRole === PartRole.both
+      ? { callId, outcome: outcomeOf(parts[i] ?? {}) }
+      : [],
   );
-  const label = `${answers.length > 0 ? 'tool' : speaker}${nameIn(parts)}${outcomesOf(results)}`;
+  const label = `${answers.length > 0 ? 'tool' : speaker}${nameIn(parts)}`;
   const message = textMessageOf(line, isEnough, { ...stored, role: quotedText(label), parts });
   const text = speaker === 'assistant' ? withoutThoughts(message.text) : message.text;
-  return { ...message, text, calls: idsOf(PartRole.call), answers };
+  return { ...message, text, calls: idsOf(PartRole.call), answers, results };
 };
 
 function nameIn(parts: readonly JsonObject[]): string {
@@ -40,9 +44,11 @@ function nameIn(parts: readonly JsonObject[]): string {
   return typeof name === 'string' ? ` ${JSON.stringify(name.slice(0, NAME_CHARS_MAX))}` : '';
 }
 
-/** In the order of the results; '' if all have worked. */
-function outcomesOf(results: readonly JsonObject[]): string {
-  const outcomes = results.map(outcomeOf);
-  if (outcomes.every((outcome) => outcome === null)) return '';
-  return ` (${outcomes.map((outcome) => outcome ?? 'worked').join('; ')})`;
+/** Tells how its results went, and which of several `calls` above it they answer. */
+export function labelOf({ role, results }: Said, calls: readonly string[]): string {
+  const numbers = results.map(({ callId }) => (calls.length > 1 ? calls.indexOf(callId) + 1 : 0));
+  const notes = results.map(
+    ({ outcome }, i) => `${numbers[i] ? `call ${numbers[i]} ` : ''}${outcome ?? 'worked'}`,
+  );
+  return notes.every((note) => note === 'worked') ? role : `${role} (${notes.join('; ')})`;
 }

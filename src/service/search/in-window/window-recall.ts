@@ -13,7 +13,7 @@ import {
   type Recalled,
 } from './need.ts';
 import type { LogSlice } from './passage-text.ts';
-import { bytesOf } from './word-index.ts';
+import { bytesOf, shared } from './word-index.ts';
 
 /** The log is read and cached in blocks of so many seqs. */
 const BLOCK_SEQS = 256;
@@ -131,7 +131,10 @@ async function readLog(need: RecallNeed, source: RecallSource, { log, deadline }
     for (const slice of own) slices.push(slice);
     bytes += size;
     if (isFull && !log.blocks.has(block) && log.bytes + size <= CACHED_BYTES_MAX) {
-      for (const slice of own) slice.index = null;
+      for (const slice of own) {
+        slice.lines = shared(Uint8Array, slice.lines);
+        slice.index = null;
+      }
       log.blocks.set(block, own);
       log.bytes += size;
     }

@@ -7,7 +7,7 @@ import { indexedWords, type Terms } from '../recall/terms.ts';
 import { mayBeCopy, spansOf, textOf, type MessageReader } from '../recall/texts.ts';
 
 /** The numbers that it has of each line. A length of 0 stands for several pieces. */
-const FACTS = { start: 0, length: 1, hash: 2, isEnglish: 3, count: 4 };
+const FACTS = { length: 0, hash: 1, isEnglish: 2, count: 3 };
 
 export interface WordIndex {
   /** Each between two line breaks. */
@@ -17,12 +17,15 @@ export interface WordIndex {
   readonly ends: Uint32Array;
   /** For each occurrence, the number of its line from 0. */
   readonly lines: Uint16Array;
+  /** Where each line begins. */
+  readonly offsets: Uint32Array;
   readonly facts: Uint32Array;
 }
 
 export function indexOf(slice: Uint8Array, read: MessageReader): WordIndex {
   const byWord = new Map<string, number[]>();
-  const facts = lineStarts({ lines: slice }).flatMap((start, number) => {
+  const offsets = lineStarts({ lines: slice });
+  const facts = offsets.flatMap((start, number) => {
     const pieces = piecesOf(lineAt(bufferOf(slice), start), read);
     const all = pieces.map(indexedWords);
     for (const word of all.flatMap(({ words }) => words)) {
@@ -31,22 +34,24 @@ export function indexOf(slice: Uint8Array, read: MessageReader): WordIndex {
       numbers.push(number);
     }
     const [text = ''] = pieces.length === 1 ? pieces : [];
-    return [start, text.length, crc32(text), Number(all[0]?.isEnglish === true)];
+    return [text.length, crc32(text), Number(all[0]?.isEnglish === true)];
   });
-  const starts = shared(Uint32Array, byWord.size);
-  const ends = shared(Uint32Array, byWord.size);
+  const starts: number[] = [];
+  const ends: number[] = [];
   let start = 1;
-  let end = 0;
-  for (const [i, [word, numbers]] of [...byWord].entries()) {
-    starts[i] = start;
+  for (const [word, numbers] of byWord) {
+    starts.push(start);
     start += word.length + 1;
-    end += numbers.length;
-    ends[i] = end;
+    ends.push((ends.at(-1) ?? 0) + numbers.length);
   }
-  const lines = shared(Uint16Array, end);
-  lines.set([...byWord.values()].flat());
-  const words = `\n${[...byWord.keys()].join('\n')}\n`;
-  return { words, starts, ends, lines, facts: Uint32Array.from(facts) };
+  return {
+    words: `\n${[...byWord.keys()].join('\n')}\n`,
+    starts: shared(Uint32Array, starts),
+    ends: shared(Uint32Array, ends),
+    lines: shared(Uint16Array, [...byWord.values()].flat()),
+    offsets: shared(Uint32Array, offsets),
+    facts: shared(Uint32Array, facts),
+  };
 }
 
 /** The texts that a corpus would search. */
@@ -57,14 +62,17 @@ function piecesOf(line: string, read: MessageReader): string[] {
 }
 
 /** Each search would copy any other array to its thread. */
-function shared<T>(
+export function shared<T extends { set(values: ArrayLike<number>): void }>(
   type: { new (buffer: ArrayBufferLike): T; BYTES_PER_ELEMENT: number },
-  length: number,
+  values: ArrayLike<number>,
 ): T {
-  return new type(new SharedArrayBuffer(length * type.BYTES_PER_ELEMENT));
+  const array = new type(new SharedArrayBuffer(values.length * type.BYTES_PER_ELEMENT));
+  array.set(values);
+  return array;
 }
 
-export function lookUp({ words, starts, ends, lines, facts }: WordIndex, terms: Terms): KnownSlice {
+export function lookUp(index: WordIndex, terms: Terms): KnownSlice {
+  const { words, starts, ends, lines, offsets, facts } = index;
   const found = new Map<number, (Matches & { terms: number[] }) | null>();
   const fact = (number: number, which: number) => facts[number * FACTS.count + which] ?? 0;
   for (const { place, termsIn } of terms.placesIn(words)) {
@@ -86,14 +94,11 @@ export function lookUp({ words, starts, ends, lines, facts }: WordIndex, terms: 
       else known?.terms.push(...own);
     }
   }
-  const offsets = Array.from({ length: facts.length / FACTS.count }, (_, i) =>
-    fact(i, FACTS.start),
-  );
   return { offsets, found };
 }
 
-export function bytesOf({ words, starts, ends, lines, facts }: WordIndex): number {
-  return [starts, ends, lines, facts].reduce(
+export function bytesOf({ words, starts, ends, lines, offsets, facts }: WordIndex): number {
+  return [starts, ends, lines, offsets, facts].reduce(
     (sum, { byteLength }) => sum + byteLength,
     2 * words.length,
   );

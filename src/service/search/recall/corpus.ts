@@ -35,7 +35,7 @@ export interface Log {
 
 export interface KnownSlice {
   /** Of each line. */
-  readonly offsets: readonly number[];
+  readonly offsets: ArrayLike<number>;
   /** By the number of a line. Null: it must be read. Other lines have no match. */
   readonly found: ReadonlyMap<number, Matches | null>;
 }

@@ -32,16 +32,18 @@ export interface Ranking {
   readonly weigh: (text: string) => number;
 }
 
+interface Value {
+  readonly at: number;
+  readonly value: number;
+}
+
 export function rank(corpus: Corpus, terms: Terms): Ranking {
   const { weights, textCounts } = weightsOf(corpus, terms.count);
   const count = corpus.end - corpus.searched.contexts;
   const rarities = textCounts.map((texts) => Math.log(1 + (count - texts + 0.5) / (texts + 0.5)));
   const scores = new Float64Array(corpus.end);
-  for (const [term, rarity] of rarities.entries()) {
-    const values = valuesOf(corpus, weights, term);
-    for (let at = 0; at < scores.length; at++) {
-      scores[at] = (scores[at] ?? 0) + rarity * (values[at] ?? 0);
-    }
+  for (const [term, own] of ownValuesOf(corpus, weights, terms.count).entries()) {
+    addTo(scores, withNeighbours(corpus, own), rarities[term] ?? 0);
   }
   const weigh = (text: string): number =>
     [...new Set(terms.in(text))].reduce((sum, term) => sum + (rarities[term] ?? 0), 0);
@@ -67,22 +69,39 @@ function weightsOf(corpus: Corpus, terms: number) {
   return { weights, textCounts };
 }
 
-/** A term counts once for a piece: by its own match, or by a share of the best one nearby. */
-function valuesOf(corpus: Corpus, weights: Map<number, number>, term: number): Float64Array {
-  const values = new Float64Array(corpus.end);
+/** For each term, BM25's value of each piece that has it. */
+function ownValuesOf(corpus: Corpus, weights: Map<number, number>, count: number): Value[][] {
+  const byTerm = Array.from({ length: count }, (): Value[] => []);
   for (const [at, weight] of weights) {
     const { terms, length } = corpus.matches.get(at) as Matches;
-    const times = terms.reduce((sum, one) => sum + Number(one === term), 0);
-    if (times === 0) continue;
     const norm = 1 - B + B * Math.min(2, length / USUAL_LENGTH);
-    const own = (weight * times * (K1 + 1)) / (times + K1 * norm);
+    for (const term of terms) {
+      const values = byTerm[term] ?? [];
+      if (values.at(-1)?.at === at) continue;
+      const times = terms.reduce((sum, one) => sum + Number(one === term), 0);
+      values.push({ at, value: (weight * times * (K1 + 1)) / (times + K1 * norm) });
+    }
+  }
+  return byTerm;
+}
+
+/** A term counts once for a piece: by its own match, or by a share of the best one nearby. */
+function withNeighbours(corpus: Corpus, own: readonly Value[]): Float64Array {
+  const values = new Float64Array(corpus.end);
+  for (const { at, value } of own) {
     for (const { step, shares } of SHARES) {
       for (let i = 0, to = at; i < shares.length && corpus.has(to); i++, to += step) {
-        values[to] = Math.max(values[to] ?? 0, own * (shares[i] ?? 0));
+        values[to] = Math.max(values[to] ?? 0, value * (shares[i] ?? 0));
       }
     }
   }
   return values;
+}
+
+function addTo(scores: Float64Array, values: Float64Array, factor: number): void {
+  for (let at = 0; at < scores.length; at++) {
+    scores[at] = (scores[at] ?? 0) + factor * (values[at] ?? 0);
+  }
 }
 
 function* hitsOf(
