@@ -742,3 +742,35 @@ test('all parts of a result that names its tool answer one call', async () => {
   const { chats } = await read([{ id: 'c', messages }]);
   assert.equal(chats['c'], 'assistant:call(time)+call(rain) tool:result(rain)+result(rain)');
 });
+
+test('cached tokens count beside the input if the numbers or the format say so', async () => {
+  const said = (usage: object) => ({ ...answer, model: 'm', usage: { output: 5, ...usage } });
+  const logged = (usage: object) => ({ messages: [question, said(usage)] });
+  const early = { type: 'message', message: said({ input: 100, cacheRead: 30, cacheWrite: 10 }) };
+  assert.deepEqual(
+    await usages(
+      logged({ input: 100, cacheRead: 30, cacheWrite: 10, totalTokens: 145 }),
+      logged({ input: 100, cacheRead: 30, cacheWrite: 10, totalTokens: 105 }),
+      logged({ input: 0, cacheRead: 30, cacheWrite: 10 }),
+      { type: 'session', id: 's', cwd: '/' },
+      early,
+    ),
+    ['m 140 5 30 10', 'm 100 5 30 10', 'm 40 5 30 10', 'm 140 5 30 10'],
+  );
+});
+
+test('the only list whose items have messages is read, whatever its name', async () => {
+  const blocks = [{ label: 'human', value: 'The customer likes short answers.' }];
+  const { chats, notes } = await read([
+    { agents: [{ id: 'a', messages: [question, answer] }], blocks },
+  ]);
+  assert.deepEqual(chats, { a: PLAIN });
+  assert.match(notes, /"blocks" is not stored/);
+});
+
+test('JSON in a cell has the limit of values that a record has', async () => {
+  await assert.rejects(
+    read(`role,content\nuser,"[${'0,'.repeat(10_000_000)}0]"\n`),
+    /line 2: a record has more than 10 million JSON values/,
+  );
+});

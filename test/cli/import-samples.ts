@@ -494,6 +494,59 @@ export const SAMPLES: readonly Sample[] = [
     ],
   },
   {
+    format: 'pi',
+    id: 'pi',
+    window: withTool(),
+    branches: { 2: OTHER },
+    isTimed: true,
+    records: [
+      { type: 'session', version: 3, id: 'pi', timestamp: TIME, cwd: '/shop' },
+      { type: 'model_change', id: 'm', parentId: null, timestamp: TIME, modelId: 'gpt-5' },
+      ...[
+        ['q', 'm', question],
+        ['o', 'q', { ...other, content: [text('No idea.')] }],
+        [
+          'c',
+          'q',
+          { role: 'assistant', content: [{ ...call, type: 'toolCall', id: 'c', arguments: args }] },
+        ],
+        ['r', 'c', { role: 'toolResult', toolCallId: 'c', content: [text('shipped')] }],
+        ['a', 'r', { ...answer, content: [text(A)] }],
+      ].map(([id, parentId, message]) => ({
+        type: 'message',
+        id,
+        parentId,
+        timestamp: TIME,
+        message,
+      })),
+    ],
+  },
+  {
+    format: 'Google ADK',
+    id: 'adk',
+    window: PLAIN,
+    branches: { 2: ['user: Oops'] },
+    isTimed: true,
+    records: [
+      {
+        id: 'adk',
+        appName: 'shop',
+        events: [
+          { invocationId: 'i0', author: 'user', content: { parts: [{ text: 'Oops' }] } },
+          { invocationId: 'i1', author: 'user', actions: { rewindBeforeInvocationId: 'i0' } },
+          { invocationId: 'i2', author: 'user', content: { role: 'user', parts: [{ text: Q }] } },
+          {
+            invocationId: 'i2',
+            author: 'shop',
+            partial: true,
+            content: { parts: [{ text: 'It' }] },
+          },
+          { invocationId: 'i2', author: 'shop', content: { role: 'model', parts: [{ text: A }] } },
+        ].map((event) => ({ ...event, timestamp: SECONDS })),
+      },
+    ],
+  },
+  {
     format: 'Langfuse',
     id: 'fuse',
     window: PLAIN,

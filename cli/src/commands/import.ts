@@ -22,7 +22,7 @@ Formats:
                   also LangChain's message_store and OpenAI threads
   messages of     OpenAI, Anthropic, Gemini, Bedrock, LangChain, the AI SDK, Pydantic AI
   chat products   ChatGPT, Claude.ai, Open WebUI, LibreChat
-  coding agents   Claude Code, Codex, Gemini CLI
+  agents          Claude Code, Codex, Gemini CLI, pi, Google ADK
   model calls     Langfuse, LangSmith, OpenTelemetry, Bedrock invocation log,
                   batch or request log, preference pairs
   any other rows  with --map, such as

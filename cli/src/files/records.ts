@@ -7,6 +7,7 @@ export const MIB = 1024 * 1024;
 export const MAX_RECORD_BYTES = 256 * MIB;
 /** A parsed value takes far more memory than its text. */
 export const MAX_RECORD_VALUES = 10_000_000;
+export const TOO_MANY_VALUES = `a record has more than ${MAX_RECORD_VALUES / 1e6} million JSON values. Write one message a line.`;
 
 export interface FileRecord {
   readonly value: unknown;
@@ -58,9 +59,7 @@ export function tooLarge(place: string): CliError {
 }
 
 export function checkValues({ values }: { readonly values: number }, place: string): void {
-  if (values <= MAX_RECORD_VALUES) return;
-  const limit = `${MAX_RECORD_VALUES / 1e6} million JSON values`;
-  throw refusal(`${place}: a record has more than ${limit}. Write one message a line.`);
+  if (values > MAX_RECORD_VALUES) throw refusal(`${place}: ${TOO_MANY_VALUES}`);
 }
 
 /** Text of a file for an error, without characters that a terminal would act on. */

@@ -107,14 +107,24 @@ export const THREAD: Format = {
 
 export const WRAPPER: Format = {
   name: 'wrapper',
-  recognises: (record) => new Fields(record).find(WRAPPER_FIELDS, isRecordList) !== '',
+  recognises: (record) => wrappedField(record) !== '',
   read(record, reading) {
     const fields = new Fields(record);
-    const records = listIn(fields.take(fields.find(WRAPPER_FIELDS, isRecordList)));
+    const records = listIn(fields.take(wrappedField(record)));
     noteOthers(fields.rest(), reading);
     return { records };
   },
 };
+
+/** A list of a known name, or else the only one whose items have messages, as Letta's `agents`. */
+function wrappedField(record: Json): string {
+  const known = new Fields(record).find(WRAPPER_FIELDS, isRecordList);
+  if (known !== '') return known;
+  const [only = '', other] = Object.keys(record).filter((key) =>
+    isMessage(listIn(objectIn(listIn(record[key])[0])['messages'])[0]),
+  );
+  return other === undefined ? plainName(only) : '';
+}
 
 /** Whether an object can be read with each element of this list by itself. */
 export function isStreamable(key: string, others: Json): boolean {

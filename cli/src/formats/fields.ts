@@ -1,5 +1,8 @@
 /** Access to the fields of foreign records, whose names and values have many spellings. */
 import { ExactNumber, keepDigits } from '../files/exact-number.ts';
+import { scanValue } from '../files/json-syntax.ts';
+import { MAX_RECORD_VALUES, TOO_MANY_VALUES } from '../files/records.ts';
+import { Refusal } from './format.ts';
 
 export type Json = Readonly<Record<string, unknown>>;
 
@@ -95,13 +98,24 @@ export function idOf(value: unknown): string | undefined {
   return isScalar(value) && value !== '' && typeof value !== 'boolean' ? String(value) : undefined;
 }
 
-/** The object or list in a text column; any other value as it is. */
+/** The object or list in a text column; any other value as it is. Throws Refusal. */
 export function unpacked(value: unknown): unknown {
   if (typeof value !== 'string' || !/^\s*[[{]/.test(value)) return value;
+  if (hasTooManyValues(value)) throw new Refusal(TOO_MANY_VALUES);
   try {
     return parseExactly(value);
   } catch {
     return value;
+  }
+}
+
+function hasTooManyValues(json: string): boolean {
+  // A value and its comma take two characters.
+  if (json.length < 2 * MAX_RECORD_VALUES) return false;
+  try {
+    return (scanValue(Buffer.from(json), true)?.values ?? 0) > MAX_RECORD_VALUES;
+  } catch {
+    return false;
   }
 }
 

@@ -2,6 +2,7 @@
  * The table of formats that `fastpaca import` reads: records in, pieces of conversations out.
  * To add one, list it here and put a sample into test/cli/import-samples.ts.
  */
+import { ADK } from './adk.ts';
 import { CONVERSATION, ROW, THREAD, WRAPPER } from './conversations.ts';
 import { knownRole, UnknownRole } from './chat-messages.ts';
 import { described, Fields, isJson, objectIn, type Json } from './fields.ts';
@@ -11,6 +12,7 @@ import { BEDROCK_LOG, PREFERENCE, REQUEST } from './logs.ts';
 import { adviceOf, guessMap } from './map-advice.ts';
 import { MappedRows } from './mapped.ts';
 import { isMessage } from './messages.ts';
+import { pi } from './pi.ts';
 import { CHATGPT, CLAUDE_AI, LIBRECHAT, OPEN_WEBUI } from './products.ts';
 import { claudeCode, codex } from './sessions.ts';
 import { OPENTELEMETRY } from './spans.ts';
@@ -35,6 +37,8 @@ export function createFormats({ map }: ReadOptions = {}): readonly Format[] {
     claudeCode(),
     codex(),
     geminiCli(),
+    pi(),
+    ADK,
     LANGFUSE,
     LANGSMITH,
     OPENTELEMETRY,

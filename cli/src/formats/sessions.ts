@@ -145,6 +145,6 @@ function typeOf({ type, payload }: Json): unknown {
   return type === 'response_item' ? objectIn(payload)['type'] : type;
 }
 
-function logPiece(id: string | undefined, entry: Entry): Piece {
+export function logPiece(id: string | undefined, entry: Entry): Piece {
   return { id, arrangement: 'log', isPartial: true, entries: [entry] };
 }

@@ -12,11 +12,11 @@ const OUTPUT = names(
   'outputtokens completiontokens candidatestokencount responsetokens output completion',
 );
 const TOTAL = names('totaltokens totaltokencount total');
-/** Counts that the input includes. */
+/** Counts that the input includes, unless the numbers tell otherwise. */
 const READ = names(
   'cachedtokens cachedinputtokens cachereadtokens cacheread cachedcontenttokencount cached promptdetails.cacheread',
 );
-const WRITTEN = names('cachewritetokens cachecreation promptdetails.cachewrite');
+const WRITTEN = names('cachewritetokens cachewrite cachecreation promptdetails.cachewrite');
 /** Counts of Anthropic, Bedrock, Langfuse and Gemini that stand beside the input. */
 const READ_BESIDE = names('cachereadinputtokens inputcacheread inputcachedtokens');
 const WRITTEN_BESIDE = names('cachecreationinputtokens cachewriteinputtokens inputcachecreation');
@@ -53,7 +53,11 @@ function readCounts(holder: string, record: Fields): Json | undefined {
   const count = (spellings: readonly string[]): number =>
     Number(fields.get(fields.find(spellings, isCount)) ?? 0);
   const [given, output, total] = [count(INPUT), count(OUTPUT), count(TOTAL)];
-  const beside = count(READ_BESIDE) + count(WRITTEN_BESIDE) + count(TOOLS_BESIDE);
+  const cached = count(READ) + count(WRITTEN);
+  const isCachedBeside = cached > given || total === given + output + cached;
+  const beside =
+    (count(READ_BESIDE) + count(WRITTEN_BESIDE) || (isCachedBeside ? cached : 0)) +
+    count(TOOLS_BESIDE);
   const isIncluded = total === given + output && beside <= given;
   const input = isIncluded ? given : given + beside;
   if (input === 0) return undefined;
