@@ -14,7 +14,8 @@ import { freePort } from '../support/ports.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
-import { certificateNames, podEnv, render, the, type SecretKey } from './chart.ts';
+import { podEnv, render, the, type SecretKey } from './chart.ts';
+import { certificateNames } from './kubernetes/documents.ts';
 
 const run = promisify(execFile);
 let cluster: ClusterProcesses;

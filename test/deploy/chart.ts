@@ -1,6 +1,6 @@
 /** Renders the chart with Helm, and derives the environment of its pods. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { Server } from 'node:http';
 import { once } from 'node:events';
@@ -123,12 +123,6 @@ export async function render({ helm = HELM, chart = CHART, values, set = [], fla
     const manifest: Manifest | null = document.toJS();
     return manifest === null ? [] : [manifest];
   });
-}
-
-/** DNS names that the chart's page asks for, for the release fastpaca. */
-export function certificateNames(): string[] {
-  const [table = ''] = /^\| Names \|.*?\n\n/ms.exec(readFileSync(join(CHART, 'README.md'), 'utf8')) ?? [];
-  return [...table.matchAll(/`(.+?)`/g)].map(([, name = '']) => name);
 }
 
 /** The one object of a kind whose name ends so. */

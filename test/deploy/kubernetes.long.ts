@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { after, afterEach, before, describe, test } from 'node:test';
 import { until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
-import { certificateNames, CHART } from './chart.ts';
+import { CHART } from './chart.ts';
+import { certificateNames } from './kubernetes/documents.ts';
 import { ControlPlane } from './control-plane.ts';
 
 const RELEASED = '36119e7';

@@ -25,6 +25,12 @@ export function code(page: string, heading: string, text = ''): string {
   return found ?? assert.fail(`${page} has no code with '${text}' under '${heading}'`);
 }
 
+/** DNS names that the chart's page asks for, for the release fastpaca. */
+export function certificateNames(): string[] {
+  const [table = ''] = /^\| Names \|.*?\n\n/ms.exec(read(CHART)) ?? [];
+  return [...table.matchAll(/`(.+?)`/g)].map(([, name = '']) => name);
+}
+
 export class Documents {
   private readonly kube: Kubernetes;
   private readonly lines = new Set<string>();

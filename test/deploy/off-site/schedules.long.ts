@@ -8,7 +8,8 @@ import { freePort } from '../../support/ports.ts';
 import { ClusterProcesses, until } from '../../support/processes.ts';
 import { ROOT } from '../../support/programs.ts';
 import { tool } from '../../support/tools.ts';
-import { backupPod, certificateNames, podEnv, render } from '../chart.ts';
+import { backupPod, podEnv, render } from '../chart.ts';
+import { certificateNames } from '../kubernetes/documents.ts';
 import { allowedCalls, settingOf } from '../systemd.ts';
 import { documented, quoted, Terminal, type Variables } from './terminal.ts';
 
