@@ -32,6 +32,9 @@ export const CLIENT_HEARTBEAT: Heartbeat = { pingMs: 30_000, silenceMs: 90_000 }
 /** Shorter, because clients of this node wait while the other node is silent. */
 export const PEER_HEARTBEAT: Heartbeat = { pingMs: 5_000, silenceMs: 15_000 };
 
+/** A reader of server-sent events cannot ask, so only these tell it that the node is there. */
+export const SSE_PING_MS = 4_000;
+
 /** An answer that its client does not read to the end is cut off after this time. */
 const CLOSE_TIMEOUT_MS = 5_000;
 const PING_FRAME = textFrame(Buffer.from('{"type":"ping"}'));
@@ -184,7 +187,7 @@ export class SseSink implements Sink {
       this.response.destroy();
       return;
     }
-    if (nowMs - this.pingedMs < CLIENT_HEARTBEAT.pingMs || this.bufferedBytes >= BUFFERED_BYTES_MAX) return;
+    if (nowMs - this.pingedMs < SSE_PING_MS || this.bufferedBytes >= BUFFERED_BYTES_MAX) return;
     this.pingedMs = nowMs;
     this.write(SSE_PING);
   }

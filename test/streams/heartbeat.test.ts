@@ -8,7 +8,7 @@ import type { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
-import { CLIENT_HEARTBEAT, PEER_HEARTBEAT, SocketSink, SseSink } from '../../src/streams/sinks.ts';
+import { CLIENT_HEARTBEAT, PEER_HEARTBEAT, SocketSink, SSE_PING_MS, SseSink } from '../../src/streams/sinks.ts';
 
 async function listen(t: TestContext, server: Server): Promise<number> {
   server.listen(0, '127.0.0.1');
@@ -94,7 +94,7 @@ test('a reader of events gets comments, and is cut off once it takes nothing for
   const [sink] = made;
   assert.ok(sink !== undefined);
   const first = once(response, 'data');
-  sink.tick(later(CLIENT_HEARTBEAT.pingMs + 1));
+  sink.tick(later(SSE_PING_MS + 1));
   assert.equal(String((await first)[0]), ': ping\n\n');
   sink.tick(later(CLIENT_HEARTBEAT.silenceMs * 2));
   assert.equal(response.destroyed, false, 'nothing waits for it, so it is not silent');

@@ -1,8 +1,8 @@
 /** Streams that resume by themselves: server-sent events, from any node, for `for await`. */
 import { backoff, IMPATIENT, pause, type Call, type Deadline, type Transport } from './transport.ts';
 
-/** A node sends a comment every 30 s. The rest of a draft can be read for 60 s after its end. */
-const SILENCE_MS = 40_000;
+/** A node sends a comment every 4 to 5 s. With an older node, a quiet stream reconnects and loses nothing. */
+const SILENCE_MS = 11_000;
 
 export interface ServerEvent {
   readonly id: string | null;

@@ -44,8 +44,8 @@ SHORT_READS = re.compile(r"/v1/contexts/[^/]+(/(context|tail|messages)(/.+)?)?")
 SHORT_BODY_BYTES = 65_536
 IMPATIENT_TIMEOUT = 6.0
 """Above a node's own wait for a leader."""
-SILENCE_MAX = 40.0
-"""A node sends a comment on each stream every 30 s."""
+SILENCE_MAX = 11.0
+"""A node sends a comment every 4 to 5 s. With an older node, a quiet stream reconnects and loses nothing."""
 ANSWERS = ("application/json", "text/event-stream")
 """Other types come from something that is not a node."""
 # A node that wakes from a freeze answers 408 to requests that it has not read.
