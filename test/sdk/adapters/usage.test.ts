@@ -1,6 +1,7 @@
 /** The usage reporter of the adapters: what it sends, also when reports fail. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { watchCalls } from '../../../sdk/src/adapters/ai-sdk/step-usage.ts';
 import { Reports } from '../../../sdk/src/adapters/usage.ts';
 import { createClient } from '../../../sdk/src/index.ts';
 
@@ -73,4 +74,17 @@ test('a report that times out fails none of another context', async (t) => {
   for (const id of ['a', 'b']) reports.send(client.context('sound'), { id });
   await reports.settled(client.context('sound'));
   assert.deepEqual(sent, ['a', 'b']);
+});
+
+test('calls whose server repeats one id are reported apart, also in later answers', () => {
+  const ids: unknown[] = [];
+  const end = { content: [], usage: { totalTokens: 9 }, responseId: 'same', provider: 'p' };
+  for (const context of ['a', 'a', 'b']) {
+    const calls = watchCalls(context, ({ id }) => ids.push(id), true);
+    for (let step = 0; step < 2; step++) {
+      calls.start('p', 'm', undefined);
+      calls.end(end as never);
+    }
+  }
+  assert.deepEqual([ids[0], ids[4], new Set(ids.slice(0, 4)).size], ['same', 'same', 4]);
 });

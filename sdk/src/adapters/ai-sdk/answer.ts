@@ -138,7 +138,7 @@ async function generate(writing: Writing, loop: ReturnType<typeof watchLoop>) {
   // An approved tool runs first, and the first call is sent its result too.
   const isWindow = !hasApproval(turn.anchor);
   const { version } = turn;
-  const calls = watchCalls((each) => reports.send(chat, { ...each, version }), isWindow);
+  const calls = watchCalls(chat.id, (each) => reports.send(chat, { ...each, version }), isWindow);
   const { stream } = ai.streamText({
     ...call,
     ...(await promptOf(chat, window, options)),

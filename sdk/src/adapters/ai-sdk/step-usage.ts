@@ -10,8 +10,22 @@ interface Part {
   readonly providerMetadata?: ProviderMetadata | undefined;
 }
 
+/** Ids of the newest calls of this process, each after that of its context. */
+const usedIds = new Set<string>();
+const USED_IDS_MAX = 1000;
+
+/** Some servers give every answer the same id, and reports with one id are one call. */
+function unusedId(context: string, id: string | null | undefined): string {
+  if (!id) return randomId();
+  const key = `${context} ${id}`;
+  const isUsed = usedIds.delete(key);
+  usedIds.add(key);
+  if (usedIds.size > USED_IDS_MAX) usedIds.delete(usedIds.values().next().value ?? '');
+  return isUsed ? `${id}-${randomId()}` : id;
+}
+
 /** `isWindow`: the first call of the answer is sent only the window. */
-export function watchCalls(send: (report: Report) => void, isWindow: boolean) {
+export function watchCalls(context: string, send: (report: Report) => void, isWindow: boolean) {
   /** The call under way. After `close` it has its id, by which a late end replaces the report. */
   let call: Report = {};
   let state: 'sent' | 'answering' | 'closed' = 'closed';
@@ -22,7 +36,7 @@ export function watchCalls(send: (report: Report) => void, isWindow: boolean) {
     // Claude tells the input in advance.
     if (kind !== 'anthropic.message_start') return;
     const { id, model, usage } = { ...providerMetadata?.['anthropic'] } as Report;
-    call = { ...call, id, model: model ?? call.model, usage };
+    call = { ...call, id: call.id ?? unusedId(context, id), model: model ?? call.model, usage };
   }
 
   /** Reports a call without an end. If it neither answered nor was stopped, it was refused. */
@@ -45,7 +59,7 @@ export function watchCalls(send: (report: Report) => void, isWindow: boolean) {
       (part) => part.type === 'source' || ('providerExecuted' in part && part.providerExecuted),
     );
     send({
-      id: call.id || event.responseId,
+      id: call.id || unusedId(context, event.responseId),
       provider: providerOf(event.provider, event.request?.url),
       model: event.modelId,
       // The package for Chat Completions drops the tier of the response.
