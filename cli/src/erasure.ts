@@ -18,15 +18,22 @@ interface Purging {
   readonly purged?: number;
 }
 
-/** Resolves to the number of purges that the node reported. `count` null: it is not known. */
-export async function eraseAll(client: Client, call: Call, count: number | null): Promise<number> {
+interface Erased {
+  /** As the node reported. */
+  readonly purged: number;
+  /** For this erasure, or for an earlier one. */
+  readonly hasWaited: boolean;
+}
+
+/** `count` null: it is not known. */
+export async function eraseAll(client: Client, call: Call, count: number | null): Promise<Erased> {
   let left = count;
   let total = 0;
   let progress = count === null ? null : new Progress('Erasing', count);
   try {
     for (let polls = 0; ;) {
       const answer = await client.request<Purging | null>({ ...call, method: 'DELETE' });
-      if (answer === null) return total;
+      if (answer === null) return { purged: total, hasWaited: polls > 0 };
       const { contexts, purged = Math.max(0, (left ?? 0) - contexts) } = answer;
       progress ??= new Progress('Erasing', contexts + purged);
       if (purged > 0) progress.add(purged);

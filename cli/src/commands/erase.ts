@@ -64,19 +64,27 @@ async function run(command: Command, { metadata = {}, prefix }: Filters): Promis
   await confirmAll(command, ids ?? [], `Erase ${what}${which} for good?`);
   const filters = Object.fromEntries(fields.map(([key, value]) => [`metadata.${key}`, value]));
   let purged = 0;
+  let hasWaited = false;
   for (const each of prefixes) {
     const query = { ...filters, prefix: each || undefined, purge: true };
     const expected = ids?.filter((id) => id.startsWith(each)).length ?? null;
-    purged += await eraseAll(client, { path: '/contexts', query }, expected);
+    const erased = await eraseAll(client, { path: '/contexts', query }, expected);
+    purged += erased.purged;
+    hasWaited ||= erased.hasWaited;
   }
   // A lost answer takes its number with it.
   const count = Math.max(purged, ids?.length ?? 0);
-  if (count === 0 && access.operator) note(TENANTS_NOTE);
-  if (count === 0 && fields.length > 0)
-    note("--metadata reads a conversation's own metadata, not that of its messages");
-  if (count === 0 && which.includes('*'))
-    note('a * in a filter is an ordinary character: leave it out of a prefix');
+  if (count === 0 && !hasWaited) {
+    if (access.operator) note(TENANTS_NOTE);
+    if (fields.length > 0)
+      note("--metadata reads a conversation's own metadata, not that of its messages");
+    if (which.includes('*'))
+      note('a * in a filter is an ordinary character: leave it out of a prefix');
+  }
   if (isJson(command)) return printJson({ conversations: count, ids, status: 'done' });
+  if (count === 0 && hasWaited) {
+    return print(`An earlier erasure is now complete, and no conversation${which} is left.`);
+  }
   if (count === 0) return print(`There are no conversations${which}.`);
   for (const id of ids ?? []) print(oneLine(id));
   print(`Erased ${counted(count, 'conversation')}${which} from all replicas and the archive.`);
