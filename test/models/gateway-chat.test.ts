@@ -317,21 +317,30 @@ test('an upstream that does not run gets an error with the remedy', async () => 
   });
 });
 
-test('a silent upstream, an endless one and too many calls end with an error', async () => {
-  const small = await startGateway({ timeoutMs: 500, callsMax: 2 });
-  const { completions } = small.client('c').chat;
+test('too many calls are refused', async () => {
+  const small = await startGateway({ callsMax: 2 });
   small.model.next.push(() => undefined);
-  const silent = assert.rejects(completions.create(ask('Q')), {
-    status: 504,
-    code: 'upstream_timeout',
-  });
+  const leaving = new AbortController();
+  const held = assert.rejects(
+    small.client('c').chat.completions.create(ask('Q'), { signal: leaving.signal }),
+  );
   await until('the call', () => small.model.seen.length === 1);
   await assert.rejects(small.client('d').chat.completions.create(ask('Q')), { status: 429 });
-  await silent;
+  leaving.abort();
+  await held;
+});
+
+test('a silent upstream and an endless one end with an error', async () => {
+  const small = await startGateway({ timeoutMs: 500 });
+  const { completions } = small.client('c').chat;
+  small.model.next.push(() => undefined);
+  await assert.rejects(completions.create(ask('Q')), { status: 504, code: 'upstream_timeout' });
+  // On a slow machine, the time may be over before the model has got the call.
+  small.model.next.length = 0;
   small.model.next.push((seen) => {
     const timer = setInterval(() => delta(seen, { content: 'x' }), 20);
     seen.out.on('close', () => clearInterval(timer));
   });
-  const endless = await completions.create({ ...ask('Q'), stream: true });
-  await assert.rejects(Array.fromAsync(endless), { code: 'upstream_timeout' });
+  const endless = completions.create({ ...ask('Q'), stream: true });
+  await assert.rejects(async () => Array.fromAsync(await endless), { code: 'upstream_timeout' });
 });
