@@ -182,7 +182,8 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     if (isWindow && (history === undefined || !isWhole(await context.explain()))) return this.#readWindow();
     const messages = await readHistory(context, isOwn);
     if (!isWindow) return toItems(messages);
-    return messages.every(isOwn) ? toItems(messages).map(withHostedOutput) : this.#readWindow();
+    const items = toItems(messages);
+    return messages.every(isOwn) && !hasLateResult(items) ? items.map(withHostedOutput) : this.#readWindow();
   }
 
   async #readWindow(): Promise<AgentInputItem[]> {
@@ -199,6 +200,17 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
 async function historyStart(context: Context): Promise<number | undefined> {
   const { value: first } = await context.messages({ limit: 1, attachments: 'links' }).next();
   return first === undefined ? undefined : Number(first.metadata[START] ?? first.seq);
+}
+
+/** Chat Completions refuses a message between a call and its result. The window moves the result to its call. */
+function hasLateResult(items: readonly AgentInputItem[]): boolean {
+  const sinceMessage = new Set<string>();
+  for (const item of items) {
+    if ('role' in item) sinceMessage.clear();
+    else if (item.type === 'function_call') sinceMessage.add(item.callId);
+    else if (item.type === 'function_call_result' && !sinceMessage.has(item.callId)) return true;
+  }
+  return false;
 }
 
 const isCompaction = ({ type }: AgentInputItem): boolean => type === 'compaction';

@@ -113,6 +113,13 @@ class WindowTest(unittest.IsolatedAsyncioTestCase):
         sent = await self.ask([{"type": "function_call_output", "call_id": "pay1", "output": "cash"}])
         self.assertEqual(values(sent[-2:], "type"), ["function_call", "function_call_output"])
 
+    async def test_a_result_after_a_note_follows_its_call(self) -> None:
+        await self.ask("Call pay")
+        result = {"type": "function_call_output", "call_id": "pay1", "output": "cash"}
+        await self.session.add_items([{"role": "user", "content": "By card."}, result])
+        sent = await self.ask("Thanks")
+        self.assertEqual(values(sent[-4:-2], "type"), ["function_call", "function_call_output"])
+
     async def test_it_goes_on_after_an_approval_that_is_never_given(self) -> None:
         await self.ask("Call pay weather")
         self.assertEqual(values(await self.ask("Never mind"), "output"), ["weather done"])

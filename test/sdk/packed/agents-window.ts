@@ -133,6 +133,19 @@ const TOOL_ITEMS: Fields[] = [
 ];
 
 describe('a session that sends the window', () => {
+  test('gives a call its result, although a note was stored between them', async (t) => {
+    const { ask, session } = await start(t);
+    await ask('Call pay');
+    await session.addItems([
+      { role: 'user', content: 'By card.' },
+      { type: 'function_call_result', callId: 'pay1', name: 'pay', status, output: 'cash' },
+    ]);
+    assert.deepEqual(
+      (await ask('Thanks')).slice(-4, -2).map(({ type }) => type),
+      ['function_call', 'function_call_output'],
+    );
+  });
+
   for (const strategy of ['last_n', 'skip_parts'] as const) {
     test(`keeps the budget, reasoning and ids under ${strategy}`, async (t) => {
       for (const budget of [900, 1000, 1100]) {

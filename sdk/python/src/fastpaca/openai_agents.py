@@ -197,8 +197,9 @@ class FastpacaSession:
         explanation = await self._context._get("/context", {"explain": True, "fold": True})
         if _is_whole(explanation):
             log = await self._newest(None)
-            if all(map(_is_own, log)):
-                return cast("list[TResponseInputItem]", with_valid_ids([_to_item(message) for message in log]))
+            items = [_to_item(message) for message in log if _is_own(message)]
+            if len(items) == len(log) and not _has_late_result(items):
+                return cast("list[TResponseInputItem]", with_valid_ids(items))
         else:
             limit = min(len(explanation["messages"]) + LOOK_BACK, TAIL_MAX)
             log = await self._context.get_tail(limit=limit, attachments="links")
@@ -258,6 +259,19 @@ def _is_whole(explanation: Mapping[str, Any]) -> bool:
         and not explanation.get("left_out")
         and all(entry["state"] == "in" and "parts_shrunk" not in entry for entry in explanation["messages"])
     )
+
+
+def _has_late_result(items: list[Any]) -> bool:
+    """Chat Completions refuses a message between a call and its result. The window moves the result to its call."""
+    since_message: set[str] = set()
+    for item in items:
+        if "role" in item:
+            since_message.clear()
+        elif item.get("type") == "function_call":
+            since_message.add(item["call_id"])
+        elif item.get("type") == "function_call_output" and item["call_id"] not in since_message:
+            return True
+    return False
 
 
 def _from_item(item: dict[str, Any]) -> NewMessage:
