@@ -7,6 +7,7 @@ import { dialectOf, DIALECTS } from '../../../src/base/dialects.ts';
 const WORDS: Readonly<Record<string, string>> = {
   hasTemplate: 'template',
   answersResults: 'answered results',
+  alternates: 'in turn',
   hasOneCall: 'one call',
 };
 

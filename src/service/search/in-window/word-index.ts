@@ -17,7 +17,7 @@ export interface WordIndex {
   readonly ends: Uint32Array;
   /** For each occurrence, the number of its line from 0. */
   readonly lines: Uint16Array;
-  /** Where each line begins. */
+  /** The start of each line. */
   readonly offsets: Uint32Array;
   readonly facts: Uint32Array;
 }
