@@ -15,6 +15,7 @@ const LOCAL = new Set([
   'getClusterEvents',
   'getClusterHistory',
   'getClusterJobs',
+  'getUpstream',
   ...GATEWAY_CALLS.map(({ name }) => name),
 ]);
 
