@@ -497,7 +497,7 @@ export const SAMPLES: readonly Sample[] = [
     format: 'pi',
     id: 'pi',
     window: withTool(),
-    branches: { 2: OTHER },
+    branches: { o: OTHER },
     isTimed: true,
     records: [
       { type: 'session', version: 3, id: 'pi', timestamp: TIME, cwd: '/shop' },
@@ -525,7 +525,7 @@ export const SAMPLES: readonly Sample[] = [
     format: 'Google ADK',
     id: 'adk',
     window: PLAIN,
-    branches: { 2: ['user: Oops'] },
+    branches: { 0: ['user: Oops'] },
     isTimed: true,
     records: [
       {

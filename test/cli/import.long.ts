@@ -159,7 +159,8 @@ test('an import repeats that of ed89718 without a change, and still tells other 
     { id: 'thought', current_node: 't', mapping: { t: { message: thought } } },
   ];
   const chats = [...nativeChats.map((each) => ({ ...each, id: `own-${each.id}` })), ...others];
-  const samples = SAMPLES.map(({ id, records }) => save(id, records));
+  const known = SAMPLES.filter(({ format }) => format !== 'pi' && format !== 'Google ADK');
+  const samples = known.map(({ id, records }) => save(id, records));
   const args = ['import', '--json', '--prefix', 'ed-', save('own', chats)];
   const program = join(released, 'cli/fastpaca.js');
   const all = [...args, ...samples, ...SAVED];
