@@ -277,15 +277,6 @@ test('no node recalls from its cache what was changed since', async () => {
   }
 });
 
-// The last test: it stops Postgres.
-test('without the archive the append succeeds, with what hot storage has', async () => {
-  await trimmed('b');
-  await postgres.stop('fast');
-  assert.deepEqual(await seqsAfterRaise('b'), range(951, 1001));
-  const { json } = await call(`${cluster.node(0).url}/v1/recall?q=message&context=b`);
-  assert.equal(json['error'], 'archive_unavailable');
-});
-
 test('a window recalls archived messages on every node, and does without them while the archive is down', async () => {
   const fact = user('My dog is called Rex.');
   const policy = { strategy: 'last_n', config: { recall_tokens: 500 } };
@@ -308,4 +299,13 @@ test('a window recalls archived messages on every node, and does without them wh
   await until('the archive', async () =>
     isDeepStrictEqual(await ask('recalls-less', 0), [true, true]),
   );
+});
+
+// The last test: it stops Postgres.
+test('without the archive the append succeeds, with what hot storage has', async () => {
+  await trimmed('b');
+  await postgres.stop('fast');
+  assert.deepEqual(await seqsAfterRaise('b'), range(951, 1001));
+  const { json } = await call(`${cluster.node(0).url}/v1/recall?q=message&context=b`);
+  assert.equal(json['error'], 'archive_unavailable');
 });
