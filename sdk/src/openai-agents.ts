@@ -34,7 +34,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   /** The version before the last write, to which its calls belong. */
   #version: number | undefined;
   /** The recalled passages of the last window. An application may add a history back that it has read. */
-  #recalled: string | undefined;
+  #recalled: string | null = null;
   readonly #options: Pick<SessionOptions, 'history' | 'compaction' | keyof UsageOptions>;
 
   constructor(options: SessionOptions | (ConversationByContext & Pick<SessionOptions, 'compaction' | keyof UsageOptions>)) {
@@ -74,7 +74,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
   }
 
   async addItems(items: AgentInputItem[]): Promise<void> {
-    items = items.filter((item) => recalledText(item) !== this.#recalled);
+    if (this.#recalled !== null) items = items.filter((item) => recalledText(item) !== this.#recalled);
     if (items.length === 0) return;
     const written = await saveRest(items.map(fromItem), (messages) => this.#context.append(messages));
     this.#version = written.version - items.length;
@@ -191,7 +191,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     const system = instructions === undefined ? [] : [{ role: 'system', content: instructions }];
     // An item that a dialect has joined with its question is followed by no question.
     const passages = input.findLast((item, i) => recalledText(item) !== null && input[i + 1]?.['role'] === 'user');
-    this.#recalled = recalledText(passages ?? {}) ?? undefined;
+    this.#recalled = recalledText(passages ?? {});
     return withToolNames([...system, ...reopenCalls(input).map(fromWindow)] as AgentInputItem[]);
   }
 }

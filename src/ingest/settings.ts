@@ -119,9 +119,9 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   const keepsLimit = settings.hasDefaultLimit === true && before.policy.limit === DEFAULT_POLICY.limit;
   const policy = settings.policy === undefined ? before.policy : { ...settings.policy, ...(keepsLimit && { limit: before.policy.limit }) };
   if (tokenBudget !== NO_BUDGET && (settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
-  // A stored value may outlast a lower budget, and then gets half of that.
-  const recallTokens = policy.recallTokens === current?.policy.recallTokens ? 0 : (policy.recallTokens ?? 0);
-  if (tokenBudget !== NO_BUDGET && recallTokens > tokenBudget / 2) throw invalid('policy.config.recall_tokens', `policy.config.recall_tokens must not exceed half of token_budget (${tokenBudget}).`);
+  // Only a new value is checked. If the budget is lowered later, reads limit recall to half of it.
+  const isRecallChanged = policy.recallTokens !== current?.policy.recallTokens;
+  if (tokenBudget !== NO_BUDGET && isRecallChanged && (policy.recallTokens ?? 0) > tokenBudget / 2) throw invalid('policy.config.recall_tokens', `policy.config.recall_tokens must not exceed half of token_budget (${tokenBudget}).`);
   // With `cache` the server chooses when to cut, anywhere within the budget.
   const isFree = current === null && settings.policy?.savings?.cache != null;
   const triggerRatio = settings.triggerRatio ?? (isFree ? 1 : before.triggerRatio);

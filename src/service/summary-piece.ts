@@ -71,7 +71,7 @@ export interface Piece extends PieceTexts {
   readonly tokens: number;
   readonly hasFiles: boolean;
   readonly instructions: string;
-  /** They are the context's, which may ask to forget much. */
+  /** A context's own instructions may ask for a summary that drops most facts. */
   readonly hasOwnInstructions?: boolean;
   /** Counted tokens at which a summary is cut off. Under `manual` it is only advice. */
   readonly summaryTokens: number;

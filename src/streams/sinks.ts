@@ -32,7 +32,7 @@ export const CLIENT_HEARTBEAT: Heartbeat = { pingMs: 30_000, silenceMs: 90_000 }
 /** Shorter, because clients of this node wait while the other node is silent. */
 export const PEER_HEARTBEAT: Heartbeat = { pingMs: 5_000, silenceMs: 15_000 };
 
-/** A reader of server-sent events cannot ask, so only these tell it that the node is there. */
+/** A client of server-sent events cannot send pings, so it detects a lost node by missing these. */
 export const SSE_PING_MS = 4_000;
 
 /** An answer that its client does not read to the end is cut off after this time. */

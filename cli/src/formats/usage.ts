@@ -55,9 +55,9 @@ function readCounts(holder: string, record: Fields): Json | undefined {
   const [given, output, total] = [count(INPUT), count(OUTPUT), count(TOTAL)];
   const cached = count(READ) + count(WRITTEN);
   const isCachedBeside = cached > given || total === given + output + cached;
-  const beside =
-    (count(READ_BESIDE) + count(WRITTEN_BESIDE) || (isCachedBeside ? cached : 0)) +
-    count(TOOLS_BESIDE);
+  const namedBeside = count(READ_BESIDE) + count(WRITTEN_BESIDE);
+  const cachedBeside = namedBeside === 0 && isCachedBeside ? cached : namedBeside;
+  const beside = cachedBeside + count(TOOLS_BESIDE);
   const isIncluded = total === given + output && beside <= given;
   const input = isIncluded ? given : given + beside;
   if (input === 0) return undefined;

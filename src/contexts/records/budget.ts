@@ -290,8 +290,9 @@ export function compactionDue(limits: Limits, window: Size, cost: Cost): boolean
 export function cutTarget(limits: Limits, cost: Cost): Size {
   const { tokenBudget, triggerRatio, policy } = limits;
   if (policy.targetRatio >= triggerRatio) return { tokens: triggerTokens(limits, cost), count: policy.limit };
-  // A trigger that recall has lowered takes a near target along, so that cuts stay rare.
-  const ratio = Math.min(policy.targetRatio, Math.max(policy.targetRatio, triggerRatio / 2) * recallScale(limits));
+  // If recall lowers the trigger, a target above half of it is lowered too, so that cuts stay rare.
+  const ratioMax = Math.max(policy.targetRatio, triggerRatio / 2) * recallScale(limits);
+  const ratio = Math.min(policy.targetRatio, ratioMax);
   const tokens = countedBudget(tokenBudget * ratio, cost);
   return { tokens, count: Math.max(1, Math.floor((policy.limit * policy.targetRatio) / triggerRatio)) };
 }

@@ -38,7 +38,7 @@ export function recallTurnOf(read: WindowRead): RecallTurn | null {
   return tokens > 0 ? { ...question, shown, tokens } : null;
 }
 
-/** Counted tokens. The budget goes first, if the floor or a new calibration has taken some of their room. */
+/** Counted tokens for the passages. They get less than `recall_tokens` if the budget has less left. */
 export function passageTokens(read: WindowRead, question: Question): number {
   const { rows, context, view, query } = read;
   const budget = query.budgetTokens ?? view.settings.tokenBudget;

@@ -200,7 +200,7 @@ test('an error before the first output is a refusal: it costs nothing, and its q
   assert.deepEqual((await get('overloaded/costs'))['calls'], []);
 });
 
-test('a stream that breaks off keeps its words and no call, and the program is told', async () => {
+test('a broken stream ends in an error, and its text is stored without the unfinished tool call', async () => {
   model.next.push((seen) => {
     const words = streamed(0, text(''), { type: 'text_delta', text: 'I will ' });
     send(seen, START, ...words, ...streamed(1, use('toolu_1'), input('{"fi')).slice(0, 2));

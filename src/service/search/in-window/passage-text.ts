@@ -91,7 +91,7 @@ function choose(corpus: Corpus, { hits, weigh }: Ranking, { tokens, count }: Bud
   for (const hit of hits) {
     if (corpus.lineOf(hit.at).isInWindow) continue;
     const halves = otherHalves(corpus, hit).filter(({ at }) => !taken.has(at));
-    // A hit takes the place of its own beginning.
+    // The start of this piece may have been chosen beside its call or result. The hit replaces it.
     const begun = taken.get(hit.at);
     const freed = begun === undefined ? 0 : costOf(begun);
     const room = halves.reduce((rest, { span }) => rest - costOf(span), left + freed);
@@ -123,8 +123,9 @@ function otherHalves(corpus: Corpus, hit: Hit): Hit[] {
     const span = corpus.spanOf(at, 'first');
     if (span?.start !== 0) continue;
     const other = span.message as Said;
-    if ((isCall ? other.answers : other.calls).filter((id) => missing.delete(id)).length === 0)
-      continue;
+    const ids = isCall ? other.answers : other.calls;
+    if (!ids.some((id) => missing.has(id))) continue;
+    for (const id of ids) missing.delete(id);
     const end = Math.min(span.end, cutBefore(other.text, HALF_CHARS_MAX, HALF_CHARS_MAX >> 2));
     halves.push({ at, score: hit.score, span: { ...span, end } });
   }

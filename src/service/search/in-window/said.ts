@@ -46,9 +46,10 @@ function nameIn(parts: readonly JsonObject[]): string {
 
 /** Tells how its results went, and which of several `calls` above it they answer. */
 export function labelOf({ role, results }: Said, calls: readonly string[]): string {
-  const numbers = results.map(({ callId }) => (calls.length > 1 ? calls.indexOf(callId) + 1 : 0));
-  const notes = results.map(
-    ({ outcome }, i) => `${numbers[i] ? `call ${numbers[i]} ` : ''}${outcome ?? 'worked'}`,
-  );
+  const notes = results.map(({ callId, outcome }) => {
+    const isNumbered = calls.length > 1 && calls.includes(callId);
+    const call = isNumbered ? `call ${calls.indexOf(callId) + 1} ` : '';
+    return `${call}${outcome ?? 'worked'}`;
+  });
   return notes.every((note) => note === 'worked') ? role : `${role} (${notes.join('; ')})`;
 }
