@@ -1,4 +1,4 @@
-# Runs .ci/run for pull requests, for main, and before a release.
+# Runs the parts of .ci/run side by side, for pull requests, for main, and before a release.
 name: Test
 
 on:
@@ -12,6 +12,10 @@ permissions:
 
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [check, short, install, python, long]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:
@@ -20,7 +24,7 @@ jobs:
           # Tests of upgrades check out released commits.
           fetch-depth: 0
           persist-credentials: false
-      - run: .github/in-container.sh .ci/run
+      - run: .github/in-container.sh '.ci/run ${{ matrix.part }}'
 
   workflows:
     runs-on: ubuntu-24.04

@@ -17,10 +17,13 @@ interface Options {
   readonly external?: readonly string[];
   /** Code in the place of files, by their paths from the root. */
   readonly replaced?: Readonly<Record<string, string>>;
+  /** Further programs: their paths from the root, by the names of their modules. */
+  readonly entries?: Readonly<Record<string, string>>;
 }
 
 /** Writes fastpaca.js and its modules to `dir`. Returns the paths of all files that went in. */
-export async function bundle(dir: string, { external = [], replaced }: Options): Promise<string[]> {
+export async function bundle(dir: string, options: Options): Promise<string[]> {
+  const { external = [], replaced, entries } = options;
   const isExternal = (id: string): boolean =>
     [...OPTIONAL, ...external].some((name) => id === name || id.startsWith(`${name}/`));
   const replacements = replace({
@@ -30,7 +33,7 @@ export async function bundle(dir: string, { external = [], replaced }: Options):
   });
   const { output } = await build({
     cwd: ROOT,
-    input: { fastpaca: 'cli/src/main.ts' },
+    input: { fastpaca: 'cli/src/main.ts', ...entries },
     platform: 'node',
     external: isExternal,
     transform: { target: 'node20.12' },

@@ -128,7 +128,7 @@ test("a page's WebSocket ends when a ping gets no answer, however late its timer
   assert.deepEqual([state(), (await next).done], [[2, 1], true]);
 });
 
-test('a subscription continues on a new connection after 40 s of silence', async (t) => {
+test('a subscription continues on a new connection after 11 s of silence', async (t) => {
   const pass = clockOf(t);
   const offsets: unknown[] = [];
   const fetch: typeof globalThis.fetch = async (url, request) => {
@@ -137,7 +137,7 @@ test('a subscription continues on a new connection after 40 s of silence', async
   };
   const chunks = createClient({ baseUrl: 'http://127.0.0.1', fetch }).context('c').draft().stream();
   const end = chunks.next().then(() => chunks.next());
-  await pass(39);
+  await pass(10);
   assert.deepEqual(offsets, ['0']);
   await pass(3);
   assert.deepEqual([offsets, (await end).done], [['0', '1'], true]);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
+import { SERVER_SOURCE } from '../support/programs.ts';
 import { assertNothingLost, createContexts, Writers } from '../support/retrying.ts';
 
 const LATER_VERSION = { NODE_OPTIONS: `--import=${new URL('later/register.ts', import.meta.url).href}` };
@@ -28,7 +29,7 @@ describe('a later version', () => {
       await until('appends to flow', () => writers.count > before + 50);
       assert.deepEqual(await formats(node), { disk: 1, wire: 1, command: 7 }, 'a member speaks less');
       assert.deepEqual(await node.kill('SIGTERM'), { code: 0, signal: null });
-      node.start(LATER_VERSION);
+      node.start(LATER_VERSION, SERVER_SOURCE);
       await node.ready();
       const after = writers.count;
       await until('appends to flow through both versions', () => writers.count > after + 50);
@@ -47,7 +48,7 @@ describe('a later version', () => {
     old.start();
     assert.deepEqual(await old.exited(), { code: 2, signal: null });
     assert.match(await old.logTail(), /the cluster uses wire format 2, this program speaks up to 1: run the version that the other nodes run, or a later one/);
-    old.start(LATER_VERSION);
+    old.start(LATER_VERSION, SERVER_SOURCE);
     await cluster.ready();
     await writers.stop();
     assert.deepEqual(writers.totals().failures, []);

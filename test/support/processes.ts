@@ -9,9 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after } from 'node:test';
 import { freePort } from './ports.ts';
-import { commandOf } from './programs.ts';
+import { commandOf, SERVER } from './programs.ts';
 
-const MAIN = join(import.meta.dirname, '../../src/main.ts');
 const READY_MS = 60_000;
 const POLL_MS_MAX = 200;
 
@@ -67,6 +66,7 @@ export class NodeProcess {
   readonly env: Record<string, string>;
   /** Limit of the processes that are started from now on; null: that of this one. */
   openFilesMax: number | null = null;
+  isRemoved = false;
   private child: ChildProcess | null = null;
   private exit: Promise<{ code: number | null; signal: NodeJS.Signals | null }> | null = null;
 
@@ -92,7 +92,9 @@ export class NodeProcess {
   }
 
   /** `main`: of another build of the server. */
-  start(extraEnv: Record<string, string> = {}, main = MAIN): void {
+  start(extraEnv: Record<string, string> = {}, main = SERVER): void {
+    // A test that has failed may still try, and its file would then never end.
+    if (this.isRemoved) throw new Error(`the cluster of ${this.name} has been stopped`);
     const limited = this.openFilesMax === null ? [] : ['sh', '-c', `ulimit -n ${this.openFilesMax}; exec "$@"`, 'sh'];
     const [command = '', ...args] = [...limited, ...commandOf(main)];
     // `fastpaca start` would read a .env of the checkout.
@@ -218,7 +220,9 @@ export class ClusterProcesses {
 
   /** Kills what still runs and removes every file. */
   async stop(): Promise<void> {
-    await Promise.all([...this.nodes, ...this.added].filter((node) => node.running).map((node) => node.kill('SIGKILL')));
+    const nodes = [...this.nodes, ...this.added];
+    for (const node of nodes) node.isRemoved = true;
+    await Promise.all(nodes.filter((node) => node.running).map((node) => node.kill('SIGKILL')));
     await rm(this.dir, { recursive: true, force: true });
   }
 }

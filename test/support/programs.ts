@@ -11,6 +11,10 @@ export const ROOT = join(import.meta.dirname, '../..');
  */
 export const SERVER_FLAGS = /\.(test|long)\.ts$/.test(process.argv[1] ?? '') ? ['--max-opt=2'] : [];
 
+export const SERVER_SOURCE = join(ROOT, 'src/main.ts');
+/** Program of the tests' nodes. run-long.ts bundles it. */
+export const SERVER = process.env['TEST_SERVER'] ?? SERVER_SOURCE;
+
 /**
  * Command line that runs `file`. With TEST_PROGRAM, the path of a binary or an installed
  * `fastpaca`, that program stands for the server and the command line of the checkout.
@@ -18,9 +22,10 @@ export const SERVER_FLAGS = /\.(test|long)\.ts$/.test(process.argv[1] ?? '') ? [
 export function commandOf(file: string): [string, ...string[]] {
   const program = process.env['TEST_PROGRAM'];
   const path = resolve(ROOT, file);
-  if (program && path === join(ROOT, 'src/main.ts')) return [resolve(program), 'start'];
+  if (program && path === SERVER_SOURCE) return [resolve(program), 'start'];
   if (program && path === join(ROOT, 'cli/fastpaca.js')) return [resolve(program)];
-  return [process.execPath, ...(path.endsWith('/src/main.ts') ? SERVER_FLAGS : []), path];
+  const isServer = path === SERVER || path.endsWith('/src/main.ts');
+  return [process.execPath, ...(isServer ? SERVER_FLAGS : []), path];
 }
 
 export interface Ended {

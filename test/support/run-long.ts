@@ -1,27 +1,98 @@
 /**
- * `npm run test:long`: runs all *.long.ts, two files at a time. `node --test` would run them by
- * name, and a long file at the end would leave a core idle.
+ * `npm run test:long -- [FOLDER or FILE …]`: runs all *.long.ts, or those of the given paths.
+ * Two files run at all times, and more while the machine is idle, because many files mostly wait.
  */
-import { globSync } from 'node:fs';
+import { globSync, rmSync } from 'node:fs';
+import { cpus } from 'node:os';
+import { join, relative } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { run } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { bundle, ROOT } from '../../scripts/build/bundle.ts';
 import report from './reporter.ts';
 
-/** Folders with files of a minute or more. */
-const FIRST = 'torture cluster streams chat sdk replication deploy console storage transport'.split(
-  ' ',
-);
+const FILES_MIN = 2;
+const FILES_MAX = 4;
+/** A further file starts if this many cores were idle during the last period. */
+const IDLE_CORES = 0.5;
+const PERIOD_MS = 1000;
+/** A file that hangs is ended, and fails. */
+const FILE_MS_MAX = 900_000;
+/** Runs alone, because its clients take every core. */
+const CAMPAIGN = 'test/torture/torture.long.ts';
+/** Folders with files of minutes. At the end, such a file would leave a core idle. */
+const FIRST = ['cluster', 'deploy', 'sdk', 'admin', 'service', 'raft', 'providers', 'programs'];
 
 function rank(file: string): number {
   const index = FIRST.findIndex((folder) => file.startsWith(`test/${folder}/`));
   return index === -1 ? FIRST.length : index;
 }
 
-const files = globSync('test/**/*.long.ts')
-  .toSorted()
-  .toSorted((a, b) => rank(a) - rank(b));
-const events = run({ files, concurrency: 2, timeout: 600_000 });
-events.on('test:summary', ({ success }) => {
-  if (!success) process.exitCode = 1;
-});
-await pipeline(events, report, process.stdout);
+function filesOf(path: string): string[] {
+  const files = globSync(path.endsWith('.ts') ? path : join(path, '**/*.long.ts'));
+  if (files.length === 0) throw new Error(`${path} has no long test`);
+  return files.map((file) => relative(ROOT, file));
+}
+
+/** The tests start hundreds of nodes, and a bundled one starts in half the time. */
+async function bundleServer(): Promise<void> {
+  const folder = join(ROOT, 'node_modules/.cache/server');
+  rmSync(folder, { recursive: true, force: true });
+  await bundle(folder, {
+    external: ['level', 'classic-level'],
+    entries: { server: 'src/main.ts' },
+  });
+  process.env['TEST_SERVER'] = join(folder, 'server.js');
+}
+
+const events = new PassThrough({ objectMode: true });
+const counts = { tests: 0, passed: 0, skipped: 0 };
+
+async function runFile(file: string): Promise<void> {
+  const signal = AbortSignal.timeout(FILE_MS_MAX);
+  for await (const event of run({ files: [file], timeout: 600_000, signal })) {
+    if (event.type !== 'test:summary' || event.data.file !== undefined) {
+      events.write(event);
+      continue;
+    }
+    if (!event.data.success) process.exitCode = 1;
+    counts.tests += event.data.counts.tests;
+    counts.passed += event.data.counts.passed;
+    counts.skipped += event.data.counts.skipped;
+  }
+}
+
+const idleMs = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+
+/** Resolves once another file may start. */
+async function room(running: ReadonlySet<Promise<unknown>>): Promise<void> {
+  while (running.size >= FILES_MIN) {
+    const idleBefore = idleMs();
+    await Promise.race([sleep(PERIOD_MS), ...running]);
+    if (running.size < FILES_MAX && idleMs() - idleBefore >= IDLE_CORES * PERIOD_MS) return;
+  }
+}
+
+const paths = process.argv.length > 2 ? process.argv.slice(2) : ['test'];
+const files = new Set(
+  paths
+    .flatMap(filesOf)
+    .toSorted()
+    .toSorted((a, b) => rank(a) - rank(b)),
+);
+const began = performance.now();
+const reported = pipeline(events, report, process.stdout);
+await bundleServer();
+
+const hasCampaign = files.delete(CAMPAIGN);
+const running = new Set<Promise<unknown>>();
+for (const file of files) {
+  await room(running);
+  const ended: Promise<unknown> = runFile(file).then(() => running.delete(ended));
+  running.add(ended);
+}
+await Promise.all(running);
+if (hasCampaign) await runFile(CAMPAIGN);
+events.end({ type: 'test:summary', data: { counts, duration_ms: performance.now() - began } });
+await reported;
