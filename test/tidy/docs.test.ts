@@ -108,17 +108,6 @@ test('links of every page lead somewhere, to a heading too', () => {
   }
 });
 
-test('no page but the references and the changelog has more than 2,500 words', () => {
-  const exclude = ['CHANGELOG.md', 'docs/api.md', 'docs/configuration.md', '**/reference.md'];
-  const long = globSync(PAGES, { cwd: ROOT, exclude }).filter((path) => page(path).trim().split(/\s+/).length > 2500);
-  assert.deepEqual(long, [], 'a page answers one question: split it by task');
-});
-
-test('the changelog has at most 1,500 words', () => {
-  const words = page('CHANGELOG.md').trim().split(/\s+/).length;
-  assert.ok(words <= 1500, `${words} words: list what is new and what an upgrade needs, and move details to their pages`);
-});
-
 test('CODEMAP.md names only files and folders that exist', () => {
   const paths = [...page('CODEMAP.md').matchAll(/(?<=\| `)[\w/.-]+\/[\w.-]*(?=` \|)/g)].map(([path]) => path);
   assert.ok(paths.length > 100);

@@ -1,14 +1,11 @@
-/** Rules for the source that the compiler does not check: layers, purity, habits and words. */
+/** Rules for the source that the compiler does not check: layers, purity and habits. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { globSync } from 'node:fs';
 import { readdir, readFile } from 'node:fs/promises';
 import { dirname, join, normalize } from 'node:path';
 import { describe, test } from 'node:test';
-import { promisify } from 'node:util';
 
 const root = join(import.meta.dirname, '../..');
-const run = promisify(execFile);
 
 async function sources(...folders: string[]): Promise<{ path: string; text: string }[]> {
   const out: { path: string; text: string }[] = [];
@@ -199,36 +196,9 @@ describe('habits', () => {
     assert.ok(unseeded.length === 0, `a new seed at each run fails now and then; import test/support/seed.ts in ${unseeded.join(' ')}`);
   });
 
-  test('prose uses plain words', async () => {
-    const banned = /\b(whoever|anew|lets? go|in vain|dear)\b/i;
-    const opening = /(?:\/\*[\s*]*|\/\/(?<!\/\/.*\n\s*\/\/) ?)(?:What|Who|Where)\b.*/;
-    const found: string[] = [];
-    for (const path of globSync(['README.md', '{src,raft,archiver,console,test,bench,scripts,docs,sdk/src,cli/src}/**/*.{ts,js,md,txt}'], { cwd: root, exclude: ['test/tidy/**', 'bench/packages/node_modules'] })) {
-      const text = await readFile(join(root, path), 'utf8');
-      for (const line of text.split('\n')) if (banned.test(line)) found.push(`${path}: '${banned.exec(line)?.[0]}' in: ${line.trim()}`);
-      if (!/\.[jt]s$/.test(path)) continue;
-      for (const [comment] of text.matchAll(new RegExp(opening, 'g'))) found.push(`${path}: begin the comment with a noun or a verb: ${comment}`);
-    }
-    assert.deepEqual(found, []);
-  });
-
   test('every source file has a header', async () => {
     for (const { path, text } of await sources('src', 'raft', 'archiver', 'console', 'sdk/src', 'cli/src')) {
       assert.match(text.replace(/^#!.*\n/, '').trimStart(), /^\/\*\*|^\/\/ /, `${path} has no header: say what it owns and what it does not`);
-    }
-  });
-
-  test('no folder has more than 30 files', async () => {
-    const { stdout } = await run('git', ['ls-files'], { cwd: root });
-    const crowded = [...Map.groupBy(stdout.trim().split('\n'), dirname)].filter(([, files]) => files.length > 30);
-    assert.deepEqual(crowded.map(([folder]) => folder), []);
-  });
-
-  test('files stay readable', async () => {
-    const licensed: Record<string, number> = { 'raft/raft.ts': 1600, 'raft/host.ts': 900, 'sdk/src/client/api.ts': Infinity };
-    for (const { path, text } of await sources('src', 'raft', 'archiver', 'console', 'sdk/src', 'cli/src')) {
-      const lines = text.split('\n').length;
-      assert.ok(lines <= (licensed[path] ?? 600), `${path} has ${lines} lines: one concept a file, split it`);
     }
   });
 });

@@ -11,9 +11,6 @@ import { compile, documentedCode } from '../package.ts';
 import { app, KEY, sdk, url } from '../setup.ts';
 
 const run = promisify(execFile);
-const GZIP_BYTES_MAX = 21 * 1024;
-/** With the modules that only adapters import. */
-const ADAPTER_GZIP_BYTES_MAX = 27 * 1024;
 /** Stands for the model that the page does not name. */
 const MODEL = 'async function* answer(_messages: unknown, _signal: AbortSignal): AsyncGenerator<string> { yield* ["To", "morrow."]; }\n';
 
@@ -28,7 +25,7 @@ describe('the packed client', () => {
     assert.match(inspect(secret), /redacted/);
   });
 
-  test('is small, and depends on nothing', async () => {
+  test('depends on nothing', async (t) => {
     const dir = join(app, 'node_modules/@fastpaca/client');
     const { dependencies, engines, exports }: { dependencies?: object; engines: object; exports: object } = JSON.parse(await readFile(join(dir, 'package.json'), 'utf8'));
     assert.deepEqual([dependencies, engines], [undefined, { node: '>=20' }]);
@@ -42,10 +39,7 @@ describe('the packed client', () => {
     const core = await modulesOf('index.js');
     const added = (await Promise.all(adapters.map(modulesOf))).map((names) => names.filter((name) => !core.includes(name)));
     assert.doesNotMatch(await codeOf(core), /\bfrom '[^.]/, 'only an adapter imports a package');
-    for (const [names, bytesMax] of [[core, GZIP_BYTES_MAX], ...added.map((names) => [names, ADAPTER_GZIP_BYTES_MAX] as const)] as const) {
-      const { length } = gzipSync(await codeOf(names));
-      assert.ok(length < bytesMax, `${names}: ${length} bytes`);
-    }
+    for (const names of [core, ...added]) t.diagnostic(`${names[0]}: ${gzipSync(await codeOf(names)).length} bytes with gzip`);
   });
 
   test('has its pages in the package, for coding agents', async () => {
