@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { BODY_AT, FLOOR_FORMAT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
+import { BODY_AT, CALL_FORMAT, FLOOR_FORMAT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { ATTACHMENT_CHARS_MIN } from '../base/message-limits.ts';
 import { detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
@@ -46,6 +46,8 @@ export interface CommandRequest {
   readonly model: string;
   /** Appends only. */
   readonly idempotencyKey: string | null;
+  /** Appends only: see the command. */
+  readonly retryAgeMs?: number | undefined;
   /** Appends only: the caller's rights. Absent: all. */
   readonly rights?: readonly Right[];
   /** Edits only: the message to replace. */
@@ -235,7 +237,8 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
-    const append = { messages: complete(storable), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
+    const retry = request.retryAgeMs !== undefined && format >= CALL_FORMAT && { retryAgeMs: request.retryAgeMs };
+    const append = { ...retry, messages: complete(storable), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
     const command = encodeCommand(draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append }, format);
     return { command: packCommand(command), roles: messages.map(roleOf), many, window, attachments };
   }

@@ -7,8 +7,7 @@ import {
   LargeTexts,
   PartRole,
   WindowChanges,
-  decodeMessageRow,
-  formerKey,
+  formerAt,
   isReasoning,
   marksOf,
   rowLinks,
@@ -82,9 +81,7 @@ export class Prompts {
   }
 
   #former(seq: number, number: number): MessageRow | null {
-    return decodeMessageRow(
-      this.read.rows.get('former', this.read.context, formerKey(seq, number)),
-    );
+    return formerAt(this.read.rows, this.read.context, seq, number);
   }
 
   /** Null if no window of this context was the request. */

@@ -215,12 +215,12 @@ export class ContextService {
   }
 
   /** `body`: the request body, {"message":…} or {"messages":[…]}. */
-  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, rights: readonly Right[] = RIGHTS): Promise<Written> {
-    return this.add(id, body, { kind: 'append', idempotencyKey, rights }, client);
+  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, options: Pick<CommandRequest, 'rights' | 'retryAgeMs'> = {}): Promise<Written> {
+    return this.add(id, body, { kind: 'append', idempotencyKey, ...options }, client);
   }
 
   /** Takes back all messages after one, and appends others. `body`: {"to_seq":…,"messages"?:[…]}. `erase`: also erases their content. */
-  rewind(id: string, body: Buffer, options: { readonly idempotencyKey: string | null; readonly erase: boolean }, client: ClientName = NO_CLIENT): Promise<Written> {
+  rewind(id: string, body: Buffer, options: Pick<CommandRequest, 'idempotencyKey' | 'erase' | 'retryAgeMs'>, client: ClientName = NO_CLIENT): Promise<Written> {
     return this.add(id, body, { kind: 'rewind', ...options }, client);
   }
 

@@ -86,6 +86,8 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
         : `This context has ${reply.open} open drafts, the limit of FASTPACA_MAX_DRAFTS. Nothing was applied. Finish or delete one.`);
     case 'call_answered':
       return new ApiError('idempotency_conflict', 'The call with this Idempotency-Key was answered, and its answer has been removed since. Nothing was applied. Use a new key for a new call.');
+    case 'retry_erased':
+      return new ApiError('idempotency_conflict', 'This context was emptied or restored since the first attempt of this write, which may have been erased with it. Nothing was applied. Make a new write if the messages should be stored again.');
     case 'call_erased':
       return new ApiError('draft_ended', 'Messages of this conversation were erased since this call or its first attempt arrived. Nothing was applied. Make a new call, with a new Idempotency-Key if it has one.');
     case 'model_mismatch':

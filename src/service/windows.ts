@@ -117,7 +117,8 @@ export function compactionsAnswer(rows: Rows, id: string, query: CompactionsQuer
   const page = listCuts(rows, id, query);
   const compactions = (page?.cuts ?? []).map(cutJson);
   const next = page?.nextVersion ?? null;
-  return Buffer.from(`${JSON.stringify({ compactions, next_cursor: next === null ? null : String(next) })}\n`);
+  const skipped = page?.skipped.length ? page.skipped : undefined;
+  return Buffer.from(`${JSON.stringify({ compactions, skipped_versions: skipped, next_cursor: next === null ? null : String(next) })}\n`);
 }
 
 function selected(rows: Rows, id: string, header: ContextHeader, query: WindowSelection): WindowView {

@@ -210,10 +210,13 @@ class Editor {
   private async send(path: string, method: string, body: object | undefined, versions: number): Promise<void> {
     const guarded = method === 'DELETE' ? `${path}if_version=${this.version}` : path;
     const answer = await this.client.send(this.path(guarded), method, body === undefined ? undefined : { ...body, if_version: this.version });
-    const isLost = answer.json['error'] === 'conflict' && answer.json['found'] === this.version + versions;
+    const isLost = answer.json['error'] === 'conflict';
     assert.ok(answer.status < 300 || isLost, `${method} ${this.id}${path}: ${answer.text}`);
-    this.version += versions;
-    if (!isLost) assert.equal(answer.json['version'], this.version);
+    const version = Number(answer.json[isLost ? 'found' : 'version']);
+    // An erasure also withdraws a replacement that may retell the message, by a compaction.
+    const isWithdrawal = path.includes('erase=true') && version === this.version + versions + 1;
+    if (!isWithdrawal) assert.equal(version, this.version + versions, `${method} ${this.id}${path}: ${answer.text}`);
+    this.version = version;
   }
 }
 

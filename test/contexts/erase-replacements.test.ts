@@ -144,3 +144,12 @@ test('a command of a released format leaves the replacement', () => {
   rows.run(removal(2));
   assert.equal(rows.head.window.replacementCount, 1);
 });
+
+test('the messages of a rewind follow the withdrawal, so its answer has the newest version', async () => {
+  const rows = chat();
+  rows.run(append([], { rewindTo: 1 }));
+  rows.run(compact([quote()], { keepFromSeq: 1 }));
+  const { reply } = rows.run(append([user()], { rewindTo: 1, erase: true }));
+  assert.partialDeepStrictEqual(reply, { ok: true, firstVersion: rows.head.version });
+  await assertGone(rows);
+});

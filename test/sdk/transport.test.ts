@@ -129,3 +129,14 @@ for (const status of [429, 503]) {
     await answer;
   });
 }
+
+test('a write whose first attempt may have been applied is repeated with its age', async () => {
+  const ages: (string | null)[] = [];
+  const fetch: typeof globalThis.fetch = async (_url, request) => {
+    ages.push(new Headers(request?.headers).get('fastpaca-retry-age'));
+    if (ages.length === 1) throw new TypeError('the connection broke');
+    return Response.json({ seq: 1, version: 1 });
+  };
+  await createClient({ baseUrl, fetch }).context('c').append({ role: 'user', content: 'hi' });
+  assert.match(ages.join(), /^,\d+$/);
+});

@@ -3,7 +3,12 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { test } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
-import { COMMAND_FORMAT, encodeCommand, type Command } from '../../src/contexts/index.ts';
+import {
+  COMMAND_FORMAT,
+  encodeCommand,
+  formerKey,
+  type Command,
+} from '../../src/contexts/index.ts';
 import { eraseMessages } from '../../src/jobs/message-erasure.ts';
 import { DONE, PURGE, stepOf } from '../contexts/models/restores.ts';
 import { HI, play, startApi, talk } from '../http/tables.ts';
@@ -129,4 +134,46 @@ test('versions that a restore skipped are refused by name', async () => {
     POST ~/usage {version: 3, input_tokens: 9} => 400
     POST ~/usage {version: 5, input_tokens: 9} => 200`,
   );
+});
+
+test('a retry that is older than a purge with keep_id stores nothing, and a new write may use its key', async () => {
+  const body = { message: { role: 'user', content: 'hi' }, create: true };
+  const write = (headers: object) =>
+    app.inject({
+      method: 'POST',
+      url: '/v1/contexts/emptied/messages',
+      headers: { 'idempotency-key': 'k', ...headers },
+      payload: body,
+    });
+  await play(app, 'emptied', `POST ~/messages {message: ${HI}, create: true} => 201`);
+  assert.equal((await write({})).statusCode, 201);
+  assert.equal((await write({ 'fastpaca-retry-age': '9000' })).json().seq, 2);
+  await play(app, 'emptied', 'wait 1000\nDELETE ~?purge=true&keep_id=true => 202\nwait 2000');
+  const entries = entriesOf('emptied');
+  const late = await write({ 'fastpaca-retry-age': '3000' });
+  assert.deepEqual([late.statusCode, late.json().error], [409, 'idempotency_conflict']);
+  assert.equal(entriesOf('emptied'), entries);
+  assert.equal((await write({ 'fastpaca-retry-age': '1.5' })).statusCode, 400);
+  assert.equal((await write({ 'fastpaca-retry-age': '1999' })).json().seq, 3);
+});
+
+test('votes on a long answer share its parts, and each former content reads whole', async () => {
+  const [first, second] = ['a', 'b'].map((letter) => letter.repeat(4000));
+  const vote = (n: number): string => `PATCH ~/messages/1/metadata {metadata: {vote: ${n}}} => 200`;
+  await play(
+    app,
+    'voted',
+    `
+    POST ~/messages {message: {role: assistant, content: ${first}}, create: true} => 201
+    ${[1, 2, 3].map(vote).join('\n')}
+    PUT ~/messages/1 {message: {role: assistant, content: ${second}}} => 200
+    ${[4, 5, 6].map(vote).join('\n')}
+    GET ~/messages?include=all => 200 messages.metadata.vote: [absent, 1, 2, 3, absent, 4, 5, 6]
+    GET ~/messages?include=all => 200 messages.parts.text: [${[first, second].flatMap((text) => Array(4).fill(`[${text}]`))}]
+    GET ~/context?at_version=3 => 200 messages.parts.text: [[${first}]], messages.metadata.vote: [2]`,
+  );
+  const rows = node.machine.rowsOf('voted');
+  const isWhole = (number: number): boolean =>
+    (rows.get('former', 'voted', formerKey(1, number))?.length ?? 0) > 4000;
+  assert.deepEqual([0, 1, 2, 3, 4, 5, 6].filter(isWhole), [0, 4]);
 });

@@ -54,6 +54,11 @@ class RequestsTest(unittest.TestCase):
                 chat.compact([], **options)
             self.assertEqual((len(sent), raised.exception.outcome), (attempts, "unknown"), options)
 
+    def test_a_write_whose_answer_was_lost_is_repeated_with_its_age(self) -> None:
+        _, chat, sent = scripted([httpx.ReadError("lost"), httpx.Response(201, json={"seq": 1, "version": 1})])
+        chat.append({"role": "user", "content": "hi"})
+        self.assertEqual([request.headers.get("fastpaca-retry-age", "").isdigit() for request in sent], [False, True])
+
     def test_appends_and_reads_are_repeated_early_six_times_unless_the_nodes_are_slow(self) -> None:
         clock = mock.Mock(return_value=0.0)
 

@@ -158,6 +158,8 @@ export class Transport {
       if (attempt !== renewedAt) key = await this.#key();
       if (key !== '') headers['authorization'] = `Bearer ${key}`;
       if (body !== null) headers['content-type'] = 'application/json';
+      // An erasure may have taken the key of the first attempt.
+      if (isUnknown) headers['fastpaca-retry-age'] = (performance.now() - startedAt).toFixed();
       const deadline = new Deadline(Math.min(this.#timeoutMs, timeoutMs), signal);
       if (isShort && attempt < Math.min(HASTY_ATTEMPTS, retries)) deadline.expectAnswer(this.#routes.patienceMs);
       const sentAt = performance.now();

@@ -13,6 +13,8 @@ import { incarnationOf, LIFE_FORMAT, type ContextHeader } from '../records/conte
 import { afterStep, removeMessage, replaceMessage, rewind, versionWith } from './edit-messages.ts';
 import type { Step } from './edit-messages.ts';
 import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
+import { eraseReplacements } from './erase-replacements.ts';
+import { editAt } from '../records/window-history.ts';
 import { isOfModel } from '../window/floor.ts';
 import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
@@ -53,6 +55,7 @@ export function append(target: Target, command: CommandOf<'append'>): Outcome {
     return answer({ ok: true, type: 'append', firstSeq, firstVersion, tokens, replayed: true, ...(seqs.length === 0 ? {} : { seqs, versions }) });
   }
   if (header.status !== 'active') return refuse('context_tombstoned');
+  if (command.retryAgeMs !== undefined && target.stampMs - command.retryAgeMs < keysLostAt(target)) return refuse('retry_erased');
   if (model !== config.model) return answer({ ok: false, code: 'model_mismatch', model: config.model });
   if (ifVersion >= 0 && ifVersion !== header.version) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: header.version });
   if (rewindTo > header.lastSeq) return answer({ ok: false, code: 'message_not_found', lastSeq: header.lastSeq });
@@ -61,6 +64,12 @@ export function append(target: Target, command: CommandOf<'append'>): Outcome {
   if (command.erase && !canErase(target)) return refuse('erasures_pending');
   const outcome = rewindTo === -1 && areNew(target, command.messages) ? addMessages(target, command) : changeAndAdd(target, command);
   return command.imported === undefined ? outcome : asImported(outcome, target, command.imported);
+}
+
+/** Time at which the context last lost idempotency keys, together with their messages: by a `clear` or a restore. 0: never. */
+function keysLostAt({ rows, context, header }: Target): number {
+  const cleared = header.clearedVersion === 0 ? null : editAt(rows, context, header.clearedVersion);
+  return Math.max(cleared?.stampMs ?? 0, header.restored?.incarnation ?? 0);
 }
 
 /** Whether each message has an id of its own, or none. A true answer costs no read. */
@@ -82,6 +91,8 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
   };
   if (command.rewindTo !== -1) take(rewind(now, command.rewindTo));
   if (command.erase) take(eraseAfter(now, command.rewindTo));
+  // Erased content must not be restored first, so this step does not read through `hot`.
+  if (command.erase && command.rewindTo < header.lastSeq) take(eraseReplacements(steps.reduce(afterStep, target)));
   const firstVersion = now.header.version + 1;
   const added: NewMessage[] = [];
   const ids = new Set<string>();
@@ -143,7 +154,7 @@ export function edit(target: Target, command: CommandOf<'edit'>): Outcome {
   const refusal = hot.refusal((changed?.header ?? header).window);
   if (refusal !== null) return refusal;
   if (changed === null) return erases && new Removals(rows, context).versionOf(seq) > 0 ? eraseRemoved(target, seq) : answer({ ok: false, code: 'message_not_found', lastSeq: header.lastSeq });
-  const step = erases ? joined(changed, eraseRange(afterStep(target, changed), { fromSeq: seq, endSeq: seq + 1 })) : changed;
+  const step = erases ? joined(changed, eraseMessage(afterStep(target, changed), seq)) : changed;
   const reply = { ok: true, type: 'edit', seq, version: step.header.version, tokens: message?.tokens ?? 0 } as const;
   // A cut may be due, for example after new settings. It waits for the next message.
   if (step.isMetadata) return { reply, header: step.header, config: null, writes: step.writes, events: [...step.events, windowEvent(context, step.header, config, true)] };
@@ -179,10 +190,16 @@ function joined(first: Step, second: Step): Step {
   return { header: second.header, writes: [...first.writes, ...second.writes], events: [...first.events, ...second.events] };
 }
 
-/** Erases a message that was removed before: no other message changes, nor the version. */
+function eraseMessage(target: Target, seq: number): Step {
+  const listed = eraseRange(target, { fromSeq: seq, endSeq: seq + 1 });
+  return joined(listed, eraseReplacements(afterStep(target, listed)));
+}
+
+/** Erases a message that was removed before. The version changes only if a replacement is withdrawn. */
 function eraseRemoved(target: Target, seq: number): Outcome {
-  const { header } = target;
-  return { ...eraseRange(target, { fromSeq: seq, endSeq: seq + 1 }), reply: { ok: true, type: 'edit', seq, version: header.version, tokens: 0 }, config: null };
+  const { header, writes, events } = eraseMessage(target, seq);
+  const window = header.version === target.header.version ? [] : [windowEvent(target.context, header, target.config, true)];
+  return { header, writes, events: [...events, ...window], reply: { ok: true, type: 'edit', seq, version: header.version, tokens: 0 }, config: null };
 }
 
 interface Added {

@@ -14,7 +14,6 @@ import { heldByOther, newClaim } from '../records/claims.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';
-import { eraseReplacements } from './erase-replacements.ts';
 import { CALL_FORMAT, encodeHeader, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
@@ -146,7 +145,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
   if (isPurged || config === undefined) return refuse('context_purged');
   const target: Target = { rows, context, header, config, stampMs, format };
   // A repeated append to a tombstoned context still gets its first answer, and a second tombstone is none.
-  if (command.type === 'append') return eraseReplacements(target, append(target, command));
+  if (command.type === 'append') return append(target, command);
   if (command.type === 'draft_finish') return finishDraft(target, command);
   if (command.type === 'draft_end') return endDraft(target, command);
   if (command.type === 'tombstone') return tombstone(target);
@@ -170,7 +169,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
     case 'cache_marks':
       return { ...answer({ ok: true, type: 'cache_marks' }), header: withRules(header, { hasHourMarks: command.isHour }) };
     case 'edit':
-      return eraseReplacements(target, edit(target, command));
+      return edit(target, command);
     case 'patch_message':
       return patchMessage(target, command);
     case 'restore_messages':

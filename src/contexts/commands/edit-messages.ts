@@ -12,7 +12,7 @@ import type { MessageRow, NewMessage, Place } from '../records/message.ts';
 import { idsOf } from '../records/message-ids.ts';
 import type { ContextEvent, Target } from '../records/outcome.ts';
 import { PartialWindow, readFloor } from '../window/partial-window.ts';
-import { currentMessage, messageAt, Removals } from '../records/past-messages.ts';
+import { currentMessage, messageAt, Removals, sharingRow } from '../records/past-messages.ts';
 import { countOf, forEachSeq, within, withRange } from '../../base/seq-ranges.ts';
 import { sumsOf } from '../window/skip-parts.ts';
 import { nextWrite, withoutNext } from './summarise.ts';
@@ -82,8 +82,9 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const links = isMetadata ? rowLinks(row) : calls.replace(row, message.parts, seq, (call) => inWindow(header.window, call) === isIn);
   const edit = { version, stampMs: isMetadata ? (row.edit?.stampMs ?? 0) : stampMs, count };
   const stored = { version: row.version, stampMs: row.stampMs, writtenMs: row.writtenMs, links, windowTokens: row.windowTokens, windowCount: row.windowCount, edit };
+  const shared = target.format >= CALL_FORMAT ? sharingRow(rows, context, seq, row) : null;
   const writes: Write[] = [
-    { table: 'former', context, key: formerKey(seq, count - 1), value },
+    { table: 'former', context, key: formerKey(seq, count - 1), value: shared ?? value },
     { table: 'message', context, key: seq, value: encodeMessageRow(message, stored) },
   ];
   calls.flush(writes);

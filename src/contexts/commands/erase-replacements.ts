@@ -17,45 +17,34 @@ import { lastCompaction } from '../window/refill.ts';
 import { takesSummaries } from '../window/summary-ranges.ts';
 import { RowSource } from '../window/window-items.ts';
 import { withdrawReplacement } from './compact.ts';
-import { afterStep } from './edit-messages.ts';
+import type { Step } from './edit-messages.ts';
 
 /** Records of cuts that are searched for a compaction. Beyond them, one is assumed. */
 const CUTS_MAX = 2048;
 
-/** `outcome`: of an edit or an append on `before`. It returns unchanged unless it lists an erasure. */
-export function eraseReplacements(before: Target, outcome: Outcome): Outcome {
-  if (before.format < CALL_FORMAT || outcome.header === null) return outcome;
-  if (!outcome.events.some(({ type }) => type === 'erasing')) return outcome;
-  const target = afterStep(before, { ...outcome, header: outcome.header });
+/** The step after one that has listed an erasure. `target`: the context after that step. */
+export function eraseReplacements(target: Target): Step {
   const { rows, context, header } = target;
+  const unchanged = { header, writes: [], events: [] };
   const erasures = erasuresOf(rows, context);
   const erased = erasures.at(-1);
-  if (erased === undefined) return outcome;
+  if (target.format < CALL_FORMAT || erased === undefined) return unchanged;
   const [original = erased.fromSeq] = copiesOf(rows, context, [erased.fromSeq, erased.endSeq]);
   const since = firstVersionWith(target, Math.min(original, erased.fromSeq));
-  if (!hasReplacementSince(target, since)) return outcome;
+  if (!hasReplacementSince(target, since)) return unchanged;
 
   const hasSummary = (header.window.summary ?? header.summary?.next) != null;
   const isShown = header.window.replacementVersion >= since || hasSummary;
-  const withdrawn = isShown ? withdraw(target) : null;
-  const after = withdrawn?.header ?? header;
+  const withdrawn = isShown ? withdraw(target) : unchanged;
+  const after = withdrawn.header ?? header;
   const { version } = after;
   const wider = { ...erased, version, sinceVersion: Math.min(since, erased.sinceVersion) };
   const value = encodeErasures([...erasures.slice(0, -1), wider]);
-  const own = outcome.events.filter(({ type }) => withdrawn === null || type !== 'context');
   return {
-    ...outcome,
-    reply:
-      outcome.reply.ok && outcome.reply.type === 'edit'
-        ? { ...outcome.reply, version }
-        : outcome.reply,
     header: { ...after, erasedVersion: version },
-    writes: [
-      ...outcome.writes,
-      ...(withdrawn?.writes ?? []),
-      { table: 'purging', context, key: '', value },
-    ],
-    events: [...own, ...(withdrawn?.events ?? [])],
+    writes: [...withdrawn.writes, { table: 'purging', context, key: '', value }],
+    // The command announces the window at its end.
+    events: withdrawn.events.filter(({ type }) => type !== 'context'),
   };
 }
 

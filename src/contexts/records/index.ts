@@ -20,7 +20,14 @@ export * from './draft-rows.ts';
 export * from './message.ts';
 export type { ContextEvent, DraftEnd, Outcome, Reply } from './outcome.ts';
 export { MessageIds, seqOfId } from './message-ids.ts';
-export { currentMessage, formerMessages, isNewest, messageAt, Removals } from './past-messages.ts';
+export {
+  currentMessage,
+  formerAt,
+  formerMessages,
+  isNewest,
+  messageAt,
+  Removals,
+} from './past-messages.ts';
 export { isReasoning, marked, marksOf } from './part-marks.ts';
 export * from './metadata-index.ts';
 export * from './model-calls.ts';

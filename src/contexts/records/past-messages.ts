@@ -4,15 +4,18 @@
  * leave their former contents in rows of their own.
  */
 import { firstWhere } from '../../base/binary-search.ts';
-import { UINT, list, record, row } from '../../base/codec.ts';
+import { encodeUtf8, equalBytes, textOf, UINT, list, record, row } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
-import { decodeMessageRow, formerKey } from './message.ts';
+import { decodeMessageRow, encodeMessageRow, erasedRow, formerKey, messageOf, rowLinks } from './message.ts';
 import type { MessageRow } from './message.ts';
 import { countOf, firstOf, gaps, join, lastOf, within, withRange } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
 const BLOCK_SEQS = 1024;
+/** Shorter parts are copied: sharing them would save less than it costs. */
+const SHARED_BYTES_MIN = 256;
+const [ZERO, NINE] = [0x30, 0x39];
 
 /** Seqs from `from` up to, not including, `end`, ascending within their block. */
 const REMOVED = record({ from: UINT, end: UINT, version: UINT });
@@ -118,11 +121,52 @@ export function isNewest(rows: Rows, context: string, seq: number, { edit }: Pic
   return editedVersion === 0 || rows.get('former', context, formerKey(seq, edit?.count ?? 0)) === undefined;
 }
 
+/** The content that a message had before its edit `number` (0-based). */
+export function formerAt(rows: Pick<Rows, 'get'>, context: string, seq: number, number: number): MessageRow | null {
+  const row = storedFormer(rows, context, seq, number);
+  const sourceNumber = row && partsSource(row);
+  if (row === null || sourceNumber === null) return row;
+  const source = storedFormer(rows, context, seq, sourceNumber);
+  // An erasure that is under way has reached the source first.
+  if (source === null || source.isErased === true) return decodeMessageRow(erasedRow(row));
+  const { partsText, parts } = messageOf(source);
+  return decodeMessageRow(encodeMessageRow({ ...messageOf(row), partsText, parts }, { ...row, links: rowLinks(row) }));
+}
+
+/**
+ * The row that keeps `row` as a former content, if an earlier one has its parts: it has the number of that content in their
+ * place. So only the first vote copies its message. Null if the row must be kept whole. Needs CALL_FORMAT.
+ */
+export function sharingRow(rows: Pick<Rows, 'get'>, context: string, seq: number, row: MessageRow): Uint8Array | null {
+  const previous = (row.edit?.count ?? 0) - 1;
+  if (previous < 0 || row.partsEnd - row.partsStart < SHARED_BYTES_MIN) return null;
+  const last = storedFormer(rows, context, seq, previous);
+  const number = (last && partsSource(last)) ?? previous;
+  const source = number === previous ? last : storedFormer(rows, context, seq, number);
+  if (source === null || !equalBytes(partsBytes(source), partsBytes(row))) return null;
+  return encodeMessageRow({ ...messageOf(row), partsText: encodeUtf8(String(number)), parts: [] }, { ...row, links: rowLinks(row) });
+}
+
+function storedFormer(rows: Pick<Rows, 'get'>, context: string, seq: number, number: number): MessageRow | null {
+  return decodeMessageRow(rows.get('former', context, formerKey(seq, number)));
+}
+
+/** The table of the parts, and the texts of role, id and parts. */
+function partsBytes({ bytes, partTableStart, partsEnd }: MessageRow): Uint8Array {
+  return bytes.subarray(partTableStart, partsEnd);
+}
+
+/** Null for a row with its own parts, which are a JSON array. */
+function partsSource({ bytes, partsStart, partsEnd }: MessageRow): number | null {
+  const first = bytes[partsStart] ?? 0;
+  return first >= ZERO && first <= NINE ? Number(textOf(bytes.subarray(partsStart, partsEnd))) : null;
+}
+
 /** The message as it was at `version`; null if storage does not have it. */
 export function messageAt(rows: Pick<Rows, 'get'>, context: string, seq: number, version: number): MessageRow | null {
   const present = decodeMessageRow(rows.get('message', context, seq));
   if (present?.edit === undefined || present.edit.version <= version) return present;
-  const former = (number: number): MessageRow | null => decodeMessageRow(rows.get('former', context, formerKey(seq, number)));
+  const former = (number: number): MessageRow | null => formerAt(rows, context, seq, number);
   return former(firstWhere(1, present.edit.count, (number) => (former(number)?.edit?.version ?? 0) > version) - 1);
 }
 
@@ -131,7 +175,7 @@ export function* formerMessages(rows: Pick<Rows, 'get'>, context: string, seq: n
   let next = messageAt(rows, context, seq, before - 1);
   while (next?.edit !== undefined) {
     const replacedAt = next.edit.version;
-    next = decodeMessageRow(rows.get('former', context, formerKey(seq, next.edit.count - 1)));
+    next = formerAt(rows, context, seq, next.edit.count - 1);
     if (next !== null) yield { row: next, replacedAt };
   }
 }

@@ -180,6 +180,8 @@ export function hadVersion(rows: Rows, context: string, version: number): boolea
 export interface CutsPage {
   /** Oldest first. */
   readonly cuts: readonly CutRecord[];
+  /** Versions that a restore has skipped, from `fromVersion` up to that of the next page. */
+  readonly skipped: readonly { readonly from: number; readonly to: number }[];
   /** `fromVersion` of the next page; null at the end. */
   readonly nextVersion: number | null;
 }
@@ -189,13 +191,15 @@ export function listCuts(rows: Rows, context: string, query: { readonly fromVers
   if (rows.header(context) === undefined) return null;
   const all = new Cuts(rows, context);
   const cuts: CutRecord[] = [];
+  const skipped: { from: number; to: number }[] = [];
   for (let number = all.first((cut) => cut.version >= query.fromVersion); number <= all.count; number++) {
     const cut = all.at(number);
+    if (cut?.firstSkipped !== undefined) skipped.push({ from: cut.firstSkipped, to: cut.version });
     if (cut === null || cut.kind === 'recount' || cut.kind === 'status' || isEdit(cut.kind)) continue;
-    if (cuts.length === query.limit) return { cuts, nextVersion: cut.version };
+    if (cuts.length === query.limit) return { cuts, skipped, nextVersion: cut.version };
     cuts.push(cut);
   }
-  return { cuts, nextVersion: null };
+  return { cuts, skipped, nextVersion: null };
 }
 
 /** A stored window at one version, and everything that an answer from it depends on. */

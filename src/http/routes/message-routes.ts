@@ -1,4 +1,5 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
+import type { IncomingHttpHeaders } from 'node:http';
 import { ApiError } from '../../base/errors.ts';
 import { ID_BYTES_MAX, MESSAGES_MAX } from '../../base/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
@@ -12,6 +13,10 @@ import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';
 const IDEMPOTENCY_KEY_BYTES_MAX = 200;
 export const IDEMPOTENCY_KEY = {
   'Idempotency-Key': { type: 'string', maxLength: IDEMPOTENCY_KEY_BYTES_MAX, pattern: '^[!-~]+$', description: 'Visible ASCII. The same key with the same body returns the first answer.' },
+} as const;
+const KEYED_WRITE = {
+  ...IDEMPOTENCY_KEY,
+  'Fastpaca-Retry-Age': { type: 'string', pattern: '^[0-9]{1,12}$', description: 'In a retry: milliseconds since the first attempt. If the context was emptied or restored since, the answer is 409.' },
 } as const;
 const ERASE = { erase: { type: 'boolean', default: false, description: 'Also erase the content from all disks and the archive.' } } as const;
 const SEQ = { type: 'string', pattern: '^[1-9][0-9]{0,15}$', description: 'Seq of the message.' } as const;
@@ -49,7 +54,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     summary: 'Append one message or several',
     description: 'Answers once the entry is synced on a majority of its group. A list is appended completely or not at all.',
     params: CONTEXT,
-    headers: IDEMPOTENCY_KEY,
+    headers: KEYED_WRITE,
     body: APPEND_BODY,
     success: { 201: APPENDED },
     errors: [...WRITE_ERRORS, 'conflict', 'idempotency_conflict', 'message_exists', 'archive_unavailable'],
@@ -57,7 +62,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/messages', { schema: appendMessages }, async (request, reply) => {
     const started = performance.now();
     const { id } = request.params;
-    const appending = store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), request.grant.rights);
+    const appending = store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), { rights: request.grant.rights, retryAgeMs: retryAgeOf(request.headers) });
     const written = await ('anthropic-version' in request.headers ? appending.catch(explainAppend) : appending);
     await sendWritten(deps, reply.code(201), written);
     const elapsed = performance.now() - started;
@@ -72,7 +77,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     description: 'One step: regenerate an answer, edit and send again, undo, clear (to_seq 0). The window is again as it was before the first of the messages came; to_seq 0 empties it, summaries included.',
     params: CONTEXT,
     query: ERASE,
-    headers: IDEMPOTENCY_KEY,
+    headers: KEYED_WRITE,
     body: {
       ...closed({ to_seq: { ...count, description: 'The last message to keep; 0: none.' }, messages: { type: 'array', maxItems: MESSAGES_MAX, items: ref('NewMessage') }, if_version: count, ...WINDOW_FIELD }, ['to_seq']),
       examples: [{ to_seq: 1, messages: [EXAMPLE_MESSAGE] }],
@@ -81,7 +86,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: [...WRITE_ERRORS, 'conflict', 'idempotency_conflict', 'message_not_found', 'message_exists', 'archive_unavailable'],
   });
   api.post('/contexts/:id/rewind', { schema: rewindMessages }, async (request, reply) => {
-    const written = await store.rewind(request.params.id, bodyOf(request), { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), erase: request.query.erase }, () => clientOf(request));
+    const written = await store.rewind(request.params.id, bodyOf(request), { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), erase: request.query.erase, retryAgeMs: retryAgeOf(request.headers) }, () => clientOf(request));
     await sendWritten(deps, reply, written);
     return reply;
   });
@@ -231,6 +236,13 @@ function checkSeq(text: string): number {
 function checkMessageId(id: string): string {
   if (id !== '' && Buffer.byteLength(id) <= ID_BYTES_MAX) return id;
   throw invalid('message_id', `A message id has 1 to ${ID_BYTES_MAX} bytes.`);
+}
+
+/** Throws ApiError invalid_request. */
+function retryAgeOf({ 'fastpaca-retry-age': age }: IncomingHttpHeaders): number | undefined {
+  if (age === undefined) return undefined;
+  if (/^\d{1,12}$/.test(String(age))) return Number(age);
+  throw invalid('Fastpaca-Retry-Age', 'Fastpaca-Retry-Age must be a whole number of milliseconds, sent once.');
 }
 
 /** Throws ApiError invalid_request. */

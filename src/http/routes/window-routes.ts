@@ -4,7 +4,7 @@ import { CLAIM_BODY, CLAIM_PATTERN, createSettings, parseClaim, parseFields } fr
 import { closed, invalid } from '../../base/validation.ts';
 import { assertCompatible, cacheTtlOf, readReport, SUMMARY_BODY, USAGE_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
-import { calibration, CONSISTENCY, CONTEXT, count, CREATE, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
+import { calibration, CONSISTENCY, CONTEXT, count, CREATE, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
 export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   const { store, answers, sender, config, clientOf } = deps;
@@ -128,7 +128,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     summary: 'List compactions, oldest first',
     params: CONTEXT,
     query: { ...LIMIT, ...CURSOR, ...CONSISTENCY },
-    success: { 200: pageOf('compactions', ref('Compaction')) },
+    success: { 200: pageOf('compactions', ref('Compaction'), { skipped_versions: { ...listOf(closed({ from: count, to: count })), description: 'Versions that a restore has skipped, both included. Absent if this page has none.' } }) },
     errors: READ_ERRORS,
   });
   api.get('/contexts/:id/compactions', { schema: listCompactions }, async (request, reply) => {

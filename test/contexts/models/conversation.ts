@@ -117,9 +117,10 @@ class Conversation {
     if (!reply.ok) assert.deepEqual(this.#rows.head, before, `${why}: refused`);
     if (this.#log.erasures > erasures) this.#drafts.discard({ withOpen: command.type === 'clear' });
     // An erasure withdraws a replacement that may quote the message, by a compaction of its own.
-    const last = new Cuts(this.#rows, 'c').at(this.#rows.head.cutCount);
+    const cuts = new Cuts(this.#rows, 'c');
+    const made = Array.from({ length: cuts.count - before.cutCount }, (_, i) => cuts.at(cuts.count - i));
     const mayWithdraw = this.#log.erasures > erasures && this.#hasCompacted;
-    if (mayWithdraw && last?.kind === 'compact' && last.version > before.version) this.#log.version++;
+    if (mayWithdraw && made.some((cut) => cut?.kind === 'compact')) this.#log.version++;
     this.#hasCompacted ||= command.type === 'compact';
     for (const event of events) if (event.type === 'message_removed' || event.type === 'message_replaced') this.#checkResults(event.seq, why);
     this.#events.push(...events.flatMap(announced));

@@ -13,7 +13,7 @@ import re
 import ssl
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -217,6 +217,7 @@ class Transport:
         urls, first = self.urls, self._nodes.first(request.group, may_probe=repeat == "always")
         ready_at: dict[str, float] = {}
         is_unknown, may_renew = False, callable(self._key)
+        started_at = time.monotonic()
         hasty = min(HASTY_ATTEMPTS, retries or 0) if self._timeout == TIMEOUT and request.is_short else 0
         for attempt in itertools.count():
             patience = self._nodes.patience if attempt < hasty else None
@@ -224,6 +225,10 @@ class Transport:
             url = urls[index]
             if (wait := ready_at.get(url, 0) - time.monotonic()) > 0:
                 await self.net.sleep(wait)
+            if is_unknown:
+                # An erasure may have taken the key of the first attempt.
+                age = round((time.monotonic() - started_at) * 1000)
+                request = replace(request, headers={**request.headers, "fastpaca-retry-age": str(age)})
             try:
                 # A node may close an idle connection at any time, which looks like a lost answer.
                 return await self._attempt(index, request, read, is_new=repeat == "never", patience=patience)
