@@ -36,7 +36,7 @@ from google.adk.tools.function_tool import FunctionTool
 from google.adk.tools.tool_context import ToolContext
 
 from ._adapters.adk_events import NAME, Json, decode, delta_of, encode, timestamp_of
-from ._adapters.adk_window import decode_window, is_hidden, may_recall, show_recalled
+from ._adapters.adk_window import decode_window, exceeds, is_hidden, may_recall, show_recalled
 from ._adapters.usage import report_usage
 from ._blocking import Client
 from ._client import AsyncClient
@@ -166,11 +166,15 @@ class FastpacaSessionService(BaseSessionService):
             if event.author == "user" and event.get_function_responses():
                 await _reveal(context, session, event.invocation_id)
             recalls = event.author == "user" and bool(message["parts"]) and id(session) in self._recalling
-            written = await self._append(context, session, message, {"attachments": "links"} if recalls else None)
+            is_step = self._history == "window" and _may_cut_after(event, session)
+            window = {"attachments": "links"} if recalls or is_step else None
+            written = await self._append(context, session, message, window)
             session.last_update_time = event.timestamp
             await super().append_event(session, event)
             if recalls:
                 show_recalled(session.events, written["window"])
+            if is_step and exceeds(session.events, written):
+                await _refit(context, session, event.invocation_id)
             await self._share(key, delta_of(message))
         # An event that is older than its session is a copy, as in a fork.
         if self._reports_usage and event.timestamp >= max(_marker(session)[2], time.time() - CALL_SECONDS_MAX):
@@ -296,6 +300,23 @@ async def _report(context: AsyncContext, response: LlmResponse, model: Any = Non
             calibrate=False,
             **report,
         )
+
+
+def _may_cut_after(event: Event, session: Session) -> bool:
+    """Whether the event ends a step of a plain tool loop."""
+    # Parallel agents have a branch. A cut for one of them could take the open call of another.
+    if event.author == "user" or event.branch is not None or not event.get_function_responses():
+        return False
+    # An invocation that has waited for an answer needs its calls from before the window.
+    return not any(each.long_running_tool_ids for each in session.events if each.invocation_id == event.invocation_id)
+
+
+async def _refit(context: AsyncContext, session: Session, invocation_id: str) -> None:
+    """ADK builds the request of each step from the session object, so this keeps a tool loop within the budget."""
+    log = await read_log(context)
+    window = await context.window()
+    session.events[:] = decode_window(log[1:], window, invocation_id)
+    show_recalled(session.events, window)
 
 
 async def _reveal(context: AsyncContext, session: Session, invocation_id: str) -> None:

@@ -139,6 +139,24 @@ class SessionServiceTest(unittest.IsolatedAsyncioTestCase):
         await self.ask("Hi")
         self.assertIn("My name is Ada", self.model.last)
 
+    async def test_a_tool_loop_stays_within_the_budget(self) -> None:
+        def answer(_request: Any) -> Any:
+            step = len(self.model.requests)
+            call = {"functionCall": {"name": "weather", "args": {"note": f"step {step} " + "word " * 50}}}
+            parts = [call if step <= 20 else {"text": "Done."}]
+            return {"candidates": [{"content": {"role": "model", "parts": parts}, "finishReason": "STOP"}]}
+
+        self.use(settings={"budget": 500})
+        self.model.answer = answer
+        self.assertEqual((await self.ask("Watch the weather.")).content.parts[0].text, "Done.")
+        for step, request in enumerate(self.model.requests[1:], 1):
+            contents = str(request["contents"])
+            self.assertLess(contents.count("word"), 500, step)
+            self.assertIn("Watch the weather.", contents)
+            self.assertIn(f"step {step} ", contents)
+            self.assertEqual(contents.count("functionCall"), contents.count("functionResponse"))
+        self.assertEqual((await self.service.get_session(**KEY)).state, {"calls": 20})
+
     async def send(self, part: Part) -> list[Event]:
         message = Content(role="user", parts=[part])
         return [event async for event in self.runner.run_async(user_id="ada", session_id="s", new_message=message)]

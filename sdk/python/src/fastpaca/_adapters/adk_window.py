@@ -24,7 +24,8 @@ PENDING_SHARE = 4
 RECALLED_ID = "fastpaca-recalled"
 
 
-def decode_window(log: list[Any], window: Mapping[str, Any]) -> list[Event]:
+def decode_window(log: list[Any], window: Mapping[str, Any], running: str | None = None) -> list[Event]:
+    """``running``: the invocation whose next step this is. Only the window limits its events."""
     # The window also has the session's header, and may be newer than the log.
     seqs = {message["seq"] for message in log}
     live = {message["seq"]: message for message in window["messages"] if message.get("seq") in seqs}
@@ -32,7 +33,8 @@ def decode_window(log: list[Any], window: Mapping[str, Any]) -> list[Event]:
     hidden = {message["seq"]: message for messages in resumable for message in messages}
     # A policy may have taken calls out of a message of the window.
     live = {seq: kept for seq, kept in live.items() if _count_links(kept) >= _count_links(hidden.get(seq, kept))}
-    shown = live | _pending(resumable, live, window["token_budget"] // PENDING_SHARE)
+    waiting = [each for each in resumable if _fields(each[0])["invocationId"] != running]
+    shown = live | _pending(waiting, live, window["token_budget"] // PENDING_SHARE)
 
     opening = [m for m in window["messages"] if "seq" not in m and m["parts"] and not is_recalled(m)]
     opening_seq = min(live, default=None)
@@ -55,6 +57,15 @@ def may_recall(log: list[Any], window: Mapping[str, Any]) -> bool:
     """Whether the window lacks content, which that of the next question may recall."""
     shown = {message.get("seq"): message["parts"] for message in window["messages"]}
     return any(shown.get(message["seq"]) != message["parts"] for message in log)
+
+
+def exceeds(events: list[Event], written: Mapping[str, Any]) -> bool:
+    """Whether the events have content that the window lacks. ``written``: the answer to the newest one's append."""
+    messages = written["window"]["messages"]
+    shown = {_fields(message).get("id") for message in messages}
+    if any(event.id not in shown for event in events if event.invocation_id and event.content and not is_hidden(event)):
+        return True
+    return bool(messages[-1]["token_count"] < written["messages"][0]["token_estimate"])
 
 
 def show_recalled(events: list[Event], window: Mapping[str, Any]) -> None:
