@@ -17,6 +17,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'apps',
       'archive',
       'bill',
+      'console',
       'cost',
       'erasure',
       'footprint',

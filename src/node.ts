@@ -218,8 +218,8 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const appliedIndex = (group: number): number => host.status(group)?.applied ?? 0;
   const store = new ContextService({ commandFormat, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const recent = new RecentContexts(storage);
-  const listing = new Listing({ rows: storage, recent, router, network, timeoutMs });
   const bill = new Bill({ rows: storage, router, network, commandFormat, appliedIndex, prices, timeoutMs });
+  const listing = new Listing({ rows: storage, recent, bill, router, network, timeoutMs });
   const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), isArchiveUnusable: () => archive?.flushes.isUnusable === true, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const recall = new Recall({ scanner: store.scanner, listing, ingest });

@@ -1,4 +1,4 @@
-/** Finds the answer that each reported model call has led to. Has no IO. */
+/** Finds the answer that each reported model call has led to, or the place where it failed. Has no IO. */
 import type { Costs, Message } from '../../sdk/src/client/types.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 
@@ -24,7 +24,21 @@ export function callsByAnswer(calls: readonly Call[], contents: readonly Message
     if (ASIDE.test(id)) return undefined;
     return (answers.find((answer) => answer.id === id) ?? (isLate ? last : next))?.seq;
   };
-  return Map.groupBy(calls, seqOf);
+  return Map.groupBy(
+    calls.filter((one) => !hasFailed(one) || answers.some(({ id }) => id === one.id)),
+    seqOf,
+  );
+}
+
+/** By the seq of the newest message at the time of the call; 0 if there was none. */
+export function failuresBySeq(calls: readonly Call[], contents: readonly Message[]) {
+  const seqOf = ({ version }: Call): number =>
+    contents.findLast((message) => message.version <= version)?.seq ?? (contents[0]?.seq ?? 1) - 1;
+  return Map.groupBy(calls.filter(hasFailed), seqOf);
+}
+
+function hasFailed({ status }: Call): boolean {
+  return status === 'failed' || status === 'lost';
 }
 
 function isAnswer({ role }: Message): boolean {

@@ -16,8 +16,16 @@ const SHOWN_MAX = 200;
 const WIDE = '(min-width: 901px)';
 const POLICIES: Readonly<Record<string, string>> = { last_n: 'newest messages', skip_parts: 'old tool parts go first', summary: 'a summary, and the newest messages', manual: 'no cuts' };
 
-/** `isAll`: the page shows removed messages. */
-export function ContextFacts({ info, reload, isAll }: { readonly info: ContextInfo; readonly reload: () => void; readonly isAll: boolean }): Html {
+interface FactsProps {
+  readonly info: ContextInfo;
+  readonly reload: () => void;
+  /** The page shows removed messages. */
+  readonly isAll: boolean;
+  /** The log has LangGraph's checkpoints. */
+  readonly isThread: boolean;
+}
+
+export function ContextFacts({ info, reload, isAll, isThread }: FactsProps): Html {
   const { id, status, metadata, policy, model, forked_from: source } = info;
   const removed = info.last_seq - info.message_count;
   const [isAsked, ask] = useState(false);
@@ -26,11 +34,11 @@ export function ContextFacts({ info, reload, isAll }: { readonly info: ContextIn
   const undelete = (): Promise<void> => run(() => client.value.undeleteContext(id).then(reload));
   const url = new URL(`../v1${contextPath(id)}/messages?limit=1000`, document.baseURI).href;
   return html`<aside aria-label="Facts"><details open=${isOpen}>
-    <summary>${numberOf(info.message_count)} messages, changed <${Time} at=${info.updated_at} /></summary>
+    <summary>${numberOf(info.message_count)} ${isThread ? 'stored records' : 'messages'}, changed <${Time} at=${info.updated_at} /></summary>
     <dl class="pairs">
       ${titleOf(info) && html`<dt>Id</dt><dd>${id}</dd>`}
       ${status === 'tombstoned' ? html`<dt>Status</dt><dd><span class="warn">deleted</span></dd>` : null}
-      <dt>Messages</dt><dd>${numberOf(info.message_count)}</dd>
+      <dt>${isThread ? 'Stored records' : 'Messages'}</dt><dd>${numberOf(info.message_count)}</dd>
       ${removed === 0 ? null : html`<dt>Removed</dt><dd>${numberOf(removed)} <button class="link" onClick=${() => go(linkWith({ all: isAll ? undefined : 1 }), true)}>${isAll ? 'Hide' : 'Show'}</button></dd>`}
       <dt>Window</dt><dd>${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${info.needs_compaction ? html` <span class="warn">${policy.strategy === 'summary' ? 'a summary is still owed' : 'needs compaction'}</span>` : null}</dd>
       <dt>Policy</dt><dd>${POLICIES[policy.strategy]} <span class="quiet">(${policy.strategy})</span></dd>

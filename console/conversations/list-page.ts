@@ -5,15 +5,17 @@ import { html } from 'htm/preact';
 import { useEffect, useState } from 'preact/hooks';
 import { covers, scopeOf } from '../access.ts';
 import { call, client } from '../api.ts';
-import { linkToMetadata, metadataText, titleOf } from './context-facts.ts';
+import { SelectionCost } from '../costs/selection.ts';
 import { FirstSteps } from './first-steps.ts';
-import { previewOf } from './previews.ts';
+import { rowOf, rowTable, type Row } from './list-rows.ts';
 import { go, linkTo, linkWith, METADATA } from '../route.ts';
-import { isPacked, questionIn } from './thread.ts';
-import { entered, filterChip, More, numberColumn, problem, table, Time, useFollowed, useLoaded, valueOf, Waiting, type Column, type Html } from '../ui.ts';
+import { entered, filterChip, More, problem, useFollowed, useLoaded, valueOf, Waiting, type Html } from '../ui.ts';
 
 const PAGE = 50;
 const REFRESH_MS = 5000;
+const SESSION = `${METADATA}session_id`;
+/** Subagents of one session that are listed with it. */
+const SUBAGENTS_MAX = 500;
 
 type Filters = Readonly<Record<string, string>>;
 
@@ -29,17 +31,18 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
     <h1>Conversations</h1>
     <search class="talks-filters">
       <form onSubmit=${(event: SubmitEvent) => openIfExists(entered(event))}>
-        <label>Id <input value=${typed} placeholder="Enter opens it" autocomplete="off" onInput=${(event: Event) => type(valueOf(event))} /></label>
+        <label>Id <input value=${typed} placeholder="An id, or its beginning" autocomplete="off" onInput=${(event: Event) => type(valueOf(event))} /></label>
       </form>
       <${MetadataField} />
       <label>Status <select value=${filters['status'] ?? 'active'} onChange=${(event: Event) => go(linkWith({ status: valueOf(event) }), true)}>
         <option value="active">Active</option><option value="tombstoned">Deleted</option><option value="all">All</option>
       </select></label>
-      <a href=${linkTo(['search'], { ...filters, status: '', order: '', when: 'yesterday' })}>Yesterday, or another time</a>
+      <a href=${linkTo(['search'], { ...filters, status: '', order: '', when: 'yesterday' })}>Filter by time</a>
     </search>
     <p class="controls">${Object.entries(filters).filter(([name]) => name === 'order' || name.startsWith(METADATA)).map(filterChip)}</p>
     ${prefixes.map((prefix) => html`<section key=${isSplit ? prefix : ''}>
       ${isSplit ? html`<h2>${prefix}*</h2>` : null}
+      ${costOf(filters, prefix)}
       <${ContextList} filters=${filters} scope=${prefix} isSplit=${isSplit} />
     </section>`)}
     ${ids.length === 0 ? null : html`<h2>Single conversations</h2><${Ids} ids=${ids} />`}
@@ -76,11 +79,6 @@ async function openIfExists(id: string): Promise<void> {
   }
 }
 
-interface Row extends ContextEntry {
-  /** Its title, or else its first question; '' if it has neither. */
-  readonly name: string;
-}
-
 interface List {
   readonly query: Filters;
   readonly rows: readonly Row[];
@@ -89,22 +87,36 @@ interface List {
   readonly end?: string;
 }
 
+type Page = { readonly contexts: ContextEntry[]; readonly next_cursor: string | null };
+
+/** The same filters for the sessions that the chosen session has started; null if none is chosen. */
+function ofSubagents({ [SESSION]: session, ...others }: Filters): Filters | null {
+  return session === undefined ? null : { ...others, [`${METADATA}parent_session_id`]: session };
+}
+
+/** Of the conversations with the chosen metadata, also deleted ones. */
+function costOf(filters: Filters, prefix: string): Html | null {
+  const chosen = Object.entries(filters).filter(([name]) => name.startsWith(METADATA));
+  if (chosen.length === 0) return null;
+  const own = { ...Object.fromEntries(chosen), ...(prefix && { prefix }) };
+  const subagents = ofSubagents(own);
+  const [all, subject] = subagents === null ? [[own], 'these conversations'] : [[own, subagents], 'this session'];
+  return html`<${SelectionCost} key=${JSON.stringify(own)} filters=${all} subject=${subject} />`;
+}
+
 /** The list with its next page. */
 async function extended(list: List, signal?: AbortSignal): Promise<List> {
   try {
     const query = { ...list.query, include: 'preview', limit: PAGE, cursor: list.cursor };
-    const page = await call<{ contexts: ContextEntry[]; next_cursor: string | null }>('/contexts', { query, signal });
-    return { ...list, rows: [...list.rows, ...(await Promise.all(page.contexts.map(rowOf)))], cursor: page.next_cursor };
+    const subagents = list.cursor === null ? ofSubagents(list.query) : null;
+    const queries = subagents === null ? [query] : [query, { ...subagents, include: 'preview', limit: SUBAGENTS_MAX }];
+    const pages = await Promise.all(queries.map((one) => call<Page>('/contexts', { query: one, signal })));
+    const added = await Promise.all(pages.flatMap(({ contexts }) => contexts).map(rowOf));
+    return { ...list, rows: [...list.rows, ...added], cursor: pages[0]?.next_cursor ?? null };
   } catch (error) {
     if (!(error instanceof FastpacaError) || error.path !== 'order') throw error;
     return { ...list, cursor: null, end: error.message };
   }
-}
-
-async function rowOf(context: ContextEntry): Promise<Row> {
-  const parts = context.preview?.first?.parts ?? [];
-  const question = isPacked(parts) ? await questionIn(parts).catch(() => []) : parts;
-  return { ...context, name: titleOf(context) || previewOf(question) };
 }
 
 /** The first page is read again now and then, until there is a second. `isSplit`: other lists follow, which an endless one would hide. */
@@ -124,22 +136,7 @@ function ContextList({ filters: { status = 'active', ...filters }, scope, isSpli
   const isFiltered = isSplit || status === 'tombstoned' || Object.keys(filters).some((name) => name !== 'order');
   const none = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
   return html`${problem(first.error)}
-    ${rows.length > 0 ? table(COLUMNS, rows, { class: 'talks' }) : cursor === null && end === undefined ? none : null}
+    ${rows.length > 0 ? rowTable(rows) : cursor === null && end === undefined ? none : null}
     ${cursor === null ? null : html`<${More} key=${cursor} isAuto=${!isSplit} load=${() => extended(list).then(setLonger)} />`}
     ${end === undefined ? null : html`<p class="notice" role="alert">${end} <a href=${linkWith({ order: 'id' })}>List by id</a></p>`}`;
-}
-
-const COLUMNS: readonly Column<Row>[] = [
-  { title: 'Conversation', kind: 'name', cell: nameCell },
-  { title: 'Metadata', cell: ({ metadata: { title: _title, ...metadata } }) => html`<span class="tags">${Object.entries(metadata).slice(0, 4).map(([key, value]) => html`<a href=${linkToMetadata(key, value)}><span class="quiet">${key}</span> ${metadataText(value)}</a>`)}</span>` },
-  numberColumn('Messages', (row) => row.message_count),
-  numberColumn('Tokens', (row) => row.used_tokens),
-  { title: 'Last active', kind: 'number', cell: (row) => html`<${Time} at=${row.last_message_at ?? row.updated_at} />` },
-];
-
-function nameCell({ id, name, status, preview, message_count: count }: Row): Html {
-  const { first, last } = preview ?? {};
-  const newest = isPacked(first?.parts) ? 'LangGraph thread' : last ? `${last.role}: ${previewOf(last.parts)}` : count === 0 && 'No messages';
-  return html`<a href=${linkTo(['conversations', id])} dir="auto">${name || id}</a>
-    <p class="quiet">${status === 'tombstoned' ? html`<span class="warn">deleted</span> ` : null}${name && html`<code>${id}</code> `}${newest}</p>`;
 }

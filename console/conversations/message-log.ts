@@ -2,6 +2,7 @@
 import type { Frame, Message } from 'client/types.ts';
 import { signal } from '@preact/signals';
 import { CallPairs } from '../../src/base/parts/call-pairs.ts';
+import { speakerNamed } from '../../src/base/roles.ts';
 import { client, explain } from '../api.ts';
 import { blocksOf, textOfChunk, type Block, type CallBlock, type ResultBlock } from './message-parts.ts';
 
@@ -53,6 +54,14 @@ export class MessageLog {
   /** null: not loaded. */
   entry(seq: number): Entry | null {
     return this.#entries.get(seq) ?? null;
+  }
+
+  /** Whether the newest current message is loaded, and is a user's that does more than answer calls. */
+  get endsWithQuestion(): boolean {
+    let seq = this.lastSeq;
+    while (this.entry(seq)?.isRemoved === true) seq--;
+    const last = this.entry(seq);
+    return last !== null && speakerNamed(last.message.role) === 'user' && last.blocks.some(({ type }) => type !== 'result');
   }
 
   /** All contents of the loaded messages from the start of the page of `first` to the end of that of `last`. */

@@ -5,10 +5,10 @@ import { html } from 'htm/preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { parseLocalTime } from '../../src/base/time.ts';
-import { callsByAnswer } from './answer-calls.ts';
+import { callsByAnswer, failuresBySeq } from './answer-calls.ts';
 import { call, client, contextPath, explain } from '../api.ts';
 import { ContextFacts, titleOf } from './context-facts.ts';
-import { callsText, useCosts } from '../costs/bill.ts';
+import { callsText, failureText, timesText, useCosts, type Call } from '../costs/bill.ts';
 import { MessageLog, type Entry } from './message-log.ts';
 import { blocksOf } from './message-parts.ts';
 import { content, isShownElsewhere, MessageView, type MessageProps } from './message-view.ts';
@@ -17,13 +17,14 @@ import { go, linkTo, linkWith } from '../route.ts';
 import { loadThread, type ThreadMessage } from './thread.ts';
 import { entered, numberOf, problem, useAction, useLoaded, Waiting, windowTokens, type Html, type PageProps } from '../ui.ts';
 import { VirtualList } from './virtual-list.ts';
+import { leftOutNotice, loadMarks, marksBefore, type WindowMarks } from './window-marks.ts';
 import { PhraseForm } from '../window/phrase-form.ts';
 
 /** Messages of one list: browsers limit the height of a page. */
 const LIST_MAX = 100_000;
 /** Settings and counters are read again at most this often. */
 const REFRESH_MS = 1000;
-const CALLS = { include: 'usd', limit: 1000 } as const;
+const CALLS = { include: ['usd', 'failed'], limit: 1000 } as const;
 
 export function ConversationPage({ id, query }: PageProps): Html {
   const info = useLoaded((signal) => call<ContextInfo>(contextPath(id), { signal }), [id]);
@@ -46,8 +47,11 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
   // Checkpointers store threads with this policy.
   const thread = useLoaded(async (signal) => (info.policy.strategy === 'manual' ? loadThread(client.value.context(id), signal) : []), [info.version]);
   const isThread = Boolean(thread.data?.length);
+  const mayLack = !isThread && (Boolean(cuts.data?.length) || info.needs_compaction);
+  const marks = useLoaded(async (signal) => (mayLack ? loadMarks(info, signal) : null), [mayLack, info.version, info.config_revision]).data;
   const messages = html`<${PhraseForm} id=${id} />
-    <${Log} log=${log} info=${info} cuts=${cuts.data ?? []} selected=${selected} isAll=${isAll}>
+    ${marks && leftOutNotice(info, marks)}
+    <${Log} log=${log} info=${info} marks=${marks} cuts=${cuts.data ?? []} selected=${selected} isAll=${isAll}>
       ${info.status === 'active' ? html`<button class=${isLive ? 'live' : ''} onClick=${() => setLive(!isLive)}>${isLive ? 'Pause updates' : 'Resume updates'}</button>` : null}
     <//>`;
   const isLog = !isThread || isAll || selected > 0;
@@ -55,7 +59,7 @@ function Conversation({ info, query, reload }: { readonly info: ContextInfo; rea
   return html`
     <div class="talk">
       <div class="talk-head"><h1 dir="auto">${titleOf(info) || id}</h1><span class="steps">${other}<a href=${linkTo(['conversations', id, 'costs'])}>Costs</a><a href=${linkTo(['search'], { context: id })}>Search</a></span></div>
-      <${ContextFacts} info=${info} reload=${reload} isAll=${isAll} />
+      <${ContextFacts} info=${info} reload=${reload} isAll=${isAll} isThread=${isThread} />
       <section aria-label="Messages">
         <${Waiting} ...${thread} />
         ${(thread.data ?? thread.error) === null ? null : isLog ? messages : html`<${Thread} info=${info} messages=${thread.data} />`}
@@ -80,13 +84,14 @@ interface LogProps {
   readonly log: MessageLog;
   readonly info: ContextInfo;
   readonly cuts: readonly Compaction[];
+  readonly marks: WindowMarks | null;
   /** 0: none. */
   readonly selected: number;
   readonly isAll: boolean;
   readonly children?: unknown;
 }
 
-function Log({ log, info, cuts, selected, isAll, children }: LogProps): Html {
+function Log({ log, info, cuts, marks, selected, isAll, children }: LogProps): Html {
   const { id } = info;
   const revision = log.revision.value;
   const bar = useRef<HTMLDivElement>(null);
@@ -103,8 +108,11 @@ function Log({ log, info, cuts, selected, isAll, children }: LogProps): Html {
   const contents = useMemo(() => log.contents(...shown), [shown, revision]);
   const from = contents[0] === undefined || contents[0].seq === 1 ? 0 : contents[0].version - 1;
   const calls = useCosts(id, { from_version: from, ...CALLS }, info.version).data?.calls;
-  const byAnswer = useMemo(() => callsByAnswer(calls?.filter(({ version }) => version >= from) ?? [], contents), [calls, contents.length, from]);
-  const row = (index: number, seq = start + index + 1): Html => html`<${Row} seq=${seq} info=${info} log=${log} cuts=${cuts} isSelected=${seq === selected} isAll=${isAll} bill=${callsText(byAnswer.get(seq))} />`;
+  const [byAnswer, failures] = useMemo(() => {
+    const near = calls?.filter(({ version }) => version >= from) ?? [];
+    return [callsByAnswer(near, contents), failuresBySeq(near, contents)];
+  }, [calls, contents.length, from]);
+  const row = (index: number, seq = start + index + 1): Html => html`<${Row} seq=${seq} info=${info} log=${log} cuts=${cuts} marks=${marks} failures=${failures.get(seq)} isSelected=${seq === selected} isAll=${isAll} bill=${callsText(byAnswer.get(seq))} />`;
   return html`
     <div class="bar" ref=${bar}>
       <${GoTo} id=${id} lastSeq=${log.lastSeq} onFound=${(seq: number) => (seq === selected ? setTarget({ row: seq - start - 1 }) : go(linkWith({ seq })))} />
@@ -113,26 +121,43 @@ function Log({ log, info, cuts, selected, isAll, children }: LogProps): Html {
     </div>
     ${log.error.value === null ? null : html`<p class="notice bad" role="alert">${log.error.value} <button class="link" onClick=${() => { log.error.value = null; void log.show(...shown); }}>Try again</button></p>`}
     ${start === 0 ? null : html`<p><a href=${linkWith({ seq: start })}>Earlier messages</a></p>`}
+    ${failures.get(0)?.map(failureLine)}
     <${VirtualList} key=${start} count=${count} row=${row} target=${target} tail=${log.lastSeq + [...log.drafts.values()].join('').length} covered=${() => bar.current?.offsetHeight ?? 0} onShow=${(first: number, last: number) => setShown([start + first + 1, start + last + 1])} />
     ${start + count < log.lastSeq ? html`<p><a href=${linkWith({ seq: start + count + 1 })}>Later messages</a></p>` : null}
     ${log.lastSeq === 0 && log.drafts.size === 0 ? html`<p class="quiet">No messages yet.</p>` : null}
+    ${marks !== null && marks.firstSeq > log.lastSeq ? marksBefore(id, marks.firstSeq, marks) : null}
+    ${log.drafts.size === 0 && log.endsWithQuestion ? html`<p class="event">This question has no answer.</p>` : null}
     ${[...log.drafts].map(([draft, text]) => html`<article key=${draft} class="message assistant draft" aria-label="Draft"><header><strong>assistant</strong><span class="live">writing</span></header><${RichText} text=${text} /></article>`)}`;
 }
 
-function Row({ cuts, isAll, ...props }: MessageProps & Pick<LogProps, 'cuts' | 'isAll'>): Html {
+function failureLine(failed: Call): Html {
+  const facts = [new Date(failed.at).toTimeString().slice(0, 8), timesText([failed])].filter(Boolean).join(', ');
+  return html`<p class="event bad">A call${failed.model ? ` of ${failed.model}` : ''} ${failureText(failed)} <span class="quiet">${facts}</span></p>`;
+}
+
+interface RowProps extends MessageProps, Pick<LogProps, 'cuts' | 'marks' | 'isAll'> {
+  /** Calls that failed after this message. */
+  readonly failures: readonly Call[] | undefined;
+}
+
+function Row({ cuts, marks, failures, isAll, ...props }: RowProps): Html {
   const { seq, info, log, isSelected, bill } = props;
   const { id: context, forked_from: forkedFrom } = info;
   return useMemo(() => {
     const entry = log.entry(seq);
     if (entry === null) return html`<p class="pending quiet">#${seq}</p>`;
-    const isHidden = entry.isRemoved && !isAll && !isSelected;
+    // The gateway takes back a question that got no answer.
+    const isHidden = entry.isRemoved && !isAll && !isSelected && failures === undefined;
     const isElsewhere = !isSelected && isShownElsewhere(entry, log);
     return html`
+      ${marksBefore(context, seq, marks)}
       ${isHidden && log.entry(seq - 1)?.isRemoved !== true ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}
       ${isHidden || isElsewhere ? null : html`<${MessageView} ...${props} entry=${entry} />`}
+      ${failures?.map(failureLine)}
+      ${failures && entry.isRemoved && speakerNamed(entry.message.role) === 'user' ? html`<p class="event">This question got no answer, and was taken back.</p>` : null}
       ${forkedFrom?.seq === seq ? html`<p class="event">Copied from <a href=${linkTo(['conversations', forkedFrom.id], { seq })}>${forkedFrom.id}</a> up to here</p>` : null}
       ${cutsAfter(log, seq, entry, cuts).map((cut) => html`<p key=${cut.version} class="event"><a href=${linkTo(['conversations', context, 'window'], { version: cut.version })}>${cutText(cut, info)}</a></p>`)}`;
-  }, [log.revision.value, seq, cuts, isSelected, isAll, bill, info.calibration, info.fixed_tokens, info.imported_seq]);
+  }, [log.revision.value, seq, cuts, marks, failures, isSelected, isAll, bill, info.calibration, info.fixed_tokens, info.imported_seq]);
 }
 
 function removedText(log: MessageLog, seq: number): string {

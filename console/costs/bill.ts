@@ -6,7 +6,8 @@ import { useLoaded } from '../ui.ts';
 
 export type Sum = Bill['total'];
 export type Row = Bill['rows'][number];
-export type Query = Readonly<Record<string, string | number | null>>;
+export type Call = Costs['calls'][number];
+export type Query = Readonly<Record<string, string | number | null | readonly string[]>>;
 
 /** Of one request. */
 export const ROWS_MAX = 10_000;
@@ -48,7 +49,7 @@ export function costText(sum: Sum): string {
   return sum.unpriced_calls > 0 ? 'no price' : 'unmeasured';
 }
 
-/** Model, tokens and cost of an answer's calls; '' without any. */
+/** Model, tokens, cost and times of an answer's calls; '' without any. */
 export function callsText(calls: Costs['calls'] = []): string {
   const sum = (field: 'input_tokens' | 'output_tokens' | 'usd'): number =>
     calls.reduce((total, one) => total + (one[field] ?? 0), 0);
@@ -60,8 +61,47 @@ export function callsText(calls: Costs['calls'] = []): string {
     ...new Set(calls.map(({ model }) => model)),
     calls.length > 1 && counted(calls.length, 'call'),
     ...(calls.every(({ unmeasured }) => unmeasured) ? [calls.length && 'unmeasured'] : measured),
+    calls.at(-1)?.status === 'stopped' && 'stopped',
+    timesText(calls),
   ];
   return facts.filter(Boolean).join(' · ');
+}
+
+/** '' unless the store has made the calls. */
+export function timesText(calls: readonly Call[]): string {
+  if (calls.length === 0 || calls.some(({ duration_ms: ms }) => ms == null)) return '';
+  const took = durationText(calls.reduce((sum, { duration_ms: ms }) => sum + (ms ?? 0), 0));
+  const first = calls[0]?.first_token_ms;
+  return first == null ? `took ${took}` : `first token after ${durationText(first)}, took ${took}`;
+}
+
+export function durationText(ms: number): string {
+  return ms < 1000 ? `${ms} ms` : `${(ms / 1000).toFixed(1)} s`;
+}
+
+const STATUS_MEANINGS: Readonly<Record<number, string>> = {
+  400: 'refused the request',
+  401: 'refused the key',
+  402: 'wants payment',
+  403: 'denied access',
+  404: 'does not know the model or the path',
+  408: 'timed out',
+  413: 'found the request too large',
+  422: 'refused the request',
+  429: 'is at a limit of rate or quota',
+  503: 'was unavailable',
+  504: 'timed out',
+  529: 'was overloaded',
+};
+
+/** Continues "The call …". Null unless it failed or was lost. */
+export function failureText({ status, error }: Pick<Call, 'status' | 'error'>): string | null {
+  if (status === 'lost') return 'was lost: its node stopped, or its time ran out.';
+  if (status !== 'failed') return null;
+  const http = error?.status ?? 0;
+  const meaning = STATUS_MEANINGS[http] ?? (http >= 400 ? 'had an error' : 'gave no whole answer');
+  const facts = [http >= 400 && `HTTP ${http}`, error?.code].filter(Boolean).join(', ');
+  return `failed: the model server ${meaning}${facts && ` (${facts})`}.`;
 }
 
 export function hasPricedCalls({ calls, unpriced_calls, unmeasured_calls }: Sum): boolean {

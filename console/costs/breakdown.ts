@@ -11,7 +11,13 @@ import { entered, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
 import { loadBill, ROWS_MAX, type Query, type Row } from './bill.ts';
 import { sumTable } from './tables.ts';
 
-const VIEWS = { context: 'Conversations', model: 'Models', day: 'Days', metadata: 'Metadata' };
+const VIEWS = {
+  context: 'Conversations',
+  app: 'Applications',
+  model: 'Models',
+  day: 'Days',
+  metadata: 'Metadata',
+};
 type View = keyof typeof VIEWS;
 const ROWS_FIRST = 20;
 const ROWS_GROWTH = 5;
@@ -24,6 +30,8 @@ export function Breakdown({ filter, days }: { filter: Query; days: readonly Row[
   const query = { ...filter, by: view };
   const tables: Record<View, () => Html> = {
     context: () => html`<${Costliest} query=${query} name="Conversation" nameOf=${contextLink} />`,
+    app: () => html`<${Costliest} query=${{ ...filter, by: `${METADATA}app` }} name="Application"
+      nameOf=${(value: string | null) => valueLink('app', value)} />`,
     model: () => html`<${Costliest} query=${query} name="Model" nameOf=${modelName} />`,
     day: () => sumTable('Day', days.toReversed(), dayLink),
     metadata: () => html`<${ByMetadata} filter=${filter} />`,

@@ -45,13 +45,13 @@ function Sums({ filter }: { readonly filter: Query }): Html {
   if (error !== null) {
     return html`<${Waiting} ...${days} /><button onClick=${days.reload}>Try again</button>`;
   }
-  if (bill?.total.calls === 0) {
+  if (bill?.total.calls === 0 && !bill.without_context?.calls) {
     return html`<h2>No model call was reported${filter['since'] ? ' in this period' : ''}</h2>
       ${howToReport()}`;
   }
   const overview =
     bill &&
-    html`${totals(bill.total)} ${unpriced(bill)}
+    html`${totals(bill.total)} ${withoutContext(bill)} ${unpriced(bill)}
       ${bill.total.unmeasured_calls > 0 && html`<p class="notice warn" role="status">${unmeasuredText(bill.total)}</p>`}
       ${dayCharts(bill.rows, String(filter['since'] ?? ''))}`;
   // The table is mounted from the start, so that both requests run together.
@@ -72,6 +72,15 @@ function totals(sum: Sum): Html {
     return html`<div><dt>${name}</dt><dd><strong>${value}</strong> ${note}</dd></div>`;
   });
   return html`<dl class="cost-totals">${tiles}</dl>`;
+}
+
+function withoutContext({ without_context: sum }: Bill): Html | null {
+  if (!sum?.calls) return null;
+  return html`<p>
+    In addition, <strong>${costText(sum)}</strong> for ${counted(sum.calls, 'model call')} without a conversation,
+    with ${numberOf(sum.input_tokens)} tokens sent and ${numberOf(sum.output_tokens)} of output.${' '}
+    <span class="quiet">These calls were only passed on, such as embeddings, or their conversations were erased.</span>
+  </p>`;
 }
 
 function unpriced({ total, unpriced_models: models }: Bill): Html | null {

@@ -5,6 +5,7 @@ import type { Found, Result, Search } from 'diagnostics/search.ts';
 import { timeOf } from 'diagnostics/why-text.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
+import { counted } from '../../src/base/amounts.ts';
 import { hasPhrase, phrasesIn } from '../../src/base/phrases.ts';
 import { access, covers } from '../access.ts';
 import { client } from '../api.ts';
@@ -13,6 +14,7 @@ import { marked } from '../marked.ts';
 import { linkTo, METADATA } from '../route.ts';
 import { filterChip, More, useLoaded, Waiting, type Html } from '../ui.ts';
 import { SCOPE } from './box.ts';
+import { withoutEqualHits, type Folded, type Hit } from './equal-hits.ts';
 import { rangeOf, TimeRange, type Filters } from './time-range.ts';
 
 /** Characters of a snippet before its first match. */
@@ -82,13 +84,13 @@ function Results({ find, search }: { find: typeof findMessages; search: Search }
       ${found.results.length === 0 ? 'No match. ' : ''}${reachOf(found, search.since)}
     </p>
     <ol class="found">
-      ${found.results.map((result) => rowOf(result, search.q, found.source))}
+      ${withoutEqualHits(found.results).map((row) => rowOf(row, search.q, found.source))}
     </ol>
     ${found.more === null ? null : html`<${More} load=${next}>${label}<//>`}
   `;
 }
 
-function rowOf(result: Result, q: string, source: Found['source']): Html {
+function rowOf({ result, hits }: Folded, q: string, source: Found['source']): Html {
   const { context, fields, messages, updated_at: changed } = result;
   const phrases = phrasesIn(q);
   const why = (snippet: string, matches: readonly string[]): string =>
@@ -96,7 +98,7 @@ function rowOf(result: Result, q: string, source: Found['source']): Html {
   const last = source === 'recent' ? messages[RECENT_MESSAGES_MAX - 1] : undefined;
   const field = ({ name, value }: Result['fields'][number]): Html =>
     html`<span><span class="quiet">${name}</span> <bdi>${marked(value, phrases)}</bdi></span>`;
-  const message = (hit: Result['messages'][number]): Html => {
+  const message = ({ message: hit, others }: Hit): Html => {
     const { seq, role, snippet, inserted_at: at, matches = phrases } = hit;
     return html`<div class="search-hit">
       <p dir="auto">${marked(fromMatch(snippet, matches, LEAD), matches)}</p>
@@ -105,6 +107,7 @@ function rowOf(result: Result, q: string, source: Found['source']): Html {
         <span class="quiet">${role === undefined ? '' : `${role}, `}${timeOf(at)}</span>
         ${matches.length === 0 ? null : html`<a href=${why(snippet, matches)}>Did the model know this?</a>`}
       </p>
+      ${others.length === 0 ? null : othersOf(others)}
     </div>`;
   };
   return html`<li>
@@ -113,9 +116,18 @@ function rowOf(result: Result, q: string, source: Found['source']): Html {
       ${changed === undefined || messages.length > 0 ? null : html`<span class="quiet">changed ${timeOf(changed)}</span>`}
     </p>
     ${fields.length === 0 ? null : html`<p class="search-facts">${fields.map(field)}</p>`}
-    ${messages.map(message)}
+    ${hits.map(message)}
     ${last === undefined ? null : html`<p><a href=${why(last.snippet, phrases)}>Look for older matches in this conversation</a></p>`}
   </li>`;
+}
+
+function othersOf(others: Hit['others']): Html {
+  const link = ({ context, seq }: Hit['others'][number]): Html =>
+    html`<a href=${linkTo(['conversations', context], { seq })}>${context}</a>`;
+  return html`<details>
+    <summary class="quiet">The same text is in ${counted(others.length, 'more conversation')}</summary>
+    <p class="search-facts">${others.map(link)}</p>
+  </details>`;
 }
 
 /** The search inside a conversation takes one literal text: the longest that the snippet has. */

@@ -2,7 +2,15 @@
 import type { Costs } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
-import { costText, hasPricedCalls, loadSumOf, unmeasuredText, useCosts } from '../costs/bill.ts';
+import {
+  costText,
+  durationText,
+  failureText,
+  hasPricedCalls,
+  loadSumOf,
+  unmeasuredText,
+  useCosts,
+} from '../costs/bill.ts';
 import { howToReport, toolTable } from '../costs/tables.ts';
 import { linkTo } from '../route.ts';
 import { numberColumn, numberOf, table, Time, useLoaded, Waiting } from '../ui.ts';
@@ -28,13 +36,19 @@ const COLUMNS = [
 ] as const;
 type Count = (typeof COLUMNS)[number][0];
 
+const timeText = (ms: number | null | undefined): string => (ms == null ? '–' : durationText(ms));
+const TIMES: readonly Column<Costs['calls'][number]>[] = [
+  { title: 'First token', kind: 'number', cell: (one) => timeText(one.first_token_ms) },
+  { title: 'Duration', kind: 'number', cell: (one) => timeText(one.duration_ms) },
+];
+
 function causeText(cause: Cause | null): string {
   return cause === null ? 'Only new messages' : CAUSES[cause];
 }
 
 export function CostsPage({ id, query }: PageProps): Html {
   const cursor = query.get('cursor');
-  const loaded = useCosts(id, { cursor });
+  const loaded = useCosts(id, { cursor, include: 'failed' });
   const next = loaded.data?.next_cursor;
   const path = ['conversations', id, 'costs'];
   return html`
@@ -75,7 +89,7 @@ function summary({ total, by_cause: { cut, compact, edit } }: Costs): string {
 }
 
 function tables(id: string, costs: Costs): Html {
-  if (costs.total.calls === 0) {
+  if (costs.total.calls === 0 && costs.calls.length === 0) {
     return html`<p class="quiet">No model call has been reported.</p>
       ${howToReport()}<${Tools} key=${id} id=${id} calls=${[]} />`;
   }
@@ -96,11 +110,14 @@ function tables(id: string, costs: Costs): Html {
     { title: 'Model', cell: ({ model }) => model },
     {
       title: 'Cause',
-      cell: ({ cause, unmeasured }) =>
-        unmeasured
-          ? 'Unmeasured'
-          : html`<span class=${cause === null ? 'quiet' : null}>${causeText(cause)}</span>`,
+      cell: (one) => {
+        const failure = failureText(one);
+        if (failure !== null) return html`<span class="bad">The call ${failure}</span>`;
+        if (one.unmeasured) return 'Unmeasured';
+        return html`<span class=${one.cause === null ? 'quiet' : null}>${causeText(one.cause)}</span>`;
+      },
     },
+    ...(costs.calls.some(({ status }) => status !== undefined) ? TIMES : []),
   ];
   return html`
     <${Money} key=${`money ${id}`} id=${id} calls=${costs.total.calls} />

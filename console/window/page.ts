@@ -1,7 +1,7 @@
 /** The window that a model was sent, beside the log: what was sent, why the rest was not, and what a prompt cache can reuse. */
 import { recalledSeqs } from 'client/recalled.ts';
 import type { ContextInfo, ProviderWindow } from 'client/types.ts';
-import { loadCompactions, summarySentences, summaryState, type Compaction } from 'diagnostics/compactions.ts';
+import { loadHistory, summarySentences, summaryState, type Compaction } from 'diagnostics/compactions.ts';
 import { endsWithOwnRequest, NOT_SENT } from 'diagnostics/own-requests.ts';
 import { recallSentences } from 'diagnostics/recalled.ts';
 import { html } from 'htm/preact';
@@ -17,11 +17,14 @@ import { loadUnsent, loadView, type Format, type View } from './data.ts';
 import { WindowDetail } from './detail.ts';
 import { keyOf, OmittedParts, WindowList } from './list.ts';
 import { requestRows, rowsOf, sameBeginning, type Fold, type Unsent } from './rows.ts';
+import { stepOf } from './version-scale.ts';
 
 const FORMATS: readonly (readonly [Format | undefined, string])[] = [[undefined, 'As stored'], ['openai', 'OpenAI'], ['openai-responses', 'Responses API'], ['anthropic', 'Anthropic'], ['gemini', 'Gemini'], ['bedrock', 'Bedrock'], ['ai-sdk', 'AI SDK']];
 /** Messages of a fold that one click opens. */
 const OPENED = 100;
 const OPEN_MS = 30_000;
+/** Cuts and skipped versions are also read again after so many new versions. */
+const HISTORY_VERSIONS = 100;
 
 export function WindowPage({ id, query }: PageProps): Html {
   const info = useLoaded((signal) => call<ContextInfo>(contextPath(id), { signal }), [id], 2000);
@@ -46,9 +49,10 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
 
   const lastCut = useRef(-1);
   lastCut.current = Math.max(lastCut.current, view.data?.window.stable_since_version ?? -1);
-  const cuts = useLoaded(async (signal) => (lastCut.current < 0 ? [] : loadCompactions(client.value, id, signal)), [lastCut.current]);
+  const history = useLoaded((signal) => loadHistory(client.value, id, signal), [lastCut.current, Math.floor(latest / HISTORY_VERSIONS)]);
+  const { compactions: cuts = [], skipped = [] } = history.data ?? {};
 
-  const spans = view.data === null ? [] : spansOf(view.data, latest);
+  const spans = view.data === null ? [] : spansOf(view.data, stepOf(latest, skipped));
   const isHidden = Boolean(view.data?.next?.request);
   const isStored = view.data !== null && isOnlyStored(view.data);
   return html`
@@ -57,11 +61,11 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
       <nav aria-label="Format">${FORMATS.map(([format, name]) => html`<a key=${name} href=${linkWith({ for: format })} aria-current=${format === provider ? 'true' : null}>${name}</a>`)}</nav>
       ${isHidden ? null : html`<${CopyWindow} path=${contextPath(id)} version=${version} provider=${provider} />`}
     </div>
-    <${Timeline} version=${version} latest=${latest} spans=${view.error === null && !isHidden ? spans : []} cuts=${cuts.data?.map((cut) => cut.version) ?? []} onMove=${(moved: number) => move(moved === latest ? null : moved)} />
+    <${Timeline} version=${version} latest=${latest} spans=${view.error === null && !isHidden ? spans : []} cuts=${cuts.map((cut) => cut.version)} skipped=${skipped} onMove=${(moved: number) => move(moved === latest ? null : moved)} />
     ${view.data?.version === latest && view.data.window.config_revision < revision ? html`<p class="quiet">Settings or calibration have changed since this version was made, so a read of now may differ.</p>` : null}
     ${isStored ? html`<p class="notice">${NOT_SENT}</p>` : null}
     ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} info=${info} view=${view.data} phrase=${query.get('q')?.trim() ?? ''} />`}
-    ${view.data === null || view.error !== null || isHidden ? null : html`<${WindowOf} info=${info} view=${view.data} cut=${cuts.data?.findLast((cut) => cut.version <= (view.data?.version ?? 0))} />`}`;
+    ${view.data === null || view.error !== null || isHidden ? null : html`<${WindowOf} info=${info} view=${view.data} cut=${cuts.findLast((cut) => cut.version <= (view.data?.version ?? 0))} />`}`;
 }
 
 /** No answer was written from this window, and the last one came from another request. */
@@ -117,10 +121,11 @@ function Figures({ view: { version, since, before, window, explanation: { messag
   const { budget, trigger_tokens: trigger, target_tokens: target } = arithmetic;
   const total = leftOut.reduce((sum, run) => sum + run.messages, messages.length);
   const sizeOf = ({ tokens }: Compaction['before']): string => numberOf(windowTokens(tokens, arithmetic));
-  const cutText = ({ rule, version: at, before: was, after: is }: Compaction): string => {
+  const cutText = ({ rule, version: at, before: was, after: is, replacement_messages: summaries }: Compaction): string => {
     const sizes = `at version ${numberOf(at)}, took it from ${sizeOf(was)} to ${sizeOf(is)} tokens`;
-    if (rule === 'refill') return ` A refill, ${sizes}, and from ${numberOf(was.messages)} to ${numberOf(is.messages)} messages.`;
-    return ` The last cut, ${sizes}, and kept ${numberOf(is.messages)} of ${numberOf(was.messages)} messages.`;
+    // A summary may add a message after an earlier cut has dropped those that it covers.
+    const name = rule === 'refill' ? 'A refill' : summaries > 0 ? 'The last summary' : 'The last cut';
+    return ` ${name}, ${sizes}, and from ${numberOf(was.messages)} to ${numberOf(is.messages)} messages.`;
   };
   const share = (tokens: number): number => Math.round((1000 * tokens) / Math.max(budget, used)) / 10;
   return html`
@@ -140,13 +145,13 @@ function Figures({ view: { version, since, before, window, explanation: { messag
 }
 
 /** The window's messages by the versions that added them; runs with nothing left out between them, or closer than a pixel, are one. */
-function spansOf({ window: { messages } }: View, latest: number): Span[] {
+function spansOf({ window: { messages } }: View, steps: number): Span[] {
   const spans: Span[] = [];
   let lastSeq = 0;
   for (const { seq, version = 0 } of messages) {
     const last = spans.at(-1);
     if (seq === undefined) continue;
-    if (last !== undefined && (seq === lastSeq + 1 || version - last.to <= 1 + latest / 1000)) spans[spans.length - 1] = { ...last, to: version };
+    if (last !== undefined && (seq === lastSeq + 1 || version - last.to <= 1 + steps / 1000)) spans[spans.length - 1] = { ...last, to: version };
     else spans.push({ from: version, to: version });
     lastSeq = seq;
   }

@@ -11,7 +11,7 @@ export function PhraseForm({ id, phrase = '' }: { id: string; phrase?: string })
       type="search"
       dir="auto"
       aria-label="Phrase in this conversation"
-      placeholder="Words it forgot, such as a number"
+      placeholder="A word or phrase: did the model still see it?"
       defaultValue=${phrase}
     />
     <button>Find</button>

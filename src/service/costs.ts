@@ -111,7 +111,7 @@ function isUnmeasured(usage: Usage): boolean {
   return !isMeasured(usage) && !isRefused(usage);
 }
 
-function renderResult({ status, error, firstTokenMs, durationMs }: CallResult): object {
+export function renderResult({ status, error, firstTokenMs, durationMs }: CallResult): object {
   return {
     status,
     ...(error !== null && { error: { status: error.status || null, code: error.code || null } }),

@@ -11,6 +11,7 @@ import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.
 import { findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';
 import { withTextsAndLinks } from './attachments.ts';
+import type { Bill } from './bill/bill.ts';
 import { previewOf } from './previews.ts';
 import type { RecentContexts } from './recent-contexts.ts';
 import { messageRow, renderContext, renderMessage, timestamp, withField } from './render.ts';
@@ -31,6 +32,8 @@ const RENDER_ROWS = 16;
 export interface ListingOptions {
   readonly rows: ListedRows;
   readonly recent: Pick<RecentContexts, 'find'>;
+  /** Without it, previews have no calls. */
+  readonly bill?: Pick<Bill, 'ofContext'>;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly timeoutMs: number;
@@ -108,7 +111,8 @@ export class Listing {
     let bytes = 0;
     for (const [i, position] of positions.entries()) {
       if (i % RENDER_ROWS === RENDER_ROWS - 1) await new Promise<void>((resolve) => setImmediate(resolve));
-      const json = this.render(position.id, query);
+      const calls = query.preview ? await this.options.bill?.ofContext(position.id) : undefined;
+      const json = this.render(position.id, query, calls);
       if (json === null) continue;
       bytes += json.length;
       if (bytes > PAGE_BYTES_MAX && contexts.length > 0) return { contexts, through: contexts.at(-1)?.position ?? null };
@@ -118,7 +122,7 @@ export class Listing {
   }
 
   /** Null if the context has changed and no longer matches. */
-  private render(id: string, { status, lastMessage, preview }: PageQuery): Buffer | null {
+  private render(id: string, { status, lastMessage, preview }: PageQuery, calls: object | undefined): Buffer | null {
     const group = groupOf(id);
     const headerRow = this.options.rows.get(group, 'header', id, '');
     const configRow = this.options.rows.get(group, 'config', id, '');
@@ -128,7 +132,7 @@ export class Listing {
     if (status !== null && header.status !== status) return null;
     const context = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
     const rows: Rows = { header: () => header, config: () => config, get: (table, owner, key) => this.options.rows.get(group, table, owner, key) };
-    if (preview) return withField(context, 'preview', Buffer.from(JSON.stringify(previewOf(rows, id, header.lastSeq))));
+    if (preview) return withField(context, 'preview', Buffer.from(JSON.stringify({ ...previewOf(rows, id, header.lastSeq), calls })));
     return lastMessage ? withField(context, 'last_message', this.newestMessage(rows, id, header)) : context;
   }
 

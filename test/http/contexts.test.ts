@@ -497,6 +497,13 @@ table(
   DELETE ~-c/messages/3?erase=true => 200
   POST ~-c/messages {messages: [{role: user, parts: [${`{type: text, text: ${x(1500)}}, `.repeat(6)}{type: text, text: Why}]}, {role: user, content: Later}]} => 201
   ${LIST}&include=preview => 200 contexts.2.preview.first.parts.type: [text, text, text, text, text]
+  POST ~-d/messages {create: true, messages: [{role: user, content: "<environment_context>x</environment_context>"}]} => 201
+  ${LIST}&include=preview => 200 contexts.3.preview.first.parts.text: ["<environment_context>x</environment_context>"], contexts.3.preview.calls: absent
+  POST ~-d/messages {message: {role: user, parts: [${'{type: text, text: "<system-reminder>x</system-reminder>"}, '.repeat(13)}{type: text, text: "<p>Why</p>"}]}} => 201
+  POST ~-d/usage {model: gpt-4o, input_tokens: 1000000} => 200
+  POST ~-d/usage {model: gpt-4o-mini, input_tokens: 1000000} => 200
+  ${LIST}&include=preview => 200 contexts.3.preview.first.parts.text: ["<p>Why</p>"], contexts.3.preview.calls.total.usd: 2.65, contexts.3.preview.calls.last: {model: gpt-4o-mini}
+  DELETE ~-d?purge=true => 202
   ${LIST}&metadata.n=1.5 => 200 contexts.id: [list-b]
   ${LIST}&metadata.n=1.50 => 200 contexts: []
   ${LIST}&metadata.a=1 => 200 contexts: []

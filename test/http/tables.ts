@@ -127,7 +127,7 @@ export async function startApi({
     { FASTPACA_REQUEST_TIMEOUT_MS: `${timeoutMs}`, ...env },
     {
       store,
-      listing: new Listing({ rows, recent, router, network, timeoutMs }),
+      listing: new Listing({ rows, recent, bill, router, network, timeoutMs }),
       bill,
       gateway: gatewayOver(store),
       tenants: new Tenants({ rows, router, network, timeoutMs, purge: (id) => store.purge(id) }),

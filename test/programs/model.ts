@@ -23,6 +23,8 @@ export interface Script {
   answer(request: Request): Answer;
   /** Removes what the program varies from run to run, such as ids and durations. */
   steady?(text: string): string;
+  /** The model answers with an error of this code, and the status 429. */
+  limitOf?(request: Request): string | undefined;
   /** The model refuses a request with more tokens. */
   readonly size?: number;
   /** The model refuses a request that breaks a rule of the Messages API. */
@@ -88,6 +90,8 @@ export async function startModel(): Promise<Model> {
       recording.refused.push(request);
       return isMessages ? sendPromptTooLong(out, inputTokens, script.size) : sendTooLong(out);
     }
+    const code = script.limitOf?.(request);
+    if (code !== undefined) return sendJson(out, 429, { error: { code, message: 'Try later.' } });
     const fault = script.isStrict ? faultOf(body) : null;
     if (fault !== null) {
       recording.faults.push(fault);

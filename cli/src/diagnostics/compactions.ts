@@ -5,15 +5,27 @@ import { contextPath } from '../../../sdk/src/client/context.ts';
 import type { ContextInfo, Window } from '../../../sdk/src/client/types.ts';
 
 export type Compaction = components['schemas']['Compaction'];
-type Page = { readonly compactions: Compaction[]; readonly next_cursor: string | null };
+/** Versions that a restore has skipped, both included. */
+export type Skipped = { readonly from: number; readonly to: number };
+
+interface Page {
+  readonly compactions: Compaction[];
+  readonly skipped_versions?: Skipped[];
+  readonly next_cursor: string | null;
+}
 
 /** All of them, in their order. */
 export async function loadCompactions(client: Client, id: string, signal?: AbortSignal) {
-  const all: Compaction[] = [];
+  return (await loadHistory(client, id, signal)).compactions;
+}
+
+export async function loadHistory(client: Client, id: string, signal?: AbortSignal) {
+  const all = { compactions: [] as Compaction[], skipped: [] as Skipped[] };
   const path = `${contextPath(id)}/compactions`;
   for (let cursor: string | null | undefined; cursor !== null;) {
     const page: Page = await client.request({ path, query: { limit: 1000, cursor }, signal });
-    all.push(...page.compactions);
+    all.compactions.push(...page.compactions);
+    all.skipped.push(...(page.skipped_versions ?? []));
     cursor = page.next_cursor;
   }
   return all;

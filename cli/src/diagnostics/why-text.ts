@@ -133,7 +133,9 @@ export function summaryOf(trace: Trace): string[] {
 
 function cutText({ seq, at, before, after, token_budget }: NonNullable<Trace['cut']>): string {
   const when = `${seq === null ? '' : `with message ${seq}, `}on ${timeOf(at)}`;
-  const kept = `kept ${numberOf(after.messages)} of ${numberOf(before.messages)} messages`;
+  // A summary may add a message.
+  const total = after.messages > before.messages ? '' : ` of ${numberOf(before.messages)}`;
+  const kept = `kept ${numberOf(after.messages)}${total} messages`;
   const budget = token_budget === null ? '' : `; the budget was ${numberOf(token_budget)} tokens`;
   return `That cut came ${when}, and ${kept}${budget}.`;
 }

@@ -60,8 +60,10 @@ export interface ContextInfo extends Schema<'Context'> {}
 export interface ContextEntry extends ContextInfo {
   /** With `include: 'last_message'`. */
   readonly last_message?: Message | null;
-  /** With `include: 'preview'`: the first question and the newest message, cut short. */
-  readonly preview?: Readonly<Record<'first' | 'last', Pick<Message, 'role' | 'parts'> | null>>;
+  /** With `include: 'preview'`: the first question and the newest message, cut short, and the model calls if there are any. */
+  readonly preview?: Readonly<Record<'first' | 'last', Pick<Message, 'role' | 'parts'> | null>> & {
+    readonly calls?: { readonly total: Bill['total']; readonly last: Pick<Costs['calls'][number], 'model' | 'status' | 'error' | 'first_token_ms' | 'duration_ms'> };
+  };
   /** With `order: 'last_message_at'`. */
   readonly last_message_at?: string;
 }

@@ -24,6 +24,7 @@ const SESSION_HEADERS = [
   'session-id',
   'x-session-id',
 ];
+const PARENT = 'parent_session_id';
 /** Calls about stored responses and conversations, which are the same at /v1. */
 const STORED = /^\/v1\/apps\/[^/?]+(?:\/v1)?(?=\/responses\/resp_|\/conversations(?:[/?]|$))/;
 
@@ -39,7 +40,7 @@ export function appOf(request: FastifyRequest, turn: Turn, { record }: ApiRouteD
   return {
     scope: JSON.stringify([grant.tenant, prefix, metadata]),
     caller: grant.client,
-    metadata,
+    metadata: { ...metadata, ...parentOf(request, metadata.session_id) },
     isLimited: request.quota != null,
     isAudited: record !== undefined,
     contextNamed: (name) => grantedId(grant, `${prefix}${name}`),
@@ -67,6 +68,14 @@ function metadataOf(request: FastifyRequest, { protocol, body }: Turn) {
       throw invalid(name, `The ${name} of this call has more than ${max} characters.`);
   }
   return metadata;
+}
+
+/** The session that has started a subagent's. Codex names the session of the whole task. */
+function parentOf(request: FastifyRequest, session: string | undefined) {
+  const isThread = session === headerOf(request, 'thread-id');
+  const parent = headerOf(request, isThread ? 'session-id' : 'x-parent-session-id');
+  const isUsable = parent !== '' && parent.length <= TERM_LENGTH_MAX - PARENT.length;
+  return isUsable && parent !== session ? { [PARENT]: parent } : {};
 }
 
 /** Node reads the bytes of a header as Latin-1. '' if there is none. */

@@ -5,6 +5,7 @@ import { MISS_CAUSES, storedId } from '../../contexts/index.ts';
 import { closed, invalid, shorten } from '../../base/validation.ts';
 import { parseCostsCursor } from '../../service/index.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
+import { PRICED_SUM, RESULT } from './call-schemas.ts';
 import { FILTERS, PREFIX, storedPrefix, storedTerms } from './context-routes.ts';
 import {
   CONSISTENCY,
@@ -39,20 +40,6 @@ const CALL_FIELDS = {
     description: 'Cause of the miss; null if only new messages were paid.',
   },
 } as const;
-const MILLISECONDS = { type: ['integer', 'null'], minimum: 0 } as const;
-const RESULT = {
-  status: {
-    type: 'string',
-    enum: ['completed', 'stopped', 'failed', 'lost'],
-    description: 'Only of a call that the store made. lost: its node died, or its time ran out.',
-  },
-  error: {
-    ...closed({ status: { type: ['integer', 'null'] }, code: { type: ['string', 'null'] } }),
-    description: "The upstream's HTTP status and error code; null where unknown.",
-  },
-  first_token_ms: { ...MILLISECONDS, description: 'With status; null if it was not measured.' },
-  duration_ms: { ...MILLISECONDS, description: 'With status; null if it was not measured.' },
-} as const;
 const INCLUDES: readonly string[] = ['usd', 'failed'];
 const REPORTED = {
   id: text,
@@ -74,17 +61,6 @@ const COSTS = closed({
 
 const ROWS_DEFAULT = 100;
 const ROWS_MAX = 10_000;
-const PRICED_SUM = {
-  calls: count,
-  input_tokens: { ...count, description: 'With cached_tokens and cache_write_tokens.' },
-  cached_tokens: count,
-  cache_write_tokens: count,
-  output_tokens: count,
-  usd: { type: ['number', 'null'], description: 'null if a call is unpriced or unmeasured.' },
-  priced_usd: { type: 'number', description: 'Of the calls that have a price.' },
-  unpriced_calls: count,
-  unmeasured_calls: { ...count, description: 'Calls of unknown size. calls includes them.' },
-} as const;
 const KEY = {
   type: ['string', 'null'],
   description: 'UTC day, model, context id or metadata value; null for calls without one.',

@@ -9,6 +9,7 @@ import { OMISSIONS } from '../../providers/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/constants.ts';
 import { JOB_NAMES, JOB_STATES } from '../../base/job.ts';
 import { ERROR_STATUS, type ErrorCode } from '../../base/errors.ts';
+import { CONTEXT_CALLS } from './call-schemas.ts';
 
 type Component = Readonly<Record<string, unknown>> & { readonly $id: string };
 
@@ -65,12 +66,12 @@ export function pageSize(limit: number | null): number {
 }
 
 /** Schema of a page with a cursor. */
-export function pageOf(name: string, items: object): object {
-  return { type: 'object', additionalProperties: false, properties: { [name]: listOf(items), next_cursor: { type: ['string', 'null'] } }, required: [name, 'next_cursor'] };
+export function pageOf(name: string, items: object, optional: object = {}): object {
+  return { type: 'object', additionalProperties: false, properties: { [name]: listOf(items), ...optional, next_cursor: { type: ['string', 'null'] } }, required: [name, 'next_cursor'] };
 }
 
 const EXCERPT = { ...closed({ role: { type: 'string' }, parts: { type: 'array', items: { type: 'object', additionalProperties: true } } }), type: ['object', 'null'] } as const;
-const PREVIEW = { ...closed({ first: EXCERPT, last: EXCERPT }), description: 'With include=preview: the first question and the newest message, cut short.' } as const;
+const PREVIEW = { ...closed({ first: EXCERPT, last: EXCERPT, calls: CONTEXT_CALLS }, ['first', 'last']), description: 'With include=preview: the first question and the newest message, cut short, and the model calls.' } as const;
 export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { preview: PREVIEW, last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' }, last_message_at: { ...instant, description: 'With order=last_message_at.' } } }] };
 
 export const RECENT_PAGE = closed({

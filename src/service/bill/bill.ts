@@ -11,18 +11,27 @@ import {
   isRefused,
   ledgerName,
   plainId,
+  resultOf,
 } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
-import { withPrices, type UnpricedCall } from '../costs.ts';
+import { renderResult, withPrices, type UnpricedCall } from '../costs.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency, TimeRange } from '../queries.ts';
 import { GroupCalls } from './group-calls.ts';
 import type { CallFilter, GroupCallsOptions, Report, Run } from './group-calls.ts';
 import { LedgerSums, type LedgerQuery, type LedgerRows } from './ledger-sums.ts';
 import { NANOS_PER_USD, Prices } from './prices.ts';
-import { Sums, type Part, type RowPosition, type RowsQuery, type Sum } from './sums.ts';
+import {
+  addTo,
+  noCalls,
+  Sums,
+  type Part,
+  type RowPosition,
+  type RowsQuery,
+  type Sum,
+} from './sums.ts';
 
 /** The four groupings of one client run together, so that they share their reads. */
 const QUEUE = { what: 'sums of costs', running: 16, runningPerClient: 4 };
@@ -120,6 +129,19 @@ export class Bill {
     } catch {
       // The next sum reads the call, and reports the error.
     }
+  }
+
+  /** The sum of a context on this node, with the model and the outcome of its last call. Undefined if it has no call. */
+  async ofContext(context: string): Promise<object | undefined> {
+    const found = await (
+      await this.#loadReaders()
+    ).calls.ofContext({ group: groupOf(context), context });
+    if (found === null) return undefined;
+    const sum = noCalls();
+    for (const run of found.runs) addTo(sum, run);
+    const result = resultOf(found.last.usage);
+    const last = { model: found.model || undefined, ...(result && renderResult(result)) };
+    return { total: renderSum(sum), last };
   }
 
   /** Prices the calls in the answer to a CostsQuery with `isPriced`. */

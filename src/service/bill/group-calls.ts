@@ -31,6 +31,8 @@ const READ_IDS = 256;
 const SLICE_MS = 3;
 /** Cached runs, of about 260 bytes each. A context counts as one more. */
 const RUNS_MAX = 150_000;
+/** Calls aside in a row that are passed in search of a conversation's own. */
+const ASIDE_CALLS_MAX = 16;
 
 /** Prefixes, ids and terms are in their stored forms. No context is in two prefixes or ids. */
 export interface CallFilter extends TimeRange {
@@ -48,6 +50,13 @@ export interface Run extends Sum {
   readonly model: string;
   oldestMs: number;
   newestMs: number;
+}
+
+export interface ContextCalls {
+  readonly runs: readonly Run[];
+  /** The newest call that was to answer the conversation, and its model. */
+  readonly last: ModelCall;
+  readonly model: string;
 }
 
 interface Place {
@@ -152,6 +161,18 @@ export class GroupCalls {
     return found;
   }
 
+  /** The calls of one context. Null if it has none. */
+  async ofContext(place: Place): Promise<ContextCalls | null> {
+    const header = this.#headerOf(place);
+    if (header?.costKeys === undefined) return null;
+    const calls = this.#callsOf(place, header);
+    const last = newestOfChat(calls);
+    if (last === undefined) return null;
+    const model = calls.modelOf(last);
+    const cached = this.#cached(place, header, header.costKeys.end);
+    return { runs: cached?.runs ?? (await this.#read(place, ALL_TIME)), last, model };
+  }
+
   /** Null if the context was purged. */
   configOf(group: number, context: string): ContextConfig | null {
     const row = this.#rows.get(group, 'config', context, '');
@@ -215,6 +236,15 @@ export class GroupCalls {
     if (range === ALL_TIME) this.#cache.keep(place.context, cached);
     return cached.runs;
   }
+}
+
+/** A title or a summary does not hide the call before it. */
+function newestOfChat(calls: CostRows): ModelCall | undefined {
+  for (let key = calls.end - 1; key >= calls.end - ASIDE_CALLS_MAX; key--) {
+    const call = calls.at(key)?.call;
+    if (call !== undefined && call.usage.details?.billing?.isAside !== true) return call;
+  }
+  return calls.at(calls.end - 1)?.call;
 }
 
 /** A cache entry for this header, with no runs yet. */

@@ -129,7 +129,7 @@ export class Sums {
   }
 }
 
-function addTo(sum: Sum, more: Sum): void {
+export function addTo(sum: Sum, more: Sum): void {
   sum.calls += more.calls;
   sum.input += more.input;
   sum.cached += more.cached;

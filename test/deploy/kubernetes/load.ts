@@ -17,7 +17,6 @@ const PAUSE_MS = 500;
 const ROUNDS = 4;
 /** In an outage, the rounds would wait for the step that ends it. */
 const ROUNDS_MS_MAX = 20_000;
-/** A stream notices a lost machine after 40 s of silence. */
 const CATCH_UP_MS = 120_000;
 
 /**

@@ -139,7 +139,7 @@ class ContextInfo(_Context, total=False):
     last_message: Message | None
     """With ``include="last_message"``."""
     preview: dict[str, Any]
-    """With ``include="preview"``: the ``first`` question and the ``last`` message, cut short."""
+    """With ``include="preview"``: the ``first`` question and the ``last`` message, cut short, and the ``calls``."""
     last_message_at: str
     """With ``order="last_message_at"``."""
 

@@ -1,0 +1,31 @@
+/** The cost of the conversations that the list's filters select, such as an agent's session. */
+import { html } from 'htm/preact';
+import { counted } from '../../src/base/amounts.ts';
+import { useLoaded, Waiting, type Html } from '../ui.ts';
+import { costText, loadBill, type Query, type Sum } from './bill.ts';
+
+const RELOAD_MS = 5000;
+
+interface Props {
+  /** No conversation matches two of them. */
+  readonly filters: readonly Query[];
+  readonly subject: string;
+}
+
+export function SelectionCost({ filters, subject }: Props): Html | null {
+  const load = (signal: AbortSignal) =>
+    Promise.all(filters.map((filter) => loadBill({ ...filter, by: 'model', limit: 1 }, signal)));
+  const bills = useLoaded(load, [], RELOAD_MS);
+  if (bills.data === null) return bills.error === null ? null : html`<${Waiting} ...${bills} />`;
+  const sum = bills.data.map(({ total }) => total).reduce(added);
+  if (sum.calls === 0) return null;
+  return html`<p role="status">
+    Cost of ${subject}: <strong>${costText(sum)}</strong>, for ${counted(sum.calls, 'model call')}.
+  </p>`;
+}
+
+function added(a: Sum, b: Sum): Sum {
+  const names = Object.keys(a) as (keyof Sum)[];
+  const sums = Object.fromEntries(names.map((name) => [name, (a[name] ?? 0) + (b[name] ?? 0)]));
+  return { ...(sums as Sum), ...((a.usd === null || b.usd === null) && { usd: null }) };
+}

@@ -1,0 +1,55 @@
+/** The console's rules without a browser: sessions, equal hits, and versions without gaps. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { sessionsOf } from '../../console/conversations/sessions.ts';
+import { withoutEqualHits } from '../../console/search/equal-hits.ts';
+import { stepOf, versionAt } from '../../console/window/version-scale.ts';
+
+function row(id: string, second: number, metadata: object, calls = 1) {
+  const preview = { calls: { total: { calls, input_tokens: calls } } };
+  return { id, created_at: new Date(second * 1000).toISOString(), metadata, preview };
+}
+
+test('a session stands at its newest row, with its task first and the rest in order', () => {
+  const rows = [
+    row('compacted', 5, { session_id: 's' }, 30),
+    row('other', 9, {}),
+    row('nested', 4, { session_id: 'u', parent_session_id: 't' }),
+    row('subagent', 3, { session_id: 't', parent_session_id: 's' }, 2),
+    row('of-bob', 8, { session_id: 's', user_id: 'bob' }),
+    row('task', 2, { session_id: 's' }, 9),
+    row('title', 1, { session_id: 's' }),
+    row('circle', 6, { session_id: 'x', parent_session_id: 'x' }),
+  ];
+  assert.deepEqual(
+    sessionsOf(rows as never).map(({ id, rows: own }) => `${id}: ${own.map((one) => one.id)}`),
+    ['s: task,title,subagent,nested,compacted', 'null: other', 's: of-bob', 'x: circle'],
+  );
+});
+
+test('equal hits in several conversations appear once, and name the others', () => {
+  const prompt = { seq: 1, role: 'system', snippet: 'Help with refunds.' };
+  const question = { seq: 2, role: 'user', snippet: 'A refund, please.' };
+  const results = [[prompt], [prompt, prompt], [question, prompt], []].map((messages, i) => ({
+    context: `c${i}`,
+    fields: [],
+    messages,
+  }));
+  const shown = withoutEqualHits(results as never).map(({ result, hits }) => [
+    result.context,
+    ...hits.map(({ message, others }) => `#${message.seq} ${others.map(({ context }) => context)}`),
+  ]);
+  assert.deepEqual(shown, [['c0', '#1 c1,c2'], ['c2', '#2 '], ['c3']]);
+});
+
+test('the steps of the slider leave out the versions that restores have skipped', () => {
+  const skipped = [
+    { from: 3, to: 1_000_000 },
+    { from: 1_000_003, to: 1_000_010 },
+  ];
+  const versions = [0, 1, 2, 1_000_001, 1_000_002, 1_000_011];
+  for (const [step, version] of versions.entries()) {
+    assert.deepEqual([stepOf(version, skipped), versionAt(step, skipped)], [step, version]);
+  }
+  assert.equal(stepOf(500, skipped), 2);
+});
