@@ -30,15 +30,29 @@ export function callsByAnswer(calls: readonly Call[], contents: readonly Message
   );
 }
 
-/** By the seq of the newest message at the time of the call; 0 if there was none. */
-export function failuresBySeq(calls: readonly Call[], contents: readonly Message[]) {
+/** By the seq of the newest message at the time of the call; 0 if there was none. `lastSeq`: of the log. */
+export function failuresBySeq(
+  calls: readonly Call[],
+  contents: readonly Message[],
+  lastSeq: number,
+) {
+  const last = contents.at(-1);
+  // A later call may follow messages that are not loaded.
+  const until = (last?.seq ?? 0) === lastSeq ? Infinity : (last?.version ?? -1);
   const seqOf = ({ version }: Call): number =>
     contents.findLast((message) => message.version <= version)?.seq ?? (contents[0]?.seq ?? 1) - 1;
-  return Map.groupBy(calls.filter(hasFailed), seqOf);
+  return Map.groupBy(
+    calls.filter((one) => hasFailed(one) && one.version <= until),
+    seqOf,
+  );
 }
 
-function hasFailed({ status }: Call): boolean {
-  return status === 'failed' || status === 'lost';
+/** Also if it was stopped before its first token, as by a program that gave up waiting. */
+export function hasFailed({
+  status,
+  first_token_ms: ms,
+}: Pick<Call, 'status' | 'first_token_ms'>): boolean {
+  return status === 'failed' || status === 'lost' || (status === 'stopped' && ms === null);
 }
 
 function isAnswer({ role }: Message): boolean {

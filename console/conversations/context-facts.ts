@@ -43,7 +43,7 @@ export function ContextFacts({ info, reload, isAll, isThread }: FactsProps): Htm
       <dt>Window</dt><dd>${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${info.needs_compaction ? html` <span class="warn">${policy.strategy === 'summary' ? 'a summary is still owed' : 'needs compaction'}</span>` : null}</dd>
       <dt>Policy</dt><dd>${POLICIES[policy.strategy]} <span class="quiet">(${policy.strategy})</span></dd>
       ${model === null ? null : html`<dt>Model</dt><dd>${model}</dd>`}
-      ${info.calibration === 1 && info.fixed_tokens === 0 ? null : html`<dt>Calibration</dt><dd>× ${Number(info.calibration.toFixed(2))}, + ${numberOf(info.fixed_tokens)} tokens</dd>`}
+      ${info.calibration === 1 && info.fixed_tokens === 0 ? null : html`<dt>The provider counts</dt><dd>${Number(info.calibration.toFixed(2))} times our tokens, plus ${numberOf(info.fixed_tokens)}</dd>`}
       ${info.ttl_seconds === null ? null : html`<dt>Kept for</dt><dd>${numberOf(info.ttl_seconds)} s</dd>`}
       <dt>Changed</dt><dd><${Time} at=${info.updated_at} /></dd>
       <dt>Created</dt><dd><${Time} at=${info.created_at} /></dd>

@@ -1,6 +1,7 @@
 /** The table of the list of conversations. */
 import type { ContextEntry, Message } from 'client/types.ts';
 import { html } from 'htm/preact';
+import { counted } from '../../src/base/amounts.ts';
 import { withoutPreambles } from '../../src/base/parts/preambles.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { call, contextPath } from '../api.ts';
@@ -69,7 +70,7 @@ const SIZES: readonly Column<Line>[] = [
     // The log of a thread has checkpoints.
     cell: (row) => (isPacked(row.preview?.first?.parts) ? '–' : numberOf(row.message_count)),
   },
-  { title: 'Tokens', kind: 'number', cell: (row) => numberOf(row.used_tokens) },
+  { title: 'Window', kind: 'number', cell: (row) => counted(row.used_tokens, 'token') },
   {
     title: 'Last active',
     kind: 'number',

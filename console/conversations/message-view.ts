@@ -55,7 +55,7 @@ export function MessageView({ seq, entry, info, log, isSelected, bill }: Message
       <time datetime=${at} title=${day}>${isSameDay ? '' : `${day.slice(4)}, `}${time.toTimeString().slice(0, 8)}</time>
       <span>${bill || tokensOf(message)}</span>
       ${isRemoved ? html`<span class="warn">removed</span>` : null}
-      ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>edited</button>`}
+      ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>${message.edited_at === undefined ? 'metadata changed' : 'edited'}</button>`}
       ${isAnswer ? promptView({ seq, info, log }, window) : null}
       <span class="more">
         ${isAnswer ? null : html`<a href=${window}>Window after this</a>`}

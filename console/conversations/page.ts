@@ -110,8 +110,8 @@ function Log({ log, info, cuts, marks, selected, isAll, children }: LogProps): H
   const calls = useCosts(id, { from_version: from, ...CALLS }, info.version).data?.calls;
   const [byAnswer, failures] = useMemo(() => {
     const near = calls?.filter(({ version }) => version >= from) ?? [];
-    return [callsByAnswer(near, contents), failuresBySeq(near, contents)];
-  }, [calls, contents.length, from]);
+    return [callsByAnswer(near, contents), failuresBySeq(near, contents, log.lastSeq)];
+  }, [calls, contents.length, from, log.lastSeq]);
   const row = (index: number, seq = start + index + 1): Html => html`<${Row} seq=${seq} info=${info} log=${log} cuts=${cuts} marks=${marks} failures=${failures.get(seq)} isSelected=${seq === selected} isAll=${isAll} bill=${callsText(byAnswer.get(seq))} />`;
   return html`
     <div class="bar" ref=${bar}>

@@ -2,6 +2,7 @@
 import type { Bill, Costs } from 'client/types.ts';
 import { counted, numberOf } from '../../src/base/amounts.ts';
 import { call, contextPath } from '../api.ts';
+import { hasFailed } from '../conversations/answer-calls.ts';
 import { useLoaded } from '../ui.ts';
 
 export type Sum = Bill['total'];
@@ -94,12 +95,16 @@ const STATUS_MEANINGS: Readonly<Record<number, string>> = {
   529: 'was overloaded',
 };
 
-/** Continues "The call …". Null unless it failed or was lost. */
-export function failureText({ status, error }: Pick<Call, 'status' | 'error'>): string | null {
+/** Continues "The call …". Null unless `hasFailed`. */
+export function failureText(one: Pick<Call, 'status' | 'error' | 'first_token_ms'>): string | null {
+  const { status, error, first_token_ms: firstToken } = one;
+  if (!hasFailed(one)) return null;
   if (status === 'lost') return 'was lost: its node stopped, or its time ran out.';
-  if (status !== 'failed') return null;
+  if (status === 'stopped') return 'was stopped before the model had answered.';
   const http = error?.status ?? 0;
-  const meaning = STATUS_MEANINGS[http] ?? (http >= 400 ? 'had an error' : 'gave no whole answer');
+  const silent =
+    firstToken == null ? 'could not be reached, or sent nothing' : 'broke off its answer';
+  const meaning = STATUS_MEANINGS[http] ?? (http >= 400 ? 'had an error' : silent);
   const facts = [http >= 400 && `HTTP ${http}`, error?.code].filter(Boolean).join(', ');
   return `failed: the model server ${meaning}${facts && ` (${facts})`}.`;
 }

@@ -1,14 +1,15 @@
 /** The cost of the conversations that the list's filters select, such as an agent's session. */
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
+import { linkTo } from '../route.ts';
 import { useLoaded, Waiting, type Html } from '../ui.ts';
-import { costText, loadBill, type Query, type Sum } from './bill.ts';
+import { costText, loadBill, type Sum } from './bill.ts';
 
 const RELOAD_MS = 5000;
 
 interface Props {
   /** No conversation matches two of them. */
-  readonly filters: readonly Query[];
+  readonly filters: readonly Readonly<Record<string, string>>[];
   readonly subject: string;
 }
 
@@ -19,8 +20,9 @@ export function SelectionCost({ filters, subject }: Props): Html | null {
   if (bills.data === null) return bills.error === null ? null : html`<${Waiting} ...${bills} />`;
   const sum = bills.data.map(({ total }) => total).reduce(added);
   if (sum.calls === 0) return null;
-  return html`<p role="status">
+  return html`<p class="ways" role="status">
     Cost of ${subject}: <strong>${costText(sum)}</strong>, for ${counted(sum.calls, 'model call')}.
+    ${sum.unpriced_calls === 0 ? null : html` <a href=${linkTo(['costs'], filters[0])}>Which prices are missing?</a>`}
   </p>`;
 }
 

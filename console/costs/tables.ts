@@ -63,7 +63,7 @@ export function toolTable(context: string, messages: readonly WindowMessage[]): 
   const columns: Column<Use[]>[] = [
     barColumn('Tool', name, (uses) => tokensOf(uses) / Math.max(1, tokens)),
     { title: 'Share', kind: 'number', cell: share },
-    numberColumn('Tokens with calls', tokensOf),
+    numberColumn('Tokens of calls and results', tokensOf),
     numberColumn('Results', (uses) => results(uses).length),
     { title: 'Largest result', kind: 'number', cell: largest },
   ];

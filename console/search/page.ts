@@ -125,7 +125,7 @@ function othersOf(others: Hit['others']): Html {
   const link = ({ context, seq }: Hit['others'][number]): Html =>
     html`<a href=${linkTo(['conversations', context], { seq })}>${context}</a>`;
   return html`<details>
-    <summary class="quiet">The same text is in ${counted(others.length, 'more conversation')}</summary>
+    <summary class="quiet">The same passage is in ${counted(others.length, 'more conversation')}</summary>
     <p class="search-facts">${others.map(link)}</p>
   </details>`;
 }

@@ -8,6 +8,7 @@ import {
   failureText,
   hasPricedCalls,
   loadSumOf,
+  moneyText,
   unmeasuredText,
   useCosts,
 } from '../costs/bill.ts';
@@ -27,7 +28,8 @@ const CAUSES: Readonly<Record<Cause, string>> = {
   first: 'First call',
 };
 /** The API's `extra_tokens`. */
-const LOST = 'Lost from the cache: the part of the tokens not cached that belongs to old messages.';
+const LOST =
+  '"Lost from the cache" counts the tokens of earlier messages that were paid in full again.';
 const COLUMNS = [
   ['input_tokens', 'Sent'],
   ['cached_tokens', 'From the cache'],
@@ -48,7 +50,7 @@ function causeText(cause: Cause | null): string {
 
 export function CostsPage({ id, query }: PageProps): Html {
   const cursor = query.get('cursor');
-  const loaded = useCosts(id, { cursor, include: 'failed' });
+  const loaded = useCosts(id, { cursor, include: ['failed', 'usd'] });
   const next = loaded.data?.next_cursor;
   const path = ['conversations', id, 'costs'];
   return html`
@@ -118,9 +120,10 @@ function tables(id: string, costs: Costs): Html {
       },
     },
     ...(costs.calls.some(({ status }) => status !== undefined) ? TIMES : []),
+    { title: 'Cost', kind: 'number', cell: ({ usd }) => (usd == null ? '–' : moneyText(usd)) },
   ];
   return html`
-    <${Money} key=${`money ${id}`} id=${id} calls=${costs.total.calls} />
+    ${costs.total.calls === 0 ? html`<p>No call has cost anything.</p>` : html`<${Money} key=${`money ${id}`} id=${id} calls=${costs.total.calls} />`}
     <p><strong>${summary(costs)}</strong></p>
     <p class="quiet">${LOST}</p>
     <${Tools} key=${id} id=${id} calls=${costs.calls} />

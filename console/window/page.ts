@@ -30,7 +30,7 @@ export function WindowPage({ id, query }: PageProps): Html {
   const info = useLoaded((signal) => call<ContextInfo>(contextPath(id), { signal }), [id], 2000);
   return html`
     <p class="trail"><a href=${linkTo(['conversations', id])}>${id}</a></p>
-    ${info.data === null ? html`<h1>What the model saw</h1><${Waiting} ...${info} />` : html`<${Versions} key=${id} info=${info.data} query=${query} />`}`;
+    ${info.data?.id !== id ? html`<h1>What the model saw</h1><${Waiting} ...${info} />` : html`<${Versions} key=${id} info=${info.data} query=${query} />`}`;
 }
 
 function Versions({ info, query }: { readonly info: ContextInfo; readonly query: URLSearchParams }): Html {
@@ -141,7 +141,7 @@ function Figures({ view: { version, since, before, window, explanation: { messag
       <rect class="reused" width=${share(reusedTokens)} height="10" />
       <path class="cut" d="M${share(trigger)} 0v10M${share(target)} 0v10" />
     </svg>
-    <p class="quiet">The window is full at ${numberOf(trigger)} tokens, and a cut aims for ${numberOf(target)}.${cut === undefined ? '' : cutText(cut)}</p>`;
+    <p class="quiet">A cut comes above ${numberOf(trigger)} tokens, and aims for ${numberOf(target)}.${cut === undefined ? '' : cutText(cut)}</p>`;
 }
 
 /** The window's messages by the versions that added them; runs with nothing left out between them, or closer than a pixel, are one. */

@@ -112,6 +112,25 @@ test('one click tells which call failed and why, and how long the others took', 
   });
 });
 
+test('a conversation whose only call failed has its costs, and a vote is no edit', async () => {
+  assert.equal((await ask('contexts/refused', [REFUSED])).status, 429);
+  await client.context('long').patchMessageMetadata(2, { vote: 'up' });
+  await browser.inAllViews('failed-costs', '#/conversations/long', async (page) => {
+    await page.getByRole('button', { name: 'metadata changed' }).waitFor();
+    await page.goto(`${url}/console/#/conversations/refused/costs`);
+    await page.getByText('No call has cost anything.').waitFor();
+    await page.getByRole('cell', { name: /The call failed: .*insufficient_quota/ }).waitFor();
+  });
+});
+
+test('the window page follows its address to another conversation', async () => {
+  await browser.inOneView('#/conversations/long/window', KEY, async (page) => {
+    await page.getByText('Which booking number did I give you?').first().waitFor();
+    await page.goto(`${url}/console/#/conversations/refused/window?version=1`);
+    await page.getByText(REFUSED).waitFor();
+  });
+});
+
 test('two clicks tell what the model no longer saw', async () => {
   await browser.inAllViews('window-begins', '', async (page) => {
     await page.getByRole('link', { name: TASK }).click();

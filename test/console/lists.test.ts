@@ -1,6 +1,7 @@
-/** The console's rules without a browser: sessions, equal hits, and versions without gaps. */
+/** The console's rules without a browser: sessions, failed calls, equal hits, and versions without gaps. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { failuresBySeq } from '../../console/conversations/answer-calls.ts';
 import { sessionsOf } from '../../console/conversations/sessions.ts';
 import { withoutEqualHits } from '../../console/search/equal-hits.ts';
 import { stepOf, versionAt } from '../../console/window/version-scale.ts';
@@ -24,6 +25,21 @@ test('a session stands at its newest row, with its task first and the rest in or
   assert.deepEqual(
     sessionsOf(rows as never).map(({ id, rows: own }) => `${id}: ${own.map((one) => one.id)}`),
     ['s: task,title,subagent,nested,compacted', 'null: other', 's: of-bob', 'x: circle'],
+  );
+});
+
+test('a failed call stands after its message, and not after the last one that is loaded', () => {
+  const calls = [0, 2, 401].map((version) => ({ version, status: 'failed' }));
+  const contents = [1, 2, 3].map((seq) => ({ seq, version: seq }));
+  const places = (lastSeq: number) => [
+    ...failuresBySeq(calls as never, contents as never, lastSeq).keys(),
+  ];
+  assert.deepEqual(
+    [places(400), places(3)],
+    [
+      [0, 2],
+      [0, 2, 3],
+    ],
   );
 });
 

@@ -135,7 +135,7 @@ describe('why the model did not know a phrase', () => {
     const { calibration } = await chat.info();
     const shown = Math.round(((await chat.window()).messages[0]?.token_count ?? 0) * calibration);
     await browser.inAllViews('units', '#/conversations/units', async (page) => {
-      await page.getByText(/^× 1\.8\d, \+/).waitFor({ state: 'attached' });
+      await page.getByText(/^1\.8\d times our tokens/).waitFor({ state: 'attached' });
       await page.getByText(`${shown} tokens`, { exact: true }).waitFor();
       await page.getByRole('link', { name: 'What the model saw' }).first().click();
       await page.getByText('full at 2,700 tokens, and a cut aims for 1,500').waitFor();
