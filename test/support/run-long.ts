@@ -51,8 +51,10 @@ const counts = { tests: 0, passed: 0, skipped: 0 };
 
 async function runFile(file: string): Promise<void> {
   const signal = AbortSignal.timeout(FILE_MS_MAX);
+  let hasEnded = false;
   for await (const event of run({ files: [file], timeout: 600_000, signal })) {
     if (event.type !== 'test:summary' || event.data.file !== undefined) {
+      hasEnded ||= event.type === 'test:summary';
       events.write(event);
       continue;
     }
@@ -61,6 +63,9 @@ async function runFile(file: string): Promise<void> {
     counts.passed += event.data.counts.passed;
     counts.skipped += event.data.counts.skipped;
   }
+  if (hasEnded) return;
+  console.log(`FAILED ${file} ended before its last test`);
+  process.exitCode = 1;
 }
 
 const idleMs = (): number => cpus().reduce((sum, { times }) => sum + times.idle, 0);
@@ -96,3 +101,5 @@ await Promise.all(running);
 if (hasCampaign) await runFile(CAMPAIGN);
 events.end({ type: 'test:summary', data: { counts, duration_ms: performance.now() - began } });
 await reported;
+// A file that was ended may have left processes behind, which hold its pipes.
+process.stdout.write('', () => process.exit());

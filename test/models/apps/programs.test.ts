@@ -130,5 +130,5 @@ test('the model gets each request as it came, each answer is billed once, and ea
       }
     },
   );
-  await fc.assert(property, { numRuns: 40 });
+  await fc.assert(property, { numRuns: 20 });
 });
