@@ -1,4 +1,5 @@
 /** Postgres failures: classification of errors, and the circuit breaker with its backoff. */
+import { backoffMs } from '../src/base/backoff.ts';
 import { messageOf } from '../src/base/errors.ts';
 import { reasonOf } from '../src/base/job.ts';
 
@@ -87,10 +88,8 @@ export class Breaker {
     // Concurrent calls that fail together count as one failure.
     if (this.isOpen && !this.isTrying) return;
     const { stepMs, stepMsMax, random, now } = this.options;
-    const step = Math.min(stepMsMax, stepMs * 2 ** Math.min(this.failures, 16));
     this.failures++;
     this.isTrying = false;
-    // Jitter keeps nodes from retrying in step.
-    this.retryAt = now() + (step / 2) * (1 + random());
+    this.retryAt = now() + backoffMs(this.failures, { firstMs: stepMs, msMax: stepMsMax }, random());
   }
 }

@@ -216,7 +216,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const timeoutMs = config.requestTimeoutMs;
   const commandFormat = (deadline: number) => cluster.formats.commandFormat(deadline);
   const appliedIndex = (group: number): number => host.status(group)?.applied ?? 0;
-  const store = new ContextService({ commandFormat, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
+  const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const recent = new RecentContexts(storage);
   const bill = new Bill({ rows: storage, router, network, commandFormat, appliedIndex, prices, timeoutMs });
   const listing = new Listing({ rows: storage, recent, bill, router, network, timeoutMs });

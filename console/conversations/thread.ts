@@ -4,7 +4,7 @@
  */
 import type { Context } from 'client/context.ts';
 import type { Message } from 'client/types.ts';
-import { isObject, type JsonObject } from '../../src/base/json.ts';
+import { asObject, isObject, type JsonObject } from '../../src/base/json.ts';
 import { ROLES } from '../../src/base/roles.ts';
 import { blobOf } from '../api.ts';
 import { packedIn, partsOfRequest, type FileBlock } from './message-parts.ts';
@@ -53,14 +53,14 @@ export function isPacked(parts: readonly object[] = []): boolean {
 
 /** The first question in the first entry of a thread, which has the graph's input. */
 export async function questionIn(parts: readonly object[]): Promise<readonly object[]> {
-  const input = await messagesIn(parts, null, (value) => Object(value).messages ?? value);
+  const input = await messagesIn(parts, null, (value) => asObject(value)['messages'] ?? value);
   return input.find(({ role }) => ROLES.get(role) === 'user')?.parts ?? [];
 }
 
 /** As `add_messages`. Input has no id in its write, which may be stored after the state. */
 async function merged(state: ThreadMessage[], writes: Message[], signal: AbortSignal) {
   // Python stores writes in any order. The ids of their checkpoints rise with time.
-  const stepOf = ({ metadata }: Message): string => String(Object(metadata['checkpoint'])[1]);
+  const stepOf = ({ metadata }: Message): string => String(listOf(metadata['checkpoint'])[1]);
   const ordered = writes.toSorted((a, b) => stepOf(a).localeCompare(stepOf(b)));
   const written = await messagesIn(
     ordered.flatMap(({ parts }) => parts),
@@ -81,7 +81,7 @@ async function messagesIn(
     const file = packedIn(part as JsonObject);
     const whole = file && (await unpack(file, signal));
     const value = pick(whole);
-    const isInput = Object(part).channel === 'messages' || value !== whole;
+    const isInput = asObject(part)['channel'] === 'messages' || value !== whole;
     return isInput && typeof value === 'string'
       ? messageOf(['human', value])
       : [value].flat().flatMap(messageOf);
@@ -91,13 +91,16 @@ async function messagesIn(
 
 /** Of LangChain's classes, or of the objects and pairs that stand for them. */
 function messageOf(value: unknown): ThreadMessage[] {
-  const fields = Array.isArray(value) ? { role: value[0], content: value[1] } : Object(value);
+  const fields: JsonObject = Array.isArray(value)
+    ? { role: value[0], content: value[1] }
+    : asObject(value);
   const { id, content, tool_call_id } = fields;
-  const role = String(fields.role ?? fields.type).replace(/Message(Chunk)?$/, '');
+  const role = String(fields['role'] ?? fields['type']).replace(/Message(Chunk)?$/, '');
   if (!/^remove$/i.test(role) && (!ROLES.has(role.toLowerCase()) || content == null)) return [];
   // Anthropic's content has the calls already.
-  const isNew = (call: unknown) => ![content].flat().some((part) => part?.id === Object(call).id);
-  const tool_calls = [fields.tool_calls].flat().filter(isNew);
+  const isNew = (call: unknown) =>
+    ![content].flat().some((part) => asObject(part)['id'] === asObject(call)['id']);
+  const tool_calls = [fields['tool_calls']].flat().filter(isNew);
   const parts = partsOfRequest({ content, tool_calls, tool_call_id });
   return [{ id, role: role.toLowerCase(), parts }];
 }
@@ -120,14 +123,18 @@ export async function unpack(file: FileBlock, signal: AbortSignal | null): Promi
 function fromJson(text: string): unknown {
   return JSON.parse(text, (_name, value) => {
     const isInstance = isObject(value) && value['lc'] === 1 && Array.isArray(value['id']);
-    return isInstance ? { ...Object(value['kwargs']), type: Object(value['id']).at(-1) } : value;
+    return isInstance ? { ...asObject(value['kwargs']), type: listOf(value['id']).at(-1) } : value;
   });
 }
 
 function fromMsgpack(bytes: ArrayBuffer | Uint8Array): unknown {
   const decode = (data: Uint8Array, type: number): unknown =>
-    type > LAST_OBJECT_TYPE ? fromMsgpack(data) : Object(fromMsgpack(data))[2];
+    type > LAST_OBJECT_TYPE ? fromMsgpack(data) : listOf(fromMsgpack(data))[2];
   return MessagePack.decode(bytes, { extensionCodec: { decode } });
+}
+
+function listOf(value: unknown): readonly unknown[] {
+  return Array.isArray(value) ? value : [];
 }
 
 let library: Promise<unknown> | undefined;

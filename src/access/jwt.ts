@@ -5,6 +5,7 @@
 import { createLocalJWKSet, decodeProtectedHeader, errors, jwtVerify } from 'jose';
 import type { CryptoKey, JSONWebKeySet, JWTVerifyGetKey } from 'jose';
 import type { JWTVerifyOptions, JWTVerifyResult } from 'jose';
+import { asObject } from '../base/json.ts';
 import { shorten } from '../base/validation.ts';
 import type { Config } from '../config/config.ts';
 import { ApiError, messageOf } from '../base/errors.ts';
@@ -39,7 +40,7 @@ export function looksLikeJwt(credential: string): boolean {
 }
 
 export function parseKeySet(json: unknown): KeySet {
-  const { keys } = Object(json) as Partial<JSONWebKeySet>;
+  const { keys } = asObject(json) as Partial<JSONWebKeySet>;
   if (!Array.isArray(keys)) throw new Error('it must be a JSON Web Key Set: {"keys": […]}');
   if (keys.some((key) => key?.d !== undefined || key?.k !== undefined)) {
     throw new Error('it must hold public keys only; a shared secret goes in FASTPACA_JWT_SECRET');

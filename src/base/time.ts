@@ -61,23 +61,30 @@ export function scanTime(given: string, order?: DateOrder): WrittenTime | null {
     // The command `date` puts the year last.
     .replace(/( \d\d:\d\d:\d\d(?: \S+)?)( \d{4})$/, '$2$1');
   const clock = CLOCK.exec(text);
-  const [, hours = 0, minutes = 0, seconds = 0, fraction = '', half, zone = ''] = clock ?? [];
+  const zone = clock?.[6] ?? '';
   const offset = ZONE.exec(zone || 'z');
   const day = dayOf(text.slice(0, clock?.index), order);
   if (day === null || offset === null) return null;
   const date = new Date(0);
   date.setUTCFullYear(day[0], day[1] - 1, day[2]);
   if (date.getUTCMonth() !== day[1] - 1 || date.getUTCDate() !== day[2]) return null;
+  const time = clock === null ? { ms: 0, micros: 0 } : timeOfDay(clock);
+  if (time === null) return null;
+  const [, sign, zoneHours = 0, zoneMinutes = 0] = offset;
+  const east = (sign === '-' ? -1 : 1) * (+zoneHours * 60 + +zoneMinutes) * UNIT_MS.m;
+  const ms = date.getTime() + time.ms - east;
+  return { ms, micros: time.micros, hasClock: clock !== null, hasZone: zone !== '' };
+}
+
+/** Of a match of CLOCK; null if no day has that time. */
+function timeOfDay(clock: RegExpExecArray): Pick<WrittenTime, 'ms' | 'micros'> | null {
+  const [, hours = 0, minutes = 0, seconds = 0, fraction = '', half] = clock;
   if (+minutes > 59 || +seconds > 60 || (half !== undefined && +hours > 12)) return null;
   const hour = half === undefined ? +hours : (+hours % 12) + (half === 'p' ? 12 : 0);
   // A leap second stays in its minute. 24:00 is the end of the day.
   const micros = Math.min(+seconds * 1e6 + +fraction.slice(0, 6).padEnd(6, '0'), 6e7 - 1);
-  const ofDay = (hour * 60 + +minutes) * UNIT_MS.m + Math.floor(micros / 1000);
-  if (ofDay > UNIT_MS.d) return null;
-  const [, sign, zoneHours = 0, zoneMinutes = 0] = offset;
-  const east = (sign === '-' ? -1 : 1) * (+zoneHours * 60 + +zoneMinutes) * UNIT_MS.m;
-  const ms = date.getTime() + ofDay - east;
-  return { ms, micros: micros % 1000, hasClock: clock !== null, hasZone: zone !== '' };
+  const ms = (hour * 60 + +minutes) * UNIT_MS.m + Math.floor(micros / 1000);
+  return ms > UNIT_MS.d ? null : { ms, micros: micros % 1000 };
 }
 
 function dayOf(text: string, order?: DateOrder): Day | null {

@@ -1,4 +1,5 @@
 /** Calls of operators about the cluster: GET /v1/cluster, drain, remove, transfer and the record of a backup. */
+import { requireKnownFeature } from '../base/features.ts';
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
@@ -7,7 +8,7 @@ import type { JobReport } from '../base/job.ts';
 import { shellWord } from '../base/shell-word.ts';
 import type { Router } from '../replication/index.ts';
 import type { PeerNetwork } from '../transport/index.ts';
-import { BACKUP_RECORD_FORMAT, backupJob } from './backup-records.ts';
+import { backupJob } from './backup-records.ts';
 import type { History } from './history.ts';
 import type { Membership } from './membership.ts';
 import type { NodeStatus, PeerStatuses } from './peer-status.ts';
@@ -146,9 +147,7 @@ export class ClusterApi {
   /** `error`: null for a backup that finished. Resolves to the time of the record. */
   async recordBackup(error: string | null): Promise<number> {
     const { router, membership, now } = this.options;
-    if (!router.hasFormat(BACKUP_RECORD_FORMAT)) {
-      throw new ApiError('raft_unavailable', 'Records of backups need a cluster that this node has joined, and this version on every node. Retry; during an upgrade, finish it first.', { outcome: 'not_applied' });
-    }
+    requireKnownFeature('backupRecords', router);
     const at = Math.round(now());
     await membership.propose({ type: 'backup', at, error });
     // So that this node shows the record at once. It is committed either way.

@@ -4,6 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
+import { requireFeature } from '../base/features.ts';
 import { BODY_AT, CALL_FORMAT, FLOOR_FORMAT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { ATTACHMENT_CHARS_MIN } from '../base/message-limits.ts';
@@ -47,7 +48,7 @@ export interface CommandRequest {
   /** Appends only. */
   readonly idempotencyKey: string | null;
   /** Appends only: see the command. */
-  readonly retryAgeMs?: number | undefined;
+  readonly firstSentAt?: number | undefined;
   /** Appends only: the caller's rights. Absent: all. */
   readonly rights?: readonly Right[];
   /** Edits only: the message to replace. */
@@ -230,14 +231,14 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
     const { messages, ifVersion, many, upsert, create, imported, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
     if (upsert && !rights.includes('write')) throw new ApiError('forbidden', 'upsert replaces messages, which needs the right "write".');
     if (imported !== undefined && !rights.includes('write')) throw new ApiError('forbidden', 'imported changes the times of the context, which needs the right "write".');
-    if (imported !== undefined && format < FLOOR_FORMAT) throw new ApiError('invalid_request', 'imported needs a newer version on every node. Finish the upgrade first.', { path: 'imported' });
+    if (imported !== undefined) requireFeature('imported', format);
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
     assertStorable(create ?? {}, format, rights);
     const storable = format < GIVEN_TIME_FORMAT ? messages.map(withoutTime) : messages;
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
-    const retry = request.retryAgeMs !== undefined && format >= CALL_FORMAT && { retryAgeMs: request.retryAgeMs };
+    const retry = request.firstSentAt !== undefined && format >= CALL_FORMAT && { firstSentAt: request.firstSentAt };
     const append = { ...retry, messages: complete(storable), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
     const command = encodeCommand(draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append }, format);
     return { command: packCommand(command), roles: messages.map(roleOf), many, window, attachments };

@@ -1,6 +1,7 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
+import { requireFeature } from '../base/features.ts';
 import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
-import { CALL_FORMAT, DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, FLOOR_FORMAT, LIFE_FORMAT, NO_BUDGET, POLICY_LIMIT_MAX, SAVINGS_FORMAT, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
+import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, NO_BUDGET, POLICY_LIMIT_MAX, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { DIALECTS } from '../base/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Right } from '../base/rights.ts';
@@ -146,12 +147,11 @@ export function assertStorable({ policy, dialect }: Pick<PutSettings, 'policy' |
   if (policy?.strategy === 'summary' && !rights.includes('generate')) {
     throw new ApiError('forbidden', 'The policy summary calls a model, which needs the right "generate". GET /v1/access shows your rights.');
   }
-  const remedy = 'a newer version on every node. Finish the upgrade first.';
-  if (policy?.savings !== undefined && format < SAVINGS_FORMAT) throw invalid('policy.config', `cache, mask and max_result_tokens need ${remedy}`);
-  if (policy?.strategy === 'summary' && format < LIFE_FORMAT) throw invalid('policy.strategy', `The policy summary needs ${remedy}`);
-  if (policy?.pinsFirstMessages === true && format < CALL_FORMAT) throw invalid('policy.config.pin_first_messages', `pin_first_messages needs ${remedy}`);
-  if (policy?.recallTokens !== undefined && format < CALL_FORMAT) throw invalid('policy.config.recall_tokens', `recall_tokens needs ${remedy}`);
-  if (dialect !== undefined && format < FLOOR_FORMAT) throw invalid('dialect', `dialect needs ${remedy}`);
+  if (policy?.savings !== undefined) requireFeature('savings', format);
+  if (policy?.strategy === 'summary') requireFeature('summaryPolicy', format);
+  if (policy?.pinsFirstMessages === true) requireFeature('firstMessages', format);
+  if (policy?.recallTokens !== undefined) requireFeature('recallInWindow', format);
+  if (dialect !== undefined) requireFeature('dialect', format);
 }
 
 /** Applies a JSON merge patch (RFC 7396) to metadata text. Throws ApiError payload_too_large if the result is too large. */

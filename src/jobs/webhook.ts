@@ -6,6 +6,7 @@
  */
 import { createHmac } from 'node:crypto';
 import { Agent, request } from 'undici';
+import { backoffMs } from '../base/backoff.ts';
 import { GroupScan } from '../base/group-scan.ts';
 import { Job, reasonOf } from '../base/job.ts';
 import type { GroupId } from '../../raft/types.ts';
@@ -208,9 +209,7 @@ export class CompactionWebhook {
       return;
     }
     notice.attempts++;
-    const longest = Math.min(BACKOFF_MS_MAX, this.bounds.backoffMs * 2 ** Math.min(20, notice.attempts - 1));
-    // Jitter spreads notices that failed together.
-    const delayMs = longest * (0.5 + random() / 2);
+    const delayMs = backoffMs(notice.attempts, { firstMs: this.bounds.backoffMs, msMax: BACKOFF_MS_MAX }, random());
     if (now() + delayMs >= notice.expiresAt) {
       this.fail(notice, delivery.reason);
       this.forget(notice);

@@ -149,34 +149,22 @@ export class Summariser {
   async #write(task: Task, lastFault: Answer['fault']): Promise<Answer | Partial<Limits>> {
     const { context, piece, upstream, model, limits } = task;
     const { body, size, room, summary, fill } = requestOf(task, lastFault);
-    const shrink = (stated: number | null = null): Partial<Limits> => {
-      if (limits.callTokens === CALL_TOKENS_MIN) throw failure(model, 'takes too few tokens');
-      const smaller = Math.floor(
-        Math.min(SHRINK * size, SHRINK * limits.callTokens, stated ?? size),
-      );
-      return { callTokens: Math.max(CALL_TOKENS_MIN, smaller) };
-    };
     let answer: Completion;
     try {
       answer = await this.#ask(upstream, context, { model, ...body });
     } catch (error) {
       if (!(error instanceof UpstreamError)) throw error;
-      const { refusal } = error;
-      if (refusal.kind === 'unknownField' && refusal.field === limits.field)
-        return { field: 'max_completion_tokens' };
-      if (refusal.kind === 'tooLong')
-        return shrink(withoutQuotes(refusal, JSON.stringify(body)).limit);
-      if (!error.isOutage) error.message += ` (model ${model})`;
-      throw error;
+      return limitsAfter(error, task, { size, sent: JSON.stringify(body) });
     }
     const read = answer.usage?.prompt_tokens ?? 0;
     const readMin = Math.min(piece.tokens / 2, piece.transcript.length / 8);
-    if (read >= READ_TOKENS_MIN && read < readMin) return shrink();
+    if (read >= READ_TOKENS_MIN && read < readMin) return smaller(task, size);
     const { text, reason, isCutOff, lacksRoom } = textOf(answer);
     if (BROKEN_OFF.includes(reason)) throw failure(model, `broke off its answer (${reason})`);
     if (lacksRoom && !limits.thinks) return { thinks: true };
     // llama.cpp takes any prompt that fits its context, and ends the answer where the context ends.
-    if (isCutOff && (answer.usage?.total_tokens ?? Infinity) - read < room) return shrink();
+    if (isCutOff && (answer.usage?.total_tokens ?? Infinity) - read < room)
+      return smaller(task, size);
     if (text === '') throw failure(model, 'answered without a text');
     const isTooLong = isCutOff || (await this.#count(task, text)) > piece.summaryTokens;
     if (isTooLong) return { text, fault: 'cutOff' };
@@ -269,6 +257,27 @@ export class Summariser {
     const limits = this.#limits.get(key);
     return limits !== undefined && limits.expiresAt > Date.now() ? limits : undefined;
   }
+}
+
+/** Limits with which a refused call may succeed. Throws the error if there are none. */
+function limitsAfter(
+  error: UpstreamError,
+  task: Task,
+  { size, sent }: { readonly size: number; readonly sent: string },
+): Partial<Limits> {
+  const { refusal } = error;
+  if (refusal.kind === 'unknownField' && refusal.field === task.limits.field)
+    return { field: 'max_completion_tokens' };
+  if (refusal.kind === 'tooLong') return smaller(task, size, withoutQuotes(refusal, sent).limit);
+  if (!error.isOutage) error.message += ` (model ${task.model})`;
+  throw error;
+}
+
+/** After a call of `size` tokens was too long. `stated`: the size that the upstream has named. */
+function smaller({ limits, model }: Task, size: number, stated: number | null = null) {
+  if (limits.callTokens === CALL_TOKENS_MIN) throw failure(model, 'takes too few tokens');
+  const tokens = Math.floor(Math.min(SHRINK * size, SHRINK * limits.callTokens, stated ?? size));
+  return { callTokens: Math.max(CALL_TOKENS_MIN, tokens) };
 }
 
 /** Servers such as llama.cpp and vLLM have one model. */

@@ -3,6 +3,7 @@
  * new leader finds the same work by a scan. Tenants take turns, and so do the contexts of each, one
  * piece at a time.
  */
+import { backoffMs } from '../base/backoff.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { ApiError } from '../base/errors.ts';
 import { GroupScan, type HeaderReader } from '../base/group-scan.ts';
@@ -194,10 +195,7 @@ export class SummaryJob {
     this.#pause = { until, timer: setTimeout(resume, ms).unref() };
   }
 
-  /** Jitter spreads the contexts and nodes that failed together. */
   #backoff(failures: number, msMax: number): number {
-    return (
-      Math.min(msMax, this.#bounds.backoffMs * 2 ** (failures - 1)) * (0.5 + Math.random() / 2)
-    );
+    return backoffMs(failures, { firstMs: this.#bounds.backoffMs, msMax }, Math.random());
   }
 }

@@ -57,29 +57,32 @@ export function sentItems(turn: AssistantTurn, format: ProviderFormat): readonly
   return turn.items.filter((item) => !omissions.has(item));
 }
 
+type Surroundings = Following & { readonly isAfterCall: boolean };
+
 function omissionOf(
   item: AssistantItem,
   format: ProviderFormat,
-  {
-    next,
-    hasText,
-    hasCall,
-    hasFallback,
-    isAfterCall,
-  }: Following & { readonly isAfterCall: boolean },
+  around: Surroundings,
 ): Omission | null {
   // platform.claude.com, "Refusals and fallback": only text and finished server tools may precede a fallback block.
   const isDeclined =
     item.type === 'call'
       ? !item.isServed || item.results.length === 0
       : item.type === 'reasoning' || item.part?.kind === 'connector_text';
-  if (hasFallback && isDeclined) return 'unfinished';
+  if (around.hasFallback && isDeclined) return 'unfinished';
   // OpenAI: "was provided without its required 'reasoning' item". Other items only lose their id.
   if (item.type === 'verbatim')
     return item.origin.isDetached && format.needsId?.(item.part) === true
       ? 'reasoning_missing'
       : null;
-  if (item.type !== 'reasoning') return null;
+  return item.type === 'reasoning' ? omissionOfReasoning(item, format, around) : null;
+}
+
+function omissionOfReasoning(
+  item: Extract<AssistantItem, { readonly type: 'reasoning' }>,
+  format: ProviderFormat,
+  { next, hasText, hasCall, isAfterCall }: Surroundings,
+): Omission | null {
   if (!(item.isAccepted ?? format.acceptsReasoning(item))) return 'not_accepted';
   if (item.isAccepted === true) return next === null ? 'unfinished' : null;
   // Text must not follow the last call, so the calls move behind this block.

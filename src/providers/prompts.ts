@@ -56,22 +56,34 @@ export class Prompts {
     for (let number = 0; unfound.size > 0; number++) {
       const content = number === (row.edit?.count ?? 0) ? row : this.#former(seq, number);
       if (content === null) break;
-      const kinds = rowParts(content);
       // A message that grows by edits has many long contents, which need no parsing as far as they are the same.
-      const same = content === row ? Number.POSITIVE_INFINITY : sameBytes(content, row);
-      let changedAt: number | undefined;
-      for (const [signature, then] of content === row
-        ? unfound
-        : signaturesOf(content, previous === null ? 0 : sameBytes(previous, content))) {
-        const now = unfound.get(signature);
-        if (now === undefined) continue;
-        unfound.delete(signature);
-        const isIntact =
-          (kinds[then]?.end ?? 0) <= same || now < (changedAt ??= firstChangedPart(content, row));
-        const prompt = isIntact ? this.#promptOf(seq, content, kinds[then]?.kind ?? '') : null;
-        if (prompt !== null && this.#windows.isUnchangedBefore(seq, prompt)) unchanged.add(now);
-      }
+      const known = previous === null || content === row ? 0 : sameBytes(previous, content);
+      const signatures = content === row ? unfound : signaturesOf(content, known);
+      for (const index of this.#takeUnchanged(signatures, { seq, row, content, unfound }))
+        unchanged.add(index);
       previous = content;
+    }
+    return unchanged;
+  }
+
+  /** Takes the signatures of an earlier `content` out of `unfound`. Returns the indices in `row` of those that are still valid. */
+  #takeUnchanged(
+    signatures: ReadonlyMap<string, number>,
+    search: { seq: number; row: MessageRow; content: MessageRow; unfound: Map<string, number> },
+  ): number[] {
+    const { seq, row, content, unfound } = search;
+    const kinds = rowParts(content);
+    const same = content === row ? Number.POSITIVE_INFINITY : sameBytes(content, row);
+    let changedAt: number | undefined;
+    const unchanged: number[] = [];
+    for (const [signature, then] of signatures) {
+      const now = unfound.get(signature);
+      if (now === undefined) continue;
+      unfound.delete(signature);
+      const isIntact =
+        (kinds[then]?.end ?? 0) <= same || now < (changedAt ??= firstChangedPart(content, row));
+      const prompt = isIntact ? this.#promptOf(seq, content, kinds[then]?.kind ?? '') : null;
+      if (prompt !== null && this.#windows.isUnchangedBefore(seq, prompt)) unchanged.push(now);
     }
     return unchanged;
   }

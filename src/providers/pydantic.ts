@@ -19,14 +19,8 @@ export function fromPydantic(part: StoredPart): StoredPart {
     case 'builtin-tool-return':
       return toolReturn(value, outputText(part), (value['outcome'] ?? 'success') !== 'success');
     case 'retry-prompt':
-    case 'retry-feedback': {
-      const errors =
-        typeof content === 'string' ? content : (memberText(part.text, 'content') ?? '');
-      const text = `${errors}\n\nFix the errors and try again.`;
-      return typeof value['tool_name'] === 'string'
-        ? toolReturn(value, JSON.stringify(text), true)
-        : message('user', text);
-    }
+    case 'retry-feedback':
+      return retry(part);
     case 'system-prompt':
     case 'instruction-delta':
       return message('system', content);
@@ -131,4 +125,13 @@ function uploadedBlock(file: JsonObject, isImage: boolean): JsonObject {
     default:
       return { type: 'text', text: `[file not shown: ${id}]` };
   }
+}
+
+function retry({ value, text: json }: StoredPart): StoredPart {
+  const { content } = value;
+  const errors = typeof content === 'string' ? content : (memberText(json, 'content') ?? '');
+  const text = `${errors}\n\nFix the errors and try again.`;
+  return typeof value['tool_name'] === 'string'
+    ? toolReturn(value, JSON.stringify(text), true)
+    : message('user', text);
 }

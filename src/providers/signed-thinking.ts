@@ -93,27 +93,30 @@ export class SignedThinking {
   add(item: AssistantItem, turn: AssistantTurn, isUnchanged: boolean): void {
     const before = turn.items.at(-1);
     if (item.type === 'call') {
-      if (
-        item.id !== item.storedId ||
-        (!item.isServed &&
-          (item.part.value['providerExecuted'] === true || item.part.kind.endsWith('_tool_use')))
-      )
-        this.alter();
       // The SDK sends the result of an approved call last, and in its place in later requests.
-      if (turn.step !== undefined && wasAsked(before) && !wasAsked(item)) this.alter();
+      const isMoved = turn.step !== undefined && wasAsked(before) && !wasAsked(item);
+      if (isMoved || isRewritten(item)) this.alter();
       this.#isPortable &&= !item.isServed && toolName(item.name, 64) === item.name;
     } else if (item.type !== 'reasoning') {
       // Text moves before the calls.
       if (item.type !== 'verbatim' && before !== undefined && isClientCall(before)) this.alter();
     } else if (isSigned(item) && this.#layout !== undefined) {
-      if (this.#unchecked.splice(0).some(([part, author]) => !this.#isSentAsStored(part, author)))
-        this.alter();
-      const isOwn = layoutOf(item.part) === this.#layout;
-      const isSame = (isOwn || this.#isPortable) && (this.#ignoresSteps || !this.isOfOtherSteps);
-      if (isUnchanged && !this.#isAltered && isSame)
-        this.#valid.push({ thought: item, turn: turn.number });
-      else item.isOutdated = true;
+      this.#addThought(item, turn, isUnchanged);
     }
+  }
+
+  #addThought(
+    item: Extract<AssistantItem, { readonly type: 'reasoning' }>,
+    turn: AssistantTurn,
+    isUnchanged: boolean,
+  ): void {
+    if (this.#unchecked.splice(0).some(([part, author]) => !this.#isSentAsStored(part, author)))
+      this.alter();
+    const isOwn = layoutOf(item.part) === this.#layout;
+    const isSame = (isOwn || this.#isPortable) && (this.#ignoresSteps || !this.isOfOtherSteps);
+    if (isUnchanged && !this.#isAltered && isSame)
+      this.#valid.push({ thought: item, turn: turn.number });
+    else item.isOutdated = true;
   }
 
   /** The store's form of a part differs from the client's, which the rest of its append was written under. */
@@ -150,18 +153,7 @@ export class SignedThinking {
   #isSentAsStored(part: MessagePart, { speaker, isOfClaude, steps }: Author): boolean {
     if (part.role === PartRole.call) return true;
     const isKept = steps.has(part.index);
-    if (part.role !== PartRole.none) {
-      // The page is shown another text than the model if the application masks errors.
-      if (part.value['state'] === 'output-error') return false;
-      // The SDK sends a denial as an error, except in the request that follows it directly.
-      if (isKept) return part.value['state'] !== 'output-denied';
-      const content = contentOf(readOutput(part));
-      return (
-        content.length > 0 &&
-        content.every((item) => item.type === 'text' || fileText(item) === null) &&
-        !('status' in part.value)
-      );
-    }
+    if (part.role !== PartRole.none) return isResultAsStored(part, isKept);
     if (part.kind === 'text') {
       const text = stringOf(part.value, 'text');
       if (!isKept && optionsOf(part).includes('"citations"')) return false;
@@ -222,4 +214,25 @@ function isPortable(part: MessagePart): boolean {
   if (role === PartRole.none)
     return kind.endsWith('text') && !isBlank(stringOf(value, 'text').slice(-1));
   return role === PartRole.call || readOutput(part).form === 'text';
+}
+
+/** The call gets another id, or is a provider's that becomes the program's. */
+function isRewritten(call: Extract<AssistantItem, { readonly type: 'call' }>): boolean {
+  const { value, kind } = call.part;
+  const wasHosted = value['providerExecuted'] === true || kind.endsWith('_tool_use');
+  return call.id !== call.storedId || (!call.isServed && wasHosted);
+}
+
+/** `isKept`: the part is in a step whose model messages are stored. */
+function isResultAsStored(part: MessagePart, isKept: boolean): boolean {
+  // The page is shown another text than the model if the application masks errors.
+  if (part.value['state'] === 'output-error') return false;
+  // The SDK sends a denial as an error, except in the request that follows it directly.
+  if (isKept) return part.value['state'] !== 'output-denied';
+  const content = contentOf(readOutput(part));
+  return (
+    content.length > 0 &&
+    content.every((item) => item.type === 'text' || fileText(item) === null) &&
+    !('status' in part.value)
+  );
 }

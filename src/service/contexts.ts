@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { CALL_FORMAT, encodeCommand, encodeConfig, withSettings, FLOOR_FORMAT, formatOf, LIFE_FORMAT, quotedId, SAVINGS_FORMAT, storedId, UNDO_FORMAT, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { CALL_FORMAT, encodeCommand, encodeConfig, withSettings, formatOf, LIFE_FORMAT, quotedId, SAVINGS_FORMAT, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
@@ -16,7 +16,7 @@ import { AtomicCalls } from './calls/atomic-calls.ts';
 import { Attention } from './calls/attention.ts';
 import type { CallStore } from './calls/call-store.ts';
 import { Marks } from './calls/marks.ts';
-import { assertCostsStored } from './costs.ts';
+import { requireFeature, type FeatureName } from '../base/features.ts';
 import { DraftService } from './drafts.ts';
 import { find, type FindQuery } from './search/find.ts';
 import { Scanner } from './search/scan.ts';
@@ -55,9 +55,15 @@ interface CountedRequest extends Omit<CommandRequest, 'context' | 'model' | 'lin
   readonly kind: 'append' | 'rewind' | 'edit';
 }
 
+interface Retry {
+  /** Time since the client's first attempt. */
+  readonly retryAgeMs?: number | undefined;
+}
+
 interface ContextServiceOptions extends ContextReadsOptions {
   readonly ingest: Ingest;
   readonly metrics: Metrics;
+  readonly now: () => number;
   /** The command format of the cluster. Waits while it is not known, and rejects with ApiError at the deadline. */
   readonly commandFormat: (deadline: number) => number | Promise<number>;
   /** Bounds of a draft, and of the open drafts of a context. */
@@ -91,7 +97,7 @@ export class ContextService {
       read: (id, verb, client) => this.reads.read(id, verb, 'linearizable', client),
       propose: (command) => this.propose(command),
       prepare: (id, body, client) => this.prepareCompaction(id, body, client),
-      assertSupported: () => this.deadlineWith(LIFE_FORMAT),
+      assertSupported: () => this.deadlineWith('summaries'),
     });
     this.typed = new TypedReads(this.reads, this.attachments);
     this.attention = new Attention(options.network);
@@ -156,14 +162,14 @@ export class ContextService {
 
   /** Makes a deleted context active again; idempotent. `body`: the context. */
   async undelete(id: string): Promise<{ body: Buffer }> {
-    const deadline = await this.deadlineWith(UNDO_FORMAT);
+    const deadline = await this.deadlineWith('undelete');
     accepted(id, 'undelete', await this.propose({ type: 'undelete', context: id }, 'essential', deadline));
     return { body: await this.readBack(id) };
   }
 
-  /** Throws ApiError raft_unavailable until every node has LIFE_FORMAT. */
+  /** Throws ApiError raft_unavailable while a node is too old for the gateway. */
   async assertUpgraded(): Promise<void> {
-    await this.deadlineWith(LIFE_FORMAT);
+    await this.deadlineWith('gateway');
   }
 
   get draftBytesMax(): number {
@@ -187,7 +193,7 @@ export class ContextService {
 
   /** One step of restoring a context from a backup. */
   async restore(step: CommandOf<'restore'>, client: ClientName = NO_CLIENT): Promise<{ status: 'copying' | 'purging' | 'restored' }> {
-    const deadline = await this.deadlineWith(LIFE_FORMAT);
+    const deadline = await this.deadlineWith('restore');
     const reply = await this.proposeInTurn(step.context, await this.encode(step, deadline), client, deadline);
     if (!reply.ok && reply.code === 'invalid_command') {
       throw new ApiError('invalid_request', `The rows of context ${quotedId(step.context)} are damaged or incomplete. It was not restored. Use another backup.`, { path: 'rows' });
@@ -215,13 +221,13 @@ export class ContextService {
   }
 
   /** `body`: the request body, {"message":…} or {"messages":[…]}. */
-  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, options: Pick<CommandRequest, 'rights' | 'retryAgeMs'> = {}): Promise<Written> {
-    return this.add(id, body, { kind: 'append', idempotencyKey, ...options }, client);
+  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, { rights, retryAgeMs }: Retry & { readonly rights?: readonly Right[] } = {}): Promise<Written> {
+    return this.add(id, body, { kind: 'append', idempotencyKey, rights: rights ?? RIGHTS, firstSentAt: this.timeBefore(retryAgeMs) }, client);
   }
 
   /** Takes back all messages after one, and appends others. `body`: {"to_seq":…,"messages"?:[…]}. `erase`: also erases their content. */
-  rewind(id: string, body: Buffer, options: Pick<CommandRequest, 'idempotencyKey' | 'erase' | 'retryAgeMs'>, client: ClientName = NO_CLIENT): Promise<Written> {
-    return this.add(id, body, { kind: 'rewind', ...options }, client);
+  rewind(id: string, body: Buffer, { retryAgeMs, ...options }: Retry & { readonly idempotencyKey: string | null; readonly erase: boolean }, client: ClientName = NO_CLIENT): Promise<Written> {
+    return this.add(id, body, { kind: 'rewind', ...options, firstSentAt: this.timeBefore(retryAgeMs) }, client);
   }
 
   /** Replaces a current message. `body`: {"message":…}. */
@@ -232,7 +238,7 @@ export class ContextService {
 
   /** Applies a JSON merge patch to the metadata of a current message. */
   async patchMessage(id: string, message: MessageName, patch: { readonly patchText: Buffer; readonly bytesMax: number }, client: ClientName = NO_CLIENT): Promise<{ body: string }> {
-    const deadline = await this.deadlineWith(LIFE_FORMAT);
+    const deadline = await this.deadlineWith('patches');
     const command = await this.encode({ type: 'patch_message', context: id, seq: message.seq, idText: idTextOf(message), ...patch }, deadline);
     return editAnswer(id, await this.proposeInTurn(id, command, client, deadline));
   }
@@ -269,14 +275,10 @@ export class ContextService {
     const deadline = this.newDeadline();
     const commandFormat = await this.options.commandFormat(deadline);
     const type = commandFormat >= SAVINGS_FORMAT ? 'model_call' : 'usage';
-    if (report.details !== undefined && commandFormat < FLOOR_FORMAT) {
-      throw new ApiError('invalid_request', 'calibrate, refused, step, model, at and cache_write_tokens need a newer version on every node. Finish the upgrade first.');
-    }
-    if (report.details?.billing !== undefined && commandFormat < LIFE_FORMAT) {
-      throw new ApiError('invalid_request', 'id, provider, usage, service_tier, cache_write_1h_tokens and a report without version need a newer version on every node. Finish the upgrade first.');
-    }
+    if (report.details !== undefined) requireFeature('usageDetails', commandFormat);
+    if (report.details?.billing !== undefined) requireFeature('usageBilling', commandFormat);
     if (create !== null) {
-      if (commandFormat < FLOOR_FORMAT) throw new ApiError('invalid_request', 'create needs a newer version on every node. Finish the upgrade first.');
+      requireFeature('usageCreate', commandFormat);
       assertStorable(create, commandFormat, rights);
     }
     const send = (): Promise<Reply> => this.propose({ type, context: id, ...report }, 'normal', deadline);
@@ -295,7 +297,7 @@ export class ContextService {
   /** The reported model calls, oldest first, and their sums. */
   async costs(id: string, query: CostsQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
     // A stale read needs no majority if the table here has the format.
-    if (!this.options.router.hasFormat(SAVINGS_FORMAT)) assertCostsStored(await this.options.commandFormat(this.newDeadline()));
+    if (!this.options.router.hasFormat(SAVINGS_FORMAT)) requireFeature('costs', await this.options.commandFormat(this.newDeadline()));
     return this.reads.read(id, { verb: 'costs', query }, consistency, client);
   }
 
@@ -465,15 +467,20 @@ export class ContextService {
     return this.proposeEncoded(command.context, await this.encode(command, deadline), urgency, deadline);
   }
 
-  /** The deadline of a call that needs this command format. Throws ApiError while a node is too old for it. */
-  private async deadlineWith(format: number): Promise<number> {
+  /** The deadline of a call that needs this feature. Throws ApiError while a node is too old for it. */
+  private async deadlineWith(feature: FeatureName): Promise<number> {
     const deadline = this.newDeadline();
-    if ((await this.options.commandFormat(deadline)) >= format) return deadline;
-    throw new ApiError('raft_unavailable', 'This call needs a newer version on every node. Nothing was applied. Finish the upgrade first.', { outcome: 'not_applied' });
+    requireFeature(feature, await this.options.commandFormat(deadline));
+    return deadline;
   }
 
   private async encode(command: Command, deadline: number): Promise<Uint8Array> {
     return packCommand(encodeCommand(command, await this.options.commandFormat(deadline)));
+  }
+
+  /** By the clock that stamps commands. It is read on arrival, because the command may wait long for a leader. */
+  private timeBefore(ms: number | undefined): number | undefined {
+    return ms === undefined ? undefined : Math.max(0, Math.floor(this.options.now() - ms));
   }
 
   /** One deadline covers the queue, every proposal and the archive. */

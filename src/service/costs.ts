@@ -10,7 +10,6 @@ import {
   listCosts,
   MISS_CAUSES,
   resultOf,
-  SAVINGS_FORMAT,
   type CallCost,
   type CallResult,
   type CostPosition,
@@ -21,7 +20,6 @@ import {
   type Usage,
 } from '../contexts/index.ts';
 import { invalid } from '../base/validation.ts';
-import { ApiError } from '../base/errors.ts';
 import { timestamp } from './render.ts';
 
 /** All that the price of a call depends on. Nodes of the previous release send and expect this form. */
@@ -36,15 +34,6 @@ interface CostsAnswer<Usd> {
   readonly total: object;
   readonly by_cause: object;
   readonly next_cursor: string | null;
-}
-
-/** Nodes of an earlier command format neither store calls nor know this read. */
-export function assertCostsStored(format: number): void {
-  if (format >= SAVINGS_FORMAT) return;
-  throw new ApiError(
-    'invalid_request',
-    'Costs are not stored while a node runs an earlier version. Finish the upgrade of the cluster.',
-  );
 }
 
 export function parseCostsCursor(cursor: string): CostPosition {

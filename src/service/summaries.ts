@@ -127,12 +127,7 @@ export class Summaries {
     client: ClientName,
   ): Promise<Buffer> {
     const { text, shorten = false, ttl_seconds: ttlSeconds = TTL_SECONDS_DEFAULT } = body;
-    const held = body.piece === undefined ? null : decodeTicket(body.piece);
-    if (text !== undefined && held === null)
-      throw invalid('piece', 'text needs the piece that it summarises.');
-    if (text?.trim() === '') throw invalid('text', 'text is empty. Send the summary of the piece.');
-    const named = body.claim === undefined ? null : decodeClaimToken(body.claim);
-    const token = held?.claim ?? named ?? randomBytes(CLAIM_TOKEN_BYTES);
+    const { held, token } = workerOf(body);
     const claim = async (seconds: number): Promise<boolean> =>
       (await this.#options.propose({ type: 'claim', context: id, ttlSeconds: seconds, token })).ok;
     const query = {
@@ -144,18 +139,10 @@ export class Summaries {
       held !== null && text !== undefined && (await this.store(id, held, text, client));
     const due = held === null || stored ? await this.piece(id, query, client) : null;
     const length = due && lengthFor(due.summaryTokens, await this.density(id, due, client));
-    const piece = due !== null && (await claim(ttlSeconds)) ? due : null;
-    if (piece === null && held !== null) await claim(0);
-    const answer = {
-      stored,
-      piece: piece && encodeTicket(piece, token),
-      messages: piece?.messages ?? [],
-      prompt: piece === null || length === null ? '' : promptOf(piece, length),
-      has_files: piece?.hasFiles ?? false,
-      instructions: piece?.instructions ?? '',
-      summary_tokens: piece?.summaryTokens ?? 0,
-    };
-    return Buffer.from(`${JSON.stringify(answer)}\n`);
+    const isGiven = due !== null && length !== null && (await claim(ttlSeconds));
+    if (!isGiven && held !== null) await claim(0);
+    const next = isGiven ? handedOut(due, token, promptOf(due, length)) : NO_PIECE;
+    return Buffer.from(`${JSON.stringify({ stored, ...next })}\n`);
   }
 
   async #messageOf(
@@ -185,6 +172,36 @@ export class Summaries {
 }
 
 type HeldPiece = Pick<Piece, 'range' | 'summaryTokens'>;
+
+const NO_PIECE = {
+  piece: null,
+  messages: [],
+  prompt: '',
+  has_files: false,
+  instructions: '',
+  summary_tokens: 0,
+};
+
+function handedOut(piece: Piece, claim: Uint8Array, prompt: string): object {
+  return {
+    piece: encodeTicket(piece, claim),
+    messages: piece.messages,
+    prompt,
+    has_files: piece.hasFiles ?? false,
+    instructions: piece.instructions,
+    summary_tokens: piece.summaryTokens,
+  };
+}
+
+/** The piece that a worker holds, and its claim. Throws ApiError invalid_request. */
+function workerOf({ piece, text, claim }: ValueOf<typeof SUMMARY_BODY>) {
+  const held = piece === undefined ? null : decodeTicket(piece);
+  if (text !== undefined && held === null)
+    throw invalid('piece', 'text needs the piece that it summarises.');
+  if (text?.trim() === '') throw invalid('text', 'text is empty. Send the summary of the piece.');
+  const named = claim === undefined ? null : decodeClaimToken(claim);
+  return { held, token: held?.claim ?? named ?? randomBytes(CLAIM_TOKEN_BYTES) };
+}
 
 /** A worker's ticket: its claim, the bound of the text, and the command without its message. */
 function encodeTicket({ range, summaryTokens }: HeldPiece, claim: Uint8Array): string {

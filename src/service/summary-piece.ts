@@ -233,13 +233,7 @@ class PieceReader {
       const start = seq === from.seq ? from : positionOf(seq);
       const parts = rowParts(row).slice(0, seq === end.seq ? end.part : undefined);
       const isFirst = this.messages.length === 0;
-      let next = start.part;
-      let tokens = this.tokens + MESSAGE_TOKENS;
-      for (const part of start.offset > 0 ? [] : parts.slice(next)) {
-        if (tokens + part.tokens > this.#tokensMax) break;
-        tokens += part.tokens;
-        next++;
-      }
+      const { next, tokens } = this.#fitting(parts, start);
       if (!isFirst && (next < parts.length || tokens > this.#tokensMax)) {
         if (unit.count > 0) this.messages.length = this.#taken.length = unit.count;
         return positionOf(unit.count > 0 ? unit.seq : seq);
@@ -253,6 +247,18 @@ class PieceReader {
     }
     const after = positionOf((seqs.at(-1) ?? 0) + 1);
     return seqs.length === MESSAGES_MAX && isBefore(after, end) ? after : end;
+  }
+
+  /** The index after the whole parts that fit from `start` on, and the piece's tokens with them. */
+  #fitting(parts: readonly { readonly tokens: number }[], start: Position) {
+    let next = start.part;
+    let tokens = this.tokens + MESSAGE_TOKENS;
+    for (const part of start.offset > 0 ? [] : parts.slice(next)) {
+      if (tokens + part.tokens > this.#tokensMax) break;
+      tokens += part.tokens;
+      next++;
+    }
+    return { next, tokens };
   }
 
   /** Takes a stretch of the text of one part. */

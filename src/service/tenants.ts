@@ -1,12 +1,11 @@
 /** Operations on many contexts of a tenant: counting all, and erasing all or those of a filter. */
+import { requireKnownFeature } from '../base/features.ts';
 import {
   decodeConfig,
   decodeListedHeader,
-  FINGERPRINT_FORMAT,
   mayHaveHadTerms,
   storedId,
   storedTerms,
-  TENANT_FORMAT,
   tenantOf,
   tenantTerm,
 } from '../contexts/index.ts';
@@ -82,7 +81,7 @@ export class Tenants {
 
   /** An older node would show a tenant's contexts to others. Throws ApiError raft_unavailable. */
   assertSupported(): void {
-    this.#assertFormat(TENANT_FORMAT, 'Tenants');
+    requireKnownFeature('tenants', this.#options.router);
   }
 
   /** Contexts that are not purged. Throws ApiError. */
@@ -93,7 +92,7 @@ export class Tenants {
   /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
   async erase(tenant: string, filter?: Filter): Promise<ErasureProgress> {
     if (filter === undefined) this.assertSupported();
-    else this.#assertFormat(FINGERPRINT_FORMAT, 'Erasures by metadata or prefix');
+    else requireKnownFeature('erasureByFilter', this.#options.router);
     const query = { tenant, filter, isForErasure: true };
     let census = await this.#census(query);
     let purged = 0;
@@ -112,15 +111,6 @@ export class Tenants {
       throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
     }
     return { complete: census.count === 0 && !census.isPurging, contexts: census.count, purged };
-  }
-
-  #assertFormat(format: number, feature: string): void {
-    if (this.#options.router.hasFormat(format)) return;
-    throw new ApiError(
-      'raft_unavailable',
-      `${feature} need a cluster that this node has joined, and this version on every node. Retry; during an upgrade, finish it first.`,
-      { outcome: 'not_applied' },
-    );
   }
 
   async #census(query: CensusQuery): Promise<Census> {

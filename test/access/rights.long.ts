@@ -222,7 +222,10 @@ const openEvents: Open = async (url, headers) => {
 };
 const openSocket: Open = (url, headers) =>
   StreamClient.open(url.replace('http', 'ws'), headers).then(
-    (client) => (client.close(), 200),
+    (client) => {
+      client.close();
+      return 200;
+    },
     async () => (await refusal(url, headers)).status,
   );
 const openExport: Open = async (url, headers) =>

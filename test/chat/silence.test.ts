@@ -99,7 +99,11 @@ test('a resumption without a running answer ends, also if the browser gives 204 
 test('a slow model, a slow tool of the page and a long upload are no silence', async (t) => {
   const pass = clockOf(t);
   const call = { type: 'tool-input-available', toolCallId: 'c', toolName: 'n', input: 1 } as const;
-  const slow = async () => respond(async (send) => (send(call), NEVER));
+  const slow = async () =>
+    respond(async (send) => {
+      send(call);
+      return NEVER;
+    });
   const pages = [openPage(t, slow), openPage(t, slow, { onToolCall: () => NEVER })];
   const uploading = openPage(t, () => NEVER);
   for (const { chat } of pages) void chat.sendMessage({ text: 'Hi' });

@@ -210,7 +210,10 @@ describe('a tool loop over its budget', { concurrency: true }, () => {
     const other = { id: options.id, message: ui('q2'), model: scripted(says('a2')) };
     const read = tool({
       inputSchema,
-      execute: async (input) => (input.n === 4 && (await answered(other)), execute(input)),
+      execute: async (input) => {
+        if (input.n === 4) await answered(other);
+        return execute(input);
+      },
     });
     await answered({ ...options, tools: { read } });
     assertFits(options);
@@ -326,7 +329,10 @@ describe('answer', { concurrency: true }, () => {
 
   test('reports the call of a step that is stopped while its tool runs', async () => {
     const stop = new AbortController();
-    const execute = (): Promise<void> => (stop.abort(), NEVER);
+    const execute = (): Promise<void> => {
+      stop.abort();
+      return NEVER;
+    };
     const ended: unknown[] = [];
     const { bills } = await reportOf('stopped-bill', [...calls('slow'), billed()], {
       tools: { slow: tool({ inputSchema, execute }) },
@@ -391,7 +397,10 @@ describe('answer', { concurrency: true }, () => {
   test('stops while a tool runs, and the chat goes on without its result', async () => {
     const model = scripted([...says('a1'), ...calls('slow')], says('a2'));
     const started = Promise.withResolvers<void>();
-    const execute = (): Promise<void> => (started.resolve(), NEVER);
+    const execute = (): Promise<void> => {
+      started.resolve();
+      return NEVER;
+    };
     const page = await open('stop', { model, tools: { slow: tool({ inputSchema, execute }) } });
     const sent = page.sendMessage(ui('q1'));
     await started.promise;

@@ -57,7 +57,10 @@ test('commands do not take the stored window for a request that differed from it
   const cut = [6, 7, 8, 9, 10, 11].map((seq) => `${seq} differed 12 8`);
   assert.deepEqual(await verdicts('own'), ['2 had 1', '3 differed 9 9', '4 differed 9 9', ...cut]);
   const { out } = await cli('why', 'own', 'b-204');
-  assert.match(out, /^The model had it for 1 of 1 answer\.\nFor 8 answers, the model got a req/);
+  assert.match(
+    out,
+    /^The model had it for 1 of 1 answer with a known window\.\nFor 8 answers, the model got a req/,
+  );
   assert.match(out, /Unknown\. [^]*#3 .* 9 messages [^]*#11 .* 8 of 12 messages /);
   assert.doesNotMatch(out, /has it now/);
 

@@ -105,7 +105,10 @@ test('a client has 10 s for headers, 30 s for a request, and 60 s to read a larg
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const destroy = t.mock.fn();
   await answers(MiB, { once() {}, destroy })(() => 'a');
-  const closed = [59_999, 1].map((ms) => (t.mock.timers.tick(ms), destroy.mock.callCount()));
+  const closed = [59_999, 1].map((ms) => {
+    t.mock.timers.tick(ms);
+    return destroy.mock.callCount();
+  });
   assert.deepEqual(closed, [0, 1]);
 });
 
@@ -116,6 +119,9 @@ test('a node takes 10,000 connections and two for each stream, and warns below 4
     return connectionPlaces({ streamConnectionsMax: 512 } as never, logger as never).connections;
   };
   assert.equal(places(1_000_000), 11_024);
-  const warnings = [4096, 4095].map((soft) => (places(soft), logger.warn.mock.callCount()));
+  const warnings = [4096, 4095].map((soft) => {
+    places(soft);
+    return logger.warn.mock.callCount();
+  });
   assert.deepEqual(warnings, [0, 1]);
 });

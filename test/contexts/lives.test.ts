@@ -244,3 +244,11 @@ test('an unfinished restore or fork is in the index of metadata until it ends', 
   for (const step of [first, first, stepOf(saved)]) rows.run(step);
   assert.deepEqual(termOf(rows), termOf(saved));
 });
+
+test('a retry whose first attempt came before the restore is refused, however late it is stamped', () => {
+  const rows = restored();
+  const restoredAt = incarnationOf(rows.head);
+  const retry = (firstSentAt: number) =>
+    codeOf(rows.run({ ...append([user()]), firstSentAt }, restoredAt + 60_000).reply);
+  assert.deepEqual([retry(restoredAt - 2), retry(restoredAt + 1)], ['retry_erased', 'ok']);
+});

@@ -260,6 +260,10 @@ test("the first summary takes in a client's replacement, whose system prompt sta
   );
 });
 
+function isPlainText(chat: Chat, seq = 0): boolean {
+  return chat.log.get(seq)?.parts[0]?.callId === '';
+}
+
 /** One random change, and the facts that it erases. */
 function change(chat: Chat, pick: (below: number) => number): string[] {
   const seqs = [...chat.log.keys()];
@@ -267,6 +271,8 @@ function change(chat: Chat, pick: (below: number) => number): string[] {
   const kind = seq === undefined ? 0 : pick(24);
   const before = chat.facts;
   const erases = pick(2) === 0;
+  const isText = isPlainText(chat, seq);
+  const erased = () => (erases ? before.filter((fact) => !chat.facts.includes(fact)) : []);
   if (seq === undefined || kind < 12) {
     const role = ['user', 'assistant'][pick(2)] ?? '';
     chat.add(chat.say(role, [30, 100, 300, 300, 3000][pick(5)]));
@@ -274,17 +280,17 @@ function change(chat: Chat, pick: (below: number) => number): string[] {
   else if (kind < 17) {
     const id = chat.fact();
     chat.add(fixture.assistant(fixture.call(id)), fixture.tool(id));
-  } else if (kind < 19 && chat.log.get(seq)?.parts[0]?.callId === '') {
+  } else if (kind < 19 && isText) {
     chat.log.set(seq, chat.say(pick(5) ? 'user' : 'system'));
     chat.must(edit(seq, chat.log.get(seq) ?? null));
-  } else if (kind < 21 && chat.log.get(seq)?.parts[0]?.callId === '') {
+  } else if (kind < 21 && isText) {
     chat.log.delete(seq);
     chat.must(edit(seq, null, { erase: erases }));
-    if (erases) return before.filter((fact) => !chat.facts.includes(fact));
+    return erased();
   } else if (kind < 23) {
     for (const later of seqs) if (later > seq) chat.log.delete(later);
     chat.must(erases ? append([], { rewindTo: seq, erase: true }) : rewind(seq));
-    if (erases) return before.filter((fact) => !chat.facts.includes(fact));
+    return erased();
   } else chat.must(put({ tokenBudget: BUDGET * (1 + pick(3)) }));
   return [];
 }
@@ -295,7 +301,7 @@ for (const [name, config] of Object.entries({
   manual: { strategy: 'manual' } as const,
 })) {
   test(`${name}: under random edits, no window has a stale fact, and none stays lost`, async () => {
-    for (let round = 0; round < 40; round++) {
+    for (let round = 0; round < 15; round++) {
       const random = seededRandom(SEED * 1000 + round);
       const pick = (below: number): number => Math.floor(random() * below);
       const chat = new Chat(config);

@@ -139,7 +139,13 @@ describe('useConversation', { concurrency: true }, () => {
   test('shares a conversation among hooks, and never shows it under another id', async (t) => {
     for (const id of ['left', 'right']) await client.context(id).append(said(id));
     const asked: string[] = [];
-    const store = createLiveStore({ baseUrl: url, token: (id) => (asked.push(id), token(id)) });
+    const store = createLiveStore({
+      baseUrl: url,
+      token: (id) => {
+        asked.push(id);
+        return token(id);
+      },
+    });
     const [one, two] = await Promise.all([watch(t, store, 'left'), watch(t, store, 'left')]);
     await one.shows('live', 'left');
     one.open('right');

@@ -153,6 +153,11 @@ test('a retry that is older than a purge with keep_id stores nothing, and a new 
   const late = await write({ 'fastpaca-retry-age': '3000' });
   assert.deepEqual([late.statusCode, late.json().error], [409, 'idempotency_conflict']);
   assert.equal(entriesOf('emptied'), entries);
+  await play(
+    app,
+    'emptied',
+    `wait 3000\nPOST ~/rewind {to_seq: 0, messages: [${HI}]} | fastpaca-retry-age: 3000 => 409`,
+  );
   assert.equal((await write({ 'fastpaca-retry-age': '1.5' })).statusCode, 400);
   assert.equal((await write({ 'fastpaca-retry-age': '1999' })).json().seq, 3);
 });

@@ -186,6 +186,13 @@ describe('habits', () => {
     }
   });
 
+  test('no source calls Object(), which returns any', async () => {
+    const unlinted = await readFile(join(root, '.oxlintignore'), 'utf8');
+    for (const { path, text } of await sources('src', 'archiver', 'console', 'sdk/src', 'cli/src')) {
+      if (!unlinted.includes(`/${path}\n`)) assert.doesNotMatch(text, /\bObject\(/, `${path}: use asObject, or name the type`);
+    }
+  });
+
   test('tests that generate cases have a fixed seed', async () => {
     const files = new Map((await sources('test')).map(({ path, text }) => [path, importsOf(text.replace(/^import type .*/gm, '').replace(/^import '/gm, "import {} from '"))]));
     const unseeded = [...files.keys()].filter((entry) => /\.(test|long|slow)\.ts$/.test(entry)).filter((entry) => {

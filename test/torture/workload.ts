@@ -177,19 +177,10 @@ export async function write(writer: Writer, isOver: () => boolean): Promise<void
     const isFull =
       chat.states.length > statesMax || (hasSummaries && messages.length > SUMMARISED_MAX);
     if (followers.size > CONVERSATIONS_MAX || isFull) {
-      await Promise.all([followers.get(chat)?.caughtUp(), checkArchive(writer, chat)]);
-      await checkSummary(writer, chat);
-      await writer.purge(isUpgraded && purges++ % 3 === 0 ? null : chat);
-      for (const [each, follower] of followers) {
-        if (each.state.status === 'purged' && followers.delete(each)) follower.mode = 'stopped';
-      }
+      await retire(writer, chat, isUpgraded && purges++ % 3 === 0);
       continue;
     }
-    const steps = isSteady ? STEADY_STEPS : isUpgraded ? UPGRADED_STEPS : STEPS;
-    let [, event, step] = dice.pick(steps.flatMap((row) => Array<typeof row>(row[0]).fill(row)));
-    // A client's replacement has none of the markers that it stands for.
-    if (messages.length === 0 || (hasSummaries && event === 'compact'))
-      [event, step] = ['append', append];
+    let [event, step] = pickStep(writer, chat, isUpgraded);
     if (restores && isUpgraded && turn++ % 20 === 2)
       [event, step] = ['backup and restore', restore];
     await step(writer, chat);
@@ -198,4 +189,24 @@ export async function write(writer: Writer, isOver: () => boolean): Promise<void
     // A node caches what it has searched for a window, and the next step may erase some of that.
     if (isUpgraded) await checkRead(writer, chat, 'window');
   }
+}
+
+/** Checks a conversation for the last time, and purges it, or all of its user's. */
+async function retire(writer: Writer, chat: Conversation, purgesAll: boolean): Promise<void> {
+  const { followers } = writer;
+  await Promise.all([followers.get(chat)?.caughtUp(), checkArchive(writer, chat)]);
+  await checkSummary(writer, chat);
+  await writer.purge(purgesAll ? null : chat);
+  for (const [each, follower] of followers) {
+    if (each.state.status === 'purged' && followers.delete(each)) follower.mode = 'stopped';
+  }
+}
+
+function pickStep({ dice, user }: Writer, { state }: Conversation, isUpgraded: boolean) {
+  const steps = user === STEADY ? STEADY_STEPS : isUpgraded ? UPGRADED_STEPS : STEPS;
+  const [, event, step] = dice.pick(steps.flatMap((row) => Array<typeof row>(row[0]).fill(row)));
+  // A client's replacement has none of the markers that it stands for.
+  const mustAppend = state.messages.length === 0 || (state.hasSummaries && event === 'compact');
+  const picked: [typeof event, typeof step] = mustAppend ? ['append', append] : [event, step];
+  return picked;
 }

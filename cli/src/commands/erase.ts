@@ -75,19 +75,22 @@ async function run(command: Command, { metadata = {}, prefix }: Filters): Promis
   // A lost answer takes its number with it.
   const count = Math.max(purged, ids?.length ?? 0);
   if (count === 0 && !hasWaited) {
-    if (access.operator) note(TENANTS_NOTE);
-    if (fields.length > 0)
-      note("--metadata reads a conversation's own metadata, not that of its messages");
-    if (which.includes('*'))
-      note('a * in a filter is an ordinary character: leave it out of a prefix');
+    const hints = { isOperator: access.operator, hasFields: fields.length > 0, which };
+    for (const hint of hintsForNoMatch(hints)) note(hint);
   }
   if (isJson(command)) return printJson({ conversations: count, ids, status: 'done' });
-  if (count === 0 && hasWaited) {
-    return print(`An earlier erasure is now complete, and no conversation${which} is left.`);
-  }
-  if (count === 0) return print(`There are no conversations${which}.`);
-  for (const id of ids ?? []) print(oneLine(id));
-  print(`Erased ${counted(count, 'conversation')}${which} from all replicas and the archive.`);
+  if (count > 0) for (const id of ids ?? []) print(oneLine(id));
+  print(outcomeText(count, { which, hasWaited }));
+}
+
+function outcomeText(
+  count: number,
+  { which, hasWaited }: { which: string; hasWaited: boolean },
+): string {
+  if (count > 0)
+    return `Erased ${counted(count, 'conversation')}${which} from all replicas and the archive.`;
+  if (hasWaited) return `An earlier erasure is now complete, and no conversation${which} is left.`;
+  return `There are no conversations${which}.`;
 }
 
 /** The prefixes of the key that the erasure covers. A node takes one in a call. */
@@ -127,4 +130,13 @@ function onePrefix(text: string, before: string | undefined): string {
   if (text === '') throw new InvalidArgumentError('It is empty.');
   if (before === undefined) return text;
   throw new InvalidArgumentError('It is given twice. Run the command once for each prefix.');
+}
+
+function hintsForNoMatch(asked: { isOperator: boolean; hasFields: boolean; which: string }) {
+  const hints = asked.isOperator ? [TENANTS_NOTE] : [];
+  if (asked.hasFields)
+    hints.push("--metadata reads a conversation's own metadata, not that of its messages");
+  if (asked.which.includes('*'))
+    hints.push('a * in a filter is an ordinary character: leave it out of a prefix');
+  return hints;
 }

@@ -67,7 +67,8 @@ async function restoreContexts(command: Command, { path, ...wanted }: { readonly
   const folder = await reader.BackupFolder.open(path);
   const client = await clientOf(command);
   const { formats } = await client.request<{ formats: { command: number } | null }>({ path: '/cluster', retries: RETRIES });
-  if (formats !== null && formats.command < LIFE_FORMAT) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');
+  // Rows are copied as they are, so every node must read the backup's format.
+  if (formats !== null && formats.command < Math.max(LIFE_FORMAT, folder.manifest.formats.command)) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');
   // Scripts of earlier releases pass --prefix and --tenant without --yes.
   const asks = command.opts<Options>().metadata !== undefined || (process.stdin.isTTY && process.stderr.isTTY);
   await new ContextsRestore({ client, folder, ...wanted, confirm: async (ids, question) => (asks ? confirmAll(command, ids, question) : undefined), isJson: isJson(command) }).run();

@@ -1,7 +1,7 @@
 /** A traced phrase (why.ts) in the words of the command line and the console. */
 import { counted, numberOf } from '../../../src/base/amounts.ts';
 import { summarySentences } from './compactions.ts';
-import type { Cause, Loss, Mention, Trace, Verdict } from './why.ts';
+import type { Answer, Cause, Loss, Mention, Trace, Verdict } from './why.ts';
 
 export const LABELS: Readonly<Record<Verdict['state'], string>> = {
   had: 'Had it',
@@ -74,61 +74,85 @@ export function hasWindow({ state }: Verdict): boolean {
 
 /** The answer in short, as a few sentences. */
 export function summaryOf(trace: Trace): string[] {
-  const { mentions, edits_from_seq: from } = trace;
-  const states = trace.answers.map(({ verdict }) => verdict.state);
-  const answers = trace.answers.filter(({ verdict }) => hasWindow(verdict));
-  const imported = states.filter((state) => state === 'imported').length;
-  const differed = states.filter((state) => state === 'differed').length;
+  const { mentions, answers, edits_from_seq: from } = trace;
   const limit = from > 1 ? [`Edited and removed texts were searched from #${from} on.`] : [];
   if (mentions.length === 0 && trace.now?.state !== 'had') {
     const which = trace.now === null ? 'No message up to here' : 'No message';
     return [`${which} has this phrase.`, 'Try a shorter one, or another spelling.', ...limit];
   }
-  const lost = answers.filter(({ verdict }) => verdict.state === 'lost');
-  const had = answers.filter(({ verdict }) => verdict.state === 'had');
-  const count = counted(answers.length, 'answer');
-  const total = trace.now === null || trace.next_to_seq !== null ? `the ${count} shown` : count;
-  const last = lost.at(-1);
+  const lastLost = answers.findLast(({ verdict }) => verdict.state === 'lost');
+  // After such a call, the stored window says nothing about what the model knows.
+  const now = answers.at(-1)?.verdict.state === 'differed' ? null : trace.now;
+  const verdict = lastLost?.verdict ?? now;
+  const loss = verdict?.state === 'lost' ? verdict : null;
+  return [
+    ...countSentences(trace),
+    ...unknownSentences(trace),
+    ...(loss === null ? [] : lossSentences(trace, loss, lastLost)),
+    ...presentSentences(trace, now, lastLost !== undefined),
+    ...(loss === null ? [] : adviceSentences(trace, loss)),
+    ...summarySentences(trace.summary),
+    ...limit,
+  ];
+}
+
+type Lost = Extract<Verdict, { state: 'lost' }>;
+
+function countOf({ answers }: Trace, state: Verdict['state']): number {
+  return answers.filter(({ verdict }) => verdict.state === state).length;
+}
+
+function countSentences(trace: Trace): string[] {
+  if (trace.answers.length === 0) return ['No answer of the model follows the phrase.'];
+  const known = trace.answers.filter(({ verdict }) => hasWindow(verdict)).length;
+  if (known === 0) return [];
+  const count = counted(known, 'answer');
+  const shown = trace.now === null || trace.next_to_seq !== null ? `the ${count} shown` : count;
+  const total = countOf(trace, 'differed') > 0 ? `${shown} with a known window` : shown;
+  const lost = countOf(trace, 'lost');
+  if (lost > 0) return [`The model did not have it for ${lost} of ${total}.`];
+  return [`The model had it for ${countOf(trace, 'had')} of ${total}.`];
+}
+
+/** Of the answers whose windows are unknown. */
+function unknownSentences(trace: Trace): string[] {
   const sentences = [];
-  if (trace.answers.length === 0) sentences.push('No answer of the model follows the phrase.');
-  if (last !== undefined)
-    sentences.push(`The model did not have it for ${lost.length} of ${total}.`);
-  else if (answers.length > 0) sentences.push(`The model had it for ${had.length} of ${total}.`);
+  const imported = countOf(trace, 'imported');
   if (imported === 1) sentences.push('1 answer was imported, so its window is unknown.');
   if (imported > 1)
     sentences.push(`${imported} answers were imported, so their windows are unknown.`);
+  const differed = countOf(trace, 'differed');
   if (differed > 0) {
     sentences.push(
       `For ${counted(differed, 'answer')}, the model got a request that differed from the stored window.`,
       'The store cannot tell whether such a request had the phrase.',
     );
   }
-  // After such a call, the stored window says nothing about what the model knows.
-  const now = states.at(-1) === 'differed' ? null : trace.now;
-  const cause = last?.verdict ?? (now?.state === 'lost' ? now : null);
-  if (now?.state === 'lost' && last === undefined) sentences.push('It has left the window since.');
-  if (cause?.state === 'lost') {
-    const { cut } = trace;
-    sentences.push(...(cut === null ? [reasonOf(cause)] : [`${causeOf(cause)}.`, cutText(cut)]));
-  }
-  if (last !== undefined)
-    sentences.push(`The last answer without it, #${last.seq}: “${last.text}”`);
-  if (now?.state === 'had') {
-    sentences.push(`The window has it now, in ${holderOf(now)}.`);
-    // The model may only be asking for it.
-    const again = last && mentions.findLast(({ seq }) => seq === now.seq);
-    if (again) sentences.push(`There the ${again.role} says: “${again.text}”`);
-  }
-  if (now?.state === 'lost' && last !== undefined)
-    sentences.push('The phrase is not in the window now.');
-  if (cause?.state === 'lost' && cause.is_summarised) {
-    sentences.push("To keep more, raise the policy's summary_tokens, or change its instructions.");
-  } else if (trace.cut !== null && cause?.state === 'lost' && cause.cause === 'last_n') {
-    const bound = trace.cut.token_budget === null ? "the policy's limit of messages" : 'the budget';
-    const isPending = trace.summary.is_owed || trace.summary.to_seq >= (cause.seq ?? Infinity);
-    sentences.push(`To keep more, raise ${bound}${isPending ? '' : ', or summarise'}.`);
-  }
-  return [...sentences, ...summarySentences(trace.summary), ...limit];
+  return sentences;
+}
+
+function lossSentences({ cut }: Trace, loss: Lost, lastLost: Answer | undefined): string[] {
+  const cause = cut === null ? [reasonOf(loss)] : [`${causeOf(loss)}.`, cutText(cut)];
+  if (lastLost === undefined) return ['It has left the window since.', ...cause];
+  return [...cause, `The last answer without it, #${lastLost.seq}: “${lastLost.text}”`];
+}
+
+function presentSentences({ mentions }: Trace, now: Verdict | null, wasLost: boolean): string[] {
+  if (now?.state === 'lost') return wasLost ? ['The phrase is not in the window now.'] : [];
+  if (now?.state !== 'had') return [];
+  const has = `The window has it now, in ${holderOf(now)}.`;
+  // The model may only be asking for it.
+  const again = wasLost && mentions.findLast(({ seq }) => seq === now.seq);
+  return again ? [has, `There the ${again.role} says: “${again.text}”`] : [has];
+}
+
+function adviceSentences({ cut, summary }: Trace, loss: Lost): string[] {
+  if (loss.is_summarised)
+    return ["To keep more, raise the policy's summary_tokens, or change its instructions."];
+  if (cut === null || loss.cause !== 'last_n') return [];
+  const bound = cut.token_budget === null ? "the policy's limit of messages" : 'the budget';
+  const isPending = summary.is_owed || summary.to_seq >= (loss.seq ?? Infinity);
+  return [`To keep more, raise ${bound}${isPending ? '' : ', or summarise'}.`];
 }
 
 function cutText({ seq, at, before, after, token_budget }: NonNullable<Trace['cut']>): string {

@@ -194,12 +194,8 @@ async function scan(
     previous = message;
     const line = { seq, role, inserted_at };
     if (!isEdit) byVersion.set(version, line);
-    if (!isEdit && speakerNamed(role) === 'assistant') {
-      // Arguments of calls would read as the model's words.
-      const words = joined(parts.filter(({ type }) => type === 'text'));
-      const text = excerpt(textWith(parts, phrase) ?? (words || joined(parts)), phrase);
-      answers.push({ ...line, text, version: version - 1 });
-    }
+    if (!isEdit && speakerNamed(role) === 'assistant')
+      answers.push({ ...line, text: answerText(parts, phrase), version: version - 1 });
     const last = changed.at(-1);
     if (isEdit && last?.seq === seq && last.ended?.at_version === since) {
       changed[changed.length - 1] = { ...last, ended: { cause: 'edit', at_version: since } };
@@ -399,4 +395,10 @@ class Windows {
     const path = `/contexts/${encodeURIComponent(id)}/${name}`;
     return this.#client.request<T>({ path, query, signal, reviver: keepSpelling });
   }
+}
+
+function answerText(parts: Message['parts'], phrase: string): string {
+  // Arguments of calls would read as the model's words.
+  const words = joined(parts.filter(({ type }) => type === 'text'));
+  return excerpt(textWith(parts, phrase) ?? (words || joined(parts)), phrase);
 }

@@ -80,51 +80,87 @@ export function trailingComma(bytes: Buffer, at: number): JsonFault {
 
 /** Scans the value at the start of `bytes`; null if it goes on after them. Throws JsonFault. */
 export function scanValue(bytes: Buffer, ended: boolean): Scan | null {
-  const closers: number[] = [];
-  const repairs: Repair[] = [];
-  let expected: 'a value' | 'a name' | 'a colon' | 'a comma' = 'a value';
-  let previous = 0;
-  let values = 0;
-  for (let at = 0; at < bytes.length;) {
-    const start = at++;
-    const byte = bytes[start];
-    if (isSpace(byte)) continue;
-    const closer = closers.at(-1);
-    if (byte === closer && expected !== 'a colon' && bytes[previous] !== COLON) {
-      if (bytes[previous] === COMMA) throw trailingComma(bytes, start);
-      closers.pop();
-      expected = 'a comma';
-    } else if (expected === 'a comma' && byte === COMMA) {
-      expected = closer === CLOSE_OBJECT ? 'a name' : 'a value';
-    } else if (expected === 'a colon' && byte === COLON) {
-      expected = 'a value';
-    } else if (expected === 'a name' && byte === QUOTE) {
-      at = stringEnd(bytes, at);
-      expected = 'a colon';
-    } else if (expected !== 'a value') {
-      throw unexpected(bytes, start, expected);
-    } else if (++values > MAX_RECORD_VALUES) {
-      return { end: at, values, repairs };
-    } else if (byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
-      if (closers.push(byte === OPEN_ARRAY ? CLOSE_ARRAY : CLOSE_OBJECT) > MAX_DEPTH) {
-        throw new JsonFault(start, TOO_DEEP);
-      }
-      expected = byte === OPEN_ARRAY ? 'a value' : 'a name';
-    } else if (byte === QUOTE) {
-      at = stringEnd(bytes, at);
-      expected = 'a comma';
-    } else {
-      at = start;
-      while (WORD_BYTES[bytes[at] ?? 0] === 1) at += 1;
-      if (at === bytes.length && (!ended || closers.length > 0)) return null;
-      const kind = repairOfWord(bytes, start, at);
-      if (kind !== null) repairs.push({ kind, start, end: at });
-      expected = 'a comma';
-    }
-    if (closers.length === 0 && at !== INCOMPLETE) return { end: at, values, repairs };
-    previous = start;
+  return new ValueScan(bytes, ended).run();
+}
+
+class ValueScan {
+  readonly #bytes: Buffer;
+  readonly #isEnded: boolean;
+  readonly #closers: number[] = [];
+  readonly #repairs: Repair[] = [];
+  #expected: 'a value' | 'a name' | 'a colon' | 'a comma' = 'a value';
+  /** First byte of the token before. */
+  #previous: number | undefined;
+  #values = 0;
+
+  constructor(bytes: Buffer, isEnded: boolean) {
+    this.#bytes = bytes;
+    this.#isEnded = isEnded;
   }
-  return null;
+
+  run(): Scan | null {
+    const bytes = this.#bytes;
+    for (let at = 0; at < bytes.length;) {
+      const byte = bytes[at];
+      if (isSpace(byte)) {
+        at += 1;
+        continue;
+      }
+      at = this.#token(at);
+      const isWhole = this.#closers.length === 0 && at !== INCOMPLETE;
+      if (isWhole || this.#values > MAX_RECORD_VALUES)
+        return { end: at, values: this.#values, repairs: this.#repairs };
+      this.#previous = byte;
+    }
+    return null;
+  }
+
+  /** Returns the end of the token, as the methods below do. */
+  #token(start: number): number {
+    const byte = this.#bytes[start];
+    const closer = this.#closers.at(-1);
+    const expected = this.#expected;
+    if (byte === closer && expected !== 'a colon' && this.#previous !== COLON) {
+      if (this.#previous === COMMA) throw trailingComma(this.#bytes, start);
+      this.#closers.pop();
+      this.#expected = 'a comma';
+    } else if (expected === 'a value') {
+      return this.#value(start);
+    } else if (expected === 'a comma' && byte === COMMA) {
+      this.#expected = closer === CLOSE_OBJECT ? 'a name' : 'a value';
+    } else if (expected === 'a colon' && byte === COLON) {
+      this.#expected = 'a value';
+    } else if (expected === 'a name' && byte === QUOTE) {
+      this.#expected = 'a colon';
+      return stringEnd(this.#bytes, start + 1);
+    } else {
+      throw unexpected(this.#bytes, start, expected);
+    }
+    return start + 1;
+  }
+
+  #value(start: number): number {
+    const byte = this.#bytes[start];
+    if (++this.#values > MAX_RECORD_VALUES) return start + 1;
+    if (byte === OPEN_OBJECT || byte === OPEN_ARRAY) {
+      const depth = this.#closers.push(byte === OPEN_ARRAY ? CLOSE_ARRAY : CLOSE_OBJECT);
+      if (depth > MAX_DEPTH) throw new JsonFault(start, TOO_DEEP);
+      this.#expected = byte === OPEN_ARRAY ? 'a value' : 'a name';
+      return start + 1;
+    }
+    this.#expected = 'a comma';
+    return byte === QUOTE ? stringEnd(this.#bytes, start + 1) : this.#word(start);
+  }
+
+  #word(start: number): number {
+    const bytes = this.#bytes;
+    let end = start;
+    while (WORD_BYTES[bytes[end] ?? 0] === 1) end += 1;
+    if (end === bytes.length && (!this.#isEnded || this.#closers.length > 0)) return INCOMPLETE;
+    const kind = repairOfWord(bytes, start, end);
+    if (kind !== null) this.#repairs.push({ kind, start, end });
+    return end;
+  }
 }
 
 function stringEnd(bytes: Buffer, from: number): number {

@@ -24,6 +24,11 @@ export function claudeCode(): Format {
   /** By entry, its subagent. Older versions write all of them into the session's file, unnamed. */
   const agents = new Map<unknown, string | undefined>();
   let agent: string | undefined;
+  function noteAgent({ uuid, parentUuid, agentId }: Json, isPrompt: boolean): void {
+    const isFirst = agent === undefined || (isPrompt && hasParents && parentUuid === null);
+    agent = idOf(agentId) ?? agents.get(parentUuid) ?? (isFirst ? idOf(uuid) : agent);
+    if (!isText(agentId) && isText(uuid)) agents.set(uuid, agent);
+  }
   return {
     name: 'Claude Code',
     recognises(record) {
@@ -40,7 +45,7 @@ export function claudeCode(): Format {
     // `toolUseResult` repeats a result for the terminal.
     read({ toolUseResult: _copy, ...record }, reading) {
       hasBegun = true;
-      const { type, uuid, parentUuid, sessionId, isSidechain, agentId, timestamp } = record;
+      const { type, uuid, parentUuid, sessionId, isSidechain, timestamp } = record;
       const { role, parts, metadata } = messageIn(record, reading);
       const isSaid = role !== 'entry';
       if (!isSaid && (type === 'user' || type === 'assistant')) {
@@ -53,17 +58,8 @@ export function claudeCode(): Format {
       if (notices.has(uuid)) return null;
       const isNotice = record['isMeta'] === true;
       if (isNotice && isText(uuid)) notices.add(uuid);
-      // Parallel results and local commands fork the chain too, but only a prompt begins a branch.
-      const isPrompt =
-        role === 'user' &&
-        !isNotice &&
-        !parts.some((part) => part['type'] === 'tool_result' || isToolPart(part)) &&
-        !LOCAL_COMMAND.test(String(parts[0]?.['text']));
-      if (isSidechain === true) {
-        const isFirst = agent === undefined || (isPrompt && hasParents && parentUuid === null);
-        agent = idOf(agentId) ?? agents.get(parentUuid) ?? (isFirst ? idOf(uuid) : agent);
-        if (!isText(agentId) && isText(uuid)) agents.set(uuid, agent);
-      }
+      const isPrompt = role === 'user' && !isNotice && beginsBranch(parts);
+      if (isSidechain === true) noteAgent(record, isPrompt);
       const message = { id: idOf(uuid), role, parts, metadata };
       // Tools that rewrite a session may leave all parents empty.
       if (type === 'assistant') hasParents = parentUuid !== null;
@@ -147,4 +143,10 @@ function typeOf({ type, payload }: Json): unknown {
 
 export function logPiece(id: string | undefined, entry: Entry): Piece {
   return { id, arrangement: 'log', isPartial: true, entries: [entry] };
+}
+
+/** Parallel results and local commands fork the chain too, but only a prompt begins a branch. */
+function beginsBranch(parts: readonly Json[]): boolean {
+  const hasResult = parts.some((part) => part['type'] === 'tool_result' || isToolPart(part));
+  return !hasResult && !LOCAL_COMMAND.test(String(parts[0]?.['text']));
 }

@@ -20,6 +20,15 @@ interface Run {
   readonly open: Json[];
 }
 
+/** By the id of a tool call or by a joined prompt, the messages up to the answer. */
+type Threads = Map<string | undefined, readonly unknown[]>;
+
+interface Earlier {
+  readonly parent: Json;
+  readonly run: Run;
+  readonly threads: Threads;
+}
+
 /** The observations of a trace, in their order. */
 export function withEarlierTurns(trace: Json, reading: Reading): unknown[] {
   const given = listIn(trace['observations']);
@@ -29,8 +38,7 @@ export function withEarlierTurns(trace: Json, reading: Reading): unknown[] {
   const sorted = given
     .map(objectIn)
     .toSorted((a, b) => String(a['startTime']).localeCompare(String(b['startTime'])));
-  /** By the id of a tool call or by a joined prompt, the messages up to the answer. */
-  const threads = new Map<string | undefined, readonly unknown[]>();
+  const threads: Threads = new Map();
   const runs = new Map<Json, Run>();
   const changed = new Map<unknown, Json | null>();
   for (const call of sorted) {
@@ -44,29 +52,37 @@ export function withEarlierTurns(trace: Json, reading: Reading): unknown[] {
     const isEnclosed = ENCLOSING.test(String(parent['name'])) && messagesIn(call).length > 0;
     if (isTwice || isEnclosed) changed.set(parent, skip('log a call a second time', reading));
     const output = isTwice && call['output'] === 'None' ? parent['output'] : call['output'];
-    const answer = answerIn(decoded(output)) ?? [];
-    const text = decoded(call['input']);
-    const own = isJoined(text) ? turnsOf(text, reading) : messagesIn(call);
-    let messages = continued(text, own, threads, reading);
-    let input = messages.length > own.length ? messages : call['input'];
-    const isLost = own.length === 0 && isFilled(text) && isMessage(decoded(output));
-    if (isLost && run.steps.length <= EARLIER_MAX && messagesIn(parent).length > 0) {
-      reading.note('inputs without messages are rebuilt from the earlier steps of their trace');
-      messages = [...messagesIn(parent), ...run.steps];
-      input = { ...requestOf(decoded(parent['input'])), messages };
-    }
-    if (!changed.has(call)) changed.set(call, { ...call, input, output });
-    const calls = callsIn(answer);
-    if (run.steps.length <= EARLIER_MAX) {
-      for (const message of answer) run.steps.push(message);
-      for (const each of calls.slice(0, EARLIER_MAX)) run.open.push(each);
-    }
-    if (messages.length === 0 || messages.length > EARLIER_MAX || calls.length === 0) continue;
+    const whole = withWholeInput({ ...call, output }, { parent, run, threads }, reading);
+    if (!changed.has(call)) changed.set(call, whole);
+  }
+  return given.map((each) => (changed.has(each) ? changed.get(each) : each));
+}
+
+/** A call of a model with the earlier turns that its input lacks. Its answer joins run and threads. */
+function withWholeInput(call: Json, { parent, run, threads }: Earlier, reading: Reading): Json {
+  const output = decoded(call['output']);
+  const answer = answerIn(output) ?? [];
+  const text = decoded(call['input']);
+  const own = isJoined(text) ? turnsOf(text, reading) : messagesIn(call);
+  let messages = continued(text, own, threads, reading);
+  let input = messages.length > own.length ? messages : call['input'];
+  const isLost = own.length === 0 && isFilled(text) && isMessage(output);
+  if (isLost && run.steps.length <= EARLIER_MAX && messagesIn(parent).length > 0) {
+    reading.note('inputs without messages are rebuilt from the earlier steps of their trace');
+    messages = [...messagesIn(parent), ...run.steps];
+    input = { ...requestOf(decoded(parent['input'])), messages };
+  }
+  const calls = callsIn(answer);
+  if (run.steps.length <= EARLIER_MAX) {
+    for (const message of answer) run.steps.push(message);
+    for (const each of calls.slice(0, EARLIER_MAX)) run.open.push(each);
+  }
+  if (messages.length > 0 && messages.length <= EARLIER_MAX && calls.length > 0) {
     const thread = [...messages, ...answer];
     for (const each of calls) threads.set(callIdOf(each), thread);
     if (isJoined(text)) threads.set(text, thread);
   }
-  return given.map((each) => (changed.has(each) ? changed.get(each) : each));
+  return { ...call, input };
 }
 
 /** An input may begin with results, if the provider keeps the thread, or lack the calls. */

@@ -231,6 +231,17 @@ class SourceReader {
       record,
       copy: id !== undefined && entries.every(hasPlace) ? SHARED_COPY : this.#plan.newCopy(),
     });
+    this.#noteChat(id, place);
+    const { id: given } = this.#options;
+    if ((isFirst && id !== undefined) || (given !== undefined && this.#hasSeveralChats))
+      this.#name(id);
+    if (first.id !== undefined) return { id: given ?? id ?? first.id, copy: first.copy };
+    if (given === undefined) this.#checkOwner(record, place);
+    return { id: UNNAMED, copy: first.copy };
+  }
+
+  /** Refuses a file in which some rows name several conversations, and another row none. */
+  #noteChat(id: string | undefined, place: string): void {
     this.#firstChat ??= id;
     if (id === undefined) this.#unnamedRow ??= place;
     this.#hasSeveralChats ||= id !== undefined && id !== this.#firstChat;
@@ -241,12 +252,6 @@ class SourceReader {
         `${row} names no conversation, and the file has several. Give each row its id.`,
       );
     }
-    const { id: given } = this.#options;
-    if ((isFirst && id !== undefined) || (given !== undefined && this.#hasSeveralChats))
-      this.#name(id);
-    if (first.id !== undefined) return { id: given ?? id ?? first.id, copy: first.copy };
-    if (given === undefined) this.#checkOwner(record, place);
-    return { id: UNNAMED, copy: first.copy };
   }
 
   #formerId({ id, isPartial }: Piece, record: Json): string | undefined {

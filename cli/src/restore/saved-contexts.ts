@@ -18,7 +18,11 @@ const CONTEXT_BYTES = 1024;
 
 /** BackupFolder of src/admin/backup-folder.ts. Its methods throw RestoreError. */
 export interface Folder {
-  readonly manifest: { readonly cluster_id: string; readonly started_at: string };
+  readonly manifest: {
+    readonly cluster_id: string;
+    readonly started_at: string;
+    readonly formats: { readonly command: number };
+  };
   readonly hasArchivedMessages: boolean;
   verify(group: number): Promise<void>;
   rows(group: number): AsyncIterable<StoredRow>;

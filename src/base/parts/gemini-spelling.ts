@@ -2,7 +2,7 @@
  * Gemini's parts as Python's model_dump() writes them, with snake_case and nulls. They are stored
  * as the API returns them, so that all readers know one spelling.
  */
-import { elementTexts, isObject, memberTexts, type JsonObject } from '../json.ts';
+import { asObject, elementTexts, isObject, memberTexts, type JsonObject } from '../json.ts';
 import { GEMINI_MEMBERS } from './native-parts.ts';
 import { partType } from './part-types.ts';
 
@@ -30,15 +30,15 @@ export function inApiSpelling(message: JsonObject, textOf: () => string): string
 export function isSnakeCase(part: unknown): part is JsonObject {
   if (!isObject(part) || 'type' in part || 'part_kind' in part) return false;
   // Earlier releases stored these as they came. Readers would miss only the files of a result.
-  const { parts: files } = Object(part['functionResponse']);
+  const { parts: files } = asObject(part['functionResponse']);
   if (String(partType(part)).startsWith('function'))
     return Array.isArray(files) && files.some(isSnakeCase);
   const isGemini = (name: string): boolean => name.includes('_') && GEMINI_MEMBERS.has(camel(name));
   const { inlineData, fileData } = part;
   return (
     Object.keys(part).some(isGemini) ||
-    'mime_type' in Object(inlineData) ||
-    'file_uri' in Object(fileData)
+    'mime_type' in asObject(inlineData) ||
+    'file_uri' in asObject(fileData)
   );
 }
 

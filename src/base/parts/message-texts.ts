@@ -100,18 +100,8 @@ export function readableText(
     }
     for (const inner of fields.toReversed()) stack.push(inner);
   };
-  for (
-    let field = stack.pop();
-    field !== undefined && !isEnough?.(all.length);
-    field = stack.pop()
-  ) {
-    if (typeof field === 'string') {
-      gap = '';
-      write(field);
-      continue;
-    }
-    const { scope, name, isItem = false } = field;
-    const value = scope === 'data' ? unpacked(field.value) : field.value;
+  const read = ({ scope, name, isItem = false, value: given }: Field): void => {
+    const value = scope === 'data' ? unpacked(given) : given;
     const label = name && `${name}: `;
     if (Array.isArray(value)) {
       const items = value.map((item) => ({ value: item, scope, name: '', isItem: true }));
@@ -128,6 +118,12 @@ export function readableText(
       if (tool) write(`${tool}()`);
       enter(fields, '', '');
     }
+  };
+  for (let next = stack.pop(); next !== undefined && !isEnough?.(all.length); next = stack.pop()) {
+    if (typeof next === 'string') {
+      gap = '';
+      write(next);
+    } else read(next);
   }
   return all;
 }

@@ -3,7 +3,7 @@
  * members. They are stored unchanged; readers take them in the typed layouts that this file gives.
  * Sources: Part in google-genai 3.12, ContentBlock in botocore 1.45.
  */
-import { isObject, type JsonObject } from '../json.ts';
+import { asObject, isObject, type JsonObject } from '../json.ts';
 
 /** Members of Gemini's Part. */
 export const GEMINI_MEMBERS: ReadonlySet<string> = new Set(
@@ -59,7 +59,7 @@ const BEDROCK: Readonly<Record<string, Reader>> = {
   audio: (file) =>
     bedrockFile('file', `audio/${file['format'] === 'mp3' ? 'mpeg' : file['format']}`, file),
   document: (file) => {
-    const { text, content } = fieldsOf(file['source']);
+    const { text, content } = asObject(file['source']);
     const data = text ?? textOf(content);
     return typeof data === 'string'
       ? { type: 'document', source: { type: 'text', data }, title: file['name'] }
@@ -67,7 +67,7 @@ const BEDROCK: Readonly<Record<string, Reader>> = {
   },
   // The layout of @ai-sdk/amazon-bedrock.
   reasoningContent: ({ reasoningText, redactedContent }) => {
-    const { text = '', signature } = fieldsOf(reasoningText);
+    const { text = '', signature } = asObject(reasoningText);
     if (!isObject(reasoningText) && typeof redactedContent !== 'string') return null;
     const seal = typeof redactedContent === 'string' ? { redactedContent } : { signature };
     const hasSeal = typeof (redactedContent ?? signature) === 'string';
@@ -130,8 +130,8 @@ function givenMembers(part: JsonObject): string[] {
 }
 
 function bedrockFile(type: string, mimeType: string, file: JsonObject): JsonObject | null {
-  const { bytes: data, s3Location } = fieldsOf(file['source']);
-  const { uri } = fieldsOf(s3Location);
+  const { bytes: data, s3Location } = asObject(file['source']);
+  const { uri } = asObject(s3Location);
   if (typeof data === 'string') return { type, data, mimeType, filename: file['name'] };
   return typeof uri === 'string' ? upload({ bedrock: uri }, mimeType, file['name'] ?? uri) : null;
 }
@@ -147,9 +147,5 @@ function codeBlock(text: unknown): JsonObject | null {
 
 /** The texts of a list of `{text}` as one; null if it is no list. */
 function textOf(list: unknown): string | null {
-  return Array.isArray(list) ? list.map((each) => fieldsOf(each)['text'] ?? '').join('') : null;
-}
-
-function fieldsOf(value: unknown): JsonObject {
-  return isObject(value) ? value : {};
+  return Array.isArray(list) ? list.map((each) => asObject(each)['text'] ?? '').join('') : null;
 }

@@ -55,7 +55,7 @@ export function append(target: Target, command: CommandOf<'append'>): Outcome {
     return answer({ ok: true, type: 'append', firstSeq, firstVersion, tokens, replayed: true, ...(seqs.length === 0 ? {} : { seqs, versions }) });
   }
   if (header.status !== 'active') return refuse('context_tombstoned');
-  if (command.retryAgeMs !== undefined && target.stampMs - command.retryAgeMs < keysLostAt(target)) return refuse('retry_erased');
+  if (command.firstSentAt !== undefined && command.firstSentAt < keysLostAt(target)) return refuse('retry_erased');
   if (model !== config.model) return answer({ ok: false, code: 'model_mismatch', model: config.model });
   if (ifVersion >= 0 && ifVersion !== header.version) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: header.version });
   if (rewindTo > header.lastSeq) return answer({ ok: false, code: 'message_not_found', lastSeq: header.lastSeq });

@@ -84,9 +84,9 @@ const ORIGINAL_TIMES = record({ createdAt: UINT, updatedAt: UINT });
 export interface OriginalTimes extends ValueOf<typeof ORIGINAL_TIMES> {}
 /**
  * `imported`: the messages were not written from windows of this store. Needs FLOOR_FORMAT.
- * `retryAgeMs`: time since the client's first attempt, which may have been applied. Needs CALL_FORMAT.
+ * `firstSentAt`: time of the client's first attempt, which may have been applied. Needs CALL_FORMAT.
  */
-const APPEND = withOptional(withOptional(BASE_APPEND, 'imported', ORIGINAL_TIMES), 'retryAgeMs', UINT, 1);
+const APPEND = withOptional(withOptional(BASE_APPEND, 'imported', ORIGINAL_TIMES), 'firstSentAt', UINT, 1);
 
 const PUT = record({
   /** Present fields replace, absent ones stay (or get their default on creation). */

@@ -49,7 +49,7 @@ export function withCall(
   target: Target,
   { usage, view }: { readonly usage: Usage; readonly view: WindowView },
 ): Outcome {
-  const { rows, context, header, stampMs } = target;
+  const { rows, context, header } = target;
   const stored = new CostRows(rows, context);
   const place = usage.version < header.clearedVersion ? null : placeOf(stored, usage);
   if (place === null) return outcome;
@@ -82,21 +82,30 @@ export function withCall(
     const value = CALL_ID_ROW.encode({ tokens: tokensOf(usage), key });
     writes.push({ table: 'callId', context, key: idOf(usage), value });
   }
-  const { reportedAt = 0, archivedKey = 0, corrected: count = 0 } = header.callMarks ?? {};
-  const callMarks = {
-    ...header.callMarks,
-    reportedAt: Math.max(reportedAt, stampMs),
-    archivedKey: Math.min(archivedKey, key),
-    ...(replaced && { corrected: count + 1 }),
-  };
-  const hasMarks = header.rules !== undefined || header.callMarks !== undefined;
+  const marks = marksAfter(target, { key, isCorrection: replaced !== undefined });
   const costKeys = { from: stored.sumsKey, end };
   return {
     ...outcome,
     ...(replaced === undefined && { call }),
     writes: [...outcome.writes, ...writes],
-    header: { ...(outcome.header ?? header), costKeys, ...(hasMarks ? { callMarks } : {}) },
+    header: { ...(outcome.header ?? header), costKeys, ...marks },
   };
+}
+
+/** The header's `callMarks` after a report at `key`. Contexts have none before FLOOR_FORMAT. */
+function marksAfter(
+  { header, stampMs }: Target,
+  { key, isCorrection }: { readonly key: number; readonly isCorrection: boolean },
+) {
+  if (header.rules === undefined && header.callMarks === undefined) return {};
+  const { reportedAt = 0, archivedKey = 0, corrected: count = 0 } = header.callMarks ?? {};
+  const callMarks = {
+    ...header.callMarks,
+    reportedAt: Math.max(reportedAt, stampMs),
+    archivedKey: Math.min(archivedKey, key),
+    ...(isCorrection && { corrected: count + 1 }),
+  };
+  return { callMarks };
 }
 
 interface Place {

@@ -86,7 +86,6 @@ function describe(
 ): AuditLine {
   const { request } = reply;
   const { grant, call, failure, headers } = request;
-  const { id } = request.params as { readonly id?: string };
   const details = {
     ...urlDetails(request),
     ...(Buffer.isBuffer(request.body) && ingest?.outline(request.body)),
@@ -104,11 +103,7 @@ function describe(
     operator: request.byOperator === true || undefined,
     tenant: (named ? tenantOf(named) : grant.tenant) || null,
     what: call.name,
-    // A refused request still has the id that the client sent.
-    context: named
-      ? plainId(named)
-      : (clip(id?.startsWith(storedId(grant.tenant, '')) && grant.tenant ? plainId(id) : id) ??
-        recalledContext(request)),
+    context: named ? plainId(named) : (sentId(request) ?? recalledContext(request)),
     details: Object.keys(details).length === 0 ? undefined : details,
     outcome: outcomeOf(status, error),
     status,
@@ -143,4 +138,10 @@ function reasonOf(request: FastifyRequest, authenticator: AuditDeps['authenticat
     if (credential === '') return 'The credential is missing.';
   }
   return clip(request.failure?.message.split(/(?<=\.) (?=[A-Z])/, 1)[0]);
+}
+
+/** A refused request still has the id that the client sent. */
+function sentId({ params, grant: { tenant } }: FastifyRequest): string | undefined {
+  const { id } = params as { readonly id?: string };
+  return clip(id?.startsWith(storedId(tenant, '')) && tenant ? plainId(id) : id);
 }

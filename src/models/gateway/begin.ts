@@ -11,7 +11,14 @@ import { CallMeter } from '../call-meter.ts';
 import { OpenCall } from '../open-call.ts';
 import type { ModelCall } from './call.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
-import { isSideRequest, planTurn, type LogEnd, type Plan, type TurnRequest } from './plan.ts';
+import {
+  isSideRequest,
+  planTurn,
+  type LogEnd,
+  type Plan,
+  type TurnRequest,
+  type WritePlan,
+} from './plan.ts';
 import { receiptOf } from './receipt.ts';
 import { settingsFor } from './settings.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
@@ -76,16 +83,10 @@ class CallStart {
 
   /** Null: the context has changed, so the next attempt reads it again. */
   async #attempt(): Promise<Beginning | null> {
-    const { context, mustExist, mode, isAside } = this.#call;
+    const { context, mode, isAside, protocol, body, previous, isNamed } = this.#call;
     const conversation = this.#conversation;
-    const info = await conversation.info();
-    if (info === null && mustExist) throw contextNotFound(context);
-    if (info !== null && isOfAnother(info, this.#call)) throw contextNotFound(context);
-    if (!this.#arrival.isKnown) {
-      this.#arrival = { isKnown: true, version: info?.version ?? 0, lastSeq: info?.last_seq ?? 0 };
-    }
+    const info = await this.#readInfo();
     if (isAside === true) return this.#beginAside(info);
-    const { protocol, body, previous, isNamed } = this.#call;
     if (info !== null && previous !== null && !isNamed && !protocol.stateOf(body.fields).isKept)
       return this.#beginUnkept(info);
     const log =
@@ -99,6 +100,25 @@ class CallStart {
     const plan = await this.#plan(log);
     if (plan.kind === 'replay') return { ...plan, context };
     if (plan.kind === 'branch') return plan;
+    const begun = await this.#write(plan, { info, log, drafts });
+    return begun?.kind === 'turn' ? this.#withHistory(begun, plan, log) : begun;
+  }
+
+  /** Null if the context is still to be created. */
+  async #readInfo(): Promise<ContextInfo | null> {
+    const info = await this.#conversation.info();
+    const isMissing = info === null ? this.#call.mustExist : isOfAnother(info, this.#call);
+    if (isMissing) throw contextNotFound(this.#call.context);
+    if (!this.#arrival.isKnown) {
+      this.#arrival = { isKnown: true, version: info?.version ?? 0, lastSeq: info?.last_seq ?? 0 };
+    }
+    return info;
+  }
+
+  async #write(
+    plan: WritePlan,
+    { info, log, drafts }: { info: ContextInfo | null; log: LogEnd; drafts: readonly OpenDraft[] },
+  ): Promise<Beginning | null> {
     if ((plan.edits.length > 0 || plan.rewindTo !== null) && !this.#call.rights.includes('write')) {
       throw new ApiError('forbidden', 'Changing stored messages needs the right "write".');
     }
@@ -110,14 +130,18 @@ class CallStart {
       arrivalVersion: this.#arrival.version,
       ...missingMetadata(info, this.#call),
     };
-    const begun = await start.begin({ ...plan, copies }, state);
-    if (begun?.kind !== 'turn') return begun;
-    const isLeftToProvider = begun.wholeCount !== null && protocol.isEditedByProvider(body.fields);
+    return start.begin({ ...plan, copies }, state);
+  }
+
+  /** Adds what the last answer has noted, and whether the model gets the request's own history. */
+  #withHistory(turn: OpenTurn, { isOwnHistory }: WritePlan, log: LogEnd): OpenTurn {
+    const { protocol, body } = this.#call;
+    const isLeftToProvider = turn.wholeCount !== null && protocol.isEditedByProvider(body.fields);
     const { tooLongAt, freshCount } = receiptOf(log.messages.findLast(receiptOf)) ?? {};
-    if (!plan.isOwnHistory && !isLeftToProvider) return { ...begun, freshCount };
+    if (!isOwnHistory && !isLeftToProvider) return { ...turn, freshCount };
     const count = this.#request.messages.length;
-    const isExact = !plan.isOwnHistory;
-    return { ...begun, freshCount, own: { isExact, count, tooLongAt, conversation } };
+    const own = { isExact: !isOwnHistory, count, tooLongAt, conversation: this.#conversation };
+    return { ...turn, freshCount, own };
   }
 
   async #plan(first: LogEnd): Promise<Exclude<Plan, { kind: 'readMore' }>> {

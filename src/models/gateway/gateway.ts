@@ -1,4 +1,5 @@
 /** The gateway: calls for models, with the conversation in the store. It bounds and ends them. */
+import { missingFeature } from '../../base/features.ts';
 import type { ModelApi } from '../../base/base-urls.ts';
 import { MODEL_ANSWERS_MS } from '../../base/constants.ts';
 import { ApiError, stopping } from '../../base/errors.ts';
@@ -108,12 +109,7 @@ export class Gateway {
   /** A call at an application's URL. */
   answerInApp(call: AppCall): Promise<void> {
     return this.#run(call, async (abort) => {
-      if ((await this.#store.atomicCalls()) === null) {
-        throw new ApiError(
-          'raft_unavailable',
-          "An application's URL needs a newer version on every node. Finish the upgrade first.",
-        );
-      }
+      if ((await this.#store.atomicCalls()) === null) throw missingFeature('applications');
       await new Exchange(this.#partsOf(call), call, abort).runInApp(call);
     });
   }

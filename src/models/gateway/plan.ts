@@ -86,26 +86,34 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const earlier = earlierAnswer(stored, request);
   if (earlier !== undefined && receiptOf(earlier)?.isComplete === true)
     return { kind: 'replay', last: earlier };
-  // The retry of an answer that broke off takes its place.
-  const brokenCount =
-    earlier !== undefined && earlier === stored.messages.at(-1)
-      ? (receiptOf(earlier)?.count ?? 0)
-      : 0;
-  const log =
-    brokenCount > 0 ? { ...stored, messages: stored.messages.slice(0, -brokenCount) } : stored;
-
+  const log = withoutBrokenAnswer(stored, earlier);
   const resolved = withReferencesResolved(log, request.messages);
   if ('kind' in resolved) return resolved;
-  const { sent, isFilledIn } = resolved;
-  const { afterSeq, mode } = request;
+  const { afterSeq } = request;
   if (afterSeq !== null && !log.isWhole && (log.messages[0]?.seq ?? 0) > afterSeq) {
     return { kind: 'readMore', count: 4 * stored.messages.length };
   }
-  if (afterSeq !== null && request.mayBranch && branches(log, sent, afterSeq)) {
+  if (afterSeq !== null && request.mayBranch && branches(log, resolved.sent, afterSeq)) {
     return { kind: 'branch', atSeq: afterSeq };
   }
 
-  const prompt = mode === 'new' && log.messages.length > 0 ? [] : promptOf(sent);
+  return planWrite({ stored, log }, resolved, request);
+}
+
+/** The retry of an answer that broke off takes its place. `earlier`: the end of that answer. */
+function withoutBrokenAnswer(log: LogEnd, earlier: StoredMessage | undefined): LogEnd {
+  const isNewest = earlier !== undefined && earlier === log.messages.at(-1);
+  const count = isNewest ? (receiptOf(earlier)?.count ?? 0) : 0;
+  return count > 0 ? { ...log, messages: log.messages.slice(0, -count) } : log;
+}
+
+/** `log`: `stored` without an answer that broke off. */
+function planWrite(
+  { stored, log }: Record<'stored' | 'log', LogEnd>,
+  { sent, isFilledIn }: Resolved,
+  request: TurnRequest,
+): WritePlan | ReadMore {
+  const prompt = request.mode === 'new' && log.messages.length > 0 ? [] : promptOf(sent);
   const messages = sent.slice(prompt.length);
   const shared = sharedMessages(log, messages, request);
   if (shared === null) return { kind: 'readMore', count: SEARCHED_MAX };

@@ -227,48 +227,33 @@ class AnswerWriter {
   }
 
   #call(call: Answered<Call>, hasId: boolean): string {
-    const { id, input, freeform, part, results } = call;
-    const { kind, value } = part;
+    const { id, input, freeform, part } = call;
     const name = toolName(call.name, NAME_UNITS_MAX);
-    const type = freeform === null ? 'function_call' : 'custom_tool_call';
-    const [result] = results;
-    // The output of a computer call must be a screenshot: a note needs a function call.
-    const [screenshot] = kind === 'computer_call' ? contentOf(outcomeOf(call)) : [];
-    const changed = screenshot?.isChanged === true ? screenshot.part : undefined;
-    const hasOutput =
-      changed !== null &&
-      results.length === 1 &&
-      result !== undefined &&
-      isItem(result.value) &&
-      result.kind.replace(/(_call)?_output$/, '') === kind.replace(/_call$/, '');
-    // Only functions and custom tools can take an output that is made here.
-    const isComplete =
-      kind === type
-        ? value['name'] === name && typeof (freeform ?? value['arguments']) === 'string'
-        : call.isServed || (hasOutput && id === call.storedId && kind !== 'custom_tool_call');
+    const type = callTypeOf(call);
+    const stored = storedOutputOf(call);
     const isAsStored =
-      isComplete && isItem(value) && 'call_id' in value && (hasId || !NEEDS_ID.test(kind));
+      isComplete(call, { name, hasOutput: stored !== null }) &&
+      isItem(part.value) &&
+      'call_id' in part.value &&
+      (hasId || !NEEDS_ID.test(part.kind));
+    if (!isAsStored) {
+      this.#outputs.push(madeOutput(call));
+      const member = freeform === null ? 'arguments' : 'input';
+      return `{"type":"${type}","call_id":"${id}","name":"${name}","${member}":${quote(freeform ?? input)}}`;
+    }
     const ids = { call_id: `"${id}"` };
-    const text = isAsStored
-      ? this.#asStored(part, hasId, ids)
-      : `{"type":"${type}","call_id":"${id}","name":"${name}","${freeform === null ? 'arguments' : 'input'}":${quote(freeform ?? input)}}`;
-    if (isAsStored && !isClientCall(call)) this.#sent.set(`program ${id}`);
-    else if (
-      isAsStored &&
-      hasOutput &&
-      (kind !== type || typeof result.value['output'] === 'string')
-    )
-      this.#outputs.push(
-        this.#asStored(
-          result,
-          this.#isFree(result),
-          changed == null ? ids : { ...ids, output: changed.text },
-        ),
-      );
-    else if (!isAsStored || value['async'] !== true || result !== undefined)
-      this.#outputs.push(
-        `{"type":"${type}_output","call_id":"${id}","output":${inputContent(contentOf(outcomeOf(call)))}}`,
-      );
+    const text = this.#asStored(part, hasId, ids);
+    if (!isClientCall(call)) {
+      this.#sent.set(`program ${id}`);
+    } else if (
+      stored &&
+      (part.kind !== type || typeof stored.result.value['output'] === 'string')
+    ) {
+      const { result, members } = stored;
+      this.#outputs.push(this.#asStored(result, this.#isFree(result), { ...ids, ...members }));
+    } else if (part.value['async'] !== true || call.results.length > 0) {
+      this.#outputs.push(madeOutput(call));
+    }
     return text;
   }
 
@@ -366,4 +351,37 @@ function isReadable({ kind, data, url, mediaType, name, part }: MediaContent): b
   if (data === '' && (url === '' || mediaType === '')) return true;
   if (kind === 'image') return IMAGES.has(mediaType);
   return mediaType === 'application/pdf' || (part.kind === 'input_file' && name !== '');
+}
+
+function callTypeOf({ freeform }: Call): string {
+  return freeform === null ? 'function_call' : 'custom_tool_call';
+}
+
+/** The result that can be sent as it is stored, and its members that change; null if there is none. */
+function storedOutputOf(call: Answered<Call>) {
+  const { kind } = call.part;
+  const [result, other] = call.results;
+  // The output of a computer call must be a screenshot: a note needs a function call.
+  const [screenshot] = kind === 'computer_call' ? contentOf(outcomeOf(call)) : [];
+  const changed = screenshot?.isChanged === true ? screenshot.part : undefined;
+  if (changed === null || result === undefined || other !== undefined) return null;
+  const isOfCall = result.kind.replace(/(_call)?_output$/, '') === kind.replace(/_call$/, '');
+  if (!isOfCall || !isItem(result.value)) return null;
+  return { result, members: changed === undefined ? {} : { output: changed.text } };
+}
+
+/** Only functions and custom tools can take an output that is made here. */
+function isComplete(call: Answered<Call>, known: { name: string; hasOutput: boolean }): boolean {
+  const { kind, value } = call.part;
+  if (kind === callTypeOf(call))
+    return (
+      value['name'] === known.name && typeof (call.freeform ?? value['arguments']) === 'string'
+    );
+  if (call.isServed) return true;
+  return known.hasOutput && call.id === call.storedId && kind !== 'custom_tool_call';
+}
+
+function madeOutput(call: Answered<Call>): string {
+  const output = inputContent(contentOf(outcomeOf(call)));
+  return `{"type":"${callTypeOf(call)}_output","call_id":"${call.id}","output":${output}}`;
 }

@@ -1,11 +1,12 @@
 /** GET /v1/costs: sums of model calls over all groups, wherever their replicas are. */
 import { groupOf } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
+import { requireFeature } from '../../base/features.ts';
 import { inTurns } from '../../base/in-turns.ts';
+import { asObject } from '../../base/json.ts';
 import { DAY_MS } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import {
-  FLOOR_FORMAT,
   indexedFields,
   isMeasured,
   isRefused,
@@ -92,12 +93,7 @@ export class Bill {
     const { router, timeoutMs, commandFormat } = this.#options;
     const identity = [query.by, query.filter];
     const after = cursor === null ? null : readCursor(cursor, identity, isCursor);
-    if ((await commandFormat(performance.now() + timeoutMs)) < FLOOR_FORMAT) {
-      throw new ApiError(
-        'raft_unavailable',
-        'Sums of costs need this version on every node. Finish the upgrade first.',
-      );
-    }
+    requireFeature('sumsOfCosts', await commandFormat(performance.now() + timeoutMs));
     const filter = { ...query.filter, until: after?.until ?? query.filter.until };
     const ledger = ledgerTenant !== null && { ledger: ledgerQuery(ledgerTenant, query.filter) };
     const asked = { ...query, ...ledger, filter, after, client: client() };
@@ -251,7 +247,7 @@ function renderSum(sum: Sum): object {
 }
 
 function isCursor(value: unknown): value is Cursor {
-  const { key, nanos, input, until } = Object(value) as Record<keyof Cursor, unknown>;
+  const { key, nanos, input, until } = asObject(value);
   const hasNumbers = [nanos, input, until].every((field) => typeof field === 'number');
   return hasNumbers && (key === null || typeof key === 'string');
 }

@@ -7,7 +7,7 @@ import type { ConditionalPrice, ModelInfo, PriceVariant } from '@pydantic/genai-
 import { LruCache } from '../../base/lru-cache.ts';
 import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import type { OwnPrices, Rate, Rates } from '../../config/prices-file.ts';
-import { chargeOf, type ModelCall } from '../../contexts/index.ts';
+import { chargeOf, type ModelCall, type Pass, type Usage } from '../../contexts/index.ts';
 import { providerId, type PricePackage, type Units } from './read-usage.ts';
 
 const MODELS_MAX = 10_000;
@@ -78,22 +78,11 @@ export class Prices {
     const charged = chargeOf(usage);
     if (charged !== undefined) return charged * count;
     const { provider = '', tier = '', passes = [] } = usage.details?.billing ?? {};
-    const plain = {
-      input_tokens: usage.inputTokens,
-      output_tokens: usage.outputTokens,
-      cache_read_tokens: usage.cachedTokens,
-      cache_write_tokens: usage.details?.cacheWriteTokens ?? 0,
-    };
     let micros = 0;
     for (const pass of passes.length > 0 ? passes : [null]) {
       const rates = this.ratesOf({ model: pass?.model || model, provider, tier }, stampMs);
       if (rates === null) return null;
-      const units: Record<string, number> = pass === null ? plain : {};
-      for (const unit of pass?.units ?? []) units[unit.name] = unit.count;
-      // If the report does not tell the lifetime of its cache writes, the context's applies.
-      if (ttlSeconds >= HOUR_SECONDS) {
-        units['cache_write_1h_tokens'] ??= units['cache_write_tokens'] ?? 0;
-      }
+      const units = unitsOf(usage, pass, ttlSeconds);
       micros += (pass && this.#rareMicros(rates, units)) ?? tokenMicros(rates, units);
     }
     return Math.round(micros * 1000 * count);
@@ -136,26 +125,40 @@ export class Prices {
    */
   #listed(name: string, provider: string): { listed?: ModelInfo; isOwnModel?: boolean } {
     if (LOCAL.test(provider)) return {};
-    const { calcPrice, findProvider } = this.#package;
-    const find = (id: string, providerId?: string) =>
-      calcPrice({}, id, providerId === undefined ? {} : { providerId });
+    const isKnown =
+      provider !== '' && this.#package.findProvider({ providerId: provider })?.id === provider;
+    const mayBeAnother = !isKnown || PROTOCOLS.includes(provider);
+    const found =
+      (isKnown ? this.#findAt(provider, name) : null) ??
+      (mayBeAnother ? this.#findByName(name) : null);
+    if (found === null) return {};
+    return { listed: found.model, isOwnModel: found.provider.models.includes(found.model) };
+  }
+
+  #findAt(provider: string, name: string) {
     const [, prefix, rest = ''] = WITH_PROVIDER.exec(name) ?? [];
-    const isKnown = provider !== '' && findProvider({ providerId: provider })?.id === provider;
     // OpenRouter's prices stand under the maker's name, so another prefix is not dropped.
     const isPrefixed =
       prefix === 'models' || (prefix && providerId(this.#package, prefix) === provider);
-    let found = isKnown
-      ? (find(name, provider) ?? (isPrefixed ? find(rest, provider) : null))
-      : null;
-    if (found === null && (!isKnown || PROTOCOLS.includes(provider))) {
-      const named = prefix === undefined ? null : find(rest, prefix);
-      const isBedrock = /^[a-z-]+\.[a-z]/.test(name);
-      found =
-        named ?? (isBedrock ? find(name, 'aws') : null) ?? find(name.replace(/^models\//, ''));
-      if (!found?.model.id.endsWith(TAG.exec(name)?.[0] ?? '')) return {};
-    }
-    if (found === null) return {};
-    return { listed: found.model, isOwnModel: found.provider.models.includes(found.model) };
+    return this.#entry(name, provider) ?? (isPrefixed ? this.#entry(rest, provider) : null);
+  }
+
+  #findByName(name: string) {
+    const [, prefix, rest = ''] = WITH_PROVIDER.exec(name) ?? [];
+    const isBedrock = /^[a-z-]+\.[a-z]/.test(name);
+    const found =
+      (prefix === undefined ? null : this.#entry(rest, prefix)) ??
+      (isBedrock ? this.#entry(name, 'aws') : null) ??
+      this.#entry(name.replace(/^models\//, ''));
+    return found?.model.id.endsWith(TAG.exec(name)?.[0] ?? '') ? found : null;
+  }
+
+  #entry(name: string, provider?: string) {
+    return this.#package.calcPrice(
+      {},
+      name,
+      provider === undefined ? {} : { providerId: provider },
+    );
   }
 }
 
@@ -204,4 +207,19 @@ function coverOf(constraint: ConditionalPrice['constraint']): Period['covers'] {
   const start = ofDay(constraint.start_time);
   const length = (ofDay(constraint.end_time) - start + DAY_MS) % DAY_MS;
   return (ms) => (ms - start + DAY_MS) % DAY_MS < length;
+}
+
+/** Counts by the names of their rates. `pass` null: the call has only its own counts. */
+function unitsOf(usage: Usage, pass: Pass | null, ttlSeconds: number): Record<string, number> {
+  const units: Record<string, number> = {};
+  if (pass === null) {
+    units['input_tokens'] = usage.inputTokens;
+    units['output_tokens'] = usage.outputTokens;
+    units['cache_read_tokens'] = usage.cachedTokens;
+    units['cache_write_tokens'] = usage.details?.cacheWriteTokens ?? 0;
+  } else for (const { name, count } of pass.units) units[name] = count;
+  // If the report does not tell the lifetime of its cache writes, the context's applies.
+  if (ttlSeconds >= HOUR_SECONDS)
+    units['cache_write_1h_tokens'] ??= units['cache_write_tokens'] ?? 0;
+  return units;
 }

@@ -115,28 +115,10 @@ function reportOf(
   const sum = (unit: string): number =>
     passes.reduce((all, { units }) => all + (units[unit] ?? 0), 0);
   const inputTokens = sum('input_tokens');
-  if (passes.length === 0 && (!fields.id || refused)) {
-    throw invalid(
-      fields.usage ? 'usage' : 'input_tokens',
-      'The report counts no tokens. Send input_tokens or usage, or only an id for a call of unknown size.',
-    );
-  }
-  if (toolTokens > inputTokens) {
-    throw invalid('tool_tokens', 'tool_tokens are part of input_tokens and cannot exceed them.');
-  }
-  if (refused && (fields.calibrate === false || step > 0 || version === undefined)) {
-    throw invalid(
-      'refused',
-      'refused reports the size of a window, while step, calibrate: false and a missing version report a bill only. Send one or the other.',
-    );
-  }
+  assertConsistent(fields, { hasPasses: passes.length > 0, inputTokens });
   const isWindow = version !== undefined && step === 0 && inputTokens > 0;
-  // The counts of several passes, or of a search, are more than the window.
-  const isOnePass = passes.length === 1 && sum('web_searches') + sum('input_tool_tokens') === 0;
-  const { iterations } = rawOf(fields);
-  const hasLoop = Array.isArray(iterations) && iterations.length > 1;
   const details = {
-    calibrate: fields.calibrate !== false && isWindow && isOnePass && !hasLoop,
+    calibrate: fields.calibrate !== false && isWindow && isOnePass(fields, passes),
     step,
     model: nameIn(fields.model),
     cacheWriteTokens: sum('cache_write_tokens'),
@@ -168,6 +150,38 @@ function reportOf(
   const { calibrate, ...others } = details;
   const isPlain = calibrate && at === undefined && !Object.values(others).some(Boolean);
   return isPlain ? usage : { ...usage, details };
+}
+
+/** Throws ApiError invalid_request. */
+function assertConsistent(
+  fields: ReportFields,
+  { hasPasses, inputTokens }: { hasPasses: boolean; inputTokens: number },
+): void {
+  const { version, tool_tokens: toolTokens = 0, step = 0, refused = false } = fields;
+  if (!hasPasses && (!fields.id || refused)) {
+    throw invalid(
+      fields.usage ? 'usage' : 'input_tokens',
+      'The report counts no tokens. Send input_tokens or usage, or only an id for a call of unknown size.',
+    );
+  }
+  if (toolTokens > inputTokens) {
+    throw invalid('tool_tokens', 'tool_tokens are part of input_tokens and cannot exceed them.');
+  }
+  if (refused && (fields.calibrate === false || step > 0 || version === undefined)) {
+    throw invalid(
+      'refused',
+      'refused reports the size of a window, while step, calibrate: false and a missing version report a bill only. Send one or the other.',
+    );
+  }
+}
+
+/** Whether the counts are those of one window. The counts of several passes, or of a search, are more. */
+function isOnePass(fields: ReportFields, passes: readonly ReadPass[]): boolean {
+  const [only, other] = passes;
+  const { iterations } = rawOf(fields);
+  const hasLoop = Array.isArray(iterations) && iterations.length > 1;
+  if (only === undefined || other !== undefined || hasLoop) return false;
+  return !only.units['web_searches'] && !only.units['input_tool_tokens'];
 }
 
 function passesOf(prices: PricePackage, provider: string, fields: ReportFields): ReadPass[] {

@@ -18,7 +18,9 @@ function linesOf(value: Json, role = ''): string[] {
   if (Array.isArray(value)) return value.flatMap((each) => linesOf(each, role));
   if (typeof value === 'string') return [`${role}: ${value.trim()}`];
   if (!value || value.role === 'system' || value.type === 'reasoning') return [];
-  const id = value.call_id ?? value.callId ?? value.toolCallId ?? value.tool_call_id;
+  const id = ['call_id', 'callId', 'toolCallId', 'tool_call_id']
+    .map((name) => value[name])
+    .find(Boolean);
   const output = value.output ?? value.content ?? value.text;
   if (id && output) return linesOf(output, id);
   if (id || value.function) return [`call ${id ?? value.id}`];

@@ -90,7 +90,10 @@ async function serve(t: TestContext, options: readonly string[]): Promise<string
     stdio: ['ignore', 'ignore', 'pipe'],
   });
   const closed = once(server, 'close');
-  t.after(() => (server.kill('SIGKILL'), closed));
+  t.after(() => {
+    server.kill('SIGKILL');
+    return closed;
+  });
   let log = '';
   server.stderr.on('data', (chunk) => (log = (log + String(chunk)).slice(-2000)));
   const url = `http://127.0.0.1:${port}`;

@@ -128,6 +128,35 @@ class Conversation {
     }
   }
 
+  /** Another write may come first. */
+  #storeAnswer(
+    written: readonly Message[],
+    asked: {
+      window: { version: number; budget_tokens: number | null };
+      wasTruncated: boolean;
+      hasTwoBudgets: boolean;
+    },
+  ): void {
+    const dice = this.#dice;
+    const { window, wasTruncated, hasTwoBudgets } = asked;
+    const budgetTokens = window.budget_tokens;
+    const isRaced = dice.chance(0.03);
+    if (isRaced)
+      dice.pick([
+        () => this.#compact(),
+        () => this.#append(this.#said('user')),
+        () => this.#edit(),
+      ])();
+    const signatures = JSON.stringify(written).match(/(sig|enc)_\d+/g) ?? [];
+    if (hasTwoBudgets || (isRaced && wasTruncated))
+      for (const signature of signatures) this.#ofTwoBudgets.add(signature);
+    let circumstances: Circumstances | undefined;
+    for (const signature of signatures)
+      this.#written.set(signature, (circumstances ??= this.#circumstances(budgetTokens)));
+    const named = isRaced || budgetTokens !== null ? { fastpaca_window: window } : {};
+    this.#append(...written.map((one) => ({ ...one, metadata: { ...one.metadata, ...named } })));
+  }
+
   /** Calls the model until it has no more calls. */
   async #answer(): Promise<void> {
     const dice = this.#dice;
@@ -153,21 +182,7 @@ class Conversation {
         step = await this.#call({ ...request, messages: [...request.messages, ...step.sent] });
         written.push(...step.answer);
       }
-      const isRaced = dice.chance(0.03);
-      if (isRaced)
-        dice.pick([
-          () => this.#compact(),
-          () => this.#append(this.#said('user')),
-          () => this.#edit(),
-        ])();
-      const signatures = JSON.stringify(written).match(/(sig|enc)_\d+/g) ?? [];
-      if (hasTwoBudgets || (isRaced && wasTruncated))
-        for (const signature of signatures) this.#ofTwoBudgets.add(signature);
-      let circumstances: Circumstances | undefined;
-      for (const signature of signatures)
-        this.#written.set(signature, (circumstances ??= this.#circumstances(budgetTokens)));
-      const named = isRaced || budgetTokens !== null ? { fastpaca_window: window } : {};
-      this.#append(...written.map((one) => ({ ...one, metadata: { ...one.metadata, ...named } })));
+      this.#storeAnswer(written, { window, wasTruncated, hasTwoBudgets });
       if (dice.chance(0.15)) this.#report(window.version);
       for (const result of step.results) {
         if (dice.chance(0.1)) this.#late.push(result);

@@ -8,6 +8,7 @@ import { stepStarts } from '../../../src/contexts/window/floor.ts';
 import {
   countedBudget,
   Cuts,
+  type CutRecord,
   inWindow,
   messageAt,
   PartRole,
@@ -111,7 +112,8 @@ export function assertFilled(store: Store): string[] {
   const config = rows.config('c') ?? assert.fail();
   const cut = new Cuts(rows, 'c').at(head.cutCount);
   const isRefill = head.rules?.refilledVersion === head.version;
-  const isCut = cut?.version === head.version && /last_n|skip_parts|cache/.test(cut.kind);
+  const newestKind = cut?.version === head.version ? cut.kind : '';
+  const isCut = /last_n|skip_parts|cache/.test(newestKind);
   if (!isRefill && !isCut) return [];
   const hasLeft = ({ seq }: Logged): boolean =>
     !inWindow(head.window, seq) && (isRefill || (cut !== null && inWindow(cut.before, seq)));
@@ -130,30 +132,38 @@ export function assertFilled(store: Store): string[] {
     units.toSorted(([a], [b]) => (a?.seq ?? 0) - (b?.seq ?? 0)).at(-1),
     ...units.filter(([first]) => (first?.seq ?? 0) <= head.leadingSeq),
   ].map((unit) => tokensOf(unit ?? []));
-  for (const { seq, stepsLeft: count } of head.window.reduced ?? []) {
-    const before = cut?.before.reduced?.find((one) => one.seq === seq)?.stepsLeft ?? 0;
-    if (count === (isRefill ? 0 : before)) continue;
-    const { row } = log.find((one) => one.seq === seq) ?? {};
-    const starts = row === undefined ? [] : stepStarts(row);
-    const left = row === undefined ? [] : rowParts(row).slice(starts[count - 2], starts[count - 1]);
-    sizes.push(left.reduce((sum, { tokens }) => sum + tokens, 0));
-  }
-  const size = Math.max(...sizes);
+  const size = Math.max(...sizes, ...missingSteps(store, log, isRefill ? null : cut));
   const { tokens } = head.window;
-  const target =
-    config.policy.strategy === 'manual'
-      ? countedBudget(config.tokenBudget, head)
-      : cutTarget(config, head).tokens;
+  const target = targetOf(config, head);
   // The log does not tell what a compaction left, or what skip_parts has emptied.
   const isKnown = store.compactedSeq === 0 && (isRefill || config.policy.strategy === 'last_n');
-  // No refill is made that would only exchange what former settings have kept.
-  const { pinned, excluded, reduced, stripped: runs, shrink } = head.window;
-  const isPartial = reduced !== undefined || runs.length > 0 || (shrink?.maskedBefore ?? 0) > 0;
-  const hasGaps =
-    excluded.length > 0 || pinned.some((seq) => seq > head.leadingSeq || !config.policy.pin);
-  const isExchange =
-    isRefill && !(cut?.kind === 'refill' && cut.version === head.version) && (hasGaps || isPartial);
+  const hasRefilled = newestKind === 'refill';
+  const isExchange = isRefill && !hasRefilled && hasFormerChoices(store, config.policy.pin);
   if (!isKnown || size === 0 || isExchange) return [];
   assert.ok(tokens + size > target, `${tokens} tokens stay of ${target}, and ${size} more fit`);
   return [isRefill ? 'filled after a refill' : 'filled after a cut'];
+}
+
+/** Tokens of the newest step that each reduced message lacks. `cut`: only steps that it took count. */
+function missingSteps({ rows }: Store, log: readonly Logged[], cut: CutRecord | null): number[] {
+  return (rows.head.window.reduced ?? []).flatMap(({ seq, stepsLeft: count }) => {
+    const before = cut?.before.reduced?.find((one) => one.seq === seq)?.stepsLeft ?? 0;
+    const { row } = log.find((one) => one.seq === seq) ?? {};
+    if (count === before || row === undefined) return [];
+    const starts = stepStarts(row);
+    const left = rowParts(row).slice(starts[count - 2], starts[count - 1]);
+    return left.reduce((sum, { tokens }) => sum + tokens, 0);
+  });
+}
+
+/** No refill is made that would only exchange what former settings have kept. */
+function hasFormerChoices({ rows: { head } }: Store, pins: boolean): boolean {
+  const { pinned, excluded, reduced, stripped, shrink } = head.window;
+  const isPartial = reduced !== undefined || stripped.length > 0 || (shrink?.maskedBefore ?? 0) > 0;
+  return isPartial || excluded.length > 0 || pinned.some((seq) => seq > head.leadingSeq || !pins);
+}
+
+function targetOf(...[config, head]: Parameters<typeof cutTarget>): number {
+  if (config.policy.strategy === 'manual') return countedBudget(config.tokenBudget, head);
+  return cutTarget(config, head).tokens;
 }

@@ -29,7 +29,10 @@ const program = join(import.meta.dirname, 'priced-providers.ts');
 const providers = spawn(process.execPath, [program], { stdio: ['pipe', 'pipe', 'inherit'] });
 const root = String(await once(providers.stdout, 'data')).trim();
 const cluster = await ClusterProcesses.start(1);
-after(() => (providers.stdin.end(), cluster.stop()));
+after(() => {
+  providers.stdin.end();
+  return cluster.stop();
+});
 const client = createClient({ baseUrl: cluster.node(0).url });
 
 const COMMON = { apiKey: 'none', maxRetries: 0 };

@@ -152,32 +152,46 @@ function send(response: ServerResponse, status: number, body: unknown): void {
   response.end(JSON.stringify(body));
 }
 
+/** Every second flaky request of an account is. */
+function isRefused(request: string, account: string): boolean {
+  const isFlaky = request.includes('Flaky') && !refused.delete(account) && refused.add(account);
+  return Boolean(isFlaky) || request.includes('Refused');
+}
+
+function writeEvents(response: ServerResponse, events: readonly object[]): void {
+  response.writeHead(200, { 'content-type': 'text/event-stream' });
+  for (const event of events) {
+    const name = 'type' in event ? `event: ${String(event.type)}\n` : '';
+    response.write(`${name}data: ${JSON.stringify(event)}\n\n`);
+  }
+}
+
+function writerOf(path: string, provider: string) {
+  const flavor = /(chat)\/completions|(responses)/.exec(path)?.slice(1).join('') ?? 'default';
+  const write = { chat, responses }[flavor] ?? (provider === 'google' ? google : anthropic);
+  return { flavor, write };
+}
+
 function respond(path: string, request: string, response: ServerResponse): void {
   const [, account = '', provider] = path.split('/');
   const ledger = prices.get(account) ?? [];
   prices.set(account, ledger);
   if (provider === undefined) return send(response, 200, ledger);
-  const isFlaky = request.includes('Flaky') && !refused.delete(account) && refused.add(account);
-  if (isFlaky || request.includes('Refused'))
+  if (isRefused(request, account))
     return send(response, 400, { error: { code: 400, type: 'api_error', message: 'Refused' } });
 
   const { model = /models\/(.*):/.exec(path)?.[1], tools, stream } = JSON.parse(request);
   const isCall = tools?.length > 0 && !request.includes('Found');
   const isEndless = request.includes('Endless');
   const hasUsage = !isEndless && !request.includes('Silent');
-  const flavor = /(chat)\/completions|(responses)/.exec(path)?.slice(1).join('') ?? 'default';
-  const write = { chat, responses }[flavor] ?? (provider === 'google' ? google : anthropic);
+  const { flavor, write } = writerOf(path, provider);
   const [id, isBrief] = [`${++answers}`.padStart(24, '0'), request.includes('Brief')];
   const { body, events } = write({ id, model, isCall, hasUsage, isBrief });
   if (isEndless) endless.push(response);
   ledger.push(hasUsage ? (priceOf(provider, body, flavor) ?? -1) : null);
   if (!stream && !path.includes('streamGenerate'))
     return isEndless ? undefined : send(response, 200, body);
-  response.writeHead(200, { 'content-type': 'text/event-stream' });
-  for (const event of isEndless ? events.slice(0, -2) : events) {
-    const name = 'type' in event ? `event: ${String(event.type)}\n` : '';
-    response.write(`${name}data: ${JSON.stringify(event)}\n\n`);
-  }
+  writeEvents(response, isEndless ? events.slice(0, -2) : events);
   if (!isEndless) response.end(flavor === 'chat' ? 'data: [DONE]\n\n' : '');
 }
 

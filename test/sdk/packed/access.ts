@@ -59,7 +59,10 @@ describe('access with the client', { concurrency: true }, () => {
 
   test('forTenant keeps key and fetch, and refuses a missing name', async () => {
     let requests = 0;
-    const counted: typeof fetch = (...call) => (requests++, fetch(...call));
+    const counted: typeof fetch = (...call) => {
+      requests++;
+      return fetch(...call);
+    };
     const backend = sdk.createClient({
       baseUrl: url,
       apiKey: () => KEY,
@@ -112,7 +115,10 @@ describe('access with the client', { concurrency: true }, () => {
 
   test('a full tenant is not asked again, and has room after its erasure', async () => {
     let requests = 0;
-    const counted: typeof fetch = (...call) => (requests++, fetch(...call));
+    const counted: typeof fetch = (...call) => {
+      requests++;
+      return fetch(...call);
+    };
     const small = sdk.createClient({ baseUrl: url, tenant: 'small', fetch: counted });
     await small.context('first').append(HELLO);
     const signal = AbortSignal.timeout(30_000);

@@ -304,7 +304,7 @@ async def _report(context: AsyncContext, response: LlmResponse, model: Any = Non
 
 def _may_cut_after(event: Event, session: Session) -> bool:
     """Whether the event ends a step of a plain tool loop."""
-    # Parallel agents have a branch. A cut for one of them could take the open call of another.
+    # Branches may run in parallel, and a cut for one of them could take the open call of another.
     if event.author == "user" or event.branch is not None or not event.get_function_responses():
         return False
     # An invocation that has waited for an answer needs its calls from before the window.

@@ -96,7 +96,11 @@ export async function answer(
     const reports = new Reports({ reportUsage: options.reportUsage, onError: report });
     const writer = startWriter(draft, options.abortSignal);
     const chunks: UIMessageChunk[] = [];
-    const emit = (chunk: UIMessageChunk) => (chunks.push(chunk), send(chunk), writer.add(chunk));
+    const emit = (chunk: UIMessageChunk) => {
+      chunks.push(chunk);
+      send(chunk);
+      return writer.add(chunk);
+    };
     const loop = { chat, writer, window, placement, chunks, report, options };
     const saving = write({ ...loop, turn, reports, emit }, send).finally(writer.leave);
     const work = saving

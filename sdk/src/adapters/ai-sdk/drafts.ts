@@ -51,7 +51,7 @@ export function startWriter(draft: Draft, caller?: AbortSignal) {
   const flush = () => draft.open().catch(check);
   const heartbeat = setInterval(add, HEARTBEAT_MS, HEARTBEAT);
   // A stream that never ends must not keep a process alive. Edge runtimes return a number.
-  Object(heartbeat).unref?.();
+  (heartbeat as { unref?: () => void }).unref?.();
   const leave = () => clearInterval(heartbeat);
   /** A draft that cannot be deleted is left to the next reader. */
   async function end(last: UIMessageChunk): Promise<void> {

@@ -72,15 +72,8 @@ export function saveAnswer(
     // Somebody has removed or finished the checkpoint.
     if (window !== undefined && saved === undefined) return null;
     const own = saved ?? (answer.id === anchor ? entry : undefined);
-    const next =
-      own?.seq ??
-      log.entries.slice(at + 1).find((each) => each.message.role === 'user')?.seq ??
-      Infinity;
-    // Messages without an id are notes of the application, unless it saves its answers itself.
-    const isAnswer = ({ role, id }: Message) =>
-      role === 'assistant' && (id != null || version === NO_WINDOW);
-    const between = log.stored.filter(({ seq }) => seq > entry.seq && seq < next);
-    if (between.some(isAnswer)) return null;
+    const next = own?.seq ?? nextQuestion(log, at);
+    if (isAnswered(log, { from: entry.seq, to: next, version })) return null;
     // Only a move gives a version whose window ends with this answer.
     const isInPlace = own !== undefined && (!isCheckpoint || own.isJoined);
     const later = log.stored.filter(({ seq }) => !isInPlace && seq >= next && seq !== own?.seq);
@@ -99,6 +92,24 @@ export function saveAnswer(
     const written = await saveRest([message, ...later.map(moved)], write, report);
     return { answer, version: written.version - later.length };
   });
+}
+
+type Log = Awaited<ReturnType<typeof readLog>>;
+
+/** Seq of the first question after the entry `at`. */
+function nextQuestion({ entries }: Log, at: number): number {
+  return entries.slice(at + 1).find((each) => each.message.role === 'user')?.seq ?? Infinity;
+}
+
+/** Whether another answer stands between the two seqs. */
+function isAnswered(
+  { stored }: Log,
+  place: { from: number; to: number; version: number },
+): boolean {
+  // Messages without an id are notes of the application, unless it saves its answers itself.
+  const isAnswer = ({ role, id }: Message) =>
+    role === 'assistant' && (id != null || place.version === NO_WINDOW);
+  return stored.filter(({ seq }) => seq > place.from && seq < place.to).some(isAnswer);
 }
 
 /** Thinking in a moved message was written without the answer that now comes before it. */

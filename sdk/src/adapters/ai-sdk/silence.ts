@@ -43,12 +43,20 @@ export async function fetchWatched(
   const response = await new Promise<Response>((resolve, reject) => {
     signal.addEventListener('abort', () => reject(signal.reason));
     send({ ...request, signal }).then(resolve, reject);
-  }).catch((error: unknown) => (end(), Promise.reject(error)));
-  [silentMs, limitMs] = [0, SILENCE_MS_MAX];
+  }).catch((error: unknown) => {
+    end();
+    throw error;
+  });
+  silentMs = 0;
+  limitMs = SILENCE_MS_MAX;
   // Some browsers give a 204 a body, which a new response must not have.
-  if (!response.ok || response.status === 204 || !response.body) return (end(), response);
+  if (!response.ok || response.status === 204 || !response.body) {
+    end();
+    return response;
+  }
   const transform = (bytes: Uint8Array, page: TransformStreamDefaultController): void => {
-    [silentMs, hasHeartbeats] = [0, hasHeartbeats ?? bytes[0] === COLON];
+    silentMs = 0;
+    hasHeartbeats ??= bytes[0] === COLON;
     page.enqueue(bytes);
   };
   // Reads ahead, because a slow `onToolCall` is no silence. At most one answer is buffered.

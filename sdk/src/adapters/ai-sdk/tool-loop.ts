@@ -45,7 +45,10 @@ export function watchLoop({ chat, writer, placement, window, chunks, options, re
     if (writer.signal.aborted) return null;
     // The last save reports what was too large.
     const written = await save(chunks, { isCheckpoint: true, report: () => undefined });
-    if (written === null) return (writer.fence.abort(), null);
+    if (written === null) {
+      writer.fence.abort();
+      return null;
+    }
     const next = await readWindow(chat, written, options);
     sent = windowName(written.version, next);
     return next;
@@ -64,7 +67,9 @@ export function watchLoop({ chat, writer, placement, window, chunks, options, re
     // So do its messages.
     const uncut = [...(saved ?? step.initialMessages), ...added];
     const keepsOwn = hasOwnMessages && contentOf(messages) === contentOf(uncut);
-    [window, saved, savedCount] = [next, messages, step.responseMessages.length];
+    window = next;
+    saved = messages;
+    savedCount = step.responseMessages.length;
     // The chunks of these come only after this call.
     const steering = step.experimental_steeringMessages ?? [];
     return {

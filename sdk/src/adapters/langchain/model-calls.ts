@@ -28,7 +28,7 @@ export class KnownAnswers {
   take(context: Context, value: unknown): Report[] {
     return answersIn(value).flatMap((answer) => {
       const [id, usage] = [String(answer.id ?? randomId()), answer.usage_metadata];
-      const metadata: object = Object(usage ?? answer.response_metadata);
+      const metadata: object = usage ?? answer.response_metadata ?? {};
       const isCopy = this.#objects.has(metadata);
       this.#objects.add(metadata);
       // A node's cache gives one answer to many conversations.

@@ -77,9 +77,10 @@ function reportOf({ chunks, model, ...response }: ProcessLLMResponseArgs): Repor
 
 /** Anthropic's package for the AI SDK 5 leaves the cache out of the input, as Anthropic does. */
 function usageOf(usage: LanguageModelUsage, anthropic: ProviderMetadata[string] | undefined) {
-  if (!anthropic || typeof Object(usage.raw).inputTokens !== 'number') return usage;
+  const raw = usage.raw as { readonly inputTokens?: unknown } | null | undefined;
+  if (!anthropic || typeof raw?.inputTokens !== 'number') return usage;
   return {
-    ...Object(anthropic['usage']),
+    ...(anthropic['usage'] as object | undefined),
     input_tokens: usage.inputTokens,
     output_tokens: usage.outputTokens,
     cache_read_input_tokens: usage.cachedInputTokens,

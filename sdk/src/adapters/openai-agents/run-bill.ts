@@ -83,18 +83,15 @@ export class RunBill {
 
   #begin(request: ModelRequest, names: Names) {
     let call: Report | undefined;
-    const note = ({ id, usage, rawUsage, providerData }: Answer): void => {
+    const note = (answer: Answer): void => {
+      const { usage } = answer;
       if (usage && metered.push(this.#context.id + keyOf(usage)) > METERED_MAX) metered.shift();
-      // Only a provider's response or chunk has a model. The AI SDK's has `modelId`.
-      const told = providerData?.['model'] ? providerData : undefined;
-      const raw = rawUsage?.['raw'] ?? rawUsage ?? told?.['usage'];
-      const [details] = [usage?.inputTokensDetails].flat();
+      const told = reportOf(answer);
       call = {
-        id: id ?? told?.['id'] ?? call?.id,
-        model:
-          told?.['model'] ?? (providerData?.['response'] ?? providerData)?.modelId ?? call?.model,
-        service_tier: told?.['service_tier'] ?? call?.service_tier,
-        usage: usage ? { ...usage, inputTokensDetails: details, raw } : (raw ?? call?.usage),
+        id: told.id ?? call?.id,
+        model: told.model ?? call?.model,
+        service_tier: told.service_tier ?? call?.service_tier,
+        usage: told.usage ?? call?.usage,
       };
     };
     const end = (): void => {
@@ -109,4 +106,18 @@ export class RunBill {
     const index = metered.lastIndexOf(this.#context.id + keyOf(call));
     return index >= 0 && metered.splice(index, 1).length > 0;
   }
+}
+
+/** The fields of a report that one response or chunk has. */
+function reportOf({ id, usage, rawUsage, providerData }: Answer): Report {
+  // Only a provider's response or chunk has a model. The AI SDK's has `modelId`.
+  const told = providerData?.['model'] ? providerData : {};
+  const raw = rawUsage?.['raw'] ?? rawUsage ?? told['usage'];
+  const [details] = [usage?.inputTokensDetails].flat();
+  return {
+    id: id ?? told['id'],
+    model: told['model'] ?? (providerData?.['response'] ?? providerData)?.modelId,
+    service_tier: told['service_tier'],
+    usage: usage ? { ...usage, inputTokensDetails: details, raw } : raw,
+  };
 }

@@ -83,7 +83,8 @@ function schemaOf({ properties, required }: Tool, isStrict: boolean): Schema {
 
 function fieldsOf(input: unknown): Record<string, unknown> {
   try {
-    return Object(typeof input === 'string' ? JSON.parse(input) : input);
+    const value: unknown = typeof input === 'string' ? JSON.parse(input) : input;
+    return typeof value === 'object' ? { ...value } : {};
   } catch {
     return {};
   }

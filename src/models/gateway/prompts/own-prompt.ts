@@ -203,11 +203,7 @@ export class OwnPrompt implements Prompt {
       isExact &&
       budget === null &&
       keysOf(indexes.flatMap((i) => request[i] ?? [])) === keysOf(others);
-    const { instructions, system } = window.fields;
-    // Both have this beside their lists.
-    const systemBytes = system == null ? 0 : JSON.stringify(system).length;
-    const windowBytes = window.messages.length + systemBytes + (instructions?.length ?? 0);
-    const tokens = isWindow ? usedTokens : (usedTokens * (json.length + systemBytes)) / windowBytes;
+    const tokens = isWindow ? usedTokens : tokensBySize(json, window);
     return { json, indexes, added, version: isWindow ? version : null, usedTokens, tokens };
   }
 
@@ -251,4 +247,13 @@ function keysOf(messages: readonly ItemMessage[]): string {
   return JSON.stringify(
     itemsOf(messages.filter((message) => !isSystem(message))).map(({ key }) => key),
   );
+}
+
+/** Estimates the tokens of a request with this list from those of a window. */
+function tokensBySize(list: string | Uint8Array, { fields, messages }: WindowParts): number {
+  const { instructions, system, used_tokens: usedTokens } = fields;
+  // Both have this beside their lists.
+  const systemBytes = system == null ? 0 : JSON.stringify(system).length;
+  const windowBytes = messages.length + systemBytes + (instructions?.length ?? 0);
+  return (usedTokens * (list.length + systemBytes)) / windowBytes;
 }

@@ -1,5 +1,5 @@
 /** OpenAI's Chat Completions in the gateway. Of several choices, the first is stored. */
-import { isObject, type JsonObject } from '../../../base/json.ts';
+import { asObject, isObject, type JsonObject } from '../../../base/json.ts';
 import { chatParts, hasValue, isValidField } from '../../../base/parts/chat-messages.ts';
 import { CHAT_FIELDS } from '../../../base/parts/part-types.ts';
 import { invalid } from '../../../base/validation.ts';
@@ -41,7 +41,7 @@ export const chatCompletions: Protocol = {
   withOwn: (response) => response,
   accumulator: (request) => new ChatAccumulator(asksForUsage(request)),
   answerOf({ choices, ...head }) {
-    const { message, finish_reason } = Object(Array.isArray(choices) ? choices[0] : null);
+    const { message, finish_reason } = firstChoice(choices);
     if (!isObject(message)) return null;
     const answer = { ...message, role: 'assistant' };
     const stored = withSpelling({
@@ -57,8 +57,9 @@ export const chatCompletions: Protocol = {
     return { ...head, choices: [{ index: 0, message, finish_reason }] };
   },
   eventsOf({ choices, usage, ...head }, request) {
-    const [{ message, finish_reason }] = Object(choices);
-    const calls: unknown = message.tool_calls;
+    const { message: first, finish_reason } = firstChoice(choices);
+    const message = asObject(first);
+    const calls = message['tool_calls'];
     const tool_calls = Array.isArray(calls)
       ? calls.map((call: Fields, index) => ({ index, ...call }))
       : undefined;
@@ -106,13 +107,17 @@ function messageOf(message: JsonObject): ItemMessage {
   };
 }
 
+function firstChoice(choices: unknown): JsonObject {
+  return asObject(Array.isArray(choices) ? choices[0] : null);
+}
+
 /** The reverse of `chatParts`, for an answer that has no spelling. */
 function chatMessageOf(parts: readonly JsonObject[]): JsonObject {
   const message: Fields = { role: 'assistant', content: null };
   const calls: JsonObject[] = [];
   for (const { [CHAT_FIELDS]: fields, ...part } of parts) {
     const { type, text, refusal } = part;
-    for (const [name, value] of Object.entries(Object(fields))) {
+    for (const [name, value] of Object.entries(asObject(fields))) {
       message[name] = type === 'reasoning' && value === true ? text : value;
     }
     if (type === 'text') message['content'] = `${message['content'] ?? ''}${text}`;

@@ -2,7 +2,7 @@
  * Puts an answer of the Messages API together from its events, and takes it apart again. The
  * accumulator of Anthropic's package is private, and drops the deltas that it does not know.
  */
-import { isObject, parseOr, type JsonObject } from '../../../base/json.ts';
+import { asObject, isObject, parseOr, type JsonObject } from '../../../base/json.ts';
 import type { Accumulator, ServerEvent } from './protocol.ts';
 
 type Fields = Record<string, unknown>;
@@ -31,10 +31,10 @@ export class MessageAccumulator implements Accumulator {
 
   add(chunk: JsonObject): JsonObject {
     const { type, ...event } = chunk;
-    if (type === 'message_start') this.#start(objectOf(event['message']));
+    if (type === 'message_start') this.#start(asObject(event['message']));
     else if (type === 'message_delta') this.#update(event);
     else if (type === 'content_block_start') this.#open(event['index'], event['content_block']);
-    else if (type === 'content_block_delta') this.#grow(event['index'], objectOf(event['delta']));
+    else if (type === 'content_block_delta') this.#grow(event['index'], asObject(event['delta']));
     else if (type === 'content_block_stop' && event['incomplete'] === true)
       this.#blocks.delete(event['index']);
     // The start of a stream counts the input, also of a request that is then refused.
@@ -56,7 +56,7 @@ export class MessageAccumulator implements Accumulator {
   }
 
   #update({ delta, usage, ...others }: JsonObject): void {
-    this.#head = { ...this.#head, ...given(others), ...given(objectOf(delta)) };
+    this.#head = { ...this.#head, ...given(others), ...given(asObject(delta)) };
     this.#count(usage);
   }
 
@@ -69,7 +69,7 @@ export class MessageAccumulator implements Accumulator {
     if (!isObject(block)) return;
     this.#blocks.set(index, { block: structuredClone(block), json: '' });
     this.hasOutput ||= !GROWING.includes(block['type']) || hasWords(block);
-    const model = block['type'] === 'fallback' && objectOf(block['to'])['model'];
+    const model = block['type'] === 'fallback' && asObject(block['to'])['model'];
     if (model) this.#head = { ...this.#head, model };
   }
 
@@ -95,10 +95,6 @@ export class MessageAccumulator implements Accumulator {
         for (const [name, value] of membersOf(delta)) append(block, name, value);
     }
   }
-}
-
-function objectOf(value: unknown): JsonObject {
-  return isObject(value) ? value : {};
 }
 
 /** In a later event, null means that nothing has changed. */
