@@ -15,6 +15,7 @@ import type { ContextReads } from './reads.ts';
 export interface ContextInfo {
   readonly version: number;
   readonly last_seq: number;
+  readonly forked_from?: { readonly seq: number };
   readonly model?: string | null;
   readonly token_budget: number;
   readonly fixed_tokens: number;

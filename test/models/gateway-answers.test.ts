@@ -162,6 +162,21 @@ test('tools and instructions are not stored with each answer', async () => {
   assert.partialDeepStrictEqual(read, echo);
 });
 
+test('a response in a fork has its tools, though the fork gave their message another seq', async () => {
+  const tools = [{ type: 'function', name: 'find_it' }];
+  const ask = (context: string, members: object) => {
+    model.next.push((seen) => json(seen, { object: 'response', output: [], ...members }));
+    return client(context).responses.create({ model: 'gpt-4o', input: `Q${model.seen.length}` });
+  };
+  await ask('gap', {});
+  assert.equal((await call(`${url}/v1/contexts/gap/rewind`, 'POST', { to_seq: 0 })).status, 200);
+  await ask('gap', { tools });
+  await ask('gap', { tools });
+  await call(`${url}/v1/contexts/gap/fork`, 'POST', { id: 'closed' });
+  const { id } = await ask('closed', { tools });
+  assert.partialDeepStrictEqual(await client('closed').responses.retrieve(id), { tools });
+});
+
 test('a response that an earlier release stored reads as before', () => {
   const parts = [{ type: 'output_text', text: 'A', annotations: [] }];
   const head = { id: 'r', tools: [{ name: 'f' }], output: [{ id: 'm', type: null }] };

@@ -89,3 +89,8 @@ export function echoPlaces(messages: readonly StoredMessage[]): Echo {
     entries.map(([name, { digest, seq = newest?.seq ?? 0 }]) => [name, { digest, seq }]),
   );
 }
+
+/** The receipts that a fork has copied name the seqs of its source, so their values are stored anew. */
+export function placesAfter(places: Echo, forkedSeq: number): Echo {
+  return Object.fromEntries(Object.entries(places).filter(([, { seq = 0 }]) => seq > forkedSeq));
+}

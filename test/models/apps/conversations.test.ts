@@ -84,6 +84,19 @@ test('a regeneration rewinds one exchange, and an earlier edit gets a fork', asy
   assert.equal(fork?.forked_from?.id, first?.id);
 });
 
+test('a fork after a regeneration has each message once, and answers a retry', async () => {
+  let history = await ask('gaps', (await chat('gaps', 2)).slice(0, -1), telling('B2'));
+  history = await ask('gaps', [...history.slice(0, -2), user('R2')], telling('C2'));
+  for (const n of [3, 4, 5, 6])
+    history = await ask('gaps', [...history, user(`Q${n}`)], telling(`A${n}`));
+  const key = { 'idempotency-key': 'edit' };
+  const messages = [...history.slice(0, -4), user('Edited')];
+  const edited = await ask('gaps', messages, telling('B5'), key);
+  const { headers } = await post('gaps', { messages }, key);
+  assert.equal(headers.get('idempotent-replayed'), 'true');
+  assert.deepEqual((await textsIn('gaps')).toSorted(), [textsOf(edited), textsOf(history)]);
+});
+
 test('a short answer that many chats have rewinds none of them', async () => {
   const opening = await ask('weak', [user('Hi')], 'Hello');
   const mine = await ask('weak', [...opening, user('Mine')], 'Done.');

@@ -7,6 +7,7 @@
  *   3. else it begins one
  */
 import { hash, randomUUID } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
 import { groupOf, GROUP_COUNT } from '../../../base/constants.ts';
 import { ApiError } from '../../../base/errors.ts';
 import { plainId } from '../../../contexts/index.ts';
@@ -153,7 +154,8 @@ export class AppStart {
     const plan = this.#planIn(found);
     if (plan.kind === 'branch') {
       const context = await this.#fork(found.context, plan.atSeq);
-      return this.#goOn({ ...owner, context }, tries + 1);
+      const anchors = await this.#anchorsInFork(context, found);
+      return this.#goOn({ ...owner, context, anchors }, tries + 1);
     }
     return (await this.#beginIn(found, plan, draft?.draft ?? null)) ?? this.#goOn(owner, tries + 1);
   }
@@ -231,6 +233,18 @@ export class AppStart {
     const id = this.#newContext(`fork of ${source}`);
     await creating(id, () => this.#parts.store.fork(source, { id, atSeq, metadata: null }, client));
     return id;
+  }
+
+  /** A fork leaves out removed messages, so the anchor may have another seq there. */
+  async #anchorsInFork(context: string, { anchor: { step }, last }: Found): Promise<Anchor[]> {
+    const fork = new StoredConversation(this.#parts.store, context, this.#call.client);
+    // The first attempt of this call may have added its answer.
+    const log = await fork.logEnd(this.#messages.length - step.end + ANSWER_MESSAGES_MAX);
+    const copy = log.messages.findLast(
+      ({ inserted_at, metadata }) =>
+        inserted_at === last.inserted_at && isDeepStrictEqual(metadata, last.metadata),
+    );
+    return copy === undefined ? [] : [{ step, seq: copy.seq }];
   }
 
   /** Stores the whole request in a conversation of its own. */
