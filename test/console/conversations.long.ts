@@ -43,7 +43,7 @@ describe('conversations', () => {
       await page.evaluate('scrollTo(0, document.body.scrollHeight)');
       await until(async () => (await rows(page)).length === CHATS + 3);
 
-      await page.getByRole('link', { name: 'user_id u-17' }).first().click();
+      await page.getByRole('link', { name: 'user u-17' }).first().click();
       await page.getByRole('button', { name: 'user_id: u-17' }).waitFor();
       await until(async () => (await rows(page)).join() === 'bicycle,shop');
       await page.getByRole('textbox', { name: 'Id' }).fill('sh');

@@ -74,7 +74,9 @@ test('an empty store says how to begin; the box then finds without Postgres', as
     await page.getByRole('link', { name: 'Open the conversation other' }).waitFor();
     await page.getByText('Searched 20 conversations that changed last, back to').waitFor();
     await page.getByRole('button', { name: 'Search further back' }).click();
-    await until('all messages', async () => (await page.locator('.search-hit').count()) === 25);
+    await page.getByText('The same passage is in 24 more conversations').click();
+    assert.equal(await page.locator('.search-hit').count(), 1);
+    await page.getByRole('link', { name: 'chat-0', exact: true }).waitFor();
     await page.getByRole('link', { name: 'From … to …' }).click();
     await page.getByLabel('Before').fill('2020-01-01T00:00');
     await page.getByText('No match.').nth(1).waitFor();

@@ -138,7 +138,7 @@ describe('why the model did not know a phrase', () => {
       await page.getByText(/^1\.8\d times our tokens/).waitFor({ state: 'attached' });
       await page.getByText(`${shown} tokens`, { exact: true }).waitFor();
       await page.getByRole('link', { name: 'What the model saw' }).first().click();
-      await page.getByText('full at 2,700 tokens, and a cut aims for 1,500').waitFor();
+      await page.getByText('A cut comes above 2,700 tokens, and aims for 1,500').waitFor();
       await page.getByRole('link', { name: 'OpenAI' }).click();
       await page.getByRole('button', { name: /On its way.*≈ \d+ tokens$/ }).waitFor();
     });
