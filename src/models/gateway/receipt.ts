@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import type { StoredMessage } from '../../service/index.ts';
+import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import type { Answer } from './protocols/protocol.ts';
 
 const RECEIPT = 'fastpaca_answer';
@@ -91,6 +91,7 @@ export function echoPlaces(messages: readonly StoredMessage[]): Echo {
 }
 
 /** The receipts that a fork has copied name the seqs of its source, so their values are stored anew. */
-export function placesAfter(places: Echo, forkedSeq: number): Echo {
+export function ownPlaces(places: Echo, info: ContextInfo | null): Echo {
+  const forkedSeq = info?.forked_from?.seq ?? 0;
   return Object.fromEntries(Object.entries(places).filter(([, { seq = 0 }]) => seq > forkedSeq));
 }

@@ -20,7 +20,7 @@ import type { ModelCall, Turn } from './call.ts';
 import { withReturning } from './copies.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import type { LogEnd, WritePlan } from './plan.ts';
-import { placesAfter, receiptOf, type Receipt } from './receipt.ts';
+import { ownPlaces, receiptOf, type Receipt } from './receipt.ts';
 import { settingsFor, type CallSettings } from './settings.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
@@ -161,7 +161,7 @@ export class TurnStart {
         key,
         isRetry: (isRetry && key === undefined) || undefined,
         history: plan.whole?.sent,
-        echo: placesAfter(plan.echo, info?.forked_from?.seq ?? 0),
+        echo: ownPlaces(plan.echo, info),
       },
       key: this.#key,
     };
