@@ -4,7 +4,7 @@
  */
 import type { Context } from 'client/context.ts';
 import type { Message } from 'client/types.ts';
-import { asObject, isObject, type JsonObject } from '../../src/base/json.ts';
+import { asObject, isObject, listIn, type JsonObject } from '../../src/base/json.ts';
 import { ROLES } from '../../src/base/roles.ts';
 import { blobOf } from '../api.ts';
 import { packedIn, partsOfRequest, type FileBlock } from './message-parts.ts';
@@ -60,7 +60,7 @@ export async function questionIn(parts: readonly object[]): Promise<readonly obj
 /** As `add_messages`. Input has no id in its write, which may be stored after the state. */
 async function merged(state: ThreadMessage[], writes: Message[], signal: AbortSignal) {
   // Python stores writes in any order. The ids of their checkpoints rise with time.
-  const stepOf = ({ metadata }: Message): string => String(listOf(metadata['checkpoint'])[1]);
+  const stepOf = ({ metadata }: Message): string => String(listIn(metadata['checkpoint'])[1]);
   const ordered = writes.toSorted((a, b) => stepOf(a).localeCompare(stepOf(b)));
   const written = await messagesIn(
     ordered.flatMap(({ parts }) => parts),
@@ -123,18 +123,14 @@ export async function unpack(file: FileBlock, signal: AbortSignal | null): Promi
 function fromJson(text: string): unknown {
   return JSON.parse(text, (_name, value) => {
     const isInstance = isObject(value) && value['lc'] === 1 && Array.isArray(value['id']);
-    return isInstance ? { ...asObject(value['kwargs']), type: listOf(value['id']).at(-1) } : value;
+    return isInstance ? { ...asObject(value['kwargs']), type: listIn(value['id']).at(-1) } : value;
   });
 }
 
 function fromMsgpack(bytes: ArrayBuffer | Uint8Array): unknown {
   const decode = (data: Uint8Array, type: number): unknown =>
-    type > LAST_OBJECT_TYPE ? fromMsgpack(data) : listOf(fromMsgpack(data))[2];
+    type > LAST_OBJECT_TYPE ? fromMsgpack(data) : listIn(fromMsgpack(data))[2];
   return MessagePack.decode(bytes, { extensionCodec: { decode } });
-}
-
-function listOf(value: unknown): readonly unknown[] {
-  return Array.isArray(value) ? value : [];
 }
 
 let library: Promise<unknown> | undefined;

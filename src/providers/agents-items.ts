@@ -2,7 +2,7 @@
  * Restores Responses items from the layout of the Agents SDK for JavaScript (`protocol` in
  * @openai/agents-core). It renames the fields that it reads and moves the rest to `providerData`.
  */
-import { isObject, objectOf, objectsOf, partOf, stringOf } from './json.ts';
+import { asObject, isObject, objectOf, objectsOf, partOf, stringOf } from './json.ts';
 import type { JsonObject } from './json.ts';
 import type { MessagePart } from './stored-parts.ts';
 
@@ -24,7 +24,7 @@ export function fromAgentsItem(part: MessagePart): MessagePart {
 
 /** Fields of an item or of a content part, by the names of the API. */
 export function agentsFields({ providerData, ...own }: JsonObject): JsonObject {
-  const { encryptedContent, ...extra } = isObject(providerData) ? providerData : {};
+  const { encryptedContent, ...extra } = asObject(providerData);
   const encrypted = encryptedContent === undefined ? {} : { encrypted_content: encryptedContent };
   // The SDK's Chat Completions model keeps the message or the call of that API here.
   const isOfChat = 'role' in extra || 'function' in extra;

@@ -2,9 +2,9 @@
  * Members of JSON objects as text, so that tool inputs and outputs keep their digits and key order. Works on text that
  * JSON.parse has accepted.
  */
-import { afterSpace, elementTexts, forEachMember, isObject, memberTexts, parseOr, SIGNS, stringEnd, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
+import { afterSpace, asObject, elementTexts, forEachMember, isObject, memberTexts, parseOr, SIGNS, stringEnd, TOO_DEEP, valueEnd, type JsonObject } from '../base/json.ts';
 
-export { elementTexts, isObject, memberTexts, type JsonObject };
+export { asObject, elementTexts, isObject, memberTexts, type JsonObject };
 
 /** A stored part, or a block inside one, and its JSON text. */
 export interface StoredPart {

@@ -9,7 +9,7 @@ import {
   type PartRole,
 } from '../contexts/index.ts';
 import { fromDetail } from './chat-fields.ts';
-import { withoutSpace, isObject } from './json.ts';
+import { asObject, withoutSpace, isObject } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { fromNative } from './native.ts';
 import { fromPydantic } from './pydantic.ts';
@@ -59,8 +59,7 @@ export function readPart(value: JsonObject, text: string, isLegacy = false): Sto
 }
 
 export function metadataOf(row: MessageRow): JsonObject {
-  const metadata: unknown = JSON.parse(textOf(row.bytes, row.metadataStart, row.metadataEnd));
-  return isObject(metadata) ? metadata : {};
+  return asObject(JSON.parse(textOf(row.bytes, row.metadataStart, row.metadataEnd)));
 }
 
 export function roleOf(row: MessageRow): string {

@@ -1,8 +1,11 @@
 /** Access to the fields of foreign records, whose names and values have many spellings. */
+import { listIn } from '../../../src/base/json.ts';
 import { ExactNumber, keepDigits } from '../files/exact-number.ts';
 import { scanValue } from '../files/json-syntax.ts';
 import { MAX_RECORD_VALUES, TOO_MANY_VALUES } from '../files/records.ts';
 import { Refusal } from './format.ts';
+
+export { listIn };
 
 export type Json = Readonly<Record<string, unknown>>;
 
@@ -81,11 +84,6 @@ export function isText(value: unknown): value is string {
 /** The object, or an empty one. */
 export function objectIn(value: unknown): Json {
   return isJson(value) ? value : {};
-}
-
-/** The list, or an empty one. */
-export function listIn(value: unknown): readonly unknown[] {
-  return Array.isArray(value) ? value : [];
 }
 
 export function filtered(record: Json, keeps: (value: unknown, key: string) => boolean): Json {

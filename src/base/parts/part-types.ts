@@ -2,7 +2,7 @@
  * Recognises parts whose layout has no `type`: those of Pydantic AI, Gemini and Bedrock Converse. They are
  * stored unchanged, so that they can go back to where they came from.
  */
-import { isObject, type JsonObject } from '../json.ts';
+import { asObject, isObject, type JsonObject } from '../json.ts';
 import { asTyped, TOOL_MEMBERS } from './native-parts.ts';
 
 /** Types of the blocks that hold a file or its address. */
@@ -43,7 +43,7 @@ export function isPydanticFile(item: unknown): item is JsonObject {
 /** Text for the model of any other item. */
 export function pydanticText(item: unknown): string {
   if (typeof item === 'string') return item;
-  const { kind, content }: JsonObject = isObject(item) ? item : {};
+  const { kind, content } = asObject(item);
   if (kind === 'cache-point') return '';
   return TEXT_KINDS.has(kind) && typeof content === 'string' ? content : JSON.stringify(item);
 }

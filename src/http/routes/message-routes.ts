@@ -14,9 +14,10 @@ const IDEMPOTENCY_KEY_BYTES_MAX = 200;
 export const IDEMPOTENCY_KEY = {
   'Idempotency-Key': { type: 'string', maxLength: IDEMPOTENCY_KEY_BYTES_MAX, pattern: '^[!-~]+$', description: 'Visible ASCII. The same key with the same body returns the first answer.' },
 } as const;
+const RETRY_AGE = /^[0-9]{1,12}$/;
 const KEYED_WRITE = {
   ...IDEMPOTENCY_KEY,
-  'Fastpaca-Retry-Age': { type: 'string', pattern: '^[0-9]{1,12}$', description: 'In a retry: milliseconds since the first attempt. If the context was emptied or restored since, the answer is 409.' },
+  'Fastpaca-Retry-Age': { type: 'string', pattern: RETRY_AGE.source, description: 'In a retry: milliseconds since the first attempt. If the context was emptied or restored since, the answer is 409.' },
 } as const;
 const ERASE = { erase: { type: 'boolean', default: false, description: 'Also erase the content from all disks and the archive.' } } as const;
 const SEQ = { type: 'string', pattern: '^[1-9][0-9]{0,15}$', description: 'Seq of the message.' } as const;
@@ -241,7 +242,7 @@ function checkMessageId(id: string): string {
 /** Throws ApiError invalid_request. */
 function retryAgeOf({ 'fastpaca-retry-age': age }: IncomingHttpHeaders): number | undefined {
   if (age === undefined) return undefined;
-  if (/^\d{1,12}$/.test(String(age))) return Number(age);
+  if (RETRY_AGE.test(String(age))) return Number(age);
   throw invalid('Fastpaca-Retry-Age', 'Fastpaca-Retry-Age must be a whole number of milliseconds, sent once.');
 }
 

@@ -24,7 +24,16 @@ import type {
 import { OPENAI_FILES } from '../file-limits.ts';
 import { toolName } from '../ids.ts';
 import { LAYOUT, isItem, itemPrefix, messagePart } from '../items.ts';
-import { isObject, objectOf, objectsOf, partOf, quote, stringOf, withMembers } from '../json.ts';
+import {
+  asObject,
+  isObject,
+  objectOf,
+  objectsOf,
+  partOf,
+  quote,
+  stringOf,
+  withMembers,
+} from '../json.ts';
 import type { JsonObject, StoredPart } from '../json.ts';
 import { sentItems } from '../omissions.ts';
 import { responsesSpeller } from '../spelling/responses-speller.ts';
@@ -104,7 +113,7 @@ function itemsOf(parts: readonly MessagePart[], row: MessageRow): readonly Messa
     return [
       {
         ...first,
-        ...partOf({ type: 'message', ...(isObject(head) ? head : {}), role: 'assistant', content }),
+        ...partOf({ type: 'message', ...asObject(head), role: 'assistant', content }),
       },
     ];
   }

@@ -1,5 +1,5 @@
 /** OpenAI's Chat Completions in the gateway. Of several choices, the first is stored. */
-import { asObject, isObject, type JsonObject } from '../../../base/json.ts';
+import { asObject, isObject, listIn, type JsonObject } from '../../../base/json.ts';
 import { chatParts, hasValue, isValidField } from '../../../base/parts/chat-messages.ts';
 import { CHAT_FIELDS } from '../../../base/parts/part-types.ts';
 import { invalid } from '../../../base/validation.ts';
@@ -108,7 +108,7 @@ function messageOf(message: JsonObject): ItemMessage {
 }
 
 function firstChoice(choices: unknown): JsonObject {
-  return asObject(Array.isArray(choices) ? choices[0] : null);
+  return asObject(listIn(choices)[0]);
 }
 
 /** The reverse of `chatParts`, for an answer that has no spelling. */

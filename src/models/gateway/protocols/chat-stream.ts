@@ -2,7 +2,7 @@
  * Puts the answer of Chat Completions together from its chunks. The accumulator of the package
  * openai would keep only the last piece of other servers' reasoning.
  */
-import { isObject, type JsonObject } from '../../../base/json.ts';
+import { asObject, isObject, type JsonObject } from '../../../base/json.ts';
 import { hasValue } from '../../../base/parts/chat-messages.ts';
 import type { Accumulator } from './protocol.ts';
 
@@ -90,7 +90,7 @@ function merged(name: string, before: unknown, value: unknown): unknown {
     return list;
   }
   if (isObject(value)) {
-    const object = isObject(before) ? before : {};
+    const object = asObject(before);
     merge(object, value);
     return object;
   }

@@ -1,6 +1,6 @@
 /** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
 import { ApiError } from '../../../base/errors.ts';
-import { asObject, elementTexts, isObject, type JsonObject } from '../../../base/json.ts';
+import { asObject, elementTexts, isObject, listIn, type JsonObject } from '../../../base/json.ts';
 import { hasValue } from '../../../base/parts/chat-messages.ts';
 import { newResponseId, placeOfResponse } from '../../../base/response-ids.ts';
 import { invalid } from '../../../base/validation.ts';
@@ -103,7 +103,7 @@ export const responses: Protocol = {
     // Earlier releases kept the order of each item's members here, and its id.
     output: messages
       .flatMap(itemsOf)
-      .map((item, i) => ({ ...asObject([head['output']].flat()[i]), ...item })),
+      .map((item, i) => ({ ...asObject(listIn(head['output'])[i]), ...item })),
   }),
   eventsOf(response) {
     const started = { ...response, status: 'in_progress', output: [], usage: null };
