@@ -11,7 +11,7 @@ export interface Session<Row> {
 export function sessionsOf<Row extends ContextEntry>(rows: readonly Row[]): Session<Row>[] {
   const parents = new Map(rows.map((row) => [fieldOf(row, 'session_id'), parentOf(row)]));
   const rootOf = (row: Row): string | null => {
-    // A set grows while it is read, and ends a cycle.
+    // Follows the parents up. The loop also visits the ids that it adds, but each only once.
     const chain = new Set([parentOf(row) ?? fieldOf(row, 'session_id')]);
     for (const id of chain) chain.add(parents.get(id) ?? id);
     return [...chain].at(-1) ?? null;

@@ -115,7 +115,7 @@ class ValueScan {
     return null;
   }
 
-  /** Returns the end of the token, as the methods below do. */
+  /** Reads the token at `start`, and returns its end. */
   #token(start: number): number {
     const byte = this.#bytes[start];
     const closer = this.#closers.at(-1);

@@ -3,7 +3,7 @@ import { isObject } from '../json.ts';
 
 /** Codex puts this heading above a project's rules. */
 const RULES = '# AGENTS.md instructions';
-/** Names of HTML have neither sign, so a pasted page is no preamble. */
+/** Agents' tags have `_` or `-` in their names. HTML's do not, so a pasted page is no preamble. */
 const TAG = /^<([a-z]+(?:[_-][a-z]+)+)>/;
 
 /** The parts without those such as `<system-reminder>…</system-reminder>`. */

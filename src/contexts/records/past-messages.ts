@@ -134,8 +134,8 @@ export function formerAt(rows: Pick<Rows, 'get'>, context: string, seq: number, 
 }
 
 /**
- * The row that keeps `row` as a former content, if an earlier one has its parts: it has the number of that content in their
- * place. So only the first vote copies its message. Null if the row must be kept whole. Needs CALL_FORMAT.
+ * Encodes `row` as a former content without its parts, if an earlier content has the same parts. The number of that content
+ * stands in their place, so only the first vote copies its message. Null if the row must be kept whole. Needs CALL_FORMAT.
  */
 export function sharingRow(rows: Pick<Rows, 'get'>, context: string, seq: number, row: MessageRow): Uint8Array | null {
   const previous = (row.edit?.count ?? 0) - 1;

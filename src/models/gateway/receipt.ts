@@ -90,7 +90,10 @@ export function echoPlaces(messages: readonly StoredMessage[]): Echo {
   );
 }
 
-/** The receipts that a fork has copied name the seqs of its source, so their values are stored anew. */
+/**
+ * Drops the places that a fork may have inherited. They are seqs of its source, and a fork
+ * renumbers its messages. The next answer then stores those values itself.
+ */
 export function ownPlaces(places: Echo, info: ContextInfo | null): Echo {
   const forkedSeq = info?.forked_from?.seq ?? 0;
   return Object.fromEntries(Object.entries(places).filter(([, { seq = 0 }]) => seq > forkedSeq));

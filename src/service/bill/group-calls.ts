@@ -31,7 +31,7 @@ const READ_IDS = 256;
 const SLICE_MS = 3;
 /** Cached runs, of about 260 bytes each. A context counts as one more. */
 const RUNS_MAX = 150_000;
-/** Calls aside in a row that are passed in search of a conversation's own. */
+/** The search for a conversation's last call skips at most so many titles and summaries. */
 const ASIDE_CALLS_MAX = 16;
 
 /** Prefixes, ids and terms are in their stored forms. No context is in two prefixes or ids. */
