@@ -23,8 +23,8 @@ export async function packClient(checkout = ROOT): Promise<string> {
   await run('mv', [join(target, 'package'), join(target, 'client')]);
   // Deno resolves only packages that are listed.
   writeFileSync(join(dir, 'app/package.json'), '{"type":"module","dependencies":{"@fastpaca/client":"*"}}');
-  // The packages that adapters are for.
-  for (const name of ['ai', '@ai-sdk', '@langchain', '@openai', 'react', '@types']) symlinkSync(join(ROOT, 'node_modules', name), join(dir, 'app/node_modules', name));
+  // The client's optional dependency, and the packages that adapters are for.
+  for (const name of ['undici', 'ai', '@ai-sdk', '@langchain', '@openai', 'react', '@types']) symlinkSync(join(ROOT, 'node_modules', name), join(dir, 'app/node_modules', name));
   return join(dir, 'app');
 }
 

@@ -1,11 +1,14 @@
 /** The client's transport: connections to a scripted server, and the waits between attempts. */
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { after, test } from 'node:test';
+import { after, describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { promisify } from 'node:util';
 import { getGlobalDispatcher, MockAgent, setGlobalDispatcher } from 'undici';
+import { loadUndici } from '../../sdk/src/client/undici.ts';
 import { createClient, type ClientOptions } from '../../sdk/src/index.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
@@ -15,6 +18,7 @@ const server = createServer((request, response) => {
   if (url?.includes('/stream')) return void server.emit('stream', request, response);
   if (url === '/v1/silent') return;
   if (url === '/v1/moved') response.writeHead(308, { location: '/v1/echo' }).end();
+  else if (url === '/v1/headers') response.writeHead(200, JSON_TYPE).end(JSON.stringify(headers));
   else if (url === '/v1/torn')
     response.writeHead(200, JSON_TYPE).write('1', () => response.destroy());
   else response.writeHead(200, JSON_TYPE).end(JSON.stringify({ ...headers, long: LONG }));
@@ -28,56 +32,117 @@ const get = (path: string, options: ClientOptions = {}, signal?: AbortSignal) =>
     signal,
   });
 
-test('a key may end with a line break, as one from a file does', async () => {
-  assert.equal((await get('/echo', { apiKey: 'key\n' }))['authorization'], 'Bearer key');
+await loadUndici();
+/** Only `fetch` sends this header. */
+const usedFetch = async (answer: Promise<Record<string, string>>) =>
+  'sec-fetch-mode' in (await answer);
+
+test('in Node.js a call goes through undici, with the headers that firewalls demand', async () => {
+  const [direct, fetched] = [await get('/echo'), await get('/echo', { fetch })];
+  assert.deepEqual([direct['sec-fetch-mode'], fetched['sec-fetch-mode']], [undefined, 'cors']);
+  for (const name of ['user-agent', 'accept', 'long']) assert.equal(direct[name], fetched[name]);
 });
 
-test('the global dispatcher gets the call', async (t) => {
-  const [before, agent] = [getGlobalDispatcher(), new MockAgent()];
-  t.after(() => setGlobalDispatcher(before));
-  setGlobalDispatcher(agent);
-  agent
-    .get(baseUrl)
-    .intercept({ path: '/v1/echo' })
-    .reply(200, { mocked: 1 }, { headers: JSON_TYPE });
-  assert.deepEqual(await get('/echo'), { mocked: 1 });
+test('a fetch that was passed or replaced gets every call, also of a tenant', async (t) => {
+  const echo = (options: ClientOptions) =>
+    createClient({ baseUrl, ...options })
+      .forTenant('acme')
+      .request<Record<string, string>>({ path: '/echo' });
+  assert.equal(await usedFetch(echo({})), false);
+  assert.equal(await usedFetch(echo({ fetch })), true);
+  const { mock } = t.mock.method(globalThis, 'fetch');
+  await echo({});
+  assert.equal(mock.callCount(), 1);
 });
 
-test('redirects are followed', async () => {
-  assert.equal((await get('/moved'))['long'], LONG);
+/** Whether the first call of a new process used `fetch`, and whether it stays so. */
+async function waysOfProgram(preload: string): Promise<boolean[]> {
+  const code = `
+    const { createClient } = await import('${import.meta.resolve('../../sdk/src/index.ts')}');
+    const client = createClient({ baseUrl: '${baseUrl}' });
+    const usedFetch = async () => 'sec-fetch-mode' in (await client.request({ path: '/headers' }));
+    const first = await usedFetch();
+    if (globalThis.isWrapped) await (await import('${import.meta.resolve('../../sdk/src/client/undici.ts')}')).loadUndici();
+    else for (let calls = 0; calls < 10_000 && (await usedFetch()); ) calls++;
+    console.log(JSON.stringify([first, await usedFetch()]));`;
+  const flags = ['--import', `data:text/javascript,${preload}`, '--input-type=module', '-e', code];
+  return JSON.parse((await promisify(execFile)(process.execPath, flags)).stdout);
+}
+
+test('a program begins with fetch, and takes undici once it is busy', async () => {
+  assert.deepEqual(await waysOfProgram(''), [true, false]);
 });
 
-test('an abort closes the connection', async () => {
-  const stop = new AbortController();
-  const refused = assert.rejects(get('/silent', {}, stop.signal), /enough/);
-  const [{ socket }] = (await once(server, 'request')) as [IncomingMessage];
-  stop.abort(new Error('enough'));
-  await Promise.all([refused, once(socket, 'close')]);
+test('a wrapper with the name of fetch keeps its calls, also if it is older than the client', async () => {
+  const wrap = 'globalThis.fetch = function fetch(...all) { return own(...all); };';
+  assert.deepEqual(await waysOfProgram(`const own = fetch; globalThis.isWrapped = true; ${wrap}`), [
+    true,
+    true,
+  ]);
 });
 
-test('half an answer and no answer are failures', async () => {
-  await assert.rejects(get('/torn'), { code: 'unreachable' });
-  await assert.rejects(get('/silent', { timeoutMs: 20 }), /no answer for 20 ms/);
-});
+for (const [name, way] of Object.entries({ fetch: { fetch }, undici: {} })) {
+  describe(`through ${name}`, () => {
+    const call: typeof get = (path, options, signal) => get(path, { ...way, ...options }, signal);
 
-test('a stream pauses its connection while unread, and closes it', async () => {
-  const chunks = createClient({ baseUrl }).context('c').draft('d').stream();
-  const first = chunks.next();
-  const [request, response] = (await once(server, 'stream')) as [IncomingMessage, ServerResponse];
-  response.writeHead(200, { 'content-type': 'text/event-stream' });
-  let sent = 0;
-  const send = () => response.write(`id: ${sent}\ndata: [${sent++}, "${LONG}"]\n\n`);
-  send();
-  await first;
-  // A reader without a bound would take each event within these turns.
-  for (let turn = 0; turn < 5000 && sent < 200; turn++) {
-    await setImmediate();
-    if (response.writableLength === 0) send();
-  }
-  assert.ok(sent < 200, 'the connection never paused');
-  for (let i = 1; i < sent; i++) assert.deepEqual((await chunks.next()).value, [i, LONG]);
-  await Promise.all([chunks.return(), once(request.socket, 'close')]);
-});
+    test('a key may end with a line break, as one from a file does', async () => {
+      assert.equal((await call('/echo', { apiKey: 'key\n' }))['authorization'], 'Bearer key');
+    });
+
+    test('the global dispatcher gets the call', async (t) => {
+      const [before, agent] = [getGlobalDispatcher(), new MockAgent()];
+      t.after(() => setGlobalDispatcher(before));
+      setGlobalDispatcher(agent);
+      agent
+        .get(baseUrl)
+        .intercept({ path: '/v1/echo' })
+        .reply(200, { mocked: 1 }, { headers: JSON_TYPE });
+      assert.deepEqual(await call('/echo'), { mocked: 1 });
+    });
+
+    test('redirects are followed', async () => {
+      assert.equal((await call('/moved'))['long'], LONG);
+    });
+
+    test('an abort closes the connection', async () => {
+      const stop = new AbortController();
+      const refused = assert.rejects(call('/silent', {}, stop.signal), /enough/);
+      const [{ socket }] = (await once(server, 'request')) as [IncomingMessage];
+      stop.abort(new Error('enough'));
+      await Promise.all([refused, once(socket, 'close')]);
+    });
+
+    test('half an answer and no answer are failures', async () => {
+      await assert.rejects(call('/torn'), { code: 'unreachable' });
+      await assert.rejects(call('/silent', { timeoutMs: 20 }), /no answer for 20 ms/);
+    });
+
+    test('a stream pauses its connection while unread, and closes it', async () => {
+      const chunks = createClient({ baseUrl, ...way })
+        .context('c')
+        .draft('d')
+        .stream();
+      const first = chunks.next();
+      const [request, response] = (await once(server, 'stream')) as [
+        IncomingMessage,
+        ServerResponse,
+      ];
+      response.writeHead(200, { 'content-type': 'text/event-stream' });
+      let sent = 0;
+      const send = () => response.write(`id: ${sent}\ndata: [${sent++}, "${LONG}"]\n\n`);
+      send();
+      await first;
+      // A reader without a bound would take each event within these turns.
+      for (let turn = 0; turn < 5000 && sent < 200; turn++) {
+        await setImmediate();
+        if (response.writableLength === 0) send();
+      }
+      assert.ok(sent < 200, 'the connection never paused');
+      for (let i = 1; i < sent; i++) assert.deepEqual((await chunks.next()).value, [i, LONG]);
+      await Promise.all([chunks.return(), once(request.socket, 'close')]);
+    });
+  });
+}
 
 test('a stream outlasts the retries of its client, except at its first connection', async () => {
   const frames = (...types: string[]) => {

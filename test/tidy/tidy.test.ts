@@ -114,7 +114,7 @@ describe('imports run one way', () => {
     packages['sdk/src/mastra.ts'] = mastra;
     for (const { path, text } of await sources('sdk/src')) {
       for (const specifier of importsOf(text)) {
-        assert.ok(target(path, specifier) === 'sdk' || isShared(path, specifier) || packages[path]?.test(specifier) === true, `${path} imports ${specifier}: the client runs in browsers, and has no dependencies`);
+        assert.ok(target(path, specifier) === 'sdk' || isShared(path, specifier) || packages[path]?.test(specifier) === true, `${path} imports ${specifier}: the client runs in browsers`);
       }
     }
     for (const { path, text } of await sources('sdk/src')) {

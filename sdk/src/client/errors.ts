@@ -1,5 +1,6 @@
 /** The one error class of the client. */
 import type { components } from './api.ts';
+import type { Answer } from './send.ts';
 
 /**
  * Codes of the API, and `unreachable`: no node gave a complete answer.
@@ -51,7 +52,7 @@ export function hasCode(error: unknown, code: ErrorCode): boolean {
 }
 
 /** The error of an answer other than 2xx. Proxies answer without the API's JSON. */
-export function refusal(response: Response, text: string): FastpacaError {
+export function refusal(response: Answer, text: string): FastpacaError {
   const { status, headers } = response;
   const requestId = headers.get('x-request-id');
   const body = parse(text);

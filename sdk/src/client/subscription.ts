@@ -1,4 +1,5 @@
 /** Streams that resume by themselves: server-sent events, from any node, for `for await`. */
+import type { BodyReader } from './send.ts';
 import { backoff, IMPATIENT, pause, type Call, type Deadline, type Transport } from './transport.ts';
 
 /** A node sends a comment every 4 to 5 s. With an older node, a quiet stream reconnects and loses nothing. */
@@ -99,7 +100,7 @@ async function* follow<T>(transport: Transport, feed: Feed<T>, signal: AbortSign
 class ConnectionLost extends Error {}
 
 /** Parses server-sent events (WHATWG HTML §9.2), with line feeds as the only line ends. Yields those of one read together. Throws ConnectionLost. */
-async function* events(reader: ReadableStreamDefaultReader<Uint8Array>, deadline: Deadline): AsyncGenerator<ServerEvent[], void> {
+async function* events(reader: BodyReader, deadline: Deadline): AsyncGenerator<ServerEvent[], void> {
   const decoder = new TextDecoder();
   let rest = '';
   let id: string | null = null;

@@ -2,6 +2,8 @@
 import { withBase64 } from './blobs.ts';
 import { FastpacaError, refusal } from './errors.ts';
 import { groupIn, Routes } from './routes.ts';
+import type { Answer, Send } from './send.ts';
+import { quickened } from './undici.ts';
 
 export interface ClientOptions {
   /** Address of a node, or of several nodes of a cluster: calls then go to the leader of their context. Default: `FASTPACA_URL`, with commas between several. */
@@ -10,7 +12,7 @@ export interface ClientOptions {
   readonly apiKey?: string | (() => string | Promise<string>) | undefined;
   /** The tenant in which a key for several tenants acts; `undefined` means none. For a name from a variable, use `forTenant`, which refuses that. */
   readonly tenant?: string | undefined;
-  /** Replaces the global `fetch`. */
+  /** Sends every call, in place of the global `fetch` or undici. */
   readonly fetch?: typeof globalThis.fetch | undefined;
   /** An attempt without a complete answer is given up after this time. Default: 30,000; with it, appends and reads of a context are repeated sooner if their connection is silent. */
   readonly timeoutMs?: number | undefined;
@@ -81,7 +83,7 @@ export class Transport {
   readonly canShareCalls: boolean;
   readonly #key: () => string | Promise<string>;
   readonly #headers: Readonly<Record<string, string>>;
-  readonly #fetch: typeof globalThis.fetch;
+  readonly #fetch: Send;
   readonly #timeoutMs: number;
   readonly #retries: number;
   readonly #routes: Routes;
@@ -89,26 +91,27 @@ export class Transport {
   /** Kept, so that the drafts of a tenant share their calls. */
   readonly #tenants = new Map<string, Transport>();
 
-  /** `routes`: those of a transport to the same addresses. */
-  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch = globalThis.fetch, timeoutMs = TIMEOUT_MS, retries = 20, onRetry, shareCalls = typeof apiKey !== 'function' && isNodesOwn(fetch) }: ClientOptions, routes?: Routes) {
+  /** `parent`: a transport to the same addresses. */
+  constructor({ baseUrl = environment('FASTPACA_URL')?.split(','), apiKey = environment('FASTPACA_API_KEY')?.split(',')[0] ?? '', tenant, fetch, timeoutMs = TIMEOUT_MS, retries = 20, onRetry, shareCalls = typeof apiKey !== 'function' && isNodesOwn(fetch ?? globalThis.fetch) }: ClientOptions, parent?: Transport) {
     if (tenant === null || tenant === '') throw new TypeError(`tenant is ${JSON.stringify(tenant)}. Pass the name of a tenant, or leave the option out.`);
     this.urls = [baseUrl ?? []].flat().map((url) => url.trim().replace(/\/+(v1\/*)?$/, ''));
     for (const url of this.urls) if (!URL.canParse(url)) throw new TypeError(`baseUrl must be the address of a node, such as http://localhost:4000, not ${JSON.stringify(url)}.`);
     if (this.urls.length === 0) throw new TypeError('The address of the store is missing: pass baseUrl to createClient, or set FASTPACA_URL, for example to http://localhost:4000.');
     this.#key = typeof apiKey === 'function' ? apiKey : () => apiKey;
     this.#headers = tenant === undefined ? {} : { 'fastpaca-tenant': tenant };
+    const send = parent === undefined ? fetch ?? quickened(globalThis.fetch) : parent.#fetch;
     // Browsers refuse a fetch that is called as a method.
-    this.#fetch = (url, request) => fetch(url, request);
+    this.#fetch = (url, request) => send(url, request);
     this.canShareCalls = shareCalls;
     this.#timeoutMs = timeoutMs;
     this.#retries = retries;
-    this.#routes = routes ?? new Routes(this.urls.length);
-    this.#options = { baseUrl: this.urls, apiKey, fetch, timeoutMs, retries, onRetry, shareCalls };
+    this.#routes = parent === undefined ? new Routes(this.urls.length) : parent.#routes;
+    this.#options = { baseUrl: this.urls, apiKey, timeoutMs, retries, onRetry, shareCalls };
   }
 
   /** The same nodes, key and known leaders in another tenant. Connections belong to `fetch`, so they are shared too. */
   forTenant(tenant: string): Transport {
-    const transport = this.#tenants.get(tenant) ?? new Transport({ ...this.#options, tenant }, this.#routes);
+    const transport = this.#tenants.get(tenant) ?? new Transport({ ...this.#options, tenant }, this);
     if (this.#tenants.size >= TENANTS_MAX) this.#tenants.clear();
     this.#tenants.set(tenant, transport);
     return transport;
@@ -130,12 +133,12 @@ export class Transport {
   }
 
   /** The answer with its unread body. `deadline` goes on: the reader renews it, and ends it. */
-  async open(call: Call, sending?: Sending): Promise<{ readonly response: Response; readonly deadline: Deadline }> {
+  async open(call: Call, sending?: Sending): Promise<{ readonly response: Answer; readonly deadline: Deadline }> {
     return this.#repeat({ ...call, headers: { accept: 'text/event-stream' } }, async (response, deadline) => ({ response, deadline }), sending);
   }
 
   /** Begins with the leader of the call's context. `read` takes a successful answer. */
-  async #repeat<T>(call: Call, read: (answer: Response, deadline: Deadline) => Promise<T>, { json, timeoutMs = Infinity, only }: Sending = {}): Promise<T> {
+  async #repeat<T>(call: Call, read: (answer: Answer, deadline: Deadline) => Promise<T>, { json, timeoutMs = Infinity, only }: Sending = {}): Promise<T> {
     const group = this.#groupIn(call.path);
     const { signal, repeat = 'always', retries = this.#retries } = call;
     const { urls } = this;
@@ -205,7 +208,7 @@ function isShortCall({ method, path, headers }: Call, body: string | null): bool
   return method === undefined ? SHORT_READS.test(path) : headers?.['idempotency-key'] !== undefined && (body?.length ?? 0) <= SHORT_BODY_LENGTH;
 }
 
-async function readWhole(answer: Response, deadline: Deadline): Promise<string> {
+async function readWhole(answer: Answer, deadline: Deadline): Promise<string> {
   const body = await answer.text();
   deadline.end();
   return body;

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { inspect, promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
+import { build } from 'rolldown';
 import { tool } from '../../support/tools.ts';
 import { compile, documentedCode } from '../package.ts';
 import { app, KEY, sdk, url } from '../setup.ts';
@@ -25,7 +26,7 @@ describe('the packed client', () => {
     assert.match(inspect(secret), /redacted/);
   });
 
-  test('depends on nothing', async (t) => {
+  test('needs no other package', async (t) => {
     const dir = join(app, 'node_modules/@fastpaca/client');
     const { dependencies, engines, exports }: { dependencies?: object; engines: object; exports: object } = JSON.parse(await readFile(join(dir, 'package.json'), 'utf8'));
     assert.deepEqual([dependencies, engines], [undefined, { node: '>=20' }]);
@@ -40,6 +41,14 @@ describe('the packed client', () => {
     const added = (await Promise.all(adapters.map(modulesOf))).map((names) => names.filter((name) => !core.includes(name)));
     assert.doesNotMatch(await codeOf(core), /\bfrom '[^.]/, 'only an adapter imports a package');
     for (const names of [core, ...added]) t.diagnostic(`${names[0]}: ${gzipSync(await codeOf(names)).length} bytes with gzip`);
+  });
+
+  test('leaves undici out of bundles for browsers and for Node.js', async () => {
+    const input = join(app, 'node_modules/@fastpaca/client/dist/index.js');
+    const codeFor = async (platform: 'browser' | 'node'): Promise<string> => (await build({ input, platform, write: false, output: { minify: true } })).output.map((file) => (file.type === 'chunk' ? file.code : '')).join('');
+    assert.doesNotMatch(await codeFor('browser'), /worker_threads|import\(/);
+    assert.match(await codeFor('node'), /worker_threads/);
+    assert.doesNotMatch(await codeFor('node'), /UND_ERR_SOCKET/);
   });
 
   test('has its pages in the package, for coding agents', async () => {
