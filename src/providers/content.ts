@@ -284,7 +284,8 @@ interface MediaFields {
 }
 
 const MEDIA_TYPE = /^[a-z]+\/[a-z0-9.+-]+$/;
-const BASE64 = /^[A-Za-z0-9+/]+={0,2}$/;
+/** A pattern for the whole of a large file can overflow V8's stack, so this one finds a flaw. */
+const NOT_BASE64 = /[^A-Za-z0-9+/=]|^=|=[^=]|===/;
 /** Start of the base64 of an attachment, with a reference to the rest (src/contexts/records/attachments.ts). */
 const ATTACHED = /^[A-Za-z0-9+/]+\u0001[0-9a-f]{64}$/;
 const WEB = /^https?:\/\/[^\s]+$/i;
@@ -308,9 +309,9 @@ function media(fields: MediaFields): Medium | null {
   } else {
     data = at;
   }
-  if (data !== '' && !ATTACHED.test(data)) {
+  if (data !== '' && !(data.includes('\u0001') && ATTACHED.test(data))) {
     if (data.includes('-') || data.includes('_')) data = data.replace(/[-_]/g, (unit) => SLASHES[unit] ?? unit);
-    if (!BASE64.test(data)) return null;
+    if (NOT_BASE64.test(data)) return null;
     data = data.replace(/=+$/, '');
     if (data.length % 4 === 1) return null;
     data = data.padEnd(Math.ceil(data.length / 4) * 4, '=');

@@ -130,7 +130,8 @@ function isFile(value: unknown): boolean {
   if (typeof value !== 'string') return false;
   // oxlint-disable-next-line no-control-regex
   if (/^(?:data:[^,]*,)?[\w+/]{0,16}\u0001[0-9a-f]{64}$/.test(value)) return true;
-  return value.length >= FILE_CHARS_MIN && /^data:[^,]*;base64,|^[\w+/=-]+$/.test(value);
+  if (value.length < FILE_CHARS_MIN) return false;
+  return /^data:[^,]{0,256};base64,/.test(value) || !/[^\w+/=-]/.test(value);
 }
 
 /** The summary so far. Before the first, that is a client's replacement without its system prompt. */

@@ -1,0 +1,21 @@
+/**
+ * V8 stops optimising regular expressions in a process that has compiled many. A pattern such as
+ * /^[a-z]+$/ then overflows its stack on a few million characters.
+ */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { policy, put } from '../support/contexts-fixture.ts';
+import { Store } from './simulation/store.ts';
+
+setFlagsFromString('--no-regexp-optimization');
+const data = `iVBORw0KGgoAAAANSUhEUgAAAAEAAAAB${'A'.repeat(6_000_000)}`;
+const image = { type: 'image', source: { type: 'base64', media_type: 'image/png', data } };
+
+test('a node that has run for long renders a large image that its message holds itself', () => {
+  const chat = new Store();
+  chat.run(put({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) }));
+  chat.append({ role: 'user', parts: [image] });
+  for (const provider of ['openai', 'anthropic'] as const)
+    assert.ok(chat.text({ provider }).includes(data), provider);
+});
