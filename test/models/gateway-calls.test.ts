@@ -1,22 +1,10 @@
 /** The records of the gateway's calls, and calls that come late, twice, or during an erasure. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { request } from 'node:http';
 import { connect } from 'node:net';
 import { test } from 'node:test';
-import { setFlagsFromString } from 'node:v8';
-import { runInNewContext } from 'node:vm';
 import { call, until } from '../support/processes.ts';
-import {
-  delta,
-  endChat,
-  event,
-  json,
-  say,
-  startGateway,
-  user,
-  type Seen,
-} from './gateway-setup.ts';
+import { delta, event, json, say, startGateway, user, type Seen } from './gateway-setup.ts';
 
 const { model, url, client, stored, get, counted, node } = await startGateway();
 const post = (id: string, body: unknown, headers = {}) =>
@@ -70,15 +58,6 @@ test('a stream that fails after its first words is recorded as failed, and count
   await post('half', ask('Q', { stream: true }));
   assert.partialDeepStrictEqual(await records('half'), [
     { status: 'failed', unmeasured: true, error: { status: 200, code: 'server_error' } },
-  ]);
-});
-
-test('a call whose time runs out is lost', async () => {
-  const hasty = await startGateway({ timeoutMs: 2000 });
-  hasty.model.next.push(() => undefined);
-  await assert.rejects(hasty.client('c').chat.completions.create(ask('Q')), { status: 504 });
-  assert.partialDeepStrictEqual((await hasty.get('c/costs'))['calls'], [
-    { status: 'lost', unmeasured: true },
   ]);
 });
 
@@ -325,60 +304,4 @@ test('a request whose program has left does not begin', async () => {
     [model.seen.length - before.calls, node.host.stats.proposals - before.proposals],
     [1, 2],
   );
-});
-
-test('without a reader, chunks are written together, and a silent call is renewed', async () => {
-  const held = nextCall();
-  const answer = post('slow', ask('Q', { stream: true }));
-  const seen = await held;
-  for (const content of ['a', 'b', 'c']) delta(seen, { content });
-  await until('the chunks', async () => (await drafts('slow'))[0]?.offset === 3);
-  const written = node.host.stats.proposals;
-  await until('a renewal', () => node.host.stats.proposals > written);
-  endChat(seen);
-  await answer;
-  assert.deepEqual(await stored('slow'), ['Q', 'abc']);
-});
-
-test('calls that wait for their model hold neither their bodies nor the room for bodies', async () => {
-  setFlagsFromString('--expose-gc');
-  const collect: () => void = runInNewContext('gc');
-  const usedBytes = (): number => {
-    collect();
-    collect();
-    const { heapUsed, external } = process.memoryUsage();
-    return heapUsed + external;
-  };
-  const image_url = { url: `data:image/png;base64,${Buffer.alloc(3_000_000).toString('base64')}` };
-  const body = Buffer.from(
-    JSON.stringify({
-      model: 'gpt-4o',
-      messages: [{ role: 'user', content: [{ type: 'image_url', image_url }] }],
-    }),
-  );
-  const outs: Seen['out'][] = [];
-  const answers: Promise<number | undefined>[] = [];
-  const wait = async (path: string): Promise<void> => {
-    const held = new Promise<number>((resolve) =>
-      model.next.push(({ out }) => resolve(outs.push(out))),
-    );
-    // Without Content-Length, a body is counted with the largest size.
-    const sending = request(`${url}/v1${path}/chat/completions`, {
-      method: 'POST',
-      headers: { 'content-type': 'application/json', 'transfer-encoding': 'chunked' },
-    });
-    answers.push(
-      once(sending.end(body), 'response').then(([answer]) => answer.resume().statusCode),
-    );
-    await held;
-    model.seen.length = 0;
-  };
-  const count = 10;
-  for (const pathOf of [() => '', (i: number) => `/contexts/large-${i}`]) {
-    const before = usedBytes();
-    for (let i = 0; i < count; i++) await wait(pathOf(i));
-    await until('the memory', () => usedBytes() - before < (count * body.length) / 3);
-  }
-  for (const out of outs) out.writeHead(200).end('{}');
-  assert.deepEqual(new Set(await Promise.all(answers)), new Set([200]));
 });

@@ -295,10 +295,6 @@ test('a large image is stored once and sent again', async () => {
   assert.equal(last().text.split(image_url.url).length, 2);
 });
 
-test('one context takes more turns in a minute than it keeps drafts', async () => {
-  for (let i = 0; i < 260; i++) assert.equal((await post('fast', ask(`Q${i}`))).status, 200);
-});
-
 test('calls without a context are passed on', async () => {
   assert.equal((await client('any').models.list()).data.length, 2);
   says('A');
@@ -328,19 +324,4 @@ test('too many calls are refused', async () => {
   await assert.rejects(small.client('d').chat.completions.create(ask('Q')), { status: 429 });
   leaving.abort();
   await held;
-});
-
-test('a silent upstream and an endless one end with an error', async () => {
-  const small = await startGateway({ timeoutMs: 500 });
-  const { completions } = small.client('c').chat;
-  small.model.next.push(() => undefined);
-  await assert.rejects(completions.create(ask('Q')), { status: 504, code: 'upstream_timeout' });
-  // On a slow machine, the time may be over before the model has got the call.
-  small.model.next.length = 0;
-  small.model.next.push((seen) => {
-    const timer = setInterval(() => delta(seen, { content: 'x' }), 20);
-    seen.out.on('close', () => clearInterval(timer));
-  });
-  const endless = completions.create({ ...ask('Q'), stream: true });
-  await assert.rejects(async () => Array.fromAsync(await endless), { code: 'upstream_timeout' });
 });

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { call } from '../support/processes.ts';
-import '../support/seed.ts';
+import { rounds } from '../support/seed.ts';
 import { json, say, startGateway, textsOf, user, type Seen } from './gateway-setup.ts';
 
 const { model, url, stored } = await startGateway();
@@ -57,5 +57,5 @@ test('programs that send all, the tail or the new message, with edits, retries a
       assert.deepEqual(await stored(id), textsOf([...prompt, ...history]));
     }
   });
-  await fc.assert(play, { numRuns: 60 });
+  await fc.assert(play, { numRuns: rounds(8, 60) });
 });

@@ -12,7 +12,7 @@ import { checkSums, edit, erase, patch, fork, rewind } from '../contexts/models/
 import { rowsOf, stepOf } from '../contexts/models/restores.ts';
 import { seededRandom } from '../raft/sim/clock.ts';
 import * as fixture from '../support/contexts-fixture.ts';
-import { SEED } from '../support/seed.ts';
+import { rounds, SEED } from '../support/seed.ts';
 
 const { append, codeOf, compact, explained, MemoryRows, message, policy, put, text } = fixture;
 const BUDGET = 2000;
@@ -301,7 +301,7 @@ for (const [name, config] of Object.entries({
   manual: { strategy: 'manual' } as const,
 })) {
   test(`${name}: under random edits, no window has a stale fact, and none stays lost`, async () => {
-    for (let round = 0; round < 15; round++) {
+    for (let round = 0; round < rounds(2, 15); round++) {
       const random = seededRandom(SEED * 1000 + round);
       const pick = (below: number): number => Math.floor(random() * below);
       const chat = new Chat(config);

@@ -1,5 +1,5 @@
 /**
- * Long run of the properties in test/providers/properties.test.ts:
+ * Long run of the properties in test/providers/properties.long.ts:
  *
  *   npm run property -- providers [--windows 1000000] [--seed N]
  *

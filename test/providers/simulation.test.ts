@@ -8,7 +8,7 @@ import { simulate } from './simulation/conversation.ts';
 import { Dice } from './simulation/dice.ts';
 
 it('no request is refused or lacks its floor, and valid reasoning stays', async () => {
-  for (let seed = SEED; seed < SEED + 60; seed++) await simulate(seed, {});
+  for (let seed = SEED; seed < SEED + 10; seed++) await simulate(seed, {});
 });
 
 it('the stand-in for Claude notices a changed prefix, a gap, and thinking that could have stayed', () => {

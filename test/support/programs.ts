@@ -9,7 +9,7 @@ export const ROOT = join(import.meta.dirname, '../..');
  * take a third of the CPU of so short a life. The flag also gives servers a compile cache that the
  * tests' processes do not overwrite.
  */
-export const SERVER_FLAGS = /\.(test|long)\.ts$/.test(process.argv[1] ?? '') ? ['--max-opt=2'] : [];
+export const SERVER_FLAGS = /\.(test|long|part)\.ts$/.test(process.argv[1] ?? '') ? ['--max-opt=2'] : [];
 
 export const SERVER_SOURCE = join(ROOT, 'src/main.ts');
 /** Program of the tests' nodes. run-long.ts bundles it. */

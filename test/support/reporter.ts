@@ -34,6 +34,8 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
         yield `${described(data).slice(1, EARLY_CHARACTERS_MAX).trimEnd()}\n`;
         break;
       case 'test:pass':
+        // A file that shares its process has no summary of its own.
+        if (data.name.endsWith('.test.ts')) yield `ok     ${(data.details.duration_ms / 1000).toFixed(1).padStart(6)} s  ${data.name}\n`;
         if (data.skip === undefined && data.todo === undefined) break;
         skipped.push(`${relative(process.cwd(), data.file ?? '')}: ${data.name} (${data.skip ?? data.todo})`);
         process.exitCode = 1;

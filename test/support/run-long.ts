@@ -2,7 +2,7 @@
  * `npm run test:long -- [FOLDER or FILE …]`: runs all *.long.ts, or those of the given paths.
  * Two files run at all times, and more while the machine is idle, because many files mostly wait.
  */
-import { globSync, rmSync } from 'node:fs';
+import { globSync, rmSync, writeFileSync } from 'node:fs';
 import { cpus } from 'node:os';
 import { join, relative } from 'node:path';
 import { PassThrough } from 'node:stream';
@@ -43,6 +43,8 @@ async function bundleServer(): Promise<void> {
     external: ['level', 'classic-level'],
     entries: { server: 'src/main.ts' },
   });
+  // Else Node parses each module once more, to learn its kind.
+  writeFileSync(join(folder, 'package.json'), '{"type":"module"}');
   process.env['TEST_SERVER'] = join(folder, 'server.js');
 }
 

@@ -9,3 +9,7 @@ if (!Number.isSafeInteger(SEED))
   throw new Error(`TEST_SEED must be a whole number, not ${process.env['TEST_SEED']}`);
 
 fc.configureGlobal({ seed: SEED });
+
+/** Rounds of a generated test that both tiers run: a file *.long.ts imports its *.test.ts. */
+export const rounds = (short: number, long: number): number =>
+  process.argv[1]?.endsWith('.long.ts') ? long : short;

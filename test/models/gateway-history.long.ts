@@ -1,0 +1,2 @@
+/** Generated programs, with all rounds. */
+import './gateway-history.test.ts';

@@ -1,0 +1,2 @@
+/** Summaries under random edits, with all rounds. */
+import './summary-state.test.ts';

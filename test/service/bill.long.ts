@@ -1,0 +1,2 @@
+/** The sums of generated calls, with all rounds. */
+import './bill.test.ts';
