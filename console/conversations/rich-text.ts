@@ -3,7 +3,7 @@ import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { linesOf, type DataLine } from './data-lines.ts';
-import { splitTables, type Table } from './markdown-table.ts';
+import { markdown } from './markdown.ts';
 import { numberOf, type Html } from '../ui.ts';
 
 /** Size of a folded text. Texts of twice that size are folded. */
@@ -18,48 +18,9 @@ const DATA_LINES = 8;
 /** A run without spaces that is longer than this is data, not text. */
 const RUN = /[\w+/=-]{400,}/g;
 
-const FENCE = /^```[^\n]*\n([\s\S]*?)(?:^```[^\S\n]*$|$(?![\s\S]))/gm;
-/** Code, strong text, a link, a heading. */
-const INLINE = /`([^`\n]+)`|\*\*([^*\n]+)\*\*|(https?:\/\/[^\s<>")\]]*[^\s<>")\].,;:!?])|^#{1,6} +(.*)$/gm;
-
 /** A text with the marks that people and models write. `isAside`: it is folded sooner, as results, thinking and system prompts are. */
 export function RichText({ text, isAside = false }: { readonly text: string; readonly isAside?: boolean }): Html {
-  return html`<${FoldedText} text=${text} fold=${isAside ? SHORT_FOLD : TEXT_FOLD} view=${blocks} />`;
-}
-
-function blocks(text: string): ComponentChildren {
-  const found: ComponentChildren[] = [];
-  let end = 0;
-  for (const match of text.matchAll(FENCE)) {
-    found.push(...paragraphs(text.slice(end, match.index)), html`<pre>${match[1]?.replace(/\n$/, '')}</pre>`);
-    end = match.index + match[0].length;
-  }
-  return [...found, ...paragraphs(text.slice(end))];
-}
-
-function paragraphs(text: string): ComponentChildren[] {
-  return text.split(/\n\s*\n/).flatMap(splitTables).map((one) => (typeof one !== 'string' ? table(one) : one.trim() === '' ? null : html`<p dir="auto">${inline(one.replace(/^\n+|\s+$/g, ''))}</p>`));
-}
-
-function table({ head, isRight, rows }: Table): Html {
-  const align = (column: number): string | null => (isRight[column] ? 'number' : null);
-  return html`<div class="grid" dir="auto" tabindex="0"><table>
-    <thead><tr>${head.map((cell, column) => html`<${cell === '' ? 'td' : 'th'} class=${align(column)}>${inline(cell)}<//>`)}</tr></thead>
-    <tbody>${rows.map((row) => html`<tr>${row.map((cell, column) => html`<td class=${align(column)}>${inline(cell)}</td>`)}</tr>`)}</tbody>
-  </table></div>`;
-}
-
-function inline(text: string): ComponentChildren[] {
-  const found: ComponentChildren[] = [];
-  let end = 0;
-  for (const { 0: all, 1: code, 2: strong, 3: link, 4: heading, index } of text.matchAll(INLINE)) {
-    found.push(text.slice(end, index));
-    if (code !== undefined) found.push(html`<code>${code}</code>`);
-    else if (link !== undefined) found.push(html`<a href=${link} target="_blank" rel="noreferrer">${link}</a>`);
-    else found.push(html`<strong>${strong ?? heading?.replaceAll('**', '')}</strong>`);
-    end = index + all.length;
-  }
-  return [...found, text.slice(end)];
+  return html`<${FoldedText} text=${text} fold=${isAside ? SHORT_FOLD : TEXT_FOLD} view=${markdown} />`;
 }
 
 /** Arguments and results of tools. Values are plain text: they may be code. */

@@ -123,6 +123,27 @@ describe('why the model did not know a phrase', () => {
     });
   });
 
+  test('lists and code are set as such, and no text is lost, loaded or run', async () => {
+    const plain =
+      '__init__ a * b * c C:\\_x <img src=x> ![a](http://localhost/a.png) [b](javascript:b)';
+    const steps = '1. Run:\n   ```sh\n   npm ci\n   ```\n3. Read http://localhost/a.';
+    const extra = '| a |\n|---|\n| one | two |';
+    const contents = [plain, steps, extra, '>'.repeat(2900)];
+    await browser.client
+      .context('marks', {})
+      .append(contents.map((content) => ({ role: 'user', content })));
+    await browser.inAllViews('marks', '#/conversations/marks', async (page) => {
+      for (const text of [plain, extra, contents.at(-1) ?? ''])
+        await page.getByText(text, { exact: true }).last().waitFor();
+      assert.equal(await page.locator('.rich li pre').textContent(), 'npm ci');
+      assert.equal(
+        await page.locator('.rich li[value="3"] a').getAttribute('href'),
+        'http://localhost/a',
+      );
+      assert.equal(await page.locator('.rich :is(a, img)').count(), 1);
+    });
+  });
+
   test('trigger and target are in the calibrated tokens of the window', async () => {
     const chat = browser.client.context('units', { token_budget: 3000, trigger_ratio: 0.9 });
     for (const repeats of [20, 40, 60]) {

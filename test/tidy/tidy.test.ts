@@ -124,7 +124,7 @@ describe('imports run one way', () => {
 
   test('console/ imports only itself, the client, and its libraries', async () => {
     for (const { path, text } of await sources('console')) {
-      for (const specifier of importsOf(text)) assert.match(specifier, /^(\.\.?\/|client\/|diagnostics\/|preact\b|htm\/preact$|@preact\/signals$|uplot$)/, `${path} imports ${specifier}: browsers load only what src/http/routes/console-routes.ts serves`);
+      for (const specifier of importsOf(text)) assert.match(specifier, /^(\.\.?\/|client\/|diagnostics\/|preact\b|htm\/preact$|@preact\/signals$|marked$|uplot$)/, `${path} imports ${specifier}: browsers load only what src/http/routes/console-routes.ts serves`);
     }
   });
 

@@ -14,6 +14,7 @@ export const LIBRARIES: Readonly<Record<string, string>> = {
   'lib/htm-preact.mjs': 'htm/preact',
   'lib/signals-core.mjs': '@preact/signals-core',
   'lib/signals.mjs': '@preact/signals',
+  'lib/marked.mjs': 'marked',
   'lib/uplot.mjs': 'uplot/dist/uPlot.esm.js',
   'lib/uplot.css': 'uplot/dist/uPlot.min.css',
   // No module: the page of a LangGraph thread loads it as a script.
