@@ -7,11 +7,11 @@
  */
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
-import { normalizeIP } from '@fastify/rate-limit';
 import { ApiError } from '../base/errors.ts';
 import type { Config } from '../config/config.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { answerEarly } from './error-answers.ts';
+import { networkOf } from './client-network.ts';
 
 /** A new connection without a byte for this long is idle. */
 const SILENT_MS = 250;
@@ -181,7 +181,7 @@ export class Connections {
 
   private accept(tcp: Socket, isTls: boolean): void {
     this.hasAccepted = true;
-    const client = normalizeIP(tcp.remoteAddress ?? '');
+    const client = networkOf(tcp.remoteAddress ?? '');
     const ofClient = this.clients.get(client) ?? new Set();
     const connection: Connection = { ofClient, usedAt: ++this.uses, socket: tcp, sinceMs: performance.now(), bytesBefore: isTls ? null : 0, response: null, waiting: 0, dropped: 0, isGuest: !this.makeRoom(), isUpgraded: false };
     const address = isTls ? addressOf(tcp) : null;

@@ -1,5 +1,4 @@
 /** Chooses the calls that the audit trail covers, and describes each in a line. */
-import { normalizeIP } from '@fastify/rate-limit';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import type { AuditCaller, AuditLine, AuditLog, Authenticator } from '../../access/index.ts';
 import { plainId, storedId, tenantOf } from '../../contexts/index.ts';
@@ -9,6 +8,7 @@ import { ApiError } from '../../base/errors.ts';
 import { clip, urlDetails } from './audit-details.ts';
 import { credentialOf } from './callers.ts';
 import { isRead, lastingOf } from './rights.ts';
+import { networkOf } from '../client-network.ts';
 
 declare module 'fastify' {
   interface FastifyRequest {
@@ -68,7 +68,7 @@ function isExport(request: FastifyRequest): boolean {
 /** The caller whose quota the line uses; null for a line that is always written. */
 function boundedCaller(request: FastifyRequest, line: AuditLine): AuditCaller | null {
   const { grant, byOperator } = request;
-  const name = () => `${grant.tenant} ${grant.client || normalizeIP(line.address)}`;
+  const name = () => `${grant.tenant} ${grant.client || networkOf(line.address)}`;
   const isExpired = line.outcome === 'refused' && Date.now() >= grant.expiresAt;
   if (grant.via === 'none' || line.status === 401 || isExpired) {
     return { kind: 'anonymous', name: name() };

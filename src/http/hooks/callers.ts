@@ -3,7 +3,6 @@
  * `request.params.id` is the stored id, with the caller's tenant, so no handler can leave it.
  */
 import type { Duplex } from 'node:stream';
-import { normalizeIP } from '@fastify/rate-limit';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import {
   inTenant,
@@ -23,6 +22,7 @@ import { modelApiOf } from '../upstream-calls.ts';
 import { bearerOf, checking } from './guards.ts';
 import { assertContext, assertMayCall, describeCall, forbidden, lastingOf } from './rights.ts';
 import type { Call, DeclaredCall } from './rights.ts';
+import { networkOf } from '../client-network.ts';
 
 declare module 'fastify' {
   interface FastifyRequest {
@@ -64,8 +64,8 @@ interface CallerDeps {
 export function clientOf(request: Pick<FastifyRequest, 'grant' | 'failure' | 'ip'>): string {
   const { tenant, client } = request.grant;
   // An expired credential must not use up the share of its tenant.
-  if (request.failure !== null) return normalizeIP(request.ip);
-  if (tenant === '') return client || normalizeIP(request.ip);
+  if (request.failure !== null) return networkOf(request.ip);
+  if (tenant === '') return client || networkOf(request.ip);
   return isUser(request.grant) ? `tenant ${tenant}\n${client}` : `tenant ${tenant}`;
 }
 
@@ -118,7 +118,7 @@ export function identifyCallers(api: FastifyInstance, { authenticator }: CallerD
     begin(request);
     const refuse = (error: unknown): void => void (request.failure = error as Error);
     try {
-      const found = authenticator.identify(credentialOf(request), () => normalizeIP(request.ip));
+      const found = authenticator.identify(credentialOf(request), () => networkOf(request.ip));
       if (found instanceof Promise) {
         const accepted = found.then((grant) => accept(request, grant));
         return void accepted.catch(refuse).then(() => done());
