@@ -16,7 +16,7 @@ import { answersAbout, createKinds } from '../service/conversation-kinds.ts';
 import { PostgresServer, queryOnce } from '../support/postgres.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
-import { checkOutRelease } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { textsOf, Writers } from '../support/retrying.ts';
 
 const SHORT = { policy: { strategy: 'last_n', config: { limit: 4 } } };
@@ -298,7 +298,10 @@ test('a restore refuses the old database, and fills an empty one, also after a f
 });
 
 test('a released program refuses a backup with archived messages; its own one needs the archive', async () => {
-  const released = checkOutRelease(['src', 'raft', 'archiver', 'console', 'cli', 'sdk'], 'f4b8af1');
+  const released = checkOutRelease(
+    ['src', 'raft', 'archiver', 'console', 'cli', 'sdk'],
+    RELEASES[4],
+  );
   const node = await cluster.add('released');
   const run = (file: string, args: string[]) =>
     execute(relative(ROOT, join(released, file)), args, { cwd: cluster.dir, env: node.env });

@@ -11,7 +11,7 @@ import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
 import { prepareArchive } from '../../archiver/migrations.ts';
 import { until } from '../support/processes.ts';
-import { checkOutRelease } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { append, MemoryRows, put, user } from '../support/contexts-fixture.ts';
@@ -90,7 +90,7 @@ async function openArchive(t: TestContext, program = { prepareArchive, writeBatc
 }
 
 describe('statistics of content', () => {
-  for (const release of ['36119e7', 'f4b8af1']) {
+  for (const release of [RELEASES[1], RELEASES[4]]) {
     for (const role of ['owner', 'superuser'] as const) {
       test(`from ${release} are deleted by the ${role}, and not taken again`, async (t) => {
         const dir = checkOutRelease(['archiver', 'src', 'raft'], release);

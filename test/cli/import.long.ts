@@ -8,7 +8,7 @@ import fc from 'fast-check';
 import { createFormats } from '../../cli/src/formats/index.ts';
 import { createClient, type Message } from '../../sdk/src/index.ts';
 import { execute } from '../support/programs.ts';
-import { checkOutRelease } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 import '../support/seed.ts';
 import { fileText, SAMPLES, TIME, type Sample } from './import-samples.ts';
 import { SHAPES } from './shapes.ts';
@@ -151,8 +151,8 @@ test("a provider's messages are stored alike, whether imported or appended", asy
   }
 });
 
-test('an import repeats that of ed89718 without a change, and still tells other content', async () => {
-  const released = checkOutRelease(['src', 'sdk', 'cli'], 'ed89718');
+test('an import repeats that of an earlier release without a change, and still tells other content', async () => {
+  const released = checkOutRelease(['src', 'sdk', 'cli'], RELEASES[5]);
   const thought = { author: { role: 'tool', name: 'a8km123' }, content: { parts: ['Hm'] } };
   const others = [
     { id: 'prompt', prompt: 'Be brief.', messages: [hello] },

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
 import * as today from '../../src/contexts/index.ts';
-import { checkOutRelease } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { anyDraftCommand } from './models/drafts.ts';
 import { anyEdit, anyErasure } from './models/edits.ts';
 import {
@@ -32,7 +32,7 @@ function shown({ elements, ...rest }: Projection): unknown {
 }
 
 it('applies and shows commands of format 4 as the release does', async () => {
-  const folder = checkOutRelease(['src/contexts'], 'f4b8af1');
+  const folder = checkOutRelease(['src/contexts'], RELEASES[4]);
   const released: typeof today = await import(`${folder}/src/contexts/index.ts`);
   const later = fc.array(fc.oneof({ weight: 5, arbitrary: anyEdit }, anyUsage), { maxLength: 20 });
   const property = fc.property(commands, later, fc.nat(400), (first, rest, budget) => {
@@ -67,7 +67,8 @@ const anyEnding = fc.constantFrom<today.Command>(
 );
 
 // Replicas compare a hash of their writes, so even the order must be the same during an upgrade.
-for (const [release, format] of Object.entries({ ed89718: 5, f032729: 6 })) {
+for (const format of [5, 6] as const) {
+  const release = RELEASES[format];
   it(`writes drafts, erasures and purges of format ${format} as ${release} does`, async () => {
     const folder = checkOutRelease(['src/contexts', 'src/base'], release);
     const released: typeof today = await import(`${folder}/src/contexts/index.ts`);

@@ -7,6 +7,7 @@ import { dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { components } from '../../sdk/src/client/api.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { RELEASES } from '../support/released.ts';
 import { ROOT } from '../support/programs.ts';
 import {
   CHART,
@@ -24,7 +25,7 @@ import { Terminal, type Variables } from './off-site/terminal.ts';
 
 const PRODUCTION = join(CHART, 'ci/production-values.yaml');
 const KEYS = 'the-new-key-of-clients,the-old-key-of-clients';
-const BEFORE_HOOKS = 'ed89718';
+const BEFORE_HOOKS = RELEASES[5];
 const dir = mkdtempSync(join(tmpdir(), 'fastpaca-hooks-'));
 after(() => rmSync(dir, { recursive: true, force: true }));
 

@@ -4,12 +4,13 @@ import { cpSync, globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, describe, test } from 'node:test';
 import { until } from '../support/processes.ts';
+import { RELEASES } from '../support/released.ts';
 import { ROOT } from '../support/programs.ts';
 import { CHART } from './chart.ts';
 import { certificateNames } from './kubernetes/documents.ts';
 import { ControlPlane } from './control-plane.ts';
 
-const RELEASED = '36119e7';
+const RELEASED = RELEASES[1];
 const NEEDS_KUBELET = /^kubectl (--namespace \w+ )?(cp|exec|logs|port-forward) /;
 const CHART_PAGE = 'helm/README.md';
 const INSTALL = 'helm install fastpaca ./helm --namespace chat --create-namespace';

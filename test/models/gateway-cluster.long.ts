@@ -12,7 +12,7 @@ import OpenAI from 'openai';
 import { bearer, keyOf, keysJson, OPERATOR, type Ask } from '../access/setup.ts';
 import { newDirectory } from '../storage/stores.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
-import { checkOutRelease } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 import {
   delta,
   endChat,
@@ -63,7 +63,7 @@ const mainOf = (release: string) =>
   );
 first.start(env);
 second.start(env);
-third.start({}, mainOf('ed89718'));
+third.start({}, mainOf(RELEASES[5]));
 await cluster.ready();
 
 const as =
@@ -107,7 +107,7 @@ test('a conversation is refused while a node has no gateway, before the model is
   assert.equal((await operator('POST', '/chat/completions', question('Q'))).status, 200);
 
   await third.kill('SIGTERM');
-  third.start(env, mainOf('f032729'));
+  third.start(env, mainOf(RELEASES[6]));
   await third.ready();
   for (const node of cluster.nodes)
     await until('the format', async () => (await chat(node, 'early', question('Q'))).status < 300);

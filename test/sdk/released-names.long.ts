@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { test } from 'node:test';
-import { checkOutRelease } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { compile, packClient } from './package.ts';
 
 const PACKAGE = 'node_modules/@fastpaca/client';
@@ -43,7 +43,7 @@ function exportsOf(file: string): Map<string, boolean> {
 
 const app = await packClient();
 
-for (const release of ['36119e7', 'f4b8af1', 'ed89718', 'f032729']) {
+for (const release of Object.values(RELEASES)) {
   test(`nothing public of ${release} is missing`, async () => {
     const released = join(await packClient(checkOutRelease(['sdk', 'docs'], release)), PACKAGE);
     const { exports } = JSON.parse(readFileSync(join(released, 'package.json'), 'utf8'));

@@ -4,13 +4,13 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as today from '../../sdk/src/index.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
-import { checkOutRelease } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { user } from './cases.ts';
 
 const TOKEN_MS = 20;
 
 test('each client reads every chunk of each client once, during an upgrade', async (t) => {
-  const server = checkOutRelease(['src', 'raft', 'archiver', 'console', 'cli', 'sdk'], 'f4b8af1');
+  const server = checkOutRelease(['src', 'raft', 'archiver', 'console', 'cli', 'sdk'], RELEASES[4]);
   const cluster = await ClusterProcesses.create(3);
   t.after(() => cluster.stop());
   for (const node of cluster.nodes) node.start({}, `${server}/src/main.ts`);

@@ -3,12 +3,14 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import RELEASES from './releases.json' with { type: 'json' };
 
-const RELEASE = '36119e7';
+/** The commit of each release, by its command format. */
+export { RELEASES };
 const ROOT = join(import.meta.dirname, '../..');
 
 /** A folder with these paths of the release and today's packages, until this process ends. */
-export function checkOutRelease(paths: readonly string[], release = RELEASE): string {
+export function checkOutRelease(paths: readonly string[], release = RELEASES[1]): string {
   if (spawnSync('git', ['cat-file', '-e', release], { cwd: ROOT }).status !== 0) {
     throw new Error(`this clone lacks the released commit ${release}: run git fetch --unshallow`);
   }

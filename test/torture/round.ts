@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { Dice } from '../providers/simulation/dice.ts';
 import { History } from '../support/history.ts';
 import type { NodeProcess } from '../support/processes.ts';
-import { checkOutRelease } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { createContexts } from '../support/retrying.ts';
 import {
   awaitErasures,
@@ -24,7 +24,7 @@ import { createSite, type Site } from './site.ts';
 import { USERS, write } from './workload.ts';
 import { Writer } from './writer.ts';
 
-const RELEASE = 'ed89718';
+const RELEASE = RELEASES[5];
 const TENANTS = ['acme', 'globex'];
 /** A replica or disk that differs, is damaged or went back is rebuilt, which would hide it. */
 const DAMAGE = /^.*"type":"(state_mismatch|damage|set_aside|archive_incomplete)".*$/m;

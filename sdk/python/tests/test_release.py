@@ -1,6 +1,7 @@
 """A released client and this one continue each other's sessions, threads and drafts."""
 
 import asyncio
+import json
 import os
 import subprocess
 import sys
@@ -15,7 +16,8 @@ from fastpaca.langgraph import FastpacaSaver
 from fastpaca.openai_agents import FastpacaSession
 from test_langgraph import FILE, one_node
 
-RELEASE = "f4b8af1"
+RELEASES = json.loads((Path(__file__).parents[3] / "test/support/releases.json").read_text())
+RELEASE = RELEASES["4"]
 
 
 def items(turn):
@@ -59,7 +61,7 @@ class ReleaseTest(unittest.TestCase):
 
     def test_public_names_and_parameters_of_all_releases_remain(self) -> None:
         today = griffe.load("fastpaca", search_paths=[Path(__file__).parents[1] / "src"])
-        for release in ("36119e7", RELEASE, "ed89718"):
+        for release in RELEASES.values():
             released = griffe.load("fastpaca", search_paths=[self.check_out(release)])
             changes = griffe.find_breaking_changes(released, today)
             # Of values it compares only the source text.
