@@ -131,6 +131,15 @@ test('each call for a summary leaves a record, also one that was refused', async
   ]);
 });
 
+test("LiteLLM's header is the price of a summary", async (t) => {
+  const headers = { 'x-litellm-response-cost': '0.25' };
+  await startJob(t, (request) => ({ ...echo(request), headers }));
+  await fill('charged');
+  await summarised('charged');
+  const { calls } = await send('GET', 'charged/costs?include=usd');
+  assert.equal(calls[0].usd, 0.25);
+});
+
 test("the upstream's only model writes a user message after the system prompt, and is billed", async (t) => {
   const { requests, state } = await startJob(t, echo);
   const image = {
