@@ -54,6 +54,15 @@ test('a context brings a learnt size to a node that lacks it', async () => {
   assert.equal(await sizeAfter(), '4096 learnt');
 });
 
+test("of a context's learnt size and the node's own, the newer one holds", async () => {
+  const { server, sizes, sizeAfter } = start(null);
+  sizes.stated('m', 8192);
+  await sizes.of('m', { tokens: 2048, learntAt: server.now - 1000 });
+  assert.equal(await sizeAfter(2000), '8192 learnt');
+  await sizes.of('m', { tokens: 4096, learntAt: server.now - 1000 });
+  assert.equal(await sizeAfter(), '4096 learnt');
+});
+
 test('against the list, only a second refusal in a row teaches', async () => {
   const { sizes, sizeAfter } = start(100_000);
   await sizeAfter();
