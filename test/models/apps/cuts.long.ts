@@ -86,6 +86,17 @@ test('a history that its program has compacted goes whole again', async () => {
   while (tokensOf(state.history) < 2700) assert.ok((await turn()).isWhole);
 });
 
+test('a chat that was cut for one model goes whole to another that takes it', async () => {
+  const { state, turn, answer } = play('switches', 3500, stating(3500));
+  while ((await turn()).isWhole);
+  model.next.splice(0, Infinity, (seen) => answer(seen, tokensOf(seen.body['messages'])));
+  const messages = [...state.history, user('Next')];
+  // With a key, the conversation is read before the model is called.
+  const key = { 'idempotency-key': 'k' };
+  const { status } = await post('switches', { model: 'small', messages }, key);
+  assert.deepEqual([status, got().length], [200, messages.length]);
+});
+
 test('Fastpaca-Budget cuts above it, and none never cuts', async () => {
   const bounded = play('bounded', 9000, stating(9000), { headers: { 'fastpaca-budget': '1500' } });
   for (let n = 0; n < 20; n++) {
