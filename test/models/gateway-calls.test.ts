@@ -230,6 +230,19 @@ test('a retry with a key is replayed however old its answer is, and stores no er
   );
 });
 
+test('a retry with a key replaces an answer that broke off', async () => {
+  const turn = () => post('broke', ask('Q', { stream: true }), { 'idempotency-key': 'k' });
+  model.next.push((seen) => {
+    delta(seen, { role: 'assistant', content: 'Hel' });
+    seen.out.end();
+  });
+  await turn();
+  assert.deepEqual(await stored('broke'), ['Q', 'Hel']);
+  model.next.push((seen) => say(seen, 'Hello'));
+  assert.match((await turn()).text, /"content":"Hello"/);
+  assert.deepEqual(await stored('broke'), ['Q', 'Hello']);
+});
+
 test('a retry that overlaps its first attempt takes its place', async () => {
   const held = nextCall();
   const first = post('overlap', ask('Q'));
