@@ -272,6 +272,13 @@ test('a key begins no further call once it was answered, or once something was e
   assert.equal(again(answered, { ...KEY, digest: Uint8Array.of(2) }), 'idempotency_conflict');
 });
 
+test('after an erasure, a key without an answer begins a call for another request', () => {
+  const rows = asked({ idempotency: KEY });
+  rows.run(erase(1));
+  const idempotency = { ...KEY, digest: Uint8Array.of(2) };
+  assert.equal(code(rows, begin('b', { ifVersion: rows.head.version, idempotency })), 'ok');
+});
+
 /** The messages 1 and 2 were stored again as 4 and 5, and then as 8 and 9. */
 function copiedTwice(): MemoryRows {
   const rows = created({}, [user(), assistant()]);
