@@ -70,6 +70,13 @@ export class BackupFolder {
       );
     });
     try {
+      // A later format may have other fields.
+      const { format } = decodeDocument(bytes, MANIFEST, asObject({ format: asCount }));
+      if (format < 1 || format > MANIFEST_FORMAT) {
+        throw new RestoreError(
+          `${path}: it has backup format ${format}, this program reads up to ${MANIFEST_FORMAT}: run a later version`,
+        );
+      }
       const manifest = decodeDocument(bytes, MANIFEST, asManifest);
       const problem = problemOf(manifest);
       if (problem !== null) throw new RestoreError(`${path}: ${problem}`);
@@ -171,9 +178,6 @@ export class BackupFolder {
 }
 
 function problemOf({ format, formats, files, archived }: Manifest): string | null {
-  if (format < 1 || format > MANIFEST_FORMAT) {
-    return `it has backup format ${format}, this program reads up to ${MANIFEST_FORMAT}: run a later version`;
-  }
   if (files.length !== GROUP_COUNT) {
     return `${MANIFEST} lists ${files.length} files instead of ${GROUP_COUNT}: it was changed`;
   }
