@@ -15,7 +15,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [check, short, install, python, long]
+        part:
+          - check
+          - short
+          - install
+          - python
+          - long "test/[a-c]*"
+          - long "test/[d-p]*"
+          - long "test/[!a-p]*"
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

@@ -8,8 +8,8 @@ set -euo pipefail
 cd "$(dirname "$0")"
 
 debian=(
-  bubblewrap buildah chromium curl e2fsprogs gcc git iproute2 jq libc6-dev nginx-light openssl pgbouncer postgresql
-  prometheus python3-pip python3-venv shellcheck strace systemd unzip
+  bubblewrap buildah chromium-headless-shell curl e2fsprogs gcc git iproute2 jq libc6-dev nginx-light openssl
+  pgbouncer postgresql prometheus python3-pip python3-venv shellcheck strace systemd unzip
 )
 # One folder each, outside the checkout: Postgres runs as another user. test/support/tools.ts finds them.
 prefix=/opt/fastpaca-test-tools

@@ -1,4 +1,4 @@
-/** Starts the machine's Chromium. */
+/** Starts the machine's Chromium without its own windows, which would double its CPU. */
 import { chromium, type Browser } from 'playwright-core';
 import { tool } from './tools.ts';
 
@@ -6,5 +6,8 @@ import { tool } from './tools.ts';
 const FLAGS = ['--disable-gpu', '--disable-software-rasterizer'];
 
 export function launchChromium(...flags: string[]): Promise<Browser> {
-  return chromium.launch({ executablePath: tool('chromium'), args: [...FLAGS, ...flags] });
+  return chromium.launch({
+    executablePath: tool('chromium-headless-shell'),
+    args: [...FLAGS, ...flags],
+  });
 }

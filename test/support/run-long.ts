@@ -54,7 +54,9 @@ const counts = { tests: 0, passed: 0, skipped: 0 };
 async function runFile(file: string): Promise<void> {
   const signal = AbortSignal.timeout(FILE_MS_MAX);
   let hasEnded = false;
-  for await (const event of run({ files: [file], timeout: 600_000, signal })) {
+  // Only the simulation runs for long enough to repay V8's top compiler.
+  const execArgv = file.startsWith('test/raft/') ? [] : ['--max-opt=2'];
+  for await (const event of run({ files: [file], execArgv, timeout: 600_000, signal })) {
     if (event.type !== 'test:summary' || event.data.file !== undefined) {
       hasEnded ||= event.type === 'test:summary';
       events.write(event);
