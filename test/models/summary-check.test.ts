@@ -81,3 +81,31 @@ test('the summary so far closes no tag, and its indentation does not grow', () =
     /^<summary_so_far>\n {2}a\n {2}b\n {2}&lt;\/summary_so_far>\n {2}user: c\n</,
   );
 });
+
+test('a summary must keep half of its terms, of which identifiers weigh most', () => {
+  const rows: [last: string, next: string, loses: boolean][] = [
+    ['red green blue', 'nothing', false],
+    ['red green blue pink', 'red', true],
+    ['red green blue pink', 'RED GREEN', false],
+    ['red green blue at 1 2', 'nothing', false],
+    ['travelling booking ordered painted', 'travels ordering', false],
+    ['red green blue 42', 'red green blue', true],
+    ['red green blue a_b', 'red green blue', true],
+    ['red green blue a@b', 'red green blue', true],
+    ['order-1001', 'order-1002', true],
+    ['안나는 로마에 간다', '안나가 로마로 간다', false],
+  ];
+  for (const [last, next, loses] of rows) assert.equal(losesMuch(last, next, 0), loses, last);
+});
+
+test('excerpts add only what is new, in its order and within their room', () => {
+  const transcript = 'user: Known fact. Nice weather today. Code 42. Code 42.';
+  assert.equal(
+    withExcerpts('Known fact.', transcript, 500),
+    'Known fact.\n\nExcerpts of later messages:\nuser: Nice weather today.\nuser: Code 42.',
+  );
+  assert.equal(withExcerpts('Known fact.', transcript, 30), 'Known fact.');
+  for (let chars = 0; chars < 100; chars++)
+    assert.ok(withExcerpts('Old.', transcript, chars).length <= 4 + chars);
+  assert.match(withExcerpts('', `user: ${'so '.repeat(160)}code 42`, 120), /^Excerpts.*code 42$/s);
+});
