@@ -139,3 +139,87 @@ test('a history that a model has taken no longer waits for a cut', () => {
   sizes.noteTaken('m', 500);
   assert.equal(sizes.mayBeTooLong('m', 500), false);
 });
+
+test('the smallest history that a model did not take counts, until it takes as large a one', () => {
+  const { sizes } = start(null);
+  for (const bytes of [700, 500, 600]) sizes.noteTooLong('m', bytes);
+  sizes.noteTaken('m', 499);
+  assert.deepEqual([sizes.mayBeTooLong('m', 499), sizes.mayBeTooLong('m', 500)], [false, true]);
+});
+
+type Step = (sizes: ModelSizes) => unknown;
+const took =
+  (tokens: number): Step =>
+  (sizes) =>
+    sizes.took('m', tokens);
+const stated =
+  (tokens: number): Step =>
+  (sizes) =>
+    sizes.stated('m', tokens);
+const refused =
+  (taken: number, sent: number, answerTokens = 0): Step =>
+  (sizes) =>
+    sizes.refused('m', { taken, sent, answerTokens });
+const truncated =
+  (taken: number, sent: number): Step =>
+  (sizes) =>
+    sizes.truncated('m', { taken, sent });
+
+// prettier-ignore
+const LESSONS: [name: string, listed: number | null, steps: Step[], size: string][] = [
+  ['a refusal that agrees with the list', 8192, [stated(8192)], '8192 listed'],
+  ['a refusal that returns to the list', 8192, [stated(2048), stated(8192)], '8192 learnt'],
+  ['the smallest size', null, [stated(256)], '256 learnt'],
+  ['a size above any model', null, [stated(100_000_001)], '128000 default'],
+  ['a smaller call', null, [stated(4096), took(3000)], '4096 learnt'],
+  ['a smaller call after a larger one', null, [took(2800), took(100), refused(2000, 3000)], '2800 learnt'],
+  ['one refusal far below an earlier call', null, [took(4500), refused(2000, 3000)], '128000 default'],
+  ['two such refusals', null, [took(4500), refused(2000, 3000), refused(2100, 3000)], '2100 learnt'],
+  ['one refusal below a call of the learnt size', null, [stated(4000), took(3500), refused(2000, 3000)], '4000 learnt'],
+  ['a smaller call between two refusals', 6000, [refused(2000, 3000), took(2999), refused(2000, 3000)], '2999 learnt'],
+  ['a refusal that the room for the answer explains', 6000, [refused(2000, 3000, 500)], '2500 learnt'],
+  ['a refusal of a tiny request', null, [refused(511, 600)], '128000 default'],
+  ['a refusal after the model has shrunk', null, [took(9000), stated(4000), refused(3000, 4200, 100)], '4100 learnt'],
+  ['the same truncated request twice', null, [truncated(2000, 6000), truncated(2000, 6000)], '128000 default'],
+  ['a usage that falls by more than half', null, [truncated(4100, 6000), truncated(2000, 7000)], '128000 default'],
+  ['truncations below an earlier call', null, [took(4000), truncated(2000, 6000), truncated(2000, 7000)], '4000 learnt'],
+  ['truncations after the model has shrunk', null, [took(6500), truncated(2000, 6000), truncated(2100, 7000)], '2100 learnt'],
+];
+
+for (const [name, listed, steps, size] of LESSONS) {
+  test(`the size after ${name}`, async () => {
+    const { sizes, sizeAfter } = start(listed);
+    await sizeAfter();
+    for (const step of steps) step(sizes);
+    assert.equal(await sizeAfter(), size);
+  });
+}
+
+test('against the bundled prices, one refusal teaches nothing', async () => {
+  const { sizes } = start(null);
+  await sizes.of('gpt-4o');
+  sizes.refused('gpt-4o', { taken: 2000, sent: 3000, answerTokens: 0 });
+  assert.equal((await sizes.of('gpt-4o')).source, 'catalogue');
+});
+
+test('a server with one model has its size under any name', async () => {
+  const call = async () => ({ data: [{ id: 'file.gguf', max_model_len: 4096 }] });
+  assert.equal((await new ModelSizes({ url: '', call }).of('any')).tokens, 4096);
+});
+
+test('the list is read once for all calls, and again after a pause that depends on its answer', async () => {
+  for (const [status, ms] of [
+    [200, 5000],
+    [404, 300_000],
+    [500, 5000],
+  ] as const) {
+    const { server, sizes, sizeAfter } = start(8192);
+    server.status = status;
+    if (status === 500) sizes.took('m', 10);
+    await Promise.all([sizeAfter(), sizeAfter()]);
+    await sizeAfter(ms - 1);
+    assert.equal(server.lists, 1, `status ${status}`);
+    await sizeAfter(1);
+    assert.equal(server.lists, 2, `status ${status}`);
+  }
+});

@@ -2,17 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { chooseMessages } from '../../../src/models/gateway/prompts/cut-request.ts';
-import { responses } from '../../../src/models/gateway/protocols/responses.ts';
-
-function itemOf(word: string): object {
-  const call_id = word.slice(1);
-  if (word[0] === 'c') return { type: 'function_call', call_id, name: 'f', arguments: '{}' };
-  if (word[0] === 'r') return { type: 'function_call_output', call_id, output: word };
-  if (word[0] === 't') return { type: 'reasoning', id: word, summary: [], encrypted_content: word };
-  return { role: { S: 'system', Q: 'user', A: 'assistant' }[word[0] ?? ''], content: word };
-}
-
-const messagesOf = (words: string) => responses.messagesOf({ input: words.split(' ').map(itemOf) });
+import { messagesOf } from './words.ts';
 
 // prettier-ignore
 const CASES: [name: string, request: string, window: string, chosen: string, options?: object][] = [
@@ -25,6 +15,21 @@ const CASES: [name: string, request: string, window: string, chosen: string, opt
   ['a question that the program has changed', 'Q1 A1 Q2 A2 Q3', 'Q1 Q2+document A2 Q3', 'Q1 Q2 A2 Q3', { isExact: false }],
   ['results that a question follows', 'Q1 c1 r1 c2 r2 Q2', 'Q2', 'Q2'],
   ['a template that alternates', 'S Q1 A1 Q2 A2 Q3', 'S Q1 Q2 A2 Q3', 'S Q2 A2 Q3', { alternates: true }],
+  ['a window with as many answers', 'Q1 A1 Q2 A2 Q3', 'A1 Q2 A2 Q3', 'Q1 A1 Q2 A2 Q3'],
+  ['a window without the newest step', 'Q1 c1 r1 c2 r2', 'Q1', 'Q1 c2 r2'],
+  ['a newest question that the window has lost', 'Q1 A1 Q2 c1 r1 c2 r2', 'c2 r2', 'Q2 c2 r2'],
+  ['an opening that is just small enough', 'S Q1 A1 Q2 A2 Q3', 'S Q3', 'S Q1 Q3', { openingChars: 8 }],
+  ['an opening that is too large', 'S Q1 A1 Q2 A2 Q3', 'S Q3', 'S Q3', { openingChars: 7 }],
+  ['a changed history of which only the question fits', 'Q1 A1 Q2 A2 Q3', 'Q3', 'Q3', { isExact: false }],
+  ['a changed turn of two questions', 'Q1 A1 Q2 Q3 A2 Q4', 'A2 Q4', 'Q3 A2 Q4', { isExact: false }],
+  ['a turn of two questions', 'Q1 A1 Q2 Q3 A2 Q4', 'Q2 Q3 A2 Q4', 'Q2 Q3 A2 Q4'],
+  ['a question that was asked before', 'Q1 A1 Qgo A2 Qgo A3 Q4', 'Qgo A3 Q4', 'Qgo A3 Q4'],
+  ['a lost question in a template that alternates', 'Q1 A1 Q2 A2 Q3', 'A2 Q3', 'Q2 A2 Q3', { alternates: true }],
+  ['one turn in a template that alternates', 'S Q1 Q2 c1 r1 c2 r2', 'c2 r2', 'S Q1 Q2 c2 r2', { alternates: true, openingChars: 99 }],
+  ['system messages after the prompt', 'Q1 S1 A1 Q2 S2 A2 Q3', 'Q3', 'S1 Q3'],
+  ['the same in a template that alternates', 'Q1 S1 A1 Q2 S2 A2 Q3', 'Q3', 'Q3', { alternates: true }],
+  ['answers that are only named', 'Q1 &1 Q2 &2 Q3', 'Q2 A2 Q3', 'Q2 &2 Q3'],
+  ['reasoning without an answer', 'Q1 A1 Q2 A2 Q3 t3 Q4', 'Q2 A2 Q3 Q4', 'Q2 A2 Q3 t3 Q4'],
 ];
 
 for (const [name, request, window, chosen, options] of CASES) {
