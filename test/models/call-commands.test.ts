@@ -22,11 +22,15 @@ import {
   append,
   assistant,
   codeOf,
+  compact,
   created,
   finishDraft,
   MemoryRows,
+  policy,
+  put,
   system,
   TOMBSTONE,
+  usage as usageOf,
   user,
 } from '../support/contexts-fixture.ts';
 
@@ -312,4 +316,172 @@ test('the erasure of a message reaches its originals and its copies, and nothing
     [5, 6],
     [9, 10],
   ]);
+});
+
+const FAILED = {
+  status: 'failed',
+  isRefused: false,
+  error: null,
+  firstTokenMs: -1,
+  durationMs: 2,
+} as const;
+const next = (rows: MemoryRows, call: string, turn: Partial<TurnChanges> = {}) =>
+  begin(call, { ifVersion: rows.head.version, ...turn });
+
+test('a call needs a context that exists, and a turn one that is not deleted', () => {
+  assert.equal(code(new MemoryRows(), { ...begin('a', {}), create: null }), 'context_not_found');
+  const rows = created();
+  rows.run(TOMBSTONE);
+  assert.equal(code(rows, next(rows, 'a')), 'context_tombstoned');
+  rows.run({ type: 'purge', context: 'c' });
+  assert.deepEqual(
+    [code(rows, begin('a', null)), code(rows, end('a', null))],
+    ['context_purged', 'context_purged'],
+  );
+});
+
+test('the settings for a new context change none that exists, and those of a turn do', () => {
+  const rows = created({ tokenBudget: 500 });
+  const isWhole = (command: Command) => Object(rows.run(command).reply).isWindowWhole;
+  const first = next(rows, 'a', { append: append([user(100)]) });
+  assert.equal(isWhole({ ...first, create: { tokenBudget: 50 } }), true);
+  const change = { settings: { tokenBudget: 50 }, ifConfigRevision: -1, mustExist: true };
+  assert.equal(isWhole(next(rows, 'a', { put: change })), false);
+});
+
+test('a beginning tells its version, its last seq and the tokens of its window', () => {
+  const rows = created({}, [user(100), user(100)]);
+  rows.run(usageOf(rows.head.version, 300));
+  const { reply } = rows.run(next(rows, 'a', { append: append([user(100), user(100)]) }));
+  assert.partialDeepStrictEqual(reply, {
+    version: rows.head.version,
+    lastSeq: 4,
+    countedTokens: 400,
+  });
+  assert.ok(Object(reply).usedTokens > 400);
+  assert.equal(readDraft(rows, 'c', 'a')?.call?.version, rows.head.version);
+});
+
+test('a window is whole unless it lacks a message, has a replacement or exceeds its budget', () => {
+  const isWhole = (command: Command) => {
+    const rows = created({}, [user(), user()]);
+    assert.equal(code(rows, command), 'ok');
+    return Object(rows.run(next(rows, 'a', { append: append([user()]) })).reply).isWindowWhole;
+  };
+  const manual = policy({ strategy: 'manual' });
+  const commands = [
+    append([], { rewindTo: 1 }),
+    put({ tokenBudget: 30, policy: manual }),
+    put({ tokenBudget: 29, policy: manual }),
+    put({ policy: policy({ limit: 2 }) }),
+    compact([system()], { keepFromSeq: 1 }),
+  ];
+  assert.deepEqual(commands.map(isWhole), [true, true, false, false, false]);
+});
+
+test('a context takes 256 calls aside, and another when one has ended', () => {
+  const rows = created();
+  for (let i = 0; i < 256; i++) assert.equal(code(rows, begin(`t${i}`, null)), 'ok');
+  assert.equal(code(rows, begin('more', null)), 'too_many_drafts');
+  rows.run(end('t7', null));
+  assert.equal(listAside(rows, 'c').length, 255);
+  assert.equal(code(rows, begin('more', null)), 'ok');
+});
+
+test('further messages of a question follow while its call is open, and not once it has expired', () => {
+  const rows = asked();
+  const more = () => code(rows, next(rows, 'a', { append: append([user()]) }));
+  assert.equal(more(), 'ok');
+  rows.run(expire('a'), NOW + 10_000);
+  assert.deepEqual([more(), rows.head.lastSeq], ['draft_ended', 2]);
+});
+
+test('a turn is refused after an erasure since its arrival, and not after an earlier one', () => {
+  const rows = created({}, [user(), user()]);
+  const arrivalVersion = rows.head.version;
+  rows.run(erase(1));
+  assert.equal(code(rows, next(rows, 'a', { arrivalVersion })), 'call_erased');
+  assert.equal(code(rows, next(rows, 'a')), 'ok');
+});
+
+test('a retry lists its first attempt as ended, and later calls keep that list', () => {
+  const rows = asked();
+  rows.run(next(rows, 'b', { replaces: 'a' }));
+  assert.deepEqual(listDrafts(rows, 'c'), { open: ['b'], ended: ['a'] });
+  rows.run(end('b', assistant()));
+  assert.equal(code(rows, next(rows, 'c', { replaces: 'b' })), 'ok');
+  assert.deepEqual(listDrafts(rows, 'c'), { open: ['c'], ended: ['a'] });
+});
+
+test('followers hear when a turn begins and ends, and only a lost call is announced as lost', () => {
+  const heard = (rows: MemoryRows, command: Command, type: string) =>
+    rows.run(command, NOW + 10_000).events.filter((event) => event.type === type);
+  const rows = created();
+  for (const command of [next(rows, 'a'), end('a', null)])
+    assert.deepEqual(heard(rows, command, 'draft'), [{ type: 'draft', context: 'c', draft: 'a' }]);
+  assert.deepEqual(heard(asked(), expire('a'), 'call_lost'), [
+    { type: 'call_lost', context: 'c', model: 'm' },
+  ]);
+  assert.deepEqual(heard(asked(), erase(1), 'call_lost'), []);
+});
+
+test('a draft with earlier chunks stays for its readers, with or without an answer', () => {
+  for (const answer of [assistant(), null]) {
+    const rows = asked();
+    rows.run({ type: 'draft_add', context: 'c', draft: 'a', offset: 0, lines: Buffer.from('1') });
+    assert.equal(code(rows, end('a', answer)), 'ok');
+    assert.deepEqual(listDrafts(rows, 'c'), { open: [], ended: ['a'] });
+    assert.deepEqual(records(rows), ['a completed 50']);
+  }
+});
+
+test('chunks that a draft refuses do not cost the answer', () => {
+  const rows = asked();
+  const chunks = [{ offset: 0, lines: Buffer.alloc(2000, '1') }];
+  assert.deepEqual([code(rows, end('a', assistant(), { chunks })), rows.head.lastSeq], ['ok', 2]);
+});
+
+test('every message of a question is taken back and none before it, also if one is gone', () => {
+  for (const isFollowed of [false, true]) {
+    const rows = created({}, [user()]);
+    rows.run(next(rows, 'a', { append: append([user(), user(), user()]) }));
+    rows.run({ ...erase(3), erase: false } as Command);
+    if (isFollowed) rows.run(append([user()]));
+    assert.equal(code(rows, end('a', null, { takeBack: { fromSeq: 2, toSeq: 4 } })), 'ok');
+    assert.deepEqual(current(rows), isFollowed ? [1, 2, 5, 6] : [1, 2]);
+    assert.equal(erased(rows), undefined);
+  }
+});
+
+test('the repeated end of a failed call changes nothing', () => {
+  const rows = asked();
+  const failed = end('a', assistant(), { report: withResult(report('a', 50), FAILED) });
+  rows.run(failed);
+  const { reply, writes } = rows.run(failed);
+  assert.deepEqual([codeOf(reply), writes], ['ok', []]);
+});
+
+test('a late end learns whether its call was lost, and is refused with chunks', () => {
+  for (const [ending, status] of Object.values(ENDINGS)) {
+    const rows = asked();
+    rows.run(ending, NOW + 10_000);
+    assert.notEqual(code(rows, end('a', null, { chunks: CHUNKS })), 'ok');
+    assert.deepEqual(rows.run(end('a', null, { report: null })).writes, []);
+    assert.partialDeepStrictEqual(rows.run(end('a', null)).reply, { wasLost: status === 'lost' });
+  }
+});
+
+test('an end without a beginning leaves no record', () => {
+  assert.deepEqual(created().run(end('a', null)).writes, []);
+});
+
+test('a key that began after an erasure may be repeated, and then names the end of its answer', () => {
+  const rows = created({}, [user(), user()]);
+  rows.run(erase(1));
+  rows.run(next(rows, 'a', { idempotency: KEY }));
+  rows.run(end('a', null));
+  assert.equal(code(rows, next(rows, 'b', { idempotency: KEY })), 'ok');
+  rows.run(end('b', null, { answer: append([assistant(), assistant()]), idempotency: KEY }));
+  const { reply } = rows.run(next(rows, 'c', { idempotency: KEY }));
+  assert.deepEqual(reply, { ok: false, code: 'call_answered', seq: 4 });
 });

@@ -13,14 +13,14 @@ function start(t: TestContext) {
   const writes: string[] = [];
   const ends: string[] = [];
   /** The results of the next writes: an error, or whether the call was stopped. */
-  const results: (ApiError | boolean)[] = [];
+  const results: (Error | boolean | Promise<boolean>)[] = [];
   const writer = new DraftWriter({
     bytesMax: 10,
     onEnded: ({ code }) => ends.push(code),
     write: async (chunks) => {
       writes.push(shown(chunks));
       const result = results.shift() ?? false;
-      return result instanceof ApiError ? Promise.reject(result) : result;
+      return result instanceof Error ? Promise.reject(result) : result;
     },
   });
   const pass = (ms: number) => {
@@ -82,4 +82,77 @@ test('a full draft takes no more chunks, and is still renewed', async (t) => {
     await pass(2000);
   }
   assert.deepEqual([writes, ends], [['0:a', '1:'], []]);
+});
+
+test('chunks are written up to the bound of their bytes, and none after a gap', (t) => {
+  const written = (...chunks: string[]) => {
+    const { writer } = start(t);
+    writer.attend();
+    for (const chunk of chunks) writer.add(chunk);
+    t.mock.timers.reset();
+    return writer.lastWrites().map(shown);
+  };
+  assert.deepEqual(written('12345', '67890', 'x'), ['0:12345\n67890']);
+  assert.deepEqual(written('12345', '678901', 'x'), ['0:12345']);
+});
+
+test('the end repeats a write of unknown fate, and later renewals do not', async (t) => {
+  const { writer, writes, ends, results, pass } = start(t);
+  results.push(new ApiError('rate_limited', ''), new Error('no answer'));
+  writer.add('a');
+  await pass(2000);
+  await pass(2000);
+  writer.add('b');
+  assert.deepEqual(writer.lastWrites().map(shown), ['0:a', '1:b']);
+  await pass(2000);
+  assert.deepEqual([writes, ends], [['0:a', '0:a', '2:'], []]);
+});
+
+test('writes do not overlap, and a reader gets the next one soon after a slow one', async (t) => {
+  const { writer, writes, results, pass } = start(t);
+  const slow = Promise.withResolvers<boolean>();
+  results.push(slow.promise);
+  writer.add('a');
+  writer.attend();
+  await pass(1);
+  writer.add('b');
+  await pass(2000);
+  assert.deepEqual(writes, ['0:a']);
+  slow.resolve(false);
+  await pass(0);
+  await pass(100);
+  assert.deepEqual(writes, ['0:a', '1:b']);
+});
+
+test('chunks for a reader are written together', async (t) => {
+  const { writer, writes, pass } = start(t);
+  writer.attend();
+  await pass(1);
+  for (const chunk of ['a', 'b']) {
+    writer.add(chunk);
+    await pass(50);
+  }
+  await pass(100);
+  assert.deepEqual(writes, ['0:', '0:a\nb']);
+});
+
+test('a closed writer writes nothing, also if a reader waits', async (t) => {
+  const { writer, writes, pass } = start(t);
+  writer.attend();
+  writer.close();
+  await pass(2000);
+  assert.deepEqual(writes, []);
+});
+
+test('chunks that came during a refused write are left out too', async (t) => {
+  const { writer, writes, results, pass } = start(t);
+  const slow = Promise.withResolvers<boolean>();
+  results.push(slow.promise);
+  writer.add('a');
+  await pass(2000);
+  writer.add('b');
+  slow.reject(new ApiError('payload_too_large', ''));
+  await pass(0);
+  await pass(2000);
+  assert.deepEqual(writes, ['0:a', '1:']);
 });

@@ -221,3 +221,16 @@ test('call_end decodes with and without marks', () => {
   assert.deepEqual(decodeCommand(encodeCommand(marked, 7)), marked);
   assert.deepEqual(decodeCommand(encodeCommand(unmarked, 7)), unmarked);
 });
+
+test('a mark leaves with an old answer, and stays for the other answers that have it', () => {
+  const rows = new MemoryRows();
+  for (const mark of 'abcdbfghij') turn(rows, 'c', mark);
+  assert.deepEqual(found(rows, 'b'), ['c:10']);
+});
+
+test('an erasure deletes the marks of every answer of a full ring', () => {
+  const rows = new MemoryRows();
+  for (const mark of 'abcdefghi') turn(rows, 'c', mark);
+  run(rows, erase(1));
+  assert.deepEqual(markRows(rows), []);
+});
