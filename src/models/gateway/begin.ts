@@ -9,6 +9,7 @@ import { plainId } from '../../contexts/index.ts';
 import { contextNotFound, type ContextInfo, type OpenDraft } from '../../service/index.ts';
 import { CallMeter } from '../call-meter.ts';
 import { OpenCall } from '../open-call.ts';
+import { refusedBytes } from './budgets.ts';
 import type { ModelCall } from './call.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import {
@@ -101,7 +102,7 @@ class CallStart {
     if (plan.kind === 'replay') return { ...plan, context };
     if (plan.kind === 'branch') return plan;
     const begun = await this.#write(plan, { info, log, drafts });
-    return begun?.kind === 'turn' ? this.#withHistory(begun, plan, log) : begun;
+    return begun?.kind === 'turn' ? this.#withHistory(begun, plan, { info, log }) : begun;
   }
 
   /** Null if the context is still to be created. */
@@ -134,12 +135,18 @@ class CallStart {
   }
 
   /** Adds what the last answer has noted, and whether the model gets the request's own history. */
-  #withHistory(turn: OpenTurn, { isOwnHistory }: WritePlan, log: LogEnd): OpenTurn {
+  #withHistory(
+    turn: OpenTurn,
+    { isOwnHistory }: WritePlan,
+    { info, log }: { info: ContextInfo | null; log: LogEnd },
+  ): OpenTurn {
     const { protocol, body } = this.#call;
     const isLeftToProvider = turn.wholeCount !== null && protocol.isEditedByProvider(body.fields);
-    const { tooLongAt, freshCount } = receiptOf(log.messages.findLast(receiptOf)) ?? {};
+    const last = receiptOf(log.messages.findLast(receiptOf));
+    const freshCount = last?.freshCount;
     if (!isOwnHistory && !isLeftToProvider) return { ...turn, freshCount };
     const count = this.#request.messages.length;
+    const tooLongAt = refusedBytes(this.#call, info, last);
     const own = { isExact: !isOwnHistory, count, tooLongAt, conversation: this.#conversation };
     return { ...turn, freshCount, own };
   }

@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ModelFit } from '../../contexts/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import type { Turn } from './call.ts';
+import type { Receipt } from './receipt.ts';
 import type { ModelSizes } from './sizes.ts';
 
 type Request = Pick<Turn, 'protocol' | 'body'>;
@@ -54,6 +55,16 @@ export function hasFit(info: ContextInfo, fit: ModelFit): boolean {
 /** The name under which the size of a request's model is known. */
 export function sizedName({ protocol, body }: Request): string {
   return protocol.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
+}
+
+/** The bytes of history that this request's model has refused, by the last answer. Another model may take more. */
+export function refusedBytes(
+  request: Request,
+  info: ContextInfo | null,
+  last: Receipt | undefined,
+): number | undefined {
+  const isSameModel = (info?.model_fit?.model ?? info?.model) === sizedName(request);
+  return isSameModel ? last?.tooLongAt : undefined;
 }
 
 function storedFit(info: ContextInfo | null): ModelFit | null {

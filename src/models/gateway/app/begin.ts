@@ -13,7 +13,7 @@ import { ApiError } from '../../../base/errors.ts';
 import { plainId } from '../../../contexts/index.ts';
 import type { ContextInfo, MarkHit, StoredMessage } from '../../../service/index.ts';
 import type { CallMeter } from '../../call-meter.ts';
-import { sizedName } from '../budgets.ts';
+import { refusedBytes } from '../budgets.ts';
 import type { App, AppCall } from '../call.ts';
 import { assertWaiting, type GatewayParts } from '../parts.ts';
 import { earlierAnswer, SEARCHED_MAX, type LogEnd } from '../plan.ts';
@@ -221,9 +221,7 @@ export class AppStart {
   }
 
   #ownHistory({ conversation, info, last }: Found, isExact: boolean): OwnHistory {
-    // Another model may take more.
-    const isSameModel = (info.model_fit?.model ?? info.model) === sizedName(this.#call);
-    const tooLongAt = isSameModel ? receiptOf(last)?.tooLongAt : undefined;
+    const tooLongAt = refusedBytes(this.#call, info, receiptOf(last));
     return { isExact, count: this.#messages.length, tooLongAt, conversation };
   }
 
