@@ -7,18 +7,27 @@ import type { AddressInfo } from 'node:net';
 import { after, describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
+import { runInNewContext } from 'node:vm';
+import { gzipSync } from 'node:zlib';
 import { getGlobalDispatcher, MockAgent, setGlobalDispatcher } from 'undici';
-import { loadUndici } from '../../sdk/src/client/undici.ts';
+import { loadUndici, quicken } from '../../sdk/src/client/quicken.ts';
 import { createClient, type ClientOptions } from '../../sdk/src/index.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 const LONG = '€'.repeat(100_000);
+let seenOther = 0;
 const server = createServer((request, response) => {
   const { url, headers } = request;
   if (url?.includes('/stream')) return void server.emit('stream', request, response);
   if (url === '/v1/silent') return;
   if (url === '/v1/moved') response.writeHead(308, { location: '/v1/echo' }).end();
   else if (url === '/v1/headers') response.writeHead(200, JSON_TYPE).end(JSON.stringify(headers));
+  else if (url === '/v1/see-other')
+    response.writeHead(303, { location: `/v1/echo?${++seenOther}` }).end();
+  else if (url === '/v1/gzip')
+    response
+      .writeHead(200, { ...JSON_TYPE, 'content-encoding': 'gzip' })
+      .end(gzipSync(JSON.stringify(headers)));
   else if (url === '/v1/torn')
     response.writeHead(200, JSON_TYPE).write('1', () => response.destroy());
   else response.writeHead(200, JSON_TYPE).end(JSON.stringify({ ...headers, long: LONG }));
@@ -55,6 +64,11 @@ test('a fetch that was passed or replaced gets every call, also of a tenant', as
   assert.equal(mock.callCount(), 1);
 });
 
+test('a fetch from outside a sandbox gets every call', () => {
+  const foreign: typeof fetch = runInNewContext('(function fetch() {})');
+  assert.equal(quicken(foreign), foreign);
+});
+
 /** Whether the first call of a new process used `fetch`, and whether it stays so. */
 async function waysOfProgram(preload: string): Promise<boolean[]> {
   const code = `
@@ -62,7 +76,7 @@ async function waysOfProgram(preload: string): Promise<boolean[]> {
     const client = createClient({ baseUrl: '${baseUrl}' });
     const usedFetch = async () => 'sec-fetch-mode' in (await client.request({ path: '/headers' }));
     const first = await usedFetch();
-    if (globalThis.isWrapped) await (await import('${import.meta.resolve('../../sdk/src/client/undici.ts')}')).loadUndici();
+    if (globalThis.isWrapped) await (await import('${import.meta.resolve('../../sdk/src/client/quicken.ts')}')).loadUndici();
     else for (let calls = 0; calls < 10_000 && (await usedFetch()); ) calls++;
     console.log(JSON.stringify([first, await usedFetch()]));`;
   const flags = ['--import', `data:text/javascript,${preload}`, '--input-type=module', '-e', code];
@@ -102,6 +116,17 @@ for (const [name, way] of Object.entries({ fetch: { fetch }, undici: {} })) {
 
     test('redirects are followed', async () => {
       assert.equal((await call('/moved'))['long'], LONG);
+    });
+
+    test('a write that is answered with 303 is sent once', async () => {
+      const before = seenOther;
+      const client = createClient({ baseUrl, retries: 0, ...way });
+      await Promise.allSettled([client.request({ method: 'POST', path: '/see-other', body: {} })]);
+      assert.equal(seenOther - before, 1);
+    });
+
+    test('a proxy may compress the answers', async () => {
+      assert.match((await call('/gzip'))['accept-encoding'] ?? '', /gzip/);
     });
 
     test('an abort closes the connection', async () => {

@@ -1,9 +1,9 @@
 /** Sends requests to the nodes, and repeats those that may be repeated. The rest of the package knows calls, not attempts. */
 import { withBase64 } from './blobs.ts';
 import { FastpacaError, refusal } from './errors.ts';
+import { quicken } from './quicken.ts';
 import { groupIn, Routes } from './routes.ts';
 import type { Answer, Send } from './send.ts';
-import { quickened } from './undici.ts';
 
 export interface ClientOptions {
   /** Address of a node, or of several nodes of a cluster: calls then go to the leader of their context. Default: `FASTPACA_URL`, with commas between several. */
@@ -99,7 +99,7 @@ export class Transport {
     if (this.urls.length === 0) throw new TypeError('The address of the store is missing: pass baseUrl to createClient, or set FASTPACA_URL, for example to http://localhost:4000.');
     this.#key = typeof apiKey === 'function' ? apiKey : () => apiKey;
     this.#headers = tenant === undefined ? {} : { 'fastpaca-tenant': tenant };
-    const send = parent === undefined ? fetch ?? quickened(globalThis.fetch) : parent.#fetch;
+    const send = parent === undefined ? fetch ?? quicken(globalThis.fetch) : parent.#fetch;
     // Browsers refuse a fetch that is called as a method.
     this.#fetch = (url, request) => send(url, request);
     this.canShareCalls = shareCalls;

@@ -1,12 +1,13 @@
 /** Size and output of the package, and the code of sdk/README.md in this Node.js and the oldest. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { readFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { inspect, promisify } from 'node:util';
 import { gzipSync } from 'node:zlib';
 import { build } from 'rolldown';
+import { ROOT } from '../../support/programs.ts';
 import { tool } from '../../support/tools.ts';
 import { compile, documentedCode } from '../package.ts';
 import { app, KEY, sdk, url } from '../setup.ts';
@@ -46,9 +47,29 @@ describe('the packed client', () => {
   test('leaves undici out of bundles for browsers and for Node.js', async () => {
     const input = join(app, 'node_modules/@fastpaca/client/dist/index.js');
     const codeFor = async (platform: 'browser' | 'node'): Promise<string> => (await build({ input, platform, write: false, output: { minify: true } })).output.map((file) => (file.type === 'chunk' ? file.code : '')).join('');
-    assert.doesNotMatch(await codeFor('browser'), /worker_threads|import\(/);
-    assert.match(await codeFor('node'), /worker_threads/);
-    assert.doesNotMatch(await codeFor('node'), /UND_ERR_SOCKET/);
+    assert.doesNotMatch(await codeFor('browser'), /send-by-undici|import\(/);
+    assert.match(await codeFor('node'), /send-by-undici/);
+    assert.doesNotMatch(await codeFor('node'), /worker_threads/);
+    const manifestIn = async (dir: string) => JSON.parse(await readFile(join(dir, 'package.json'), 'utf8'));
+    const [client, server] = [await manifestIn(join(app, 'node_modules/@fastpaca/client')), await manifestIn(ROOT)];
+    assert.equal(JSON.stringify(server.browser), JSON.stringify(client.browser).replaceAll('./dist/', './dist/client/'));
+  });
+
+  test('goes on with fetch if undici is damaged or of another version, and does not load it', async () => {
+    const dir = await mkdtemp(join(app, '../alone-'));
+    await cp(join(app, 'node_modules/@fastpaca/client'), join(dir, 'client'), { recursive: true });
+    const code = `
+      await (await import('./client/dist/client/quicken.js')).loadUndici();
+      const { createClient } = await import('./client/dist/index.js');
+      console.log((await createClient({ baseUrl: '${url}', apiKey: '${KEY}' }).context('alone').append({ role: 'user', content: 'Hi' })).seq);`;
+    // The parent folder has the checkout's packages.
+    const other = join(dir, 'node_modules/undici');
+    await mkdir(other, { recursive: true });
+    await writeFile(join(other, 'index.js'), 'console.log("loaded")');
+    for (const [manifest, seq] of [['damaged', '1\n'], ['{"version":"8.0.0"}', '2\n']] as const) {
+      await writeFile(join(other, 'package.json'), manifest);
+      assert.equal((await run(process.execPath, ['--input-type=module', '-e', code], { cwd: dir })).stdout, seq);
+    }
   });
 
   test('has its pages in the package, for coding agents', async () => {

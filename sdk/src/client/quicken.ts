@@ -1,0 +1,48 @@
+/**
+ * Decides whether undici sends a call in place of `fetch`, which takes several times the CPU.
+ * Bundlers for browsers take quicken-browser.ts in place of this file.
+ */
+import type { ownFetchSource, sendByUndici } from './send-by-undici.ts';
+import type { Send } from './send.ts';
+
+/** Loading takes as long as a few hundred calls save, so a short script never loads. */
+const CALLS_BEFORE_LOAD = 100;
+/** Bundlers do not follow a name in a variable, so a bundled client goes on with `fetch`. */
+const MODULE = './send-by-undici.ts';
+
+interface Loaded {
+  readonly ownFetchSource: typeof ownFetchSource;
+  readonly sendByUndici: typeof sendByUndici;
+}
+
+let calls = 0;
+let undici: Loaded | undefined;
+
+/** Sends by the global `fetch`, or by undici once it is loaded, if that `fetch` is Node's own. */
+export function quicken(fetch: Send): Send {
+  // A sandbox such as Jest's has another `Function`, and its undici would miss the real dispatcher.
+  if (!(fetch instanceof Function)) return fetch;
+  const source = Function.prototype.toString.call(fetch);
+  let wasRedirected = false;
+  return async (url, init) => {
+    if (++calls === CALLS_BEFORE_LOAD) void loadUndici();
+    if (undici?.ownFetchSource === source && !wasRedirected) {
+      const answer = await undici.sendByUndici(url, init);
+      if (answer !== 'redirected') return answer;
+      // `fetch` knows which methods and headers a redirect keeps.
+      wasRedirected = true;
+    }
+    return fetch(url, init);
+  };
+}
+
+/** Never fails: without undici or threads, `fetch` goes on sending. */
+export async function loadUndici(): Promise<void> {
+  const { process } = globalThis as { process?: { versions?: { undici?: string } } };
+  if (!process?.versions?.undici) return;
+  try {
+    undici = await import(/* webpackIgnore: true */ /* @vite-ignore */ MODULE);
+  } catch {
+    undici = undefined;
+  }
+}
