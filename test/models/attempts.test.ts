@@ -111,7 +111,7 @@ for (const [name, setup, count, version] of FIRST) {
   });
 }
 
-test('a whole history goes as it came, unless the window has shortened or summarised a message', async () => {
+test('during an upgrade a whole history goes as it came, unless the window has shortened or summarised a message', async () => {
   const summarised = { segments: [{ type: 'summary', from_seq: 1, to_seq: 41 }] };
   for (const [window, expected] of [
     [{}, OWN_SPELLING.messages],
@@ -120,7 +120,7 @@ test('a whole history goes as it came, unless the window has shortened or summar
   ] as const) {
     const { got } = await start({
       request: OWN_SPELLING,
-      turn: { wholeCount: 41, isWindowWhole: false },
+      turn: { wholeCount: 41, isWindowWhole: null },
       window,
     });
     assert.deepEqual(got(), expected);

@@ -21,13 +21,16 @@ import { screen } from '../../src/replication/screen.ts';
 import {
   append,
   assistant,
+  call as toolCall,
   codeOf,
   compact,
   created,
   finishDraft,
   MemoryRows,
+  message,
   policy,
   put,
+  result as toolResult,
   system,
   TOMBSTONE,
   usage as usageOf,
@@ -340,9 +343,15 @@ test('a call needs a context that exists, and a turn one that is not deleted', (
   );
 });
 
+function begun(rows: MemoryRows, command: Command) {
+  const { reply } = rows.run(command);
+  assert.ok(reply.ok && reply.type === 'call_begin');
+  return reply;
+}
+
 test('the settings for a new context change none that exists, and those of a turn do', () => {
   const rows = created({ tokenBudget: 500 });
-  const isWhole = (command: Command) => Object(rows.run(command).reply).isWindowWhole;
+  const isWhole = (command: Command) => begun(rows, command).isWindowWhole;
   const first = next(rows, 'a', { append: append([user(100)]) });
   assert.equal(isWhole({ ...first, create: { tokenBudget: 50 } }), true);
   const change = { settings: { tokenBudget: 50 }, ifConfigRevision: -1, mustExist: true };
@@ -352,13 +361,13 @@ test('the settings for a new context change none that exists, and those of a tur
 test('a beginning tells its version, its last seq and the tokens of its window', () => {
   const rows = created({}, [user(100), user(100)]);
   rows.run(usageOf(rows.head.version, 300));
-  const { reply } = rows.run(next(rows, 'a', { append: append([user(100), user(100)]) }));
+  const reply = begun(rows, next(rows, 'a', { append: append([user(100), user(100)]) }));
   assert.partialDeepStrictEqual(reply, {
     version: rows.head.version,
     lastSeq: 4,
     countedTokens: 400,
   });
-  assert.ok(Object(reply).usedTokens > 400);
+  assert.ok(reply.usedTokens > 400);
   assert.equal(readDraft(rows, 'c', 'a')?.call?.version, rows.head.version);
 });
 
@@ -366,7 +375,7 @@ test('a window is whole unless it lacks a message, has a replacement or exceeds 
   const isWhole = (command: Command) => {
     const rows = created({}, [user(), user()]);
     assert.equal(code(rows, command), 'ok');
-    return Object(rows.run(next(rows, 'a', { append: append([user()]) })).reply).isWindowWhole;
+    return begun(rows, next(rows, 'a', { append: append([user()]) })).isWindowWhole;
   };
   const manual = policy({ strategy: 'manual' });
   const commands = [
@@ -377,6 +386,19 @@ test('a window is whole unless it lacks a message, has a replacement or exceeds 
     compact([system()], { keepFromSeq: 1 }),
   ];
   assert.deepEqual(commands.map(isWhole), [true, true, false, false, false]);
+});
+
+test('a window that has every message is not whole once a cut has shortened a result', () => {
+  const isWhole = (tokens: number) => {
+    const rows = created({ tokenBudget: 2000 }, [user(), assistant(toolCall('t'))]);
+    const result = message('tool', [{ ...toolResult('t'), output: 'word '.repeat(tokens) }], {
+      each: tokens,
+    });
+    const { reply } = rows.run(next(rows, 'a', { append: append([result, assistant(), user()]) }));
+    assert.ok(rows.head.window.count === 5 && rows.head.window.tokens <= 2000);
+    return reply.ok && reply.type === 'call_begin' && reply.isWindowWhole;
+  };
+  assert.deepEqual([100, 5000].map(isWhole), [true, false]);
 });
 
 test('a context takes 256 calls aside, and another when one has ended', () => {

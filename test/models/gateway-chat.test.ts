@@ -325,3 +325,15 @@ test('too many calls are refused', async () => {
   leaving.abort();
   await held;
 });
+
+test('a whole history keeps the budget after a cut has shortened one of its results', async () => {
+  const tool_calls = [{ id: 'c', type: 'function', function: { name: 'f', arguments: '{}' } }];
+  const result = { role: 'tool', tool_call_id: 'c', content: 'word '.repeat(5000) };
+  const messages: object[] = [user('Q'), { role: 'assistant', tool_calls }, result];
+  for (const next of ['Q2', 'Q3']) {
+    says('A');
+    await post('shortened', { model: 'gpt-4o', messages }, { 'fastpaca-budget': '2000' });
+    assert.ok(last().text.length < 15_000, `${last().text.length} characters before ${next}`);
+    messages.push({ role: 'assistant', content: 'A' }, user(next));
+  }
+});

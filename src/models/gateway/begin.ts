@@ -102,7 +102,7 @@ class CallStart {
     if (plan.kind === 'replay') return { ...plan, context };
     if (plan.kind === 'branch') return plan;
     const begun = await this.#write(plan, { info, log, drafts });
-    return begun?.kind === 'turn' ? this.#withHistory(begun, plan, { info, log }) : begun;
+    return begun?.kind === 'turn' ? this.#withHistory(begun, plan, log) : begun;
   }
 
   /** Null if the context is still to be created. */
@@ -135,18 +135,14 @@ class CallStart {
   }
 
   /** Adds what the last answer has noted, and whether the model gets the request's own history. */
-  #withHistory(
-    turn: OpenTurn,
-    { isOwnHistory }: WritePlan,
-    { info, log }: { info: ContextInfo | null; log: LogEnd },
-  ): OpenTurn {
+  #withHistory(turn: OpenTurn, { isOwnHistory }: WritePlan, log: LogEnd): OpenTurn {
     const { protocol, body } = this.#call;
     const isLeftToProvider = turn.wholeCount !== null && protocol.isEditedByProvider(body.fields);
     const last = receiptOf(log.messages.findLast(receiptOf));
     const freshCount = last?.freshCount;
     if (!isOwnHistory && !isLeftToProvider) return { ...turn, freshCount };
     const count = this.#request.messages.length;
-    const tooLongAt = refusedBytes(this.#call, info, last);
+    const tooLongAt = refusedBytes(this.#call, last);
     const own = { isExact: !isOwnHistory, count, tooLongAt, conversation: this.#conversation };
     return { ...turn, freshCount, own };
   }

@@ -57,14 +57,9 @@ export function sizedName({ protocol, body }: Request): string {
   return protocol.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
 }
 
-/** The bytes of history that this request's model has refused, by the last answer. Another model may take more. */
-export function refusedBytes(
-  request: Request,
-  info: ContextInfo | null,
-  last: Receipt | undefined,
-): number | undefined {
-  const isSameModel = (info?.model_fit?.model ?? info?.model) === sizedName(request);
-  return isSameModel ? last?.tooLongAt : undefined;
+/** The bytes of history that this request's model has refused, by the last answer. */
+export function refusedBytes(request: Request, last: Receipt | undefined): number | undefined {
+  return last?.tooLongFor === sizedName(request) ? last.tooLongAt : undefined;
 }
 
 function storedFit(info: ContextInfo | null): ModelFit | null {

@@ -31,6 +31,8 @@ export interface Receipt {
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   /** The bytes of its program's history that the model did not take. A request with as many is cut at once. */
   readonly tooLongAt?: number | undefined;
+  /** The model of `tooLongAt`. Another model may take more. */
+  readonly tooLongFor?: string | undefined;
   /** Present once a cut or a refusal may have outdated thinking: that of so many of the newest answers holds. */
   readonly freshCount?: number | undefined;
   /** A digest of the history up to here, while the log equals that of its program (app/trail.ts). */
@@ -44,7 +46,7 @@ export interface Receipt {
 }
 
 /** The facts of a receipt that its prompt knows. */
-export type PromptFacts = Pick<Receipt, 'differs' | 'tooLongAt' | 'freshCount'>;
+export type PromptFacts = Pick<Receipt, 'differs' | 'tooLongAt' | 'tooLongFor' | 'freshCount'>;
 
 export function receiptOf(message: ItemMessage | undefined): Receipt | undefined {
   return message?.metadata?.[RECEIPT] as Receipt | undefined;

@@ -44,8 +44,8 @@ export interface OpenTurn extends Pick<Begun, 'version' | 'countedTokens'> {
   readonly firstSeq: number;
   readonly question: Ending['takeBack'];
   readonly budget: number;
-  /** True: the window has all messages, and fits that budget. False: only reading it tells. */
-  readonly isWindowWhole: boolean;
+  /** Whether the window has all messages, and fits that budget. Null: only reading it tells. */
+  readonly isWindowWhole: boolean | null;
   /** The request may go on as it came if the window has so many messages. Null: it may not. */
   readonly wholeCount: number | null;
   readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history' | 'echo'>;

@@ -57,8 +57,8 @@ export interface Begun {
   /** Of the window, as counted and as the provider would; 0 if they are unknown. */
   readonly countedTokens: number;
   readonly usedTokens: number;
-  /** True: the window has all messages. False: only reading it tells. */
-  readonly isWindowWhole: boolean;
+  /** Whether the window has all messages as they came. Null during an upgrade: only reading it tells. */
+  readonly isWindowWhole: boolean | null;
 }
 
 export type BeginOutcome =

@@ -55,7 +55,7 @@ export class StepwiseCall implements CallStore {
       lastSeq,
       countedTokens: 0,
       usedTokens: 0,
-      isWindowWhole: false,
+      isWindowWhole: null,
     };
   }
 

@@ -220,8 +220,8 @@ export class AppStart {
     }
   }
 
-  #ownHistory({ conversation, info, last }: Found, isExact: boolean): OwnHistory {
-    const tooLongAt = refusedBytes(this.#call, info, receiptOf(last));
+  #ownHistory({ conversation, last }: Found, isExact: boolean): OwnHistory {
+    const tooLongAt = refusedBytes(this.#call, receiptOf(last));
     return { isExact, count: this.#messages.length, tooLongAt, conversation };
   }
 

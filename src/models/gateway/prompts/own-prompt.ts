@@ -6,7 +6,7 @@ import { dialectOf } from '../../../base/dialects.ts';
 import { elementTexts } from '../../../base/json.ts';
 import type { ItemMessage } from '../../../providers/index.ts';
 import { SUMMARY_PREFIX, type WindowParts } from '../../../service/index.ts';
-import { CHARS_PER_TOKEN } from '../budgets.ts';
+import { CHARS_PER_TOKEN, sizedName } from '../budgets.ts';
 import type { ModelCall } from '../call.ts';
 import { itemsOf } from '../history.ts';
 import { isSystem, promptOf } from '../plan.ts';
@@ -127,8 +127,10 @@ export class OwnPrompt implements Prompt {
     const differs = { sent: count, kept: this.#cut?.indexes.length ?? count };
     const holds = this.#cut !== null && before !== undefined && before <= this.#bytes;
     const shown = this.#isTooLong ? this.#bytes : undefined;
+    const tooLongAt = holds ? before : shown;
     return {
-      tooLongAt: holds ? before : shown,
+      tooLongAt,
+      tooLongFor: tooLongAt === undefined ? undefined : sizedName(this.#call),
       freshCount: this.#mayHaveStaleThinking ? this.#freshCount + 1 : undefined,
       ...(this.version === null && { differs }),
     };

@@ -38,7 +38,8 @@ export class WindowPrompt implements Prompt {
       window = await this.#smallerWindow(budget, window.messages);
     }
     this.#version = window.fields.version;
-    if (wholeCount === null || !windowHolds(window.fields, wholeCount)) this.#use(window);
+    const mayBeWhole = wholeCount !== null && isWindowWhole === null;
+    if (!mayBeWhole || !windowHolds(window.fields, wholeCount)) this.#use(window);
   }
 
   async sent(): Promise<Sent | null> {
@@ -110,7 +111,7 @@ function countOf(list: Buffer): number {
   return elementTexts(String(list)).length;
 }
 
-/** Whether the window has `count` messages of the log, and nothing else. */
+/** Whether the window has `count` messages of the log, and nothing else. It cannot show what a stored cut has shortened. */
 function windowHolds({ segments, truncated }: WindowFields, count: number): boolean {
   if (truncated || segments.some(({ type }) => type !== 'live')) return false;
   return segments.reduce((sum, { from_seq, to_seq }) => sum + to_seq - from_seq + 1, 0) >= count;
