@@ -1,12 +1,15 @@
 /** Markdown as elements, from the tokens of `marked`. HTML, images and doubtful marks stay text. */
 import { html } from 'htm/preact';
-import { Lexer, type MarkedToken, type Token, type Tokens } from 'marked';
+import { Marked, type MarkedToken, type Token, type Tokens } from 'marked';
 import type { ComponentChildren } from 'preact';
 import type { Html } from '../ui.ts';
 
+/** Tags such as `<think>` are text, so the Markdown between them counts. */
+const marked = new Marked({ tokenizer: { html: () => undefined, tag: () => undefined } });
+
 export function markdown(text: string): ComponentChildren {
   try {
-    return blocks(Lexer.lex(text));
+    return blocks(marked.lexer(text));
   } catch {
     // Thousands of nested quotes overflow the lexer's stack.
     return paragraph(text);
@@ -20,11 +23,17 @@ const inlines = (tokens: Token[]): ComponentChildren => (tokens as MarkedToken[]
 function block(token: MarkedToken): ComponentChildren {
   switch (token.type) {
     case 'space':
+    case 'checkbox':
       return null;
     case 'code':
       return html`<pre>${token.text}</pre>`;
     case 'heading':
       return paragraph(html`<strong>${inlines(token.tokens)}</strong>`);
+    case 'blockquote':
+      // Three marks are Python's prompt.
+      return token.raw.startsWith('>>>')
+        ? paragraph(token.raw.trimEnd())
+        : html`<blockquote>${blocks(token.tokens)}</blockquote>`;
     case 'list':
       return list(token);
     case 'table':
@@ -42,6 +51,10 @@ function inline(token: MarkedToken): ComponentChildren {
   if (token.type === 'codespan') return html`<code>${token.text}</code>`;
   if (token.type === 'strong' && token.raw.startsWith('**'))
     return html`<strong>${inlines(token.tokens)}</strong>`;
+  if (token.type === 'em' || token.type === 'del') {
+    const mark = token.raw.slice(0, (token.raw.length - token.text.length) / 2);
+    return [mark, inlines(token.tokens), mark];
+  }
   if (token.type !== 'link' || !/^https?:\/\//i.test(token.href)) return token.raw;
   return html`<a href=${token.href} target="_blank" rel="noreferrer">${token.raw}</a>`;
 }
@@ -49,8 +62,8 @@ function inline(token: MarkedToken): ComponentChildren {
 function list({ ordered, items }: Tokens.List): Html {
   // Each item keeps the number that its author gave it.
   const rows = items.map(
-    ({ raw, tokens }) =>
-      html`<li value=${ordered ? Number.parseInt(raw) : null}>${blocks(tokens)}</li>`,
+    ({ raw, tokens, task, checked }) =>
+      html`<li value=${ordered ? Number.parseInt(raw) : null} data-mark=${task ? (checked ? '☑' : '☐') : null}>${blocks(tokens)}</li>`,
   );
   return html`<${ordered ? 'ol' : 'ul'} dir="auto">${rows}<//>`;
 }

@@ -127,8 +127,9 @@ describe('why the model did not know a phrase', () => {
     const plain =
       '__init__ a * b * c C:\\_x <img src=x> ![a](http://localhost/a.png) [b](javascript:b)';
     const steps = '1. Run:\n   ```sh\n   npm ci\n   ```\n3. Read http://localhost/a.';
+    const nested = '<think>\n```\nf()\n```\n</think>\n\n> *see `g`*\n\n- [x] done';
     const extra = '| a |\n|---|\n| one | two |';
-    const contents = [plain, steps, extra, '>'.repeat(2900)];
+    const contents = [plain, steps, extra, nested, '>'.repeat(2999)];
     await browser.client
       .context('marks', {})
       .append(contents.map((content) => ({ role: 'user', content })));
@@ -140,6 +141,9 @@ describe('why the model did not know a phrase', () => {
         await page.locator('.rich li[value="3"] a').getAttribute('href'),
         'http://localhost/a',
       );
+      assert.equal(await page.locator('.rich > pre').textContent(), 'f()');
+      assert.equal(await page.locator('.rich blockquote:has(code)').textContent(), '*see g*');
+      assert.equal(await page.locator('.rich li[data-mark="☑"]').textContent(), 'done');
       assert.equal(await page.locator('.rich :is(a, img)').count(), 1);
     });
   });
