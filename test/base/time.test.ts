@@ -1,6 +1,6 @@
 /** The parser of times, and that all who take a time agree with it. */
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import { futureTime } from '../../cli/src/access-options.ts';
 import { sinceOf } from '../../cli/src/cluster-events.ts';
 import { readTime } from '../../cli/src/formats/times.ts';
@@ -9,7 +9,12 @@ import { parseLocalTime, parseDuration } from '../../src/base/time.ts';
 import { timeOf } from '../../src/http/routes/time-range.ts';
 import { givenTime } from '../../src/ingest/given-time.ts';
 
+const zone = process.env['TZ'];
 process.env['TZ'] = 'Asia/Kolkata';
+after(() => {
+  if (zone === undefined) delete process.env['TZ'];
+  else process.env['TZ'] = zone;
+});
 const KEY = { name: 'a', key_sha256: 'a'.repeat(64), rights: ['read'] };
 const READERS: Record<string, (text: string) => number | string | null | undefined> = {
   query: (text) => timeOf('since', text),

@@ -5,7 +5,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
-import { policy, put } from '../support/contexts-fixture.ts';
+import { pieceAnswer } from '../../src/service/summary-piece.ts';
+import { append, created, message, policy, put, user } from '../support/contexts-fixture.ts';
 import { Store } from './simulation/store.ts';
 
 setFlagsFromString('--no-regexp-optimization');
@@ -18,4 +19,18 @@ test('a node that has run for long renders a large image that its message holds 
   chat.append({ role: 'user', parts: [image] });
   for (const provider of ['openai', 'anthropic'] as const)
     assert.ok(chat.text({ provider }).includes(data), provider);
+});
+
+test('it leaves such an image out of the piece for a summary', () => {
+  const rows = created({ tokenBudget: 1000, policy: policy({ strategy: 'manual' }) });
+  rows.run(append([message('user', [image]), user(2000), user(2000), user()]));
+  const target = {
+    rows,
+    context: 'c',
+    header: rows.head,
+    config: rows.config('c') ?? assert.fail(),
+  };
+  const piece = String(pieceAnswer(target, { tokens: null, keepRatio: 0, shorten: true }));
+  assert.match(piece, /"image"/);
+  assert.ok(piece.length < 100_000);
 });

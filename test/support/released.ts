@@ -9,7 +9,10 @@ import RELEASES from './releases.json' with { type: 'json' };
 export { RELEASES };
 const ROOT = join(import.meta.dirname, '../..');
 
-/** A folder with these paths of the release and today's packages, until this process ends. */
+/**
+ * A folder with these paths of the release and today's packages, until this process ends.
+ * @fastify/rate-limit is among the devDependencies only because releases import it.
+ */
 export function checkOutRelease(paths: readonly string[], release = RELEASES[1]): string {
   if (spawnSync('git', ['cat-file', '-e', release], { cwd: ROOT }).status !== 0) {
     throw new Error(`this clone lacks the released commit ${release}: run git fetch --unshallow`);

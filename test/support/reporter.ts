@@ -49,6 +49,8 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
         break;
       case 'test:summary': {
         const { file, success, counts, duration_ms } = data;
+        // The failures of a shared process are filed under its test files, and its output is not.
+        if (!success && file?.endsWith('.part.ts')) yield fileResult(file).output;
         const seconds = (duration_ms / 1000).toFixed(1).padStart(6);
         if (file !== undefined) yield `${success ? 'ok    ' : 'FAILED'} ${seconds} s  ${relative(process.cwd(), file)} (${counts.passed} of ${counts.tests})\n`;
         else yield* summary(files, skipped, `${counts.passed} of ${counts.tests} tests passed, ${counts.skipped} skipped, in ${seconds.trim()} s\n`);

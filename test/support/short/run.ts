@@ -1,5 +1,6 @@
 /** `npm test`: runs all *.test.ts, and measures their coverage if COVERAGE is set. */
 import { globSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { run } from 'node:test';
 import report from '../reporter.ts';
 import { filesIn, runsAlone } from './together.ts';
@@ -10,15 +11,21 @@ const coverage = {
   coverageIncludeGlobs: '{archiver,raft,src,cli/src,sdk/src}/**/*.ts',
 };
 
+const files = [...globSync('test/support/short/*.part.ts'), ...filesIn('*').filter(runsAlone)];
+/** A process that exits early with code 0 counts as passed, but sends no summary. */
+const unfinished = new Set(files.map((file) => resolve(file)));
+
 run({
-  files: [...globSync('test/support/short/*.part.ts'), ...filesIn('*').filter(runsAlone)],
+  files,
   // One more than two cores, because some tests wait.
   concurrency: 3,
   timeout: 600_000,
   ...(process.env['COVERAGE'] ? coverage : {}),
 })
-  .on('test:summary', ({ success }) => {
-    if (!success) process.exitCode = 1;
+  .on('test:summary', ({ file, success }) => {
+    if (file !== undefined) return void unfinished.delete(file);
+    for (const each of unfinished) console.log(`FAILED ${each} ended before its last test`);
+    if (!success || unfinished.size > 0) process.exitCode = 1;
   })
   .compose(report)
   .pipe(process.stdout);
