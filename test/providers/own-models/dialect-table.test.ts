@@ -32,7 +32,8 @@ test('docs/frameworks/own-models.md lists every dialect with its traits, and a m
     );
     assert.deepEqual([listed, words], [name, known.join(', ')]);
   }
-  const others = /^`open` covers (.*?)\./m.exec(page)?.[1] ?? assert.fail('no families');
+  const others =
+    /^The dialect `open` is used for (.*?)\./m.exec(page)?.[1] ?? assert.fail('no families');
   for (const family of others.split(/, | and /))
     assert.equal(dialectOf(`${family}-4`).name, 'open', family);
 });
