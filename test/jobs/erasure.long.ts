@@ -155,7 +155,8 @@ describe('erasure', () => {
       mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
       const run = (command: Command): Promise<unknown> => leader.router.propose(GROUP, encodeCommand(command, CALL_FORMAT), 'normal');
       await leader.store.put('c', {});
-      await Promise.all(Array.from({ length: 1100 }, (_, i) => run({ type: 'model_call', context: 'c', ...madeCall({ id: `${i}`, inputTokens: 1 }) })));
+      // All at once, the last calls could time out on a busy machine.
+      for (let first = 0; first < 1100; first += 50) await Promise.all(Array.from({ length: 50 }, (_, i) => run({ type: 'model_call', context: 'c', ...madeCall({ id: `${first + i}`, inputTokens: 1 }) })));
       await stopFollower(leader);
       const others = Array.from({ length: 50_000 }, (_, i) => `a-${i}`).filter((id) => groupOf(id) === GROUP).slice(0, earlier);
       for (const id of others) await leader.store.put(id, {}).then(() => leader.store.purge(id));
