@@ -100,10 +100,25 @@ export class StoredConversation {
     return found?.seq === seq ? found : null;
   }
 
+  /** Null if the message was erased. */
+  async removedMessage(seq: number): Promise<StoredMessage | null> {
+    return (await this.#lastContents(seq, seq)).at(0) ?? null;
+  }
+
+  /** The last content of each of these messages, current or removed. */
+  async #lastContents(fromSeq: number, toSeq: number): Promise<StoredMessage[]> {
+    const limit = toSeq - fromSeq + 1;
+    const { messages } = await this.#page({ fromSeq, limit, files: 'inline', all: true });
+    return messages.filter(({ seq }, i) => seq <= toSeq && messages[i + 1]?.seq !== seq);
+  }
+
   /** The answer that ends with this message. */
   async answerEndingWith(last: StoredMessage): Promise<Answer> {
     const { count = 1, head = {} } = receiptOf(last) ?? {};
-    const { messages } = await this.#tail({ toSeq: last.seq, limit: count, files: 'inline' });
+    const messages =
+      last.replaced_at_version === undefined
+        ? (await this.#tail({ toSeq: last.seq, limit: count, files: 'inline' })).messages
+        : await this.#lastContents(last.seq - count + 1, last.seq);
     // An answer without messages has an empty one for its receipt.
     const own = messages.filter(
       ({ parts, metadata = {} }) => parts.length > 0 || SPELLING in metadata,

@@ -71,6 +71,8 @@ interface Running {
   readonly abort: AbortController;
   readonly meter: CallMeter;
   readonly conversation: StoredConversation;
+  /** Another request of the program may have rewound an answer that it never got. */
+  readonly replaysRemoved?: boolean;
 }
 
 interface ContextState {
@@ -205,9 +207,11 @@ export class TurnStart {
     seq,
     error,
   }: Extract<BeginOutcome, { kind: 'answered' }>): Promise<StoredMessage> {
-    const { conversation } = this.#running;
+    const { conversation, replaysRemoved = false } = this.#running;
     await conversation.info();
-    const last = await conversation.message(seq);
+    const last =
+      (await conversation.message(seq)) ??
+      (replaysRemoved ? await conversation.removedMessage(seq) : null);
     if (last === null || receiptOf(last)?.key !== keyOf(this.#call)) throw error;
     return last;
   }

@@ -297,7 +297,7 @@ export class AppStart {
     return new TurnStart(
       this.#parts,
       { ...this.#call, context },
-      { ...this.#running, conversation },
+      { ...this.#running, conversation, replaysRemoved: true },
     );
   }
 
