@@ -1,4 +1,4 @@
-/** Markdown as elements, from the tokens of `marked`. HTML, images and doubtful marks stay text. */
+/** Markdown as elements, from the tokens of `marked`. HTML and images stay text. */
 import { html } from 'htm/preact';
 import { Marked, type MarkedToken, type Token, type Tokens } from 'marked';
 import type { ComponentChildren } from 'preact';
@@ -30,7 +30,7 @@ function block(token: MarkedToken): ComponentChildren {
     case 'heading':
       return paragraph(html`<strong>${inlines(token.tokens)}</strong>`);
     case 'blockquote':
-      // Three marks are Python's prompt.
+      // `>>>` is Python's prompt, not a quote.
       return token.raw.startsWith('>>>')
         ? paragraph(token.raw.trimEnd())
         : html`<blockquote>${blocks(token.tokens)}</blockquote>`;
@@ -60,12 +60,17 @@ function inline(token: MarkedToken): ComponentChildren {
 }
 
 function list({ ordered, items }: Tokens.List): Html {
-  // Each item keeps the number that its author gave it.
-  const rows = items.map(
-    ({ raw, tokens, task, checked }) =>
-      html`<li value=${ordered ? Number.parseInt(raw) : null} data-mark=${task ? (checked ? '☑' : '☐') : null}>${blocks(tokens)}</li>`,
-  );
+  const rows = items.map((item) => {
+    // Each item keeps the number that its author gave it.
+    const number = ordered ? Number.parseInt(item.raw) : null;
+    return html`<li value=${number} data-mark=${checkboxOf(item)}>${blocks(item.tokens)}</li>`;
+  });
   return html`<${ordered ? 'ol' : 'ul'} dir="auto">${rows}<//>`;
+}
+
+function checkboxOf({ task, checked }: Tokens.ListItem): string | null {
+  if (!task) return null;
+  return checked ? '☑' : '☐';
 }
 
 /** Markdown drops the cells of a row that its header lacks. */

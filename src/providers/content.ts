@@ -284,7 +284,7 @@ interface MediaFields {
 }
 
 const MEDIA_TYPE = /^[a-z]+\/[a-z0-9.+-]+$/;
-/** A pattern for the whole of a large file can overflow V8's stack, so this one finds a flaw. */
+/** Matches an invalid character or padding. Matching all of a large file could overflow V8's stack. */
 const NOT_BASE64 = /[^A-Za-z0-9+/=]|^=|=[^=]|===/;
 /** Start of the base64 of an attachment, with a reference to the rest (src/contexts/records/attachments.ts). */
 const ATTACHED = /^[A-Za-z0-9+/]+\u0001[0-9a-f]{64}$/;
@@ -309,7 +309,9 @@ function media(fields: MediaFields): Medium | null {
   } else {
     data = at;
   }
-  if (data !== '' && !(data.includes('\u0001') && ATTACHED.test(data))) {
+  // The first test keeps the pattern away from large files.
+  const isAttached = data.includes('\u0001') && ATTACHED.test(data);
+  if (data !== '' && !isAttached) {
     if (data.includes('-') || data.includes('_')) data = data.replace(/[-_]/g, (unit) => SLASHES[unit] ?? unit);
     if (NOT_BASE64.test(data)) return null;
     data = data.replace(/=+$/, '');

@@ -2,21 +2,16 @@
  * Decides whether undici sends a call in place of `fetch`, which takes several times the CPU.
  * Bundlers for browsers take quicken-browser.ts in place of this file.
  */
-import type { ownFetchSource, sendByUndici } from './send-by-undici.ts';
+import type * as Undici from './send-by-undici.ts';
 import type { Send } from './send.ts';
 
-/** Loading takes as long as a few hundred calls save, so a short script never loads. */
+/** Loading undici costs more CPU than a short script would save. */
 const CALLS_BEFORE_LOAD = 100;
 /** Bundlers do not follow a name in a variable, so a bundled client goes on with `fetch`. */
 const MODULE = './send-by-undici.ts';
 
-interface Loaded {
-  readonly ownFetchSource: typeof ownFetchSource;
-  readonly sendByUndici: typeof sendByUndici;
-}
-
 let calls = 0;
-let undici: Loaded | undefined;
+let undici: typeof Undici | undefined;
 
 /** Sends by the global `fetch`, or by undici once it is loaded, if that `fetch` is Node's own. */
 export function quicken(fetch: Send): Send {
@@ -36,13 +31,13 @@ export function quicken(fetch: Send): Send {
   };
 }
 
-/** Never fails: without undici or threads, `fetch` goes on sending. */
+/** Never fails, even if undici is missing or threads are not allowed. */
 export async function loadUndici(): Promise<void> {
   const { process } = globalThis as { process?: { versions?: { undici?: string } } };
   if (!process?.versions?.undici) return;
   try {
     undici = await import(/* webpackIgnore: true */ /* @vite-ignore */ MODULE);
   } catch {
-    undici = undefined;
+    // Calls go on through `fetch`.
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Sends a call as Node's `fetch` would, by undici's `request`. Both use the global dispatcher, so
- * proxies and mocks see the same calls. Loading this module fails where that is not certain.
+ * proxies and mocks see the same calls. Loading this module fails unless undici 7 is installed.
  */
 import type { Answer, BodyReader, Send } from './send.ts';
 
@@ -40,7 +40,7 @@ if (!require('undici/package.json').version.startsWith('7.')) throw new Error('n
 void new Headers();
 const { request } = require('undici');
 
-/** A wrapper can have the name of `fetch` and be older than the client. A new thread has none. */
+/** The source of Node's own `fetch`. It is read in a new thread, where no program has replaced it. */
 export const ownFetchSource = await new Promise<string>((resolve, reject) => {
   const { Worker } = require('node:worker_threads');
   const code = `require('node:worker_threads').parentPort.postMessage(String(fetch))`;

@@ -57,7 +57,7 @@ export function sizedName({ protocol, body }: Request): string {
   return protocol.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
 }
 
-/** The bytes of history that this request's model has refused, by the last answer. */
+/** The size of a history that this request's model has refused, if the last receipt records one. */
 export function refusedBytes(request: Request, last: Receipt | undefined): number | undefined {
   return last?.tooLongFor === sizedName(request) ? last.tooLongAt : undefined;
 }

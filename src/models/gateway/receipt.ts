@@ -31,7 +31,7 @@ export interface Receipt {
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   /** The bytes of its program's history that the model did not take. A request with as many is cut at once. */
   readonly tooLongAt?: number | undefined;
-  /** The model of `tooLongAt`. Another model may take more. */
+  /** The model that refused `tooLongAt` bytes. Another model may accept more. */
   readonly tooLongFor?: string | undefined;
   /** Present once a cut or a refusal may have outdated thinking: that of so many of the newest answers holds. */
   readonly freshCount?: number | undefined;

@@ -87,10 +87,8 @@ export class StoredConversation {
     const fromSeq = Math.max(1, lastSeq + 1 - MESSAGES_MAX);
     const page = this.#page({ fromSeq, limit: MESSAGES_MAX, files: 'links', all: true });
     const messages = (await page.catch(nullOn('archive_unavailable')))?.messages ?? [];
-    // An edited message comes after its former contents, which count as replaced too.
-    return messages.filter(
-      ({ seq, replaced_at_version }, i) =>
-        replaced_at_version !== undefined && messages[i + 1]?.seq !== seq,
+    return lastContents(messages).filter(
+      ({ replaced_at_version }) => replaced_at_version !== undefined,
     );
   }
 
@@ -102,14 +100,13 @@ export class StoredConversation {
 
   /** Null if the message was erased. */
   async removedMessage(seq: number): Promise<StoredMessage | null> {
-    return (await this.#lastContents(seq, seq)).at(0) ?? null;
+    return (await this.#currentOrRemoved(seq, seq)).at(0) ?? null;
   }
 
-  /** The last content of each of these messages, current or removed. */
-  async #lastContents(fromSeq: number, toSeq: number): Promise<StoredMessage[]> {
+  async #currentOrRemoved(fromSeq: number, toSeq: number): Promise<StoredMessage[]> {
     const limit = toSeq - fromSeq + 1;
     const { messages } = await this.#page({ fromSeq, limit, files: 'inline', all: true });
-    return messages.filter(({ seq }, i) => seq <= toSeq && messages[i + 1]?.seq !== seq);
+    return lastContents(messages).filter(({ seq }) => seq <= toSeq);
   }
 
   /** The answer that ends with this message. */
@@ -118,7 +115,7 @@ export class StoredConversation {
     const messages =
       last.replaced_at_version === undefined
         ? (await this.#tail({ toSeq: last.seq, limit: count, files: 'inline' })).messages
-        : await this.#lastContents(last.seq - count + 1, last.seq);
+        : await this.#currentOrRemoved(last.seq - count + 1, last.seq);
     // An answer without messages has an empty one for its receipt.
     const own = messages.filter(
       ({ parts, metadata = {} }) => parts.length > 0 || SPELLING in metadata,
@@ -202,4 +199,9 @@ export class StoredConversation {
   #tail(range: Parameters<ContextService['typed']['tail']>[1]) {
     return this.#reads.tail(this.#context, range, this.#reading);
   }
+}
+
+/** A page of all messages lists the former contents of an edited message before its last one. */
+function lastContents(messages: readonly StoredMessage[]): StoredMessage[] {
+  return messages.filter(({ seq }, i) => messages[i + 1]?.seq !== seq);
 }

@@ -71,7 +71,7 @@ interface Running {
   readonly abort: AbortController;
   readonly meter: CallMeter;
   readonly conversation: StoredConversation;
-  /** Another request of the program may have rewound an answer that it never got. */
+  /** A retry also gets an answer that was removed: a side request may have rewound it. */
   readonly replaysRemoved?: boolean;
 }
 
