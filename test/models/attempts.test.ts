@@ -193,7 +193,7 @@ test('a refusal without a size teaches the tokens that were then taken, with the
   }
 });
 
-test('a refusal marks the size of an own history, until a whole one of that size is read', async () => {
+test('a refused size is remembered until the model accepts a whole history of that size', async () => {
   for (const [setup, expected] of [
     [{}, false],
     [{ own: {} }, true],

@@ -131,7 +131,7 @@ test('a call aside stays completed if its first end is refused', async (t) => {
   });
 });
 
-test('a beginning of unknown fate is ended without a record, and a refused one is not ended', async (t) => {
+test('a call_begin with an unknown outcome is ended without a record, and a refused one is not', async (t) => {
   const { open, refusals, ends } = await prepareCall(t);
   refusals.push(new ApiError('timeout', ''), new ApiError('timeout', '', { outcome: 'unknown' }));
   await assert.rejects(open.begin(PLAN));

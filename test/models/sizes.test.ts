@@ -140,7 +140,7 @@ test('a history that a model has taken no longer waits for a cut', () => {
   assert.equal(sizes.mayBeTooLong('m', 500), false);
 });
 
-test('the smallest history that a model did not take counts, until it takes as large a one', () => {
+test('the smallest refused size holds until the model accepts that size', () => {
   const { sizes } = start(null);
   for (const bytes of [700, 500, 600]) sizes.noteTooLong('m', bytes);
   sizes.noteTaken('m', 499);

@@ -449,7 +449,7 @@ test('a context that is gone or changed is dropped without a failure', async (t)
   assert.deepEqual([await pass(250), report().backlog, report().error], [4, 0, null]);
 });
 
-test('calls that fail together pause all as one outage, and a success starts the count anew', async (t) => {
+test('concurrent failures count as one outage, and a success resets the backoff', async (t) => {
   const { write, pass } = startJob(t, [
     refusal(503),
     refusal(503),

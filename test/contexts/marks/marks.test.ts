@@ -222,7 +222,7 @@ test('call_end decodes with and without marks', () => {
   assert.deepEqual(decodeCommand(encodeCommand(unmarked, 7)), unmarked);
 });
 
-test('a mark leaves with an old answer, and stays for the other answers that have it', () => {
+test('dropping the mark of an old answer keeps the equal marks of other answers', () => {
   const rows = new MemoryRows();
   for (const mark of 'abcdbfghij') turn(rows, 'c', mark);
   assert.deepEqual(found(rows, 'b'), ['c:10']);

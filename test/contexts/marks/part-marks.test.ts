@@ -33,7 +33,7 @@ test('each part keeps its kind, and has only its own marks', () => {
   assert.deepEqual(kindsOf(bytes).map(isReasoning), [true, false, false]);
 });
 
-test('the copy of a copy is told the former marks, and replaces them', () => {
+test('marking a message again passes its former marks to the callback, and replaces them', () => {
   const first = marked(answer, () => ({ prompt: 3, copy: 'x', followsGap: true }));
   const second = marked(decoded(first), (_, before) => ({ ...before, prompt: -1, copy: 'y' }));
   assert.deepEqual(

@@ -7,7 +7,7 @@ import { startApps, telling } from './setup.ts';
 
 const { model, url, post, ask, contextsOf } = await startApps();
 
-test('a retry gets its answer that a side request has rewound, but not one that was erased', async () => {
+test('a retry replays a rewound answer, but not an erased one', async () => {
   const history = await ask('a', [user('Q1')], telling('A1'));
   const messages = [...history, user('Q2')];
   const key = { 'idempotency-key': 'k' };
