@@ -69,6 +69,10 @@ export function useStoredChat<M extends UIMessage = UIMessage>(
   useEffect(() => void (chat.status === 'error' && retry()), [chat.status, retry]);
 
   const bodyOf = (body?: object) => ({ ...body, seen: chat.messages.map((each) => each.id) });
+  const sendStop = async (): Promise<void> => {
+    const response = await fetch(`${path}/stop`, { method: 'POST' });
+    if (!response.ok) throw new Error(`POST ${path}/stop answered ${response.status}.`);
+  };
   return {
     ...chat,
     conversation,
@@ -96,8 +100,12 @@ export function useStoredChat<M extends UIMessage = UIMessage>(
       return tab.request(() => chat.regenerate({ ...request, body }));
     },
     async stop() {
-      const response = await fetch(`${path}/stop`, { method: 'POST' });
-      if (!response.ok) throw new Error(`POST ${path}/stop answered ${response.status}.`);
+      const { responding } = tab;
+      await sendStop();
+      if (responding === null) return;
+      // That stop may have come before the answer began.
+      await responding;
+      await sendStop();
     },
   };
 }

@@ -59,7 +59,7 @@ describe('the example chat', () => {
   test('stops, regenerates, edits and branches', async () => {
     // Many words, so that the answer is still running at the click.
     await ask(`second question ${'. '.repeat(90)}`);
-    await until('the answer', async () => (await texts()).at(-1)?.includes('second question') === true);
+    await until('the answer', async () => (await texts()).at(-1)?.includes('You said: “second question') === true);
     await page.click('#stop');
     await page.getByText('Stopped.').waitFor();
     await page.locator('article').last().getByText('Regenerate').click();

@@ -283,6 +283,33 @@ describe('useStoredChat', () => {
     assert.deepEqual(send.mock.calls[0]?.arguments, ['/my/a%2Fb/stop', { method: 'POST' }]);
   });
 
+  test('stops an answer that had not begun when the user stopped it', async (t) => {
+    const firstStop = Promise.withResolvers<void>();
+    const endless = new MockLanguageModelV4({
+      doStream: async () => ({ stream: new ReadableStream() }),
+    });
+    let isAsked = false;
+    const tab = await openTab(t, 'early', {
+      async fetch(target, request) {
+        if (String(target).endsWith('/stop')) {
+          await chats.stop('early');
+          firstStop.resolve();
+          return new Response();
+        }
+        if (request?.method !== 'POST') return backend(target, request);
+        isAsked = true;
+        await firstStop.promise;
+        const { messages } = JSON.parse(String(request.body));
+        return chats.answer({ id: 'early', messages, model: endless, abortSignal: t.signal });
+      },
+    });
+    await tab.shows();
+    void tab.now().sendMessage({ text: 'oops' });
+    await until('the question', () => isAsked);
+    await tab.now().stop();
+    await tab.shows('oops');
+  });
+
   test('keeps a tool result that it has not sent, and reads other layouts', async (t) => {
     const chat = client.context('tools');
     const call = { type: 'tool-ask', toolCallId: 'c', state: 'input-available', input: {} };

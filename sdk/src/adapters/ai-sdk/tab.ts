@@ -35,6 +35,8 @@ export interface TabHost {
 export class ChatTab {
   readonly outbox: Outbox<Question>;
   isLoaded = false;
+  /** While a request for an answer has no response: resolves once it has one, or has failed. */
+  responding: Promise<unknown> | null = null;
   readonly #host: () => TabHost;
   readonly #onChange: () => void;
   #step = new AbortController();
@@ -91,7 +93,9 @@ export class ChatTab {
     const question = this.outbox.value;
     this.#isSending = true;
     this.#interrupt();
-    const response = await send();
+    const sent = send();
+    this.responding = Promise.allSettled([sent]).then(() => (this.responding = null));
+    const response = await sent;
     if (response.status === 408 || response.status >= 429) return response;
     if (!response.ok) {
       this.#host().onRefused?.(new Error(await response.clone().text()), question?.message);
