@@ -1,5 +1,5 @@
 /**
- * Long run of the properties in test/contexts/properties.long.ts and history.test.ts.
+ * Long run of the properties in test/contexts/properties.long.ts and history.long.ts.
  *
  *   npm run property -- windows [--cases 1000000] [--seed N]
  *
