@@ -100,11 +100,11 @@ export function useStoredChat<M extends UIMessage = UIMessage>(
       return tab.request(() => chat.regenerate({ ...request, body }));
     },
     async stop() {
-      const { responding } = tab;
+      const { pendingResponse } = tab;
       await sendStop();
-      if (responding === null) return;
+      if (pendingResponse === null) return;
       // That stop may have come before the answer began.
-      await responding;
+      await Promise.allSettled([pendingResponse]);
       await sendStop();
     },
   };

@@ -35,8 +35,8 @@ export interface TabHost {
 export class ChatTab {
   readonly outbox: Outbox<Question>;
   isLoaded = false;
-  /** While a request for an answer has no response: resolves once it has one, or has failed. */
-  responding: Promise<unknown> | null = null;
+  /** The response that a request for an answer is waiting for. */
+  pendingResponse: Promise<Response> | null = null;
   readonly #host: () => TabHost;
   readonly #onChange: () => void;
   #step = new AbortController();
@@ -93,9 +93,10 @@ export class ChatTab {
     const question = this.outbox.value;
     this.#isSending = true;
     this.#interrupt();
-    const sent = send();
-    this.responding = Promise.allSettled([sent]).then(() => (this.responding = null));
-    const response = await sent;
+    this.pendingResponse = send().finally(() => {
+      this.pendingResponse = null;
+    });
+    const response = await this.pendingResponse;
     if (response.status === 408 || response.status >= 429) return response;
     if (!response.ok) {
       this.#host().onRefused?.(new Error(await response.clone().text()), question?.message);
