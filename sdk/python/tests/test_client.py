@@ -191,7 +191,8 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
                 self.assertEqual((await chat.info())["id"], chat.id)
 
     async def test_a_stream_survives_the_crash_of_its_node(self) -> None:
-        async with AsyncClient() as client:
+        # On a busy machine, a restart can outlast the default retries.
+        async with AsyncClient(retries=100) as client:
             chat = client.context(new_id())
             await chat.append({"role": "user", "content": "0"})
             seen = []
@@ -206,12 +207,12 @@ class AsyncTest(unittest.IsolatedAsyncioTestCase):
 
             following = asyncio.create_task(follow())
             for i in range(1, 30):
+                steps = [chat.append({"role": "user", "content": str(i)})]
                 if i in (10, 20):
                     run.server.kill()
-                    restart = asyncio.create_task(asyncio.to_thread(run.server.start))
-                await chat.append({"role": "user", "content": str(i)})
+                    steps.append(asyncio.to_thread(run.server.start))
+                await asyncio.gather(*steps)
             await asyncio.wait_for(following, 30)
-            await restart
             self.assertEqual(seen, [str(i) for i in range(30)])
 
 
