@@ -25,7 +25,7 @@ const TABLES = [
 
 /** Looks in each frame. A locator would look only twice a second. */
 const FIRST_ROW = `(async () => {
-  const isShown = () => document.querySelector('.cost-table tbody tr')?.checkVisibility();
+  const isShown = () => document.querySelector('main table tbody tr')?.checkVisibility();
   while (!isShown() && performance.now() < ${WAIT_MS}) await new Promise(requestAnimationFrame);
   if (!isShown()) throw new Error('the page shows no rows');
 })()`;
