@@ -27,7 +27,7 @@ export async function main(): Promise<void> {
     case 'restore':
       return end(await restoreCommand(invocation.from, exitOnProblems(environmentOf(invocation), 1).variables));
     case 'trial':
-      for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1));
+      for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1));
       return end(await trialCommand(invocation.from, (cleanUp) => process.once('exit', cleanUp)));
     case 'print':
       process.stdout.write(invocation.text);

@@ -2,7 +2,7 @@
  * Trial of a backup: restores it to a temporary folder and reads every message back. It takes no
  * settings and starts no node, so it cannot reach an archive, a webhook or a peer.
  */
-import { rmSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,6 +17,7 @@ import { visibleContexts } from './restore-archived.ts';
 import { restoreBackup, type RestoredBackup } from './restore-backup.ts';
 
 const PAGE = 64;
+const REMOVALS_MAX = 1000;
 /** Archived messages are decoded as for Postgres, and need no room. */
 const NO_ARCHIVE = {
   begin: async () => undefined,
@@ -33,8 +34,7 @@ export async function tryBackup(
   const directory = await mkdtemp(join(tmpdir(), 'fastpaca-trial-')).catch((error: unknown) => {
     throw new RestoreError(`a trial needs a temporary folder; set TMPDIR: ${messageOf(error)}`);
   });
-  // LevelDB may still be writing.
-  const cleanUp = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
+  const cleanUp = (): void => removeFolder(directory);
   atExit(cleanUp);
   try {
     const config = loadConfig({ FASTPACA_RAFT_DATA_DIR: directory, FASTPACA_HOST: '127.0.0.1' });
@@ -49,6 +49,23 @@ export async function tryBackup(
   } finally {
     cleanUp();
   }
+}
+
+/**
+ * After an interruption, LevelDB's threads are still at work. If they rename or delete a file,
+ * `rmSync` stops early, and some versions of Node report no error. So it starts again.
+ */
+function removeFolder(directory: string): void {
+  let reason = 'it is still being written';
+  for (let attempt = 0; attempt < REMOVALS_MAX; attempt++) {
+    try {
+      rmSync(directory, { recursive: true, force: true });
+    } catch (error) {
+      reason = messageOf(error);
+    }
+    if (!existsSync(directory)) return;
+  }
+  throw new RestoreError(`${directory} holds conversations and cannot be deleted: ${reason}`);
 }
 
 async function readGroup(storage: Storage, group: GroupId): Promise<void> {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cp, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
@@ -223,15 +223,37 @@ test('a trial reads every message back, whatever the settings name, and leaves n
   );
 });
 
-test('an interrupted trial leaves no conversations behind', async () => {
-  const TMPDIR = join(cluster.dir, 'interrupted');
+/** Starts a trial, and resolves once its store exists. */
+async function startTrial(name: string) {
+  const TMPDIR = join(cluster.dir, name);
   await mkdir(TMPDIR);
   const args = [join(ROOT, 'src/main.ts'), '--restore', folder, '--trial'];
   const child = spawn(process.execPath, args, { env: { TMPDIR }, stdio: 'inherit' });
   const exited = once(child, 'exit');
   const names = () => readdir(TMPDIR, { recursive: true });
-  await until('a store', async () => (await names()).some((name) => name.endsWith('CURRENT')));
-  while (child.kill('SIGINT')) await setImmediate();
+  await until('a store', async () => (await names()).some((path) => path.endsWith('CURRENT')));
+  const [trial = ''] = await readdir(TMPDIR);
+  return { child, exited, names, directory: join(TMPDIR, trial) };
+}
+
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+  test(`a trial that is interrupted by ${signal} leaves no conversations behind`, async () => {
+    const { child, exited, names } = await startTrial(signal);
+    while (child.kill(signal)) await setImmediate();
+    assert.deepEqual([await exited, await names()], [[1, null], []]);
+  });
+}
+
+test('an interrupted trial also deletes files that are being renamed, as by LevelDB', async () => {
+  const { child, exited, names, directory } = await startTrial('renamed');
+  const paths = Array.from({ length: 300 }, (_, i) => join(directory, `${i}.log`));
+  child.kill('SIGSTOP');
+  for (const path of paths) await writeFile(path, 'heron');
+  child.kill('SIGINT');
+  for (let round = 0; child.kill('SIGCONT'); round++) {
+    const [from, to] = round % 2 === 0 ? ['', '.old'] : ['.old', ''];
+    await Promise.allSettled(paths.map((path) => rename(path + from, path + to)));
+  }
   assert.deepEqual([await exited, await names()], [[1, null], []]);
 });
 
