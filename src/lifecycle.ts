@@ -9,7 +9,7 @@ import type { Settings } from './config/setting-options.ts';
 import { ConfigError, isOpen, loadConfig } from './config/config.ts';
 import type { Config } from './config/config.ts';
 import { MODEL_ANSWERS_MS } from './base/constants.ts';
-import { StartError } from './base/errors.ts';
+import { messageOf, StartError } from './base/errors.ts';
 import { createLogger } from './telemetry/log.ts';
 import type { Logger, NodeLogger } from './telemetry/log.ts';
 import type { Node as RunningNode } from './node.ts';
@@ -28,7 +28,7 @@ export async function main(): Promise<void> {
       return end(await restoreCommand(invocation.from, exitOnProblems(environmentOf(invocation), 1).variables));
     case 'trial':
       for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1));
-      return end(await trialCommand(invocation.from, (cleanUp) => process.once('exit', cleanUp)));
+      return end(await trialCommand(invocation.from, runAtExit));
     case 'print':
       process.stdout.write(invocation.text);
       return;
@@ -36,6 +36,16 @@ export async function main(): Promise<void> {
       process.stderr.write(`fastpaca: ${invocation.reason}\n`);
       process.exit(2);
   }
+}
+
+function runAtExit(cleanUp: () => void): void {
+  process.once('exit', () => {
+    try {
+      cleanUp();
+    } catch (error) {
+      process.stderr.write(`fastpaca: ${messageOf(error)}\n`);
+    }
+  });
 }
 
 function environmentOf({ dotenv, settings }: { readonly dotenv: boolean; readonly settings: Settings }): Environment {

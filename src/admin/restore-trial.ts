@@ -26,7 +26,7 @@ const NO_ARCHIVE = {
   close: async () => undefined,
 };
 
-/** `atExit` gets the cleanup for an interruption. Throws RestoreError. */
+/** `atExit` gets the cleanup for an interruption. Both throw RestoreError. */
 export async function tryBackup(
   folder: string,
   atExit: (cleanUp: () => void) => void,
@@ -34,8 +34,10 @@ export async function tryBackup(
   const directory = await mkdtemp(join(tmpdir(), 'fastpaca-trial-')).catch((error: unknown) => {
     throw new RestoreError(`a trial needs a temporary folder; set TMPDIR: ${messageOf(error)}`);
   });
-  const cleanUp = (): void => removeFolder(directory);
-  atExit(cleanUp);
+  let hasEnded = false;
+  atExit(() => {
+    if (!hasEnded) removeFolder(directory);
+  });
   try {
     const config = loadConfig({ FASTPACA_RAFT_DATA_DIR: directory, FASTPACA_HOST: '127.0.0.1' });
     const restored = await restoreBackup(folder, config, async () => NO_ARCHIVE);
@@ -47,7 +49,8 @@ export async function tryBackup(
     }
     return restored;
   } finally {
-    cleanUp();
+    hasEnded = true;
+    removeFolder(directory);
   }
 }
 

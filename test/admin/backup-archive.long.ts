@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cp, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
-import { after, before, test } from 'node:test';
+import { text as textOf } from 'node:stream/consumers';
+import { after, before, test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { backup } from '../../cli/src/backup.ts';
@@ -223,38 +224,37 @@ test('a trial reads every message back, whatever the settings name, and leaves n
   );
 });
 
-/** Starts a trial, and resolves once its store exists. */
-async function startTrial(name: string) {
-  const TMPDIR = join(cluster.dir, name);
-  await mkdir(TMPDIR);
-  const args = [join(ROOT, 'src/main.ts'), '--restore', folder, '--trial'];
-  const child = spawn(process.execPath, args, { env: { TMPDIR }, stdio: 'inherit' });
-  const exited = once(child, 'exit');
+/** Signals a trial from the moment its store exists. Returns its exit, its errors and what it left. */
+async function interruptTrial(t: TestContext, signal: NodeJS.Signals, idleRemovals: number) {
+  const TMPDIR = await mkdtemp(join(cluster.dir, 'interrupted-'));
+  const preload = ['--import', join(import.meta.dirname, 'held-trial.ts')];
+  const args = [...preload, join(ROOT, 'src/main.ts'), '--restore', folder, '--trial'];
+  const env = { TMPDIR, IDLE_REMOVALS: String(idleRemovals) };
+  const child = spawn(process.execPath, args, { env });
+  t.after(() => child.kill('SIGKILL'));
+  const [exited, errors] = [once(child, 'exit'), textOf(child.stderr)];
   const names = () => readdir(TMPDIR, { recursive: true });
-  await until('a store', async () => (await names()).some((path) => path.endsWith('CURRENT')));
-  const [trial = ''] = await readdir(TMPDIR);
-  return { child, exited, names, directory: join(TMPDIR, trial) };
+  await until('a store', async () => (await names()).some((name) => name.endsWith('CURRENT')));
+  while (child.kill(signal)) await setImmediate();
+  return { exit: await exited, err: await errors, left: await names() };
 }
 
+const CLEAN_END = { exit: [1, null], err: '', left: [] };
+
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-  test(`a trial that is interrupted by ${signal} leaves no conversations behind`, async () => {
-    const { child, exited, names } = await startTrial(signal);
-    while (child.kill(signal)) await setImmediate();
-    assert.deepEqual([await exited, await names()], [[1, null], []]);
+  test(`a trial that is interrupted by ${signal} leaves no conversations behind`, async (t) => {
+    assert.deepEqual(await interruptTrial(t, signal, 0), CLEAN_END);
   });
 }
 
-test('an interrupted trial also deletes files that are being renamed, as by LevelDB', async () => {
-  const { child, exited, names, directory } = await startTrial('renamed');
-  const paths = Array.from({ length: 300 }, (_, i) => join(directory, `${i}.log`));
-  child.kill('SIGSTOP');
-  for (const path of paths) await writeFile(path, 'heron');
-  child.kill('SIGINT');
-  for (let round = 0; child.kill('SIGCONT'); round++) {
-    const [from, to] = round % 2 === 0 ? ['', '.old'] : ['.old', ''];
-    await Promise.allSettled(paths.map((path) => rename(path + from, path + to)));
-  }
-  assert.deepEqual([await exited, await names()], [[1, null], []]);
+test('an interrupted trial deletes its folder again until it is gone', async (t) => {
+  assert.deepEqual(await interruptTrial(t, 'SIGINT', 3), CLEAN_END);
+});
+
+test('an interrupted trial names a folder that it cannot delete', async (t) => {
+  const { exit, err, left } = await interruptTrial(t, 'SIGINT', Infinity);
+  assert.deepEqual(exit, [1, null]);
+  assert.match(err, new RegExp(`^fastpaca: \\S+/${left[0]} .*cannot be deleted: .+\\n$`));
 });
 
 test('without an archive all messages are restored to the disk, and fill a later one', async () => {
