@@ -99,14 +99,7 @@ export function useStoredChat<M extends UIMessage = UIMessage>(
       const body = bodyOf(request?.body);
       return tab.request(() => chat.regenerate({ ...request, body }));
     },
-    async stop() {
-      const { pendingResponse } = tab;
-      await sendStop();
-      if (pendingResponse === null) return;
-      // That stop may have come before the answer began.
-      await Promise.allSettled([pendingResponse]);
-      await sendStop();
-    },
+    stop: () => tab.stop(sendStop),
   };
 }
 

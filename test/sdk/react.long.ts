@@ -280,34 +280,84 @@ describe('useStoredChat', () => {
   test('stops the answer at the routes of api', async (t) => {
     const send = t.mock.fn<typeof fetch>(async () => new Response());
     await (await openTab(t, 'a/b', { api: '/my', fetch: send })).now().stop();
-    assert.deepEqual(send.mock.calls[0]?.arguments, ['/my/a%2Fb/stop', { method: 'POST' }]);
+    const calls = send.mock.calls.map((call) => call.arguments);
+    assert.deepEqual(calls, [['/my/a%2Fb/stop', { method: 'POST' }]]);
   });
 
-  test('stops an answer that had not begun when the user stopped it', async (t) => {
-    const firstStop = Promise.withResolvers<void>();
-    const endless = new MockLanguageModelV4({
-      doStream: async () => ({ stream: new ReadableStream() }),
-    });
-    let isAsked = false;
-    const tab = await openTab(t, 'early', {
+  /** A tab whose questions wait in `held` for a response. Its stops reach the chat store. */
+  async function openHeldTab(t: TestContext, id: string) {
+    const held: ((response: Promise<Response>) => void)[] = [];
+    const bodies: string[] = [];
+    const stop = t.mock.fn(() => chats.stop(id));
+    const tab = await openTab(t, id, {
       async fetch(target, request) {
-        if (String(target).endsWith('/stop')) {
-          await chats.stop('early');
-          firstStop.resolve();
-          return new Response();
-        }
+        if (String(target).endsWith('/stop')) return stop().then(() => new Response());
         if (request?.method !== 'POST') return backend(target, request);
-        isAsked = true;
-        await firstStop.promise;
-        const { messages } = JSON.parse(String(request.body));
-        return chats.answer({ id: 'early', messages, model: endless, abortSignal: t.signal });
+        bodies.push(String(request.body));
+        return new Promise((resolve) => held.push(resolve));
       },
     });
     await tab.shows();
-    void tab.now().sendMessage({ text: 'oops' });
-    await until('the question', () => isAsked);
-    await tab.now().stop();
+    const model = new MockLanguageModelV4({
+      doStream: async () => ({ stream: new ReadableStream() }),
+    });
+    return {
+      ...tab,
+      stops: () => stop.mock.callCount(),
+      async ask(text: string): Promise<void> {
+        const count = held.length;
+        void tab.now().sendMessage({ text });
+        await until('the question', () => held.length > count);
+      },
+      /** Begins an answer that only a stop ends. */
+      async answer(index: number): Promise<void> {
+        const { messages } = JSON.parse(bodies[index] ?? '');
+        const response = chats.answer({ id, messages, model, abortSignal: t.signal });
+        held[index]?.(response);
+        await response;
+      },
+      refuse: (index: number) =>
+        held[index]?.(Promise.resolve(new Response('No.', { status: 409 }))),
+      /** Resolves once the first stop has been answered. `ended` waits for all of `stop`. */
+      async stop(): Promise<{ ended: Promise<void> }> {
+        const ended = tab.now().stop();
+        await stop.mock.calls.at(-1)?.result;
+        return { ended };
+      },
+    };
+  }
+
+  test('stops an answer that had not begun when the user stopped it', async (t) => {
+    const tab = await openHeldTab(t, 'early');
+    await tab.ask('oops');
+    const { ended } = await tab.stop();
+    await tab.answer(0);
+    await ended;
     await tab.shows('oops');
+    assert.deepEqual([tab.stops(), tab.now().error], [2, undefined]);
+  });
+
+  test('repeats no stop that would end the answer to a later question', async (t) => {
+    const tab = await openHeldTab(t, 'later');
+    await tab.ask('oops');
+    const first = await tab.stop();
+    await tab.ask('better');
+    await tab.answer(0);
+    await first.ended;
+    assert.equal(tab.stops(), 1);
+    const second = await tab.stop();
+    await tab.answer(1);
+    await second.ended;
+    assert.equal(tab.stops(), 3);
+  });
+
+  test('repeats no stop after a refused question', async (t) => {
+    const tab = await openHeldTab(t, 'refused');
+    await tab.ask('oops');
+    const { ended } = await tab.stop();
+    tab.refuse(0);
+    await ended;
+    assert.equal(tab.stops(), 1);
   });
 
   test('keeps a tool result that it has not sent, and reads other layouts', async (t) => {

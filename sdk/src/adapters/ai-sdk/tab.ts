@@ -35,11 +35,11 @@ export interface TabHost {
 export class ChatTab {
   readonly outbox: Outbox<Question>;
   isLoaded = false;
-  /** The response that a request for an answer is waiting for. */
-  pendingResponse: Promise<Response> | null = null;
   readonly #host: () => TabHost;
   readonly #onChange: () => void;
   #step = new AbortController();
+  /** The newest request for an answer. */
+  #post: { readonly response: Promise<Response>; isPending: boolean } | null = null;
   /** Calls of `request` that have not ended. */
   #requests = 0;
   /** Also true for requests that `useChat` makes by itself, after a tool result. */
@@ -93,10 +93,9 @@ export class ChatTab {
     const question = this.outbox.value;
     this.#isSending = true;
     this.#interrupt();
-    this.pendingResponse = send().finally(() => {
-      this.pendingResponse = null;
-    });
-    const response = await this.pendingResponse;
+    const post = { response: send(), isPending: true };
+    this.#post = post;
+    const response = await post.response.finally(() => (post.isPending = false));
     if (response.status === 408 || response.status >= 429) return response;
     if (!response.ok) {
       this.#host().onRefused?.(new Error(await response.clone().text()), question?.message);
@@ -104,6 +103,15 @@ export class ChatTab {
     if (this.outbox.value === question) this.outbox.value = null;
     return response;
   };
+
+  /** A stop that overtakes its question has no effect, so it is repeated once the answer has begun. */
+  async stop(sendStop: () => Promise<void>): Promise<void> {
+    const early = this.#post?.isPending === true ? this.#post : null;
+    await sendStop();
+    const response = await early?.response.catch(() => undefined);
+    // A stop ends every answer of the chat, so it would also end that to a later question.
+    if (response?.ok === true && this.#post === early) await sendStop();
+  }
 
   /** `useChat` has ended a request, in whatever way. */
   finish(): void {
