@@ -142,10 +142,10 @@ describe('erasure', () => {
 
   test('happens after ttl_seconds, and closes streams', async () => {
     await cluster.ready();
-    await converse('brief', 5, { ttl_seconds: 1 });
-    assert.equal((await call(url('brief'))).json['ttl_seconds'], 1);
+    await converse('brief', 5);
     const stream = await fetch(`${url('brief')}/stream?cursor=0`, { headers: { accept: 'text/event-stream' } });
     const frames = stream.text();
+    assert.equal((await call(url('brief'), 'PUT', { ttl_seconds: 1 })).json['ttl_seconds'], 1);
     await until('its end', async () => (await call(url('brief'))).status === 404);
     assert.match(await frames, /"type":"purged","version":\d+\}\n\n$/);
     assert.equal((await call(`${url('brief')}/stream`, 'GET', undefined, { accept: 'text/event-stream' })).status, 404);
@@ -168,10 +168,14 @@ describe('erasure', () => {
       return moved !== undefined;
     });
     const { id, former } = moved ?? assert.fail();
+    // The added node may come to lead the group.
+    const logs = () => Promise.all([...cluster.nodes, added].map((node) => node.log()));
+    const logged = (await logs()).map(({ length }) => length);
     await former.kill('SIGKILL');
     assert.ok((await filesWith(`${SECRET} ${id} `)).some((path) => path.startsWith(former.dir)));
     await until('the purge to begin', async () => (await purge(id, added)) === 202);
-    await until('the erasure to end or to wait', async () => (await purge(id, added)) === 204 || (await Promise.all(cluster.nodes.map((node) => node.log()))).some((log) => new RegExp(`"erasure_waits".*"${former.name}"`).test(log.slice(-4000))));
+    const waits = new RegExp(`"erasure_waits".*"${former.name}"`);
+    await until('the erasure to end or to wait', async () => (await purge(id, added)) === 204 || (await logs()).some((log, i) => waits.test(log.slice(logged[i]))), 60_000, async () => (await logs()).map((log) => log.slice(-2000)).join('\n'));
     assert.equal(await purge(id, added), 202, 'a disk that is away may hold it still');
     former.start();
     await until('the purge to be complete', async () => (await purge(id, added)) === 204, 120_000);
