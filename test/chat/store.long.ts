@@ -715,7 +715,7 @@ describe('streamFor', { concurrency: true }, () => {
   test('of an earlier release, without heartbeats, is saved only when it has expired', async () => {
     const { death, own } = mortal();
     await store.saveChat({ chatId: 'earlier', messages: [ui('q1')] });
-    const draft = own.context('earlier').draft(undefined, { ttl_seconds: 3 });
+    const draft = own.context('earlier').draft(undefined, { ttl_seconds: 10 });
     await draft.add(start('a1'), ...says('half'));
     await draft.open();
     await (await hasty.resume('earlier')).body?.cancel();

@@ -38,8 +38,8 @@ test('without a quorum, writes that wait for others are refused once their time 
   const mesh = await Mesh.start(3, { groups: [GROUP], timeoutMs: 600 });
   t.after(() => mesh.close());
   const { store, host } = await mesh.leader(GROUP);
-  await store.put('c', { tokenBudget: 8000 });
-  await store.append('c', MESSAGE, null);
+  const write = () => store.put('c', { tokenBudget: 8000 }).then(() => store.append('c', MESSAGE, null));
+  await until('a first write', () => write().then(() => true, () => false));
   for (const { name } of mesh.nodes.values()) mesh.cut(name);
   await until('the leader to step down', () => !host.isLeader(GROUP));
 

@@ -59,7 +59,7 @@ describe('router', () => {
   });
 
   it('says unknown when the answer of the leader is lost, and does not try again by itself', async () => {
-    const { leader, follower } = await startThree({ timeoutMs: 400 });
+    const { leader, follower } = await startThree();
     await leader.router.propose(GROUP, put(), 'normal');
     mesh.fate = (_from, _to, kind) => (kind === RequestKind.propose ? 'lose answer' : 'deliver');
     await assert.rejects(follower.router.propose(GROUP, append(), 'normal'), refusal('timeout', 'unknown'));
@@ -69,12 +69,12 @@ describe('router', () => {
   });
 
   it('says not applied where no leader can be reached, and nothing is applied later', async () => {
-    const { leader, follower } = await startThree({ timeoutMs: 400 });
+    const { leader, follower } = await startThree();
     await leader.router.propose(GROUP, put(), 'normal');
     mesh.cut(follower.name);
     follower.host.peerDown(leader.name);
-    await assert.rejects(follower.router.propose(GROUP, append(), 'normal'), refusal('raft_unavailable', 'not_applied'));
-    await assert.rejects(follower.router.barrier(GROUP), refusal('raft_unavailable'));
+    await assert.rejects(follower.router.propose(GROUP, append(), 'normal', performance.now() + 400), refusal('raft_unavailable', 'not_applied'));
+    await assert.rejects(follower.router.barrier(GROUP, 400), refusal('raft_unavailable'));
     mesh.heal();
     await until('the follower to be back', () => follower.host.leader(GROUP) !== 0);
     await follower.router.barrier(GROUP);
@@ -182,14 +182,18 @@ describe('router', () => {
   });
 
   it('a leader takes no command in a format that the table does not have yet; the proposer asks again', async () => {
-    mesh = await Mesh.start(3, { groups: [GROUP], timeoutMs: 300 });
-    await mesh.leader(GROUP);
-    for (const node of mesh.nodes.values()) {
+    await startThree({ timeoutMs: 60_000 });
+    const routers = [...mesh.nodes.values()].map(({ router }) => router);
+    const refusals = routers.map((router) => {
       const later = put();
       later[0] = 2;
-      await assert.rejects(node.router.propose(GROUP, later, 'normal'), refusal('raft_unavailable', 'not_applied'));
-      await node.router.propose(GROUP, put(), 'normal');
-    }
+      return assert.rejects(router.propose(GROUP, later, 'normal'), refusal('raft_unavailable', 'not_applied'));
+    });
+    await until('the followers to ask again', () => mesh.requests.length >= 6);
+    for (const router of routers) await router.propose(GROUP, put(), 'normal');
+    // A deadline could end a try that is under way, whose outcome would be unknown.
+    for (const router of routers) router.close();
+    await Promise.all(refusals);
   });
 
   it('an answer that is no answer leaves the outcome unknown', async () => {

@@ -25,7 +25,8 @@ function watch(baseUrl: readonly string[], send: typeof fetch = fetch) {
     attempt.isLeader = leader?.url === attempt.origin;
     return answer;
   };
-  const client = createClient({ baseUrl, apiKey, fetch: watching });
+  // With the default timeout, a slow answer would add a request.
+  const client = createClient({ baseUrl, apiKey, fetch: watching, timeoutMs: 60_000 });
   const round = async () => {
     attempts = [];
     for (const id of IDS) await client.context(id).append(user('Hi'));

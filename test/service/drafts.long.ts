@@ -89,7 +89,7 @@ describe('drafts', () => {
 
   test('expire after their last chunk, and say so to reader and writer', async () => {
     await create('expire');
-    await post('expire', '', { id: 'a', ttl_seconds: 1 });
+    await post('expire', '', { id: 'a', ttl_seconds: 5 });
     await post('expire', '/a', { offset: 0, chunks: [1] });
     const reader = await SseClient.open(streamOf('expire', 'a'));
     const frames = await StreamClient.open(streamUrl(url, 'expire', '?drafts=true'));

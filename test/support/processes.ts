@@ -54,6 +54,13 @@ export async function until(what: string, condition: () => boolean | Promise<boo
   }
 }
 
+/** Repeats a request while its status is 503, as on a busy machine with a short request timeout. */
+export async function served(send: () => Promise<Answer>): Promise<Answer> {
+  let answer = await send();
+  await until('a status other than 503', async () => answer.status !== 503 || (answer = await send()).status !== 503);
+  return answer;
+}
+
 /** A text of so many characters that takes about as much room in a log, where large messages are compressed. */
 export function noise(characters: number): string {
   return randomBytes(characters).toString('base64').slice(0, characters);
@@ -104,7 +111,8 @@ export class NodeProcess {
     child.stdout?.pipe(log, { end: false });
     child.stderr?.pipe(log, { end: false });
     this.child = child;
-    this.exit = new Promise((resolve) => child.once('exit', (code, signal) => resolve({ code, signal })));
+    // Tests read the last lines of the log as soon as the process has ended.
+    this.exit = new Promise((resolve) => child.once('close', (code, signal) => log.end(() => resolve({ code, signal }))));
   }
 
   /** Sends a signal and waits for the process to be gone. */

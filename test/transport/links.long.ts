@@ -60,6 +60,7 @@ class TestNode {
   readonly asked: { kind: number; body: string }[] = [];
   /** Clocks of peers, and the number of frames that had come before. */
   readonly readings: { from: string; reading: ClockReading; frames: number }[] = [];
+  ticks = 0;
   /** Called when a link comes up. */
   greet: (peer: string) => void = () => {};
   /** Handler of requests; answers with the body by default. */
@@ -73,7 +74,10 @@ class TestNode {
     this.links = new PeerLinks({
       self: () => ({ ...identity, clusterId: CLUSTER, address: this.address, wireFormat: 1 }),
       every: (ms, work) => {
-        const timer = setInterval(work, ms);
+        const timer = setInterval(() => {
+          this.ticks++;
+          work();
+        }, ms);
         return () => clearInterval(timer);
       },
       turn: new Turn(),
@@ -294,6 +298,13 @@ test('when a link breaks, sent requests are lost, unsent ones link_down, each to
   assert.ok(sent.every((outcome) => outcome.length === 1) && unsent.length === 1);
 });
 
+/** Counts the node's ticks, which a busy machine delays as much as the work. Ten are half a second. */
+async function atOnce(node: TestNode, what: string, condition: () => boolean): Promise<void> {
+  const before = node.ticks;
+  await until(what, condition);
+  assert.ok(node.ticks - before <= 10, `${what}: after ${node.ticks - before} ticks`);
+}
+
 test('a stopped node is noticed at once and relinked when it returns on the same disk', async () => {
   const a = await TestNode.start({ name: 'a', disk: 'relink-a' });
   const b = await TestNode.start({ name: 'b', disk: 'relink-b' });
@@ -305,7 +316,7 @@ test('a stopped node is noticed at once and relinked when it returns on the same
   await until('request arrives', () => b.asked.length === 1);
   const port = b.port;
   const stopping = b.stop();
-  await until('noticed', () => a.downs.length === 1, 500);
+  await atOnce(a, 'noticed', () => a.downs.length === 1);
   await stopping;
   assert.deepEqual(outcome, [[{ failure: 'lost', answer: null }]]);
   const again = await TestNode.start({ name: 'b', disk: 'relink-b', port });
@@ -435,7 +446,7 @@ test('a rolled back disk is refused, even once restarts have carried its generat
 test('checkpoints are written while something is promised, announced once durable, and stored by peers; an idle node writes none', async () => {
   const [a, b] = await linked('a', 'b');
   const remembered = (): number => b.registry.stores().find(({ storeId }) => storeId === a.identity.storeId)?.checkpoint ?? -1;
-  await until('the first checkpoint follows the link', () => remembered() === 1, 500);
+  await atOnce(a, 'the first checkpoint follows the link', () => remembered() === 1);
   a.promises += 1;
   await until('the second follows a promise', () => remembered() === 2);
   const puts = (): number => a.facts.puts + b.facts.puts;

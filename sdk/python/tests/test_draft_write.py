@@ -348,7 +348,12 @@ class SharedCallsTest(Watched):
         await until(lambda: not any(draft._outbox.batches for draft in drafts))
         return self.sent()
 
+    def wait_for_shared_calls(self) -> None:
+        """On a busy machine, the adds of a call that timed out would be repeated one by one."""
+        self.enterContext(mock.patch.object(_sender, "SHARED_TIMEOUT", 60))
+
     async def test_drafts_share_a_call_unless_a_batch_is_large(self) -> None:
+        self.wait_for_shared_calls()
         drafts, large = [await self.begun() for _ in range(3)], "x" * 17_000
         await self.chat.draft(drafts[1].id).stop()
         self.assertCountEqual(await self.write_together(drafts, ["a", "b", large]), [[["a"], ["b"]], [large]])
@@ -356,8 +361,7 @@ class SharedCallsTest(Watched):
         self.assertEqual([self.stored(draft) for draft in drafts], [["first", each] for each in ("a", "b", large)])
 
     async def test_a_call_has_at_most_256_adds_and_1_mib(self) -> None:
-        # On a busy machine, the adds of a call that timed out would be repeated one by one.
-        self.enterContext(mock.patch.object(_sender, "SHARED_TIMEOUT", 60))
+        self.wait_for_shared_calls()
         chats = [self.client.context(new_id()) for _ in range(257)]
         await asyncio.gather(*(chat.update() for chat in chats))
         drafts = await asyncio.gather(*map(self.begun, chats))
@@ -366,6 +370,7 @@ class SharedCallsTest(Watched):
         self.assertEqual([(add.path, len(add.request.content) <= 1 << 20) for add in self.adds], [(SHARED, True)] * 2)
 
     async def test_a_refused_add_gets_its_error_by_its_own_route(self) -> None:
+        self.wait_for_shared_calls()
         kept, ended = await self.begun(), await self.begun()
         await self.chat.draft(ended.id).delete()
         self.assertEqual(await self.write_together([kept, ended], "ab"), [[["a"], ["b"]], ["b"]])

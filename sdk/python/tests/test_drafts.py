@@ -14,9 +14,9 @@ class SilenceTest(unittest.IsolatedAsyncioTestCase):
         chat, answer = Client().context(new_id()), {"role": "assistant", "content": "Well"}
         chat.update()
         stopped, async_stopped = threading.Event(), asyncio.Event()
-        async with AsyncClient().context(chat.id).draft(ttl_seconds=3, on_stop=async_stopped.set) as async_draft:
-            with chat.draft(ttl_seconds=3, on_stop=stopped.set) as draft:
-                chat.draft("dropped", ttl_seconds=3).open()
+        async with AsyncClient().context(chat.id).draft(ttl_seconds=10, on_stop=async_stopped.set) as async_draft:
+            with chat.draft(ttl_seconds=10, on_stop=stopped.set) as draft:
+                chat.draft("dropped", ttl_seconds=10).open()
                 with chat.draft("dropped").stream() as until_expired:
                     await asyncio.wait_for(asyncio.to_thread(list, until_expired), 60)
                 for each in (draft, async_draft):

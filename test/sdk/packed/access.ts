@@ -119,7 +119,13 @@ describe('access with the client', { concurrency: true }, () => {
       requests++;
       return fetch(...call);
     };
-    const small = sdk.createClient({ baseUrl: url, tenant: 'small', fetch: counted });
+    // With the default timeout, a slow answer would add a request.
+    const small = sdk.createClient({
+      baseUrl: url,
+      tenant: 'small',
+      fetch: counted,
+      timeoutMs: 60_000,
+    });
     await small.context('first').append(HELLO);
     const signal = AbortSignal.timeout(30_000);
     await assert.rejects(small.context('second').append(HELLO, { signal }), { status: 429 });

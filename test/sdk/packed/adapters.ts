@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { AIMessage, HumanMessage, SystemMessage, ToolMessage } from '@langchain/core/messages';
 import { Agent, Runner, tool, Usage, type AgentInputItem, type Model, type ModelRequest, type ModelResponse } from '@openai/agents';
 import {
-  convertToModelMessages, createUIMessageStreamResponse, DefaultChatTransport, generateId, readUIMessageStream, simulateReadableStream, streamText, toUIMessageStream, type UIMessage,
+  convertToModelMessages, createUIMessageStreamResponse, DefaultChatTransport, generateId, readUIMessageStream, streamText, toUIMessageStream, type UIMessage,
 } from 'ai';
 import { MockLanguageModelV4 } from 'ai/test';
 import { z } from 'zod';
@@ -52,7 +52,13 @@ describe('the adapter', () => {
   test('for the AI SDK stores an answer while it is written, for readers that reload', async () => {
     const store = adapters.aiSdk.createChatStore(client);
     const messages = [ui('q', 'user', 'Tell me a story')];
-    const model = new MockLanguageModelV4({ doStream: async () => ({ stream: simulateReadableStream({ chunkDelayInMs: 100, chunks: [...ANSWER] }) }) });
+    const reloaded = Promise.withResolvers<void>();
+    const chunks = async function* () {
+      yield* ANSWER.slice(0, 3);
+      await reloaded.promise;
+      yield* ANSWER.slice(3);
+    };
+    const model = new MockLanguageModelV4({ doStream: async () => ({ stream: ReadableStream.from(chunks()) }) });
     assert.equal((await store.resume('story')).status, 204);
     const stream = store.streamFor('story');
     const result = streamText({ model, messages: await convertToModelMessages(messages), abortSignal: stream.signal });
@@ -65,6 +71,7 @@ describe('the adapter', () => {
     await until('the draft', async () => (await draftsOf('story')).includes('"draft"'));
     const transport = new DefaultChatTransport({ fetch: () => store.resume('story') });
     const resumed = (await transport.reconnectToStream({ chatId: 'story' })) ?? assert.fail('the answer is under way');
+    reloaded.resolve();
     let message: UIMessage | undefined;
     for await (const state of readUIMessageStream({ stream: resumed })) message = state;
     assert.match(await first, /\[DONE\]/);

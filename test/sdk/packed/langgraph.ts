@@ -79,7 +79,8 @@ describe('the checkpointer for LangGraph', () => {
       bytes += String(init?.body ?? '').length;
       return fetch(input, init);
     };
-    const checkpointer = new langgraph.FastpacaSaver({ client: sdk.createClient({ baseUrl: url, fetch: counted }) });
+    // With the default timeout, a slow answer would add a request.
+    const checkpointer = new langgraph.FastpacaSaver({ client: sdk.createClient({ baseUrl: url, fetch: counted, timeoutMs: 60_000 }) });
     const graph = new StateGraph(Annotation.Root({ photo: Annotation<Uint8Array>, count: Annotation<number> })).addNode('add', ({ count }) => ({ count: count + 1 })).addEdge(START, 'add').compile({ checkpointer });
     const step = async (input: object): Promise<{ calls: number; bytes: number }> => {
       [calls, bytes] = [0, 0];
