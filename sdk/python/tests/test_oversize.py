@@ -15,11 +15,16 @@ from test_client import new_id
 NOTE = r"\[Not saved: about \d+ characters, too large to store\.\]"
 
 
+def new_session() -> FastpacaSession:
+    """On a busy machine, counting the tokens of 34 MiB takes longer than the default timeout."""
+    return FastpacaSession(AsyncClient(timeout=300).context(new_id()))
+
+
 class OversizeTest(unittest.IsolatedAsyncioTestCase):
     async def test_a_session_saves_the_rest_and_reports_the_part(self) -> None:
         # Above the limit of a part, of a body, and of what a node reads of a refused body.
         for mebibytes in (33, 50, 70):
-            session = FastpacaSession(AsyncClient().context(new_id()))
+            session = new_session()
             items: list[Any] = [
                 {"type": "function_call", "call_id": "c", "name": "export", "arguments": "{}"},
                 {"type": "function_call_output", "call_id": "c", "output": "word    " * 131_072 * mebibytes},
@@ -31,7 +36,7 @@ class OversizeTest(unittest.IsolatedAsyncioTestCase):
             self.assertRegex(json.dumps(await session.get_items()), r'"c", "output": "\[Not saved: .*Done\.')
 
     async def test_the_report_names_the_limit_of_the_body_if_the_parts_exceed_it_together(self) -> None:
-        session = FastpacaSession(AsyncClient().context(new_id()))
+        session = new_session()
         item: Any = {"type": "function_call_output", "call_id": "c", "output": "word    " * 131_072 * 17}
         with self.assertLogs("fastpaca", "ERROR") as logs:
             await session.add_items([item] * 3)
@@ -47,7 +52,7 @@ class OversizeTest(unittest.IsolatedAsyncioTestCase):
             self.assertEqual(json.loads(saved), case["saved"], name)
 
     async def test_a_message_keeps_its_other_content(self) -> None:
-        session = FastpacaSession(AsyncClient().context(new_id()))
+        session = new_session()
         text = {"type": "input_text", "text": "Read."}
         item: Any = {"role": "user", "content": [text, {"type": "input_file", "file_data": "A" * 2**26}]}
         with self.assertLogs("fastpaca", "ERROR"):

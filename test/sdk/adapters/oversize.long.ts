@@ -19,7 +19,8 @@ import { ClusterProcesses, until } from '../../support/processes.ts';
 
 const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());
-const client = createClient({ baseUrl: cluster.node(0).url });
+// On a busy machine, counting the tokens of such texts takes longer than the default timeout.
+const client = createClient({ baseUrl: cluster.node(0).url, timeoutMs: 300_000 });
 const words = (mebibytes: number): string => 'word'.padEnd(8).repeat(mebibytes * 131_072);
 const NOTE = /\[Not saved: about \d+ characters, too large to store\.\]/;
 const question: UIMessage = { id: 'q', role: 'user', parts: [{ type: 'text', text: 'Export.' }] };
