@@ -26,7 +26,7 @@ const NO_ARCHIVE = {
   close: async () => undefined,
 };
 
-/** `atExit` gets the cleanup for an interruption. Both throw RestoreError. */
+/** Throws RestoreError. `atExit` gets the cleanup for an interruption, which can throw it too. */
 export async function tryBackup(
   folder: string,
   atExit: (cleanUp: () => void) => void,

@@ -169,13 +169,16 @@ describe('erasure', () => {
     });
     const { id, former } = moved ?? assert.fail();
     // The added node may come to lead the group.
-    const logs = () => Promise.all([...cluster.nodes, added].map((node) => node.log()));
+    const nodes = [...cluster.nodes, added];
+    const logs = () => Promise.all(nodes.map((node) => node.log()));
     const logged = (await logs()).map(({ length }) => length);
     await former.kill('SIGKILL');
     assert.ok((await filesWith(`${SECRET} ${id} `)).some((path) => path.startsWith(former.dir)));
     await until('the purge to begin', async () => (await purge(id, added)) === 202);
     const waits = new RegExp(`"erasure_waits".*"${former.name}"`);
-    await until('the erasure to end or to wait', async () => (await purge(id, added)) === 204 || (await logs()).some((log, i) => waits.test(log.slice(logged[i]))), 60_000, async () => (await logs()).map((log) => log.slice(-2000)).join('\n'));
+    const isWaiting = async () => (await logs()).some((log, i) => waits.test(log.slice(logged[i])));
+    const tails = async () => (await Promise.all(nodes.map((node) => node.logTail()))).join('\n');
+    await until('the erasure to end or to wait', async () => (await purge(id, added)) === 204 || isWaiting(), 60_000, tails);
     assert.equal(await purge(id, added), 202, 'a disk that is away may hold it still');
     former.start();
     await until('the purge to be complete', async () => (await purge(id, added)) === 204, 120_000);

@@ -56,8 +56,11 @@ export async function until(what: string, condition: () => boolean | Promise<boo
 
 /** Repeats a request while its status is 503, as on a busy machine with a short request timeout. */
 export async function served(send: () => Promise<Answer>): Promise<Answer> {
-  let answer = await send();
-  await until('a status other than 503', async () => answer.status !== 503 || (answer = await send()).status !== 503);
+  let answer!: Answer;
+  await until('a status other than 503', async () => {
+    answer = await send();
+    return answer.status !== 503;
+  });
   return answer;
 }
 

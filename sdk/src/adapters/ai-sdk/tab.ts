@@ -106,11 +106,13 @@ export class ChatTab {
 
   /** A stop that overtakes its question has no effect, so it is repeated once the answer has begun. */
   async stop(sendStop: () => Promise<void>): Promise<void> {
-    const early = this.#post?.isPending === true ? this.#post : null;
+    const post = this.#post;
+    if (post === null || !post.isPending) return sendStop();
     await sendStop();
-    const response = await early?.response.catch(() => undefined);
-    // A stop ends every answer of the chat, so it would also end that to a later question.
-    if (response?.ok === true && this.#post === early) await sendStop();
+    const response = await post.response.catch(() => null);
+    if (response === null || !response.ok) return;
+    // A stop ends all answers of the chat, so it is not repeated after a later question.
+    if (this.#post === post) await sendStop();
   }
 
   /** `useChat` has ended a request, in whatever way. */
