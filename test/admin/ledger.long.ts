@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
-import { startModel, user } from '../models/gateway-setup.ts';
+import { startModel, user } from '../models/gateway/setup.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
 import { Storage } from '../../src/storage/index.ts';
-import { startModel, storedTexts } from '../models/gateway-setup.ts';
+import { startModel, storedTexts } from '../models/gateway/setup.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';

@@ -8,7 +8,7 @@ import { Agent, fetch as fetchWith } from 'undici';
 import { WebSocket } from 'ws';
 import { VARIABLES } from '../../src/config/config.ts';
 import { CLIENT_HEARTBEAT } from '../../src/streams/sinks.ts';
-import { delta, endChat, startModel, user, type Seen } from '../models/gateway-setup.ts';
+import { delta, endChat, startModel, user, type Seen } from '../models/gateway/setup.ts';
 import { freePort } from '../support/ports.ts';
 import { ClusterProcesses } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';

@@ -6,7 +6,7 @@ import { groupOf } from '../../src/base/constants.ts';
 import { parsePrices } from '../../src/config/prices-file.ts';
 import { CALL_FORMAT, encodeCommand, type Usage } from '../../src/contexts/index.ts';
 import { createClient } from '../../sdk/src/index.ts';
-import { madeCall, REFUSED } from '../models/made-call.ts';
+import { madeCall, REFUSED } from '../models/calls/made-call.ts';
 import { clock, play, startApi } from './tables.ts';
 
 const SECRET = 'a-secret-of-the-tests-of-records-that-is-long';

@@ -11,7 +11,7 @@ import { CALL_FORMAT, copyCommand, decodeMessageRow, encodeCommand, ledgerName, 
 import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
-import { madeCall } from '../models/made-call.ts';
+import { madeCall } from '../models/calls/made-call.ts';
 import { Mesh, until } from '../support/mesh.ts';
 import type { MeshNode } from '../support/mesh.ts';
 

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 import { createServer, type IncomingHttpHeaders } from 'node:http';
 import { text as readText } from 'node:stream/consumers';
 import { getEncoding } from 'js-tiktoken';
-import { listen } from '../models/raw-upstream.ts';
+import { listen } from '../models/upstream/raw-upstream.ts';
 import { faultOf, sendInvalid, sendMessage, sendPromptTooLong } from './anthropic-wire.ts';
 import { itemsOf, sendCompletion, sendJson, sendResponse, sendTooLong } from './wire.ts';
 import type { Answer, Body, Reply } from './wire.ts';

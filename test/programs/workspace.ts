@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after } from 'node:test';
-import { listen } from '../models/raw-upstream.ts';
+import { listen } from '../models/upstream/raw-upstream.ts';
 import type { Ended } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
 

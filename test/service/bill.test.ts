@@ -6,8 +6,8 @@ import { DAY_MS } from '../../src/base/time.ts';
 import { COMMAND_FORMAT, encodeHeader, type Command } from '../../src/contexts/index.ts';
 import { Bill } from '../../src/service/bill/bill.ts';
 import { append, message, put } from '../support/contexts-fixture.ts';
-import { madeCall, REFUSED } from '../models/made-call.ts';
-import { rounds, SEED } from '../support/seed.ts';
+import { madeCall, REFUSED } from '../models/calls/made-call.ts';
+import { ROUNDS, SEED } from '../support/seed.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 
 function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}, rows = new OneGroup()) {
@@ -106,7 +106,7 @@ test('added calls sum as read ones do, whatever happens between them', async () 
       if (how === 'sum') assert.deepEqual(await page(), await open({}, rows).page());
     }
   });
-  await fc.assert(property, { seed: SEED, numRuns: rounds(2, 30) });
+  await fc.assert(property, { seed: SEED, numRuns: 2 * ROUNDS });
 });
 
 test('a context that was created again or restored has none of the cached calls', async () => {

@@ -15,7 +15,7 @@ import {
 } from '../../src/contexts/index.ts';
 import { Bill } from '../../src/service/bill/bill.ts';
 import { readReport, type TimeRange } from '../../src/service/index.ts';
-import { madeCall, REFUSED } from '../models/made-call.ts';
+import { madeCall, REFUSED } from '../models/calls/made-call.ts';
 import { SEED } from '../support/seed.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 

@@ -10,6 +10,7 @@ if (!Number.isSafeInteger(SEED))
 
 fc.configureGlobal({ seed: SEED });
 
-/** Rounds of a generated test that both tiers run: a file *.long.ts imports its *.test.ts. */
-export const rounds = (short: number, long: number): number =>
-  process.argv[1]?.endsWith('.long.ts') ? long : short;
+/** Factor on the number of rounds of the slower generated tests. TEST_ROUNDS sets it. */
+export const ROUNDS = Number(process.env['TEST_ROUNDS'] ?? 1);
+if (!Number.isSafeInteger(ROUNDS) || ROUNDS < 1)
+  throw new Error(`TEST_ROUNDS must be a positive whole number, not ${process.env['TEST_ROUNDS']}`);

@@ -1,7 +1,7 @@
 /** A request at an application's URL is cut only if it must be. Each test has a model of its own. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { json, textsOf, user, type Seen } from '../gateway-setup.ts';
+import { json, textsOf, user, type Seen } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
 const { model, post, last } = await startApps();

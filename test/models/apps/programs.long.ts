@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import '../../support/seed.ts';
-import { delta, event, json, textsOf, user, type Seen } from '../gateway-setup.ts';
+import { delta, event, json, textsOf, user, type Seen } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
 const { model, post, contextsOf } = await startApps();

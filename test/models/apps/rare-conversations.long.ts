@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../support/processes.ts';
-import { say, textsOf, user, type Seen } from '../gateway-setup.ts';
+import { say, textsOf, user, type Seen } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
 const { model, url, get, post, ask, contextsOf } = await startApps();

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { call } from '../../support/processes.ts';
-import { user } from '../gateway-setup.ts';
+import { user } from '../gateway/setup.ts';
 import { startApps, telling } from './setup.ts';
 
 const { model, url, post, ask, contextsOf } = await startApps();

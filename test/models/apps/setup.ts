@@ -1,6 +1,6 @@
 /** A store with a stand-in model, and programs that call it at the URL of an application. */
 import { call } from '../../support/processes.ts';
-import { say, startGateway, type Seen } from '../gateway-setup.ts';
+import { say, startGateway, type Seen } from '../gateway/setup.ts';
 
 export interface Message {
   readonly role: string;

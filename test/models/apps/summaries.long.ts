@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { call, ClusterProcesses, until } from '../../support/processes.ts';
-import { json, startModel, textsOf, user, type Seen } from '../gateway-setup.ts';
+import { json, startModel, textsOf, user, type Seen } from '../gateway/setup.ts';
 import { assistant, system, telling } from './setup.ts';
 
 test('a cut has the summary after the system prompt, and else only messages of the request', async (t) => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Anthropic from '@anthropic-ai/sdk';
 import { call } from '../../support/processes.ts';
-import { json, say, UPSTREAM_KEY, type Seen } from '../gateway-setup.ts';
+import { json, say, UPSTREAM_KEY, type Seen } from '../gateway/setup.ts';
 import {
   answer,
   assistant,

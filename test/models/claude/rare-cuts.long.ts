@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SummaryRouter } from '../../../src/models/summary-router.ts';
 import { call } from '../../support/processes.ts';
-import { say } from '../gateway-setup.ts';
+import { say } from '../gateway/setup.ts';
 import {
   answer as answerWith,
   assistant,

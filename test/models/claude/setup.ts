@@ -4,7 +4,7 @@ import Anthropic from '@anthropic-ai/sdk';
 import { clock } from '../../http/tables.ts';
 import { assertAnthropic } from '../../providers/rules/anthropic.ts';
 import { startApps } from '../apps/setup.ts';
-import { json, type Seen } from '../gateway-setup.ts';
+import { json, type Seen } from '../gateway/setup.ts';
 
 // oxlint-disable-next-line typescript/no-explicit-any
 export type Json = Record<string, any>;

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { startNode } from '../../cli/setup.ts';
 import { freePort } from '../../support/ports.ts';
 import { call, until } from '../../support/processes.ts';
-import { json, user } from '../gateway-setup.ts';
+import { json, user } from '../gateway/setup.ts';
 import { REQUEST, type Json } from './setup.ts';
 import { startUpstreams } from './upstreams.ts';
 

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { text as bodyOf } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import type { ModelApi } from '../../../src/base/base-urls.ts';
-import { json, say, type Seen } from '../gateway-setup.ts';
+import { json, say, type Seen } from '../gateway/setup.ts';
 import { answer, text } from './setup.ts';
 
 const PAGE_SIZE = 20;

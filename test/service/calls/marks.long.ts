@@ -6,7 +6,7 @@ import { RIGHTS } from '../../../src/base/rights.ts';
 import { CALL_FORMAT, findMarks } from '../../../src/contexts/index.ts';
 import type { Consistency, Ending } from '../../../src/service/index.ts';
 import { RequestKind } from '../../../src/transport/index.ts';
-import { madeCall } from '../../models/made-call.ts';
+import { madeCall } from '../../models/calls/made-call.ts';
 import { GROUP, Mesh, until, type MeshNode } from '../../support/mesh.ts';
 
 const GROUPS = [GROUP, groupOf('d'), groupOf('fork')];

@@ -1,2 +1,0 @@
-/** Generated programs, with all rounds. */
-import './gateway-history.test.ts';

@@ -1,0 +1,225 @@
+/** How the size of a model corrects itself, with a clock that the tests move. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import { ModelSizes } from '../../../src/models/gateway/sizes.ts';
+import { UpstreamError } from '../../../src/models/upstream.ts';
+
+const HOUR_MS = 3_600_000;
+
+function start(listed: number | null) {
+  const server = { listed, status: 200, lists: 0, now: HOUR_MS };
+  const call = async () => {
+    server.lists++;
+    if (server.status !== 200) throw new UpstreamError('', { status: server.status });
+    return { data: [{ id: 'm', max_model_len: server.listed }, { id: 'other' }] };
+  };
+  const sizes = new ModelSizes({ url: 'http://models.example/v1', call }, () => server.now);
+  const sizeAfter = async (ms = 0) => {
+    server.now += ms;
+    await sizes.of('m');
+    await setImmediate();
+    const { tokens, source } = await sizes.of('m');
+    return `${tokens} ${source}`;
+  };
+  return { server, sizes, sizeAfter };
+}
+
+test('a learnt size holds for an hour', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.stated('m', 4096);
+  assert.equal(await sizeAfter(HOUR_MS), '4096 learnt');
+  assert.equal(await sizeAfter(1), '128000 default');
+});
+
+test('a learnt size overrules the list, until the list changes', async () => {
+  const { server, sizes, sizeAfter } = start(8192);
+  assert.equal(await sizeAfter(), '8192 listed');
+  sizes.stated('m', 2048);
+  assert.equal(await sizeAfter(10_000), '2048 learnt');
+  server.listed = 32_768;
+  assert.equal(await sizeAfter(10_000), '32768 listed');
+});
+
+test('a larger call that succeeds raises a learnt size', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.stated('m', 2048);
+  sizes.took('m', 5000);
+  assert.equal(await sizeAfter(), '5000 learnt');
+});
+
+test('a context brings a learnt size to a node that lacks it', async () => {
+  const { server, sizes, sizeAfter } = start(null);
+  await sizes.of('m', { tokens: 4096, learntAt: server.now - 1000 });
+  assert.equal(await sizeAfter(), '4096 learnt');
+});
+
+test("of a context's learnt size and the node's own, the newer one holds", async () => {
+  const { server, sizes, sizeAfter } = start(null);
+  sizes.stated('m', 8192);
+  await sizes.of('m', { tokens: 2048, learntAt: server.now - 1000 });
+  assert.equal(await sizeAfter(2000), '8192 learnt');
+  await sizes.of('m', { tokens: 4096, learntAt: server.now - 1000 });
+  assert.equal(await sizeAfter(), '4096 learnt');
+});
+
+test('against the list, only a second refusal in a row teaches', async () => {
+  const { sizes, sizeAfter } = start(100_000);
+  await sizeAfter();
+  sizes.refused('m', { taken: 2000, sent: 3000, answerTokens: 0 });
+  sizes.took('m', 3100);
+  sizes.refused('m', { taken: 2000, sent: 3000, answerTokens: 0 });
+  assert.equal(await sizeAfter(), '100000 listed');
+  sizes.refused('m', { taken: 2100, sent: 3200, answerTokens: 0 });
+  assert.equal(await sizeAfter(), '3100 learnt');
+});
+
+test('a size that no model has is not learnt', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.stated('m', 8);
+  sizes.refused('m', { taken: 30, sent: 60, answerTokens: 0 });
+  assert.equal(await sizeAfter(), '128000 default');
+});
+
+test('the list is asked for again until the upstream is up, and outlasts its outage', async () => {
+  const { server, sizeAfter } = start(8192);
+  server.status = 503;
+  assert.equal(await sizeAfter(), '128000 default');
+  server.status = 200;
+  assert.equal(await sizeAfter(), '8192 listed');
+  server.status = 503;
+  assert.equal(await sizeAfter(10_000), '8192 listed');
+});
+
+test('a server without a list is not asked for it by every call', async () => {
+  const { server, sizes, sizeAfter } = start(null);
+  server.status = 500;
+  await sizes.of('m');
+  sizes.took('m', 10);
+  await sizeAfter(10_000);
+  await sizeAfter(1000);
+  assert.equal(server.lists, 2);
+});
+
+test('a request far below the refused one shows no size', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.refused('m', { taken: 600, sent: 40_000, answerTokens: 0 });
+  assert.equal(await sizeAfter(), '128000 default');
+});
+
+test('the room for an answer is part of a size', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.refused('m', { taken: 1600, sent: 2400, answerTokens: 30_000 });
+  assert.equal(await sizeAfter(), '31600 learnt');
+});
+
+test('a usage shows a size only if it stays while requests grow', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.truncated('m', { taken: 1100, sent: 6000 });
+  sizes.truncated('m', { taken: 4000, sent: 7000 });
+  assert.equal(await sizeAfter(), '128000 default');
+  sizes.truncated('m', { taken: 3900, sent: 8000 });
+  assert.equal(await sizeAfter(), '4000 learnt');
+});
+
+test('the largest call is the size, also if the refused one is estimated below it', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.took('m', 23_400);
+  sizes.refused('m', { taken: 12_000, sent: 21_000, answerTokens: 0 });
+  assert.equal(await sizeAfter(), '23400 learnt');
+  for (const taken of [11_000, 11_500])
+    sizes.refused('m', { taken, sent: 10_500 + taken / 2, answerTokens: 0 });
+  assert.equal(await sizeAfter(), '11500 learnt');
+});
+
+test('a history that a model has taken no longer waits for a cut', () => {
+  const { sizes } = start(null);
+  sizes.noteTooLong('m', 30);
+  assert.equal(sizes.mayBeTooLong('m', 500), true);
+  sizes.noteTaken('m', 500);
+  assert.equal(sizes.mayBeTooLong('m', 500), false);
+});
+
+test('the smallest refused size holds until the model accepts that size', () => {
+  const { sizes } = start(null);
+  for (const bytes of [700, 500, 600]) sizes.noteTooLong('m', bytes);
+  sizes.noteTaken('m', 499);
+  assert.deepEqual([sizes.mayBeTooLong('m', 499), sizes.mayBeTooLong('m', 500)], [false, true]);
+});
+
+type Step = (sizes: ModelSizes) => unknown;
+const took =
+  (tokens: number): Step =>
+  (sizes) =>
+    sizes.took('m', tokens);
+const stated =
+  (tokens: number): Step =>
+  (sizes) =>
+    sizes.stated('m', tokens);
+const refused =
+  (taken: number, sent: number, answerTokens = 0): Step =>
+  (sizes) =>
+    sizes.refused('m', { taken, sent, answerTokens });
+const truncated =
+  (taken: number, sent: number): Step =>
+  (sizes) =>
+    sizes.truncated('m', { taken, sent });
+
+// prettier-ignore
+const LESSONS: [name: string, listed: number | null, steps: Step[], size: string][] = [
+  ['a refusal that agrees with the list', 8192, [stated(8192)], '8192 listed'],
+  ['a refusal that returns to the list', 8192, [stated(2048), stated(8192)], '8192 learnt'],
+  ['the smallest size', null, [stated(256)], '256 learnt'],
+  ['a size above any model', null, [stated(100_000_001)], '128000 default'],
+  ['a smaller call', null, [stated(4096), took(3000)], '4096 learnt'],
+  ['a smaller call after a larger one', null, [took(2800), took(100), refused(2000, 3000)], '2800 learnt'],
+  ['one refusal far below an earlier call', null, [took(4500), refused(2000, 3000)], '128000 default'],
+  ['two such refusals', null, [took(4500), refused(2000, 3000), refused(2100, 3000)], '2100 learnt'],
+  ['one refusal below a call of the learnt size', null, [stated(4000), took(3500), refused(2000, 3000)], '4000 learnt'],
+  ['a smaller call between two refusals', 6000, [refused(2000, 3000), took(2999), refused(2000, 3000)], '2999 learnt'],
+  ['a refusal that the room for the answer explains', 6000, [refused(2000, 3000, 500)], '2500 learnt'],
+  ['a refusal of a tiny request', null, [refused(511, 600)], '128000 default'],
+  ['a refusal after the model has shrunk', null, [took(9000), stated(4000), refused(3000, 4200, 100)], '4100 learnt'],
+  ['the same truncated request twice', null, [truncated(2000, 6000), truncated(2000, 6000)], '128000 default'],
+  ['a usage that falls by more than half', null, [truncated(4100, 6000), truncated(2000, 7000)], '128000 default'],
+  ['truncations below an earlier call', null, [took(4000), truncated(2000, 6000), truncated(2000, 7000)], '4000 learnt'],
+  ['truncations after the model has shrunk', null, [took(6500), truncated(2000, 6000), truncated(2100, 7000)], '2100 learnt'],
+];
+
+for (const [name, listed, steps, size] of LESSONS) {
+  test(`the size after ${name}`, async () => {
+    const { sizes, sizeAfter } = start(listed);
+    await sizeAfter();
+    for (const step of steps) step(sizes);
+    assert.equal(await sizeAfter(), size);
+  });
+}
+
+test('against the bundled prices, one refusal teaches nothing', async () => {
+  const { sizes } = start(null);
+  await sizes.of('gpt-4o');
+  sizes.refused('gpt-4o', { taken: 2000, sent: 3000, answerTokens: 0 });
+  assert.equal((await sizes.of('gpt-4o')).source, 'catalogue');
+});
+
+test('a server with one model has its size under any name', async () => {
+  const call = async () => ({ data: [{ id: 'file.gguf', max_model_len: 4096 }] });
+  assert.equal((await new ModelSizes({ url: '', call }).of('any')).tokens, 4096);
+});
+
+test('the list is read once for all calls, and again after a pause that depends on its answer', async () => {
+  for (const [status, ms] of [
+    [200, 5000],
+    [404, 300_000],
+    [500, 5000],
+  ] as const) {
+    const { server, sizes, sizeAfter } = start(8192);
+    server.status = status;
+    if (status === 500) sizes.took('m', 10);
+    await Promise.all([sizeAfter(), sizeAfter()]);
+    await sizeAfter(ms - 1);
+    assert.equal(server.lists, 1, `status ${status}`);
+    await sizeAfter(1);
+    assert.equal(server.lists, 2, `status ${status}`);
+  }
+});

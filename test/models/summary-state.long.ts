@@ -1,2 +1,0 @@
-/** Summaries under random edits, with all rounds. */
-import './summary-state.test.ts';

@@ -1,2 +1,0 @@
-/** The sums of generated calls, with all rounds. */
-import './bill.test.ts';
