@@ -97,7 +97,7 @@ export class RaftHost {
       this.#queueApply(replica, ready.committed);
       for (const state of ready.readStates) replica.reads.onReadState(state);
       replica.reads.onApplied(replica.raft.applied);
-      if (replica.reads.wantsRound) this.#markDirty(replica);
+      if (replica.reads.wantsRound(this.#ticks)) this.#markDirty(replica);
       if (ready.fetchSnapshot !== null) this.#fetch(replica, ready.fetchSnapshot);
       this.#reportLeader(replica);
     }
@@ -144,7 +144,7 @@ export class RaftHost {
       } catch (error) {
         this.#onThrow(replica, error);
       }
-      if (replica.reads.expire(this.#ticks) || replica.raft.hasReady()) this.#markDirty(replica);
+      if (replica.reads.wantsRound(this.#ticks) || replica.raft.hasReady()) this.#markDirty(replica);
       allIdle &&= replica.isIdle;
     }
     this.#allIdle = allIdle;

@@ -20,7 +20,7 @@ export interface HostOptions extends Omit<RaftOptions, 'id' | 'log'>, PeerLimits
   readonly applyBytesMax: number;
   /** Interval of log compaction. */
   readonly compactTicks: number;
-  /** Timeout of a ReadIndex round. */
+  /** An unanswered ReadIndex round is repeated after this time. Its late answer still counts. */
   readonly readRetryTicks: number;
   /** After a link dropped, candidates for the groups led from there start within this time, apart from each other. */
   readonly linkDownSpreadTicks: number;

@@ -96,7 +96,6 @@ export type ReadDone = (index: number) => void;
 interface Round {
   readonly context: number;
   readonly reads: readonly ReadDone[];
-  readonly startedTick: number;
 }
 
 interface Confirmed {
@@ -106,13 +105,16 @@ interface Confirmed {
 
 /**
  * Linearizable reads of one group, in rounds. A ReadIndex round carries every read that waited when it started; later reads
- * wait for the next round, since a confirmation only covers reads that arrived before it (thesis §6.4).
+ * wait for the next round, since a confirmation only covers reads that arrived before it (thesis §6.4). A round without an
+ * answer may be lost or slow, so the next one starts beside it, and the first answer counts.
  */
 export class Reads {
   #context: number;
   readonly #retryTicks: number;
   #arrived: ReadDone[] = [];
-  #round: Round | null = null;
+  /** Unconfirmed reads, by the first round that covers them; contexts ascend. */
+  #rounds: Round[] = [];
+  #startedTick = 0;
   /** Waiting for the state machine; indexes ascend. */
   #confirmed: Confirmed[] = [];
   #count = 0;
@@ -132,36 +134,31 @@ export class Reads {
     this.#count += 1;
   }
 
-  /** True if reads wait and no round is in flight. */
-  get wantsRound(): boolean {
-    return this.#round === null && this.#arrived.length > 0;
+  /** True if reads wait, and no round is in flight or the last one is `retryTicks` old. */
+  wantsRound(tick: number): boolean {
+    if (this.#rounds.length === 0) return this.#arrived.length > 0;
+    return tick - this.#startedTick >= this.#retryTicks;
   }
 
   /** Starts a round and returns its context; 0 if none is wanted. */
   nextRound(tick: number): number {
-    if (!this.wantsRound) return 0;
+    if (!this.wantsRound(tick)) return 0;
     this.#context += 1;
-    this.#round = { context: this.#context, reads: this.#arrived, startedTick: tick };
+    this.#startedTick = tick;
+    if (this.#arrived.length > 0) this.#rounds.push({ context: this.#context, reads: this.#arrived });
     this.#arrived = [];
     return this.#context;
   }
 
-  /** Ends a round that was not answered within `retryTicks`; its reads join the next one. */
-  expire(tick: number): boolean {
-    const round = this.#round;
-    if (round === null || tick - round.startedTick < this.#retryTicks) return false;
-    this.#arrived = [...round.reads, ...this.#arrived];
-    this.#round = null;
-    return true;
-  }
-
-  /** Raft answered a round. The answer to an expired round is ignored. */
+  /** Raft answered a round. The answer also covers the reads of earlier rounds. */
   onReadState({ context, index }: ReadState): void {
-    const round = this.#round;
-    if (round === null || round.context !== context) return;
-    this.#round = null;
-    if (index < 0) this.#refuse(round.reads);
-    else this.#confirmed.push({ index: Math.max(index, this.#confirmed.at(-1)?.index ?? 0), reads: round.reads });
+    // A round of an earlier run of this node.
+    if (context > this.#context) return;
+    const covered = this.#rounds.findLastIndex((round) => round.context <= context) + 1;
+    for (const { reads } of this.#rounds.splice(0, covered)) {
+      if (index < 0) this.#refuse(reads);
+      else this.#confirmed.push({ index: Math.max(index, this.#confirmed.at(-1)?.index ?? 0), reads });
+    }
   }
 
   /** The state machine applied through `applied`. */
@@ -175,8 +172,8 @@ export class Reads {
 
   /** The replica is removed or stops: refuses every read. */
   abandon(): void {
-    const reads = [...(this.#round?.reads ?? []), ...this.#confirmed.flatMap((confirmed) => confirmed.reads), ...this.#arrived];
-    this.#round = null;
+    const reads = [...this.#rounds.flatMap((round) => round.reads), ...this.#confirmed.flatMap((confirmed) => confirmed.reads), ...this.#arrived];
+    this.#rounds = [];
     this.#confirmed = [];
     this.#arrived = [];
     this.#refuse(reads);

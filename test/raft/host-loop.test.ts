@@ -555,11 +555,34 @@ describe('host: answers', () => {
     bench.tick(5);
     const [again] = bench.take(MessageType.readIndex);
     assert.ok(again !== undefined && again.context !== asked.context);
-    // An answer to the round that was given up counts for nothing.
-    bench.deliver(2, { type: MessageType.readIndexResponse, term: 2, index: 1, context: asked.context });
-    assert.deepEqual(reads, [-1]);
     bench.deliver(2, { type: MessageType.readIndexResponse, term: 2, index: 1, context: again.context });
     assert.deepEqual(reads, [-1, 1]);
+  });
+
+  it('lets a late answer confirm the reads that arrived before its round, and no others', () => {
+    const bench = new Bench(THREE);
+    const reads: string[] = [];
+    const read = (name: string): number => {
+      bench.deliver(2, { type: MessageType.heartbeat, term: 2 });
+      bench.host.readIndex(GROUP, (index) => reads.push(`${name} at ${index}`));
+      bench.tick(5);
+      return bench.take(MessageType.readIndex)[0]?.context ?? assert.fail('no round');
+    };
+    const answer = (context: number): void => bench.deliver(2, { type: MessageType.readIndexResponse, term: 2, index: 1, context });
+    const first = read('a');
+    read('b');
+    const third = read('c');
+    // Answers to an earlier run of this node.
+    answer(first - 1000);
+    answer(third + 1000);
+    assert.deepEqual(reads, []);
+    answer(first);
+    answer(first);
+    assert.deepEqual(reads, ['a at 1']);
+    answer(third);
+    assert.deepEqual(reads, ['a at 1', 'b at 1', 'c at 1']);
+    bench.tick(5);
+    assert.deepEqual(bench.take(MessageType.readIndex), []);
   });
 
   it('answers all waiting callers when a group is removed or the host stops', () => {

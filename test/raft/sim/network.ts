@@ -21,6 +21,8 @@ const SLOW_MS = 250;
 
 export class Network {
   weather: Weather = CLEAR;
+  /** Added to the time of every frame. */
+  latencyMs = 0;
   /** A network that lets a node with an older disk speak as its present self: two of the mutants. */
   readonly acceptsAnyone: boolean;
   readonly counts = { dropped: 0, duplicated: 0, slowed: 0, refused: 0, cut: 0 };
@@ -86,7 +88,7 @@ export class Network {
       this.counts.slowed += 1;
       return this.#chance.float() * SLOW_MS;
     }
-    return DELAY_MS + this.#chance.float() * SPREAD_MS;
+    return this.latencyMs + DELAY_MS + this.#chance.float() * SPREAD_MS;
   }
 
   send(from: NodeId, to: NodeId, bytes: number, deliver: () => void): void {

@@ -48,6 +48,8 @@ const NODES_MAX = 6;
 const DNS_MS = 30_000;
 /** Time for the links of a restarted node, and for leaders to leave a half-linked one. */
 const RELINK_TICKS = 60;
+/** The default timeout of a request. */
+const REQUEST_TICKS = 100;
 
 /** Runs one seed to its end or to the first violation. */
 export function runSeed(options: RunOptions): RunResult {
@@ -125,6 +127,7 @@ class Run {
       this.#storm(this.#chance.int(200, 360));
       this.#calm();
       if (this.#chance.yes(0.3)) this.#halfLinks();
+      this.#slowLinks();
     } catch (error) {
       if (!(error instanceof Error)) throw error;
       violation = error instanceof Violation ? error.message : (error.stack ?? error.message);
@@ -237,6 +240,34 @@ class Run {
     this.#calm();
   }
 
+  /** In a sound cluster with round trips of up to 400 ms, each group takes a write, and each replica answers a read. */
+  #slowLinks(): void {
+    this.#network.latencyMs = this.#chance.int(50, 200);
+    this.#world.trace(() => `--- every frame takes ${this.#network.latencyMs} ms`);
+    const open = new Set<string>();
+    for (const group of this.#groups) {
+      const write = `a write to group ${group}`;
+      open.add(write);
+      this.#repeatWhile(() => open.has(write), () => this.#propose(group, () => open.delete(write)));
+      for (const node of this.#nodes.values()) {
+        const read = `a read of group ${group} at ${node.id}`;
+        open.add(read);
+        this.#repeatWhile(() => open.has(read), () => {
+          if (node.host?.serves(group) === true) this.#read(group, node, () => open.delete(read));
+          else open.delete(read);
+        });
+      }
+    }
+    for (let tick = 0; tick < REQUEST_TICKS && open.size > 0; tick++) this.#runFor(TICK_MS);
+    expect(open.size === 0, `no progress over slow links: ${[...open].join(', ')}`);
+  }
+
+  #repeatWhile(isOpen: () => boolean, attempt: () => void): void {
+    if (!isOpen()) return;
+    attempt();
+    this.#clock.after(2 * TICK_MS, () => this.#repeatWhile(isOpen, attempt));
+  }
+
   #runFor(ms: number): void {
     const until = this.#clock.now + ms;
     let reached = false;
@@ -313,8 +344,7 @@ class Run {
     });
   }
 
-  #read(group: GroupId): void {
-    const node = this.#chance.pick([...this.#nodes.values()]);
+  #read(group: GroupId, node = this.#chance.pick([...this.#nodes.values()]), answered = (): void => {}): void {
     const life = node?.life;
     if (node === undefined || life == null || node.pausedUntil > this.#clock.now) return;
     const floor = this.#history.floor(group);
@@ -323,6 +353,7 @@ class Run {
       const applied = life.host.status(group)?.applied ?? 0;
       expect(index <= applied, `group ${group}: read answered at ${index}, but only ${applied} is applied`);
       this.#history.read(group, floor, life.states.get(group) ?? EMPTY_STATE);
+      answered();
     });
   }
 
