@@ -14,6 +14,7 @@ const SIZE_FIELDS = [
 
 /** Anthropic's list has pages, of 20 models unless the request asks for more. */
 const PAGE_SIZE = 1000;
+const TIMEOUT_MS = 30_000;
 const PAGES_MAX = 10;
 
 export interface ListedModel {
@@ -25,7 +26,7 @@ export interface ListedModel {
 /** Throws UpstreamError. */
 export async function listModels(
   upstream: Pick<Upstream, 'call'>,
-  signal?: AbortSignal,
+  signal = AbortSignal.timeout(TIMEOUT_MS),
 ): Promise<ListedModel[]> {
   let entries: JsonObject[] = [];
   let target = '/models';

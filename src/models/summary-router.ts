@@ -8,7 +8,6 @@ import { UpstreamError, type Upstream } from './upstream.ts';
 /** Anthropic's list lacks aliases such as claude-haiku-4-5. */
 const CLAUDE = /^claude/i;
 const LIST_MS = 60_000;
-const LIST_WAIT_MS = 5000;
 
 interface ModelList {
   readonly ids: readonly string[];
@@ -53,7 +52,7 @@ export class SummaryRouter {
   async #idsAt(upstream: Upstream): Promise<readonly string[]> {
     const known = this.#lists.get(upstream);
     if (known !== undefined && known.expiresAt > Date.now()) return known.ids;
-    const models = await listModels(upstream, AbortSignal.timeout(LIST_WAIT_MS)).catch((error) => {
+    const models = await listModels(upstream).catch((error) => {
       if (hasNoList(upstream, error)) return [];
       throw error;
     });

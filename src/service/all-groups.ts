@@ -3,6 +3,7 @@ import type { Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
+import { hedge } from '../base/hedge.ts';
 
 export type GroupRouter = Pick<Router, 'hosts' | 'hostsOf' | 'barrier'>;
 
@@ -25,50 +26,47 @@ export function readAllGroups<T>(
 }
 
 /** As `readAllGroups`, for some of them. */
-export async function readGroups<T>(
+export function readGroups<T>(
   router: GroupRouter,
   { groups: wanted, deadline }: { readonly groups: Groups; readonly deadline: number },
   readers: Readers<T>,
 ): Promise<T[]> {
-  const results: T[] = [];
-  const failed = new Set<string>();
-  for (let left = wanted; left.length > 0;) {
-    // Half of the time left, so that a node that does not answer leaves time for the next one.
-    const timeoutMs = Math.floor((deadline - performance.now()) / 2);
-    const here = left.filter((group) => router.hosts(group));
-    const byNode = Map.groupBy(
-      left.filter((group) => !router.hosts(group)),
-      (group) => {
-        const node = router.hostsOf(group).find((host) => !failed.has(host));
-        if (node === undefined || timeoutMs <= 0) throw unreachable(group);
-        return node;
-      },
-    );
-    left = [];
-    const retry = (error: unknown, again: Groups): void => {
-      if (!(error instanceof ApiError) || error.code !== 'raft_unavailable') throw error;
-      left = left.concat(again);
-    };
-    const readHere = async (): Promise<void> => {
-      try {
-        if (here.length > 0) results.push(await readers.here(here));
-      } catch (error) {
-        // A replica that was removed or found damaged during the read is on other nodes too.
-        if (here.every((group) => router.hosts(group))) throw error;
-        retry(error, here);
-      }
-    };
-    const readThere = async ([node, groups]: [string, Groups]): Promise<void> => {
-      try {
-        results.push(await readers.there(node, groups, timeoutMs));
-      } catch (error) {
-        failed.add(node);
-        retry(error, groups);
-      }
-    };
-    await Promise.all([...[...byNode].map(readThere), readHere()]);
+  /** `asked`: nodes that have failed or are slow. */
+  async function read(groups: Groups, asked: readonly string[]): Promise<T[]> {
+    const timeoutMs = Math.floor(deadline - performance.now());
+    const byNode = Map.groupBy(groups, (group) => {
+      if (router.hosts(group)) return null;
+      const node = router.hostsOf(group).find((host) => !asked.includes(host));
+      if (node === undefined || timeoutMs <= 0) throw unreachable(group);
+      return node;
+    });
+    const parts = [...byNode].map(([node, some]) => {
+      if (node === null) return readHere(some, asked);
+      const answer = readers.there(node, some, timeoutMs).then((result) => [result]);
+      return hedge(answer, {
+        afterMs: timeoutMs / 2,
+        isTransient: isUnavailable,
+        read: () => read(some, [...asked, node]),
+      });
+    });
+    return (await Promise.all(parts)).flat();
   }
-  return results;
+
+  async function readHere(groups: Groups, asked: readonly string[]): Promise<T[]> {
+    try {
+      return [await readers.here(groups)];
+    } catch (error) {
+      if (!isUnavailable(error) || groups.every((group) => router.hosts(group))) throw error;
+      // A replica that was removed or found damaged during the read is on other nodes too.
+      return read(groups, asked);
+    }
+  }
+
+  return read(wanted, []);
+}
+
+function isUnavailable(error: unknown): boolean {
+  return error instanceof ApiError && error.code === 'raft_unavailable';
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Network between nodes: its interface, and typed requests over it with one codec for replies and errors. */
 import { ApiError } from '../base/errors.ts';
+import { hedge } from '../base/hedge.ts';
 
 export const RequestKind = {
   /** A command for the leader of its group; the only kind with a codec of its own (replication/proposal-codec.ts). */
@@ -85,22 +86,23 @@ export class PeerRequests<Request extends object, Reply extends object> {
     });
   }
 
-  /** Tries one host after the other until `deadline` (performance.now). Each gets an equal share of the time that is left. */
+  /**
+   * The first answer of a host until `deadline` (performance.now). The next host is asked when one fails, or has used an equal
+   * share of the time that is left.
+   */
   async sendToAny(hosts: readonly string[], request: Request, deadline: number): Promise<Reply> {
-    let refusal = new ApiError('raft_unavailable', 'No node that hosts this Raft group can be reached. Retry.');
-    for (const [i, host] of hosts.entries()) {
-      const timeoutMs = Math.floor((deadline - performance.now()) / (hosts.length - i));
-      if (timeoutMs <= 0) break;
-      try {
-        return await this.send(host, request, timeoutMs);
-      } catch (error) {
-        // Another host may reach the leader, or have less to do.
-        if (!(error instanceof ApiError) || (error.code !== 'raft_unavailable' && error.code !== 'overloaded')) throw error;
-        refusal = error;
-      }
-    }
-    throw refusal;
+    const [host, ...others] = hosts;
+    const timeoutMs = Math.floor(deadline - performance.now());
+    if (host === undefined || timeoutMs <= 0) throw new ApiError('raft_unavailable', 'No node that hosts this Raft group can be reached. Retry.');
+    const answer = this.send(host, request, timeoutMs);
+    if (others.length === 0) return answer;
+    return hedge(answer, { afterMs: timeoutMs / hosts.length, isTransient, read: () => this.sendToAny(others, request, deadline) });
   }
+}
+
+/** Another host may reach the leader, or have less to do. */
+function isTransient(error: unknown): boolean {
+  return error instanceof ApiError && (error.code === 'raft_unavailable' || error.code === 'overloaded');
 }
 
 function encodeAnswer(reply: { readonly body?: Buffer }): Buffer {

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { rm } from 'node:fs/promises';
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { Dice } from '../providers/simulation/dice.ts';
-import type { NodeProcess } from '../support/processes.ts';
+import { call, type NodeProcess } from '../support/processes.ts';
 import { viewOf, type Site } from './site.ts';
 
 /** Longer than most answers, and shorter than a program's timeout. */
@@ -95,6 +95,19 @@ const INJECT = {
     // Twice as long, so that requests at the node reach their timeout.
     await last().then(last);
     await network.cut([]);
+  },
+  /** Lasts until every node has served a write and a read. */
+  async 'slow-links'({ nodes, network, journal, last, dice }) {
+    network.roundTripMs = dice.between(200, 300);
+    const serves = async ({ name, url }: NodeProcess): Promise<void> => {
+      const context = `${url}/v1/contexts/slow-links`;
+      await journal.until(`a write and a read over slow links at ${name}`, async () => {
+        const answers = [await call(context, 'PUT', {}), await call(`${context}/context`)];
+        return answers.every(({ status }) => status < 300);
+      });
+    };
+    await Promise.all([last(), ...nodes.map(serves)]);
+    network.roundTripMs = 0;
   },
   async 'slow-disk'({ disk, victim, last, dice }) {
     await disk.say(victim, dice.pick(['200', '2500'])).then(last);

@@ -4,11 +4,11 @@ import { Dice } from '../providers/simulation/dice.ts';
 import { buildFaultyDisk } from '../support/faulty-disk.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../support/processes.ts';
+import { ArchiveRelay, Network } from '../support/relays.ts';
 import { Assistant } from './gateway/assistant.ts';
 import { Balancer } from './gateway/balancer.ts';
 import { Journal, PATIENCE_MS } from './journal.ts';
 import { Markers } from './markers.ts';
-import { ArchiveRelay, Network } from './relays.ts';
 import { serveUpstream } from './upstream.ts';
 
 /** Little stays in hot storage and in the logs, so that archive and snapshots are always in use. */
@@ -38,13 +38,10 @@ export async function createSite(count: number, seed: number) {
   const assistant = new Assistant(journal, markers, new Dice(seed + 1));
   const upstream = await serveUpstream(journal, assistant, new Dice(seed));
   const pool = new pg.Pool({ connectionString: postgres.url, max: 2 }).on('error', () => undefined);
-  const addresses = await Promise.all(nodes.map((node) => network.connect(node)));
+  await network.connect(nodes);
   const host = await archive.connect(postgres.port);
   const DATABASE_URL = `postgres://postgres@${host}/postgres?sslmode=disable`;
-  for (const [i, node] of nodes.entries()) {
-    const peers = { FASTPACA_ADVERTISE: addresses[i], FASTPACA_CLUSTER_SEED: addresses.join() };
-    Object.assign(node.env, peers, { DATABASE_URL }, disk.env(node));
-  }
+  for (const node of nodes) Object.assign(node.env, { DATABASE_URL }, disk.env(node));
   const stopped = new Set<NodeProcess>();
 
   function start(node: NodeProcess, main?: string): void {

@@ -66,6 +66,16 @@ test('hosts are tried in order: past those that are down, fail, lead nowhere or 
   await assert.rejects(client.sendToAny([], { id: 'c' }, deadline()), { code: 'raft_unavailable' });
 });
 
+test('a slow host keeps its whole time, and its late answer counts although the next was asked', async () => {
+  const late = Promise.withResolvers<void>();
+  const client = clientOf({
+    slow: (_request, timeoutMs) => late.promise.then(() => ({ etag: String(timeoutMs), body: BODY })),
+    hanging: () => new Promise(() => late.resolve()),
+  });
+  const { etag } = await client.sendToAny(['slow', 'hanging', 'down', 'down', 'down'], { id: 'c' }, performance.now() + 5000);
+  assert.ok(Number(etag) > 1000, `the slow host had ${etag} ms`);
+});
+
 test('an error about the request itself ends the search', async () => {
   const client = clientOf({ a: () => Promise.reject(new ApiError('context_not_found', 'no')), b: () => assert.fail('not asked') });
   await assert.rejects(client.sendToAny(['a', 'b'], { id: 'c' }, deadline()), { code: 'context_not_found' });

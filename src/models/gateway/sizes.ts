@@ -9,6 +9,7 @@
  * budget, and so it reaches the other nodes and outlasts a restart.
  */
 import { LruCache } from '../../base/lru-cache.ts';
+import { within } from '../../base/pause.ts';
 import { loadPricePackage } from '../../service/index.ts';
 import { listModels, type ListedModel } from '../model-list.ts';
 import { UpstreamError, type Upstream } from '../upstream.ts';
@@ -73,7 +74,7 @@ export class ModelSizes {
   /** `kept`: what a context has of this model. Never rejects. */
   async of(name: string, kept: Learnt | null = null): Promise<Size> {
     if (!this.#isUp || this.#listDueAt <= this.#now()) this.#listing ??= this.#readList();
-    if (!this.#isUp) await this.#listing;
+    if (!this.#isUp && this.#listing !== null) await within(LIST_WAIT_MS, this.#listing, undefined);
     const model = this.#model(name);
     if (kept !== null && kept.learntAt > (model.learnt?.learntAt ?? 0)) model.learnt = kept;
     const learnt = this.#learntOf(model);
@@ -185,7 +186,7 @@ export class ModelSizes {
   async #readList(): Promise<void> {
     let ms = LIST_MS.max;
     try {
-      this.#list = await listModels(this.#upstream, AbortSignal.timeout(LIST_WAIT_MS));
+      this.#list = await listModels(this.#upstream);
       this.#isUp = true;
       ms = Math.min(ms, Math.max(LIST_MS.min, this.#list.length * LIST_MS.perModel));
     } catch (error) {

@@ -223,3 +223,16 @@ test('the list is read once for all calls, and again after a pause that depends 
     assert.equal(server.lists, 2, `status ${status}`);
   }
 });
+
+test('a list that is too slow for one call serves the later ones', async () => {
+  const late = Promise.withResolvers<void>();
+  const call = async (_path: string, _body?: unknown, signal?: AbortSignal) => {
+    signal?.addEventListener('abort', late.reject);
+    await late.promise;
+    return { data: [{ id: 'm', max_model_len: 8192 }] };
+  };
+  const sizes = new ModelSizes({ url: 'http://models.example/v1', call });
+  assert.equal((await sizes.of('m')).source, 'default');
+  late.resolve();
+  assert.equal((await sizes.of('m')).tokens, 8192);
+});

@@ -2,9 +2,10 @@
 import { once } from 'node:events';
 import { readdir, readFile, readlink } from 'node:fs/promises';
 import { connect, createServer, type Socket } from 'node:net';
+import { finished } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
-import { freePort } from '../support/ports.ts';
-import type { NodeProcess } from '../support/processes.ts';
+import { freePort } from './ports.ts';
+import type { NodeProcess } from './processes.ts';
 
 /** Returns the address of a relay to `target`. It keeps no process alive. */
 async function relay(target: number, join: (from: Socket, to: Socket) => void): Promise<string> {
@@ -12,11 +13,21 @@ async function relay(target: number, join: (from: Socket, to: Socket) => void): 
   const server = createServer((from) => {
     const to = connect(target, '127.0.0.1');
     for (const socket of [from, to]) socket.setNoDelay().on('error', () => undefined);
-    to.on('data', (bytes) => from.writable && from.write(bytes)).on('close', () => from.destroy());
     join(from, to);
   });
   await once(server.listen(port, '127.0.0.1').unref(), 'listening');
   return `127.0.0.1:${port}`;
+}
+
+/** Passes on the bytes and the end of `from` in their order, each after the current delay. */
+function forward(from: Socket, to: Socket, delayMs: () => number): void {
+  let queue: Promise<unknown> = Promise.resolve();
+  const later = (step: () => void): void => {
+    const due = delayMs() > 0 ? delay(delayMs()) : null;
+    queue = queue.then(() => due).then(step);
+  };
+  from.on('data', (bytes) => later(() => to.writable && to.write(bytes)));
+  finished(from, () => later(() => to.destroy()));
 }
 
 /** Peers speak TLS, so only Linux knows which process has opened a connection. */
@@ -32,15 +43,26 @@ async function isDialedBy({ pid }: NodeProcess, socket: Socket): Promise<boolean
 
 /** Network between nodes. Bytes wait in a cut direction, and arrive late when it is healed. */
 export class Network {
+  roundTripMs = 0;
   readonly #connections = new Map<Socket, { to: Socket; node: NodeProcess }>();
   #cuts: readonly (readonly [sender: NodeProcess, receiver: NodeProcess])[] = [];
 
-  /** Returns the address at which peers reach `node`. */
-  connect(node: NodeProcess): Promise<string> {
+  /** From their next start on, the nodes reach each other through this network. */
+  async connect(nodes: readonly NodeProcess[]): Promise<void> {
+    const addresses = await Promise.all(nodes.map((node) => this.#relayTo(node)));
+    for (const [i, { env }] of nodes.entries()) {
+      env['FASTPACA_ADVERTISE'] = addresses[i] ?? '';
+      env['FASTPACA_CLUSTER_SEED'] = addresses.join();
+    }
+  }
+
+  #relayTo(node: NodeProcess): Promise<string> {
+    const delayMs = (): number => this.roundTripMs / 2;
     return relay(node.port, (from, to) => {
       this.#connections.set(from, { to, node });
-      from.on('close', () => this.#connections.delete(from) && to.destroy());
-      void this.#apply(from, to, node).then(() => from.on('data', (bytes) => to.write(bytes)));
+      from.on('close', () => this.#connections.delete(from));
+      forward(to, from, delayMs);
+      void this.#apply(from, to, node).then(() => forward(from, to, delayMs));
     });
   }
 
@@ -69,6 +91,7 @@ export class ArchiveRelay {
 
   connect(target: number): Promise<string> {
     return relay(target, (from, to) => {
+      forward(to, from, () => 0);
       let queue: Promise<unknown> = Promise.resolve();
       const close = (): void => void queue.then(() => to.end());
       from.on('close', close).on('data', (bytes: Buffer) => {

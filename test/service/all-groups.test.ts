@@ -1,0 +1,39 @@
+/** Reads of groups that other nodes host: slow, silent and failing hosts. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ApiError } from '../../src/base/errors.ts';
+import { readGroups } from '../../src/service/all-groups.ts';
+
+const silent = (): Promise<string> => new Promise(() => {});
+const down = (): Promise<string> => Promise.reject(new ApiError('raft_unavailable', 'down'));
+
+/** Reads group 0 here, and group 1 from the hosts, in their order. */
+function read(hosts: Record<string, () => Promise<string>>): Promise<string[]> {
+  const router = {
+    hosts: (group: number) => group === 0,
+    hostsOf: () => Object.keys(hosts),
+    barrier: async () => true,
+  };
+  return readGroups(
+    router,
+    { groups: [0, 1], deadline: performance.now() + 4000 },
+    { here: async () => 'here', there: (node) => hosts[node]?.() ?? assert.fail(node) },
+  );
+}
+
+test('a late answer counts, also after the next host has failed', async () => {
+  const late = Promise.withResolvers<string>();
+  const next = (): Promise<string> => {
+    setImmediate(() => late.resolve('slow'));
+    return down();
+  };
+  assert.deepEqual(await read({ slow: () => late.promise, next }), ['here', 'slow']);
+});
+
+test('a silent host and one that is down leave time for the next', async () => {
+  assert.deepEqual(await read({ silent, down, last: async () => 'last' }), ['here', 'last']);
+});
+
+test('without any answer, the error names the group', async () => {
+  await assert.rejects(read({ a: down, b: down }), /Raft group 1 cannot be read/);
+});
