@@ -17,8 +17,9 @@ WORKDIR /app
 COPY package.json package-lock.json ./
 COPY cli/package.json cli/
 COPY sdk/package.json sdk/
-# npm sbom refuses a tree that lacks its devDependencies.
-RUN npm ci --omit=dev --no-audit --no-fund \
+# The image runs the sources, and builds no package. npm sbom refuses a tree that lacks its devDependencies.
+RUN npm pkg delete scripts.prepare \
+  && npm ci --omit=dev --no-audit --no-fund \
   && npm pkg delete devDependencies --workspaces --include-workspace-root \
   && npm sbom --sbom-format=cyclonedx --sbom-type=application > sbom.cdx.json
 # What a server never reads: types, source maps, C++ sources and binaries of other systems. The native addon has to load

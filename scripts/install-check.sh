@@ -5,7 +5,7 @@
 #   npm run test:install [-- npm git npm12 pnpm bun binary pip]
 #
 # Each way has an empty home folder and environment. Under root it also runs as `nobody`, with the
-# checkout hidden. All ways but binary and pip need the Nodes of deploy/tools/install.sh.
+# checkout hidden. All ways but binary and pip need the Nodes of test/tools/install.sh.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -23,7 +23,7 @@ for way; do
     echo "Unknown way in: $way. Choose from npm, git, npm12, pnpm, bun, binary and pip." >&2
     exit 2
   elif [[ -v NODES[$way] && ! -x $TOOLS/node-${NODES[$way]}/bin/node ]]; then
-    echo "Node ${NODES[$way]} is missing: run deploy/tools/install.sh" >&2
+    echo "Node ${NODES[$way]} is missing: run test/tools/install.sh" >&2
     exit 1
   fi
 done

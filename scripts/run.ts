@@ -14,7 +14,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
   bench: {
     path: '../bench',
     names: [
-      'apps',
+      'app-url',
       'archive',
       'bill',
       'console',

@@ -26,7 +26,7 @@ jobs:
           persist-credentials: false
       - run: >-
           .github/in-container.sh
-          'deploy/tools/install.sh && sdk/python/test.sh --install && npm ci && npm run test:soak'
+          'test/tools/install.sh && sdk/python/test.sh --install && npm ci && npm run test:soak'
 
   kubernetes:
     runs-on: ubuntu-24.04

@@ -88,9 +88,9 @@ test('scale fills a folder, measures a copy of it, and keeps only the folder', a
   assert.deepEqual(await readdir(dir), ['20']);
 });
 
-test('apps compares the disk of a chat, and continues conversations among copies', async () => {
+test('app-url compares the disk of a chat, and continues conversations among copies', async () => {
   const args = ['--turns', '3', '--contexts', '20', '--calls', '4', '--runs', '1'];
-  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'apps', ...args]);
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'app-url', ...args]);
   assert.match(stdout, /^\| Table mark \| 0 \| [1-9]\d* \| – \|$/m);
   assert.match(stdout, /^\| 20( \| [\d.]+){4} \|$/m);
 });

@@ -27,7 +27,7 @@ test('the Dockerfile passes its linter and shellcheck', async () => {
 });
 
 test('the scripts that install and release pass shellcheck', async () => {
-  const scripts = globSync(['.ci/run', 'deploy/fastpaca-off-site', '{.github,deploy/tools,scripts,test/install,test/deploy/kubernetes/cluster}/*.sh'], { cwd: ROOT });
+  const scripts = globSync(['.ci/run', 'deploy/fastpaca-off-site', '{.github,test/tools,scripts,test/install,test/deploy/kubernetes/cluster}/*.sh'], { cwd: ROOT });
   await run(tool('shellcheck'), ['--enable=quote-safe-variables', ...scripts], { cwd: ROOT }).catch((error: { stdout: string }) => assert.fail(error.stdout));
 });
 

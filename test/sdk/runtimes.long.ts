@@ -10,7 +10,7 @@ import { tool } from '../support/tools.ts';
 import { compileCases } from './package.ts';
 import { app, cluster, placeOf, url } from './setup.ts';
 
-/** Folders of deploy/tools/install.sh, and how each runs a file. */
+/** Folders of test/tools/install.sh, and how each runs a file. */
 const RUNTIMES = {
   'node-20': ['node'],
   'node-22': ['node'],

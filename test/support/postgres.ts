@@ -79,7 +79,7 @@ export class PostgresServer {
     const identity = process.getuid?.() === 0 ? { uid: NOBODY, gid: NOBODY } : {};
     if (identity.uid !== undefined) chownSync(dir, identity.uid, identity.gid);
     bin ??= machinePostgres(identity);
-    if (bin === undefined) throw new Error('Postgres is missing: run deploy/tools/install.sh');
+    if (bin === undefined) throw new Error('Postgres is missing: run test/tools/install.sh');
     const flags = ['-D', join(dir, 'data'), '-U', 'postgres', '--auth=trust', '-E', 'UTF8', '--locale=C', '--no-sync'];
     const made = spawnSync(join(bin, 'initdb'), flags, { ...identity, cwd: dir, env: { ...process.env, LC_ALL: 'C' }, encoding: 'utf8' });
     if (made.status !== 0) throw new Error(`initdb failed: ${made.error?.message ?? ''}${made.stderr}`);

@@ -1,7 +1,6 @@
-/** Finds what deploy/tools/install.sh installs. A missing tool fails the test that asks for it. */
+/** Finds what test/tools/install.sh installs. A missing tool fails the test that asks for it. */
 import { existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
-import { ROOT } from './programs.ts';
 
 export const TOOLS = '/opt/fastpaca-test-tools';
 const SYSTEM = ['/usr/sbin', '/usr/bin', ...(process.env['PATH'] ?? '').split(delimiter)];
@@ -12,14 +11,14 @@ export function tool(name: string, folder?: string): string {
   return installed(name, ...folders.map((each) => join(each, name)));
 }
 
-/** Path below the `node_modules` of deploy/tools. */
+/** Path below the `node_modules` of test/tools. */
 export function npmTool(path = ''): string {
-  return installed(`The npm package ${path}`, join(ROOT, 'deploy/tools/node_modules', path));
+  return installed(`The npm package ${path}`, join(TOOLS, 'checkers/node_modules', path));
 }
 
 /** The first of the paths that exists. */
 export function installed(name: string, ...paths: string[]): string {
   const found = paths.find((path) => existsSync(path));
-  if (found === undefined) throw new Error(`${name} is missing: run deploy/tools/install.sh`);
+  if (found === undefined) throw new Error(`${name} is missing: run test/tools/install.sh`);
   return found;
 }

@@ -151,7 +151,7 @@ describe('imports run one way', () => {
   });
 
   test('no import cycles', async () => {
-    const files = new Map((await sources('src', 'raft', 'archiver', 'sdk/src')).map(({ path, text }) => [path, importsOf(text).filter((one) => one.startsWith('.')).map((one) => normalize(join(dirname(path), one)))]));
+    const files = new Map((await sources('src', 'raft', 'archiver', 'sdk/src', 'cli/src')).map(({ path, text }) => [path, importsOf(text).filter((one) => one.startsWith('.')).map((one) => normalize(join(dirname(path), one)))]));
     for (const path of globSync('sdk/python/src/**/*.py', { cwd: root })) {
       const imports = [...(await readFile(join(root, path), 'utf8')).matchAll(/^\s*from (\.+)([\w.]+) import/gm)];
       files.set(path, imports.map(([, dots = '', name = '']) => join(path, '../'.repeat(dots.length), `${name.replaceAll('.', '/')}.py`)));

@@ -1,12 +1,12 @@
 /** The contract of a file format, and the values that its reader returns. */
 import type { Settings } from '../../../sdk/src/index.ts';
-import type { Json } from './fields.ts';
+import type { JsonObject } from '../../../src/base/json.ts';
 
 export interface ForeignMessage {
   readonly id?: string | undefined;
   readonly role: string;
-  readonly parts: readonly Json[];
-  readonly metadata?: Json | undefined;
+  readonly parts: readonly JsonObject[];
+  readonly metadata?: JsonObject | undefined;
   readonly token_count?: number | undefined;
   /** Set by the plan of an import, from the time of the entry. */
   readonly inserted_at?: string | undefined;
@@ -29,7 +29,7 @@ export interface Position {
 
 /** One model call, as in `POST /usage`. */
 export interface RecordedUsage {
-  readonly usage: Json;
+  readonly usage: JsonObject;
   readonly provider?: string | undefined;
   readonly model?: string | undefined;
   readonly service_tier?: string | undefined;
@@ -112,15 +112,15 @@ export type Result =
 export interface Format {
   readonly name: string;
   /** True only for fields that identify the format. */
-  readonly recognises: (record: Json) => boolean;
+  readonly recognises: (record: JsonObject) => boolean;
   /** Throws Refusal. */
-  readonly read: (record: Json, reading: Reading) => Result;
+  readonly read: (record: JsonObject, reading: Reading) => Result;
   /** Called after the last record of a file. Throws Refusal. */
   readonly end?: () => void;
 }
 
 /** The settings that an export of this store has, and that its import restores. */
-export function exportedSettings(from: Json): Settings {
+export function exportedSettings(from: JsonObject): Settings {
   const { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } = from;
   return { token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } as Settings;
 }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A Kubernetes of five machines without Docker, in namespaces and cgroups of its own. It needs root,
-# cgroup v1, `npm ci` and `deploy/tools/install.sh kubernetes`.
+# cgroup v1, `npm ci` and `test/tools/install.sh kubernetes`.
 set -euo pipefail
 usage='Usage: cluster.sh up | down | run COMMAND... | cut MACHINE | revive MACHINE
 
@@ -26,7 +26,7 @@ await() {
 up() {
   local machine
   [[ -d /sys/fs/cgroup/memory ]] || fail 'this needs cgroup v1. Use kind, as .github/kind.sh does.'
-  [[ -x $tools/kubelet ]] || fail 'kubelet is missing: run deploy/tools/install.sh kubernetes'
+  [[ -x $tools/kubelet ]] || fail 'kubelet is missing: run test/tools/install.sh kubernetes'
   [[ ! -e $STATE ]] || fail "a cluster exists in $STATE: run $self down"
   unshare --mount "$here/images.sh" "$work/images" || fail "a build failed. See its log in $work/images."
 

@@ -3,12 +3,12 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { compareDisk } from './apps/disk.ts';
-import { compareSizes } from './apps/sizes.ts';
+import { compareDisk } from './app-url/disk.ts';
+import { compareSizes } from './app-url/sizes.ts';
 import { startModel } from './gateway/model.ts';
 import { named, startProgram, whole, wholes } from './program.ts';
 
-const USAGE = `usage: npm run bench -- apps [OPTIONS]
+const USAGE = `usage: npm run bench -- app-url [OPTIONS]
 
   --parts disk,cpu          what is measured
   --turns 200               of the chat whose disk is measured

@@ -59,7 +59,7 @@ install_conda() {
 # Installs the packages of the folder $1 in the folder $2.
 install_npm() {
   ! cmp -s "$1/package-lock.json" "$2/node_modules/installed.json" || return 0
-  [[ $1 == "$2" ]] || install -D --mode=644 --target-directory="$2" "$1"/package{,-lock}.json
+  install -D --mode=644 --target-directory="$2" "$1"/package{,-lock}.json
   npm ci --prefix "$2" --ignore-scripts --no-audit --no-fund --loglevel=error
   cp "$1/package-lock.json" "$2/node_modules/installed.json"
 }
@@ -98,11 +98,11 @@ fi
 install_debian &
 apt=$!
 install_conda
-install_npm . .
-install_npm ../../test/frameworks "$prefix/frameworks"
-install_npm ../../test/programs "$prefix/programs"
+install_npm . "$prefix/checkers"
+install_npm ../frameworks "$prefix/frameworks"
+install_npm ../programs "$prefix/programs"
 wait "$apt"
 install_python . "$prefix/python"
-install_python ../../test/programs/pydantic-ai "$prefix/pydantic-ai"
-install_python ../../test/programs/llamaindex "$prefix/llamaindex"
+install_python ../programs/pydantic-ai "$prefix/pydantic-ai"
+install_python ../programs/llamaindex "$prefix/llamaindex"
 install_models
