@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Answer, call, ClusterProcesses, served, until } from '../support/processes.ts';
+import { type Answer, call, ClusterProcesses, until } from '../support/processes.ts';
 
 const body = (text: string, ifVersion?: number): object => ({ message: { role: 'user', parts: [{ type: 'text', text }] }, ...(ifVersion === undefined ? {} : { if_version: ifVersion }) });
 
@@ -14,7 +14,7 @@ describe('retries and outcomes', () => {
 
   /** Texts of a context in order, from lines. */
   const log = async (id: string): Promise<string[]> => {
-    const { status, text } = await served(() => call(`${cluster.node(0).url}/v1/contexts/${id}/messages`, 'GET', undefined, { accept: 'application/x-ndjson' }));
+    const { status, text } = await call(`${cluster.node(0).url}/v1/contexts/${id}/messages`, 'GET', undefined, { accept: 'application/x-ndjson' });
     assert.equal(status, 200, text);
     const lines = text.split('\n').filter((line) => line !== '').map((line): { seq: number; parts: { text: string }[] } => JSON.parse(line));
     lines.forEach((line, i) => assert.equal(line.seq, i + 1));
@@ -32,12 +32,12 @@ describe('retries and outcomes', () => {
   };
 
   const create = async (id: string): Promise<void> => {
-    const { status } = await served(() => call(`${cluster.node(0).url}/v1/contexts/${id}`, 'PUT', {}));
+    const { status } = await call(`${cluster.node(0).url}/v1/contexts/${id}`, 'PUT', {});
     assert.ok(status === 201 || status === 200);
   };
 
   before(async () => {
-    cluster = await ClusterProcesses.start(3, { FASTPACA_REQUEST_TIMEOUT_MS: '800' });
+    cluster = await ClusterProcesses.start(3, { FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
   });
   after(() => cluster.stop());
 
@@ -136,16 +136,16 @@ describe('retries and outcomes', () => {
     await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')));
     for (const node of cluster.nodes) node.start();
     await cluster.ready();
-    const again = await served(() => append(2, 'keyed', 'm3', { key: 'k-m3' }));
+    const again = await append(2, 'keyed', 'm3', { key: 'k-m3' });
     assert.deepEqual([again.status, again.headers.get('idempotent-replayed'), again.json['seq']], [201, 'true', 4]);
-    const other = await served(() => append(1, 'keyed', 'another', { key: 'k-m3' }));
+    const other = await append(1, 'keyed', 'another', { key: 'k-m3' });
     assert.deepEqual([other.status, other.json['error']], [409, 'idempotency_conflict']);
     assert.equal((await log('keyed')).length, texts.length);
   });
 
   test('without a quorum linearizable reads are refused and stale ones work: context, listing, export', async () => {
     await create('quiet');
-    assert.equal((await served(() => append(0, 'quiet', 'hello', { key: 'hello' }))).status, 201);
+    assert.equal((await append(0, 'quiet', 'hello', { key: 'hello' })).status, 201);
     // The replica that stays must have it.
     await until('the replica to have it', async () => {
       const { json } = await call(`${cluster.node(0).url}/v1/contexts/quiet?consistency=stale`);

@@ -4,7 +4,7 @@ import { after, test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
 import { groupIn } from '../../sdk/src/client/routes.ts';
 import { groupOf } from '../../src/base/constants.ts';
-import { ClusterProcesses, until } from '../support/processes.ts';
+import { ClusterProcesses, until, PATIENT } from '../support/processes.ts';
 import { user } from './cases.ts';
 
 const apiKey = 'a-key-of-24-characters-x';
@@ -25,8 +25,7 @@ function watch(baseUrl: readonly string[], send: typeof fetch = fetch) {
     attempt.isLeader = leader?.url === attempt.origin;
     return answer;
   };
-  // With the default timeout, a slow answer would add a request.
-  const client = createClient({ baseUrl, apiKey, fetch: watching, timeoutMs: 60_000 });
+  const client = createClient({ baseUrl, apiKey, fetch: watching, ...PATIENT });
   const round = async () => {
     attempts = [];
     for (const id of IDS) await client.context(id).append(user('Hi'));

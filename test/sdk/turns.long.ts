@@ -7,7 +7,7 @@ import { checkOutRelease } from '../support/released.ts';
 import { user } from './cases.ts';
 
 // Of four nodes, one leads a group, two follow and one has no replica.
-const cluster = await ClusterProcesses.start(4, { FASTPACA_REQUEST_TIMEOUT_MS: '30000' });
+const cluster = await ClusterProcesses.start(4);
 after(() => cluster.stop());
 const { url } = cluster.node(0);
 const client = createClient({ baseUrl: url });

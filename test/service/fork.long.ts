@@ -1,7 +1,7 @@
 /** Forks over HTTP: the copy appears at once, and survives the death of the node that copies. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { call, ClusterProcesses, served, until } from '../support/processes.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
 import type { NodeProcess } from '../support/processes.ts';
 
 const say = (text: string): object => ({ role: 'user', parts: [{ type: 'text', text }] });
@@ -34,7 +34,7 @@ describe('a fork on a cluster', () => {
     assert.equal((await call(`${other.url}/v1/contexts`)).text.includes('"copy"'), false);
     // The source goes on; the copy is of the moment at which it was begun.
     await until('an append', async () => (await call(`${url(other, 'long')}/messages`, 'POST', { message: say('later') })).status === 201);
-    const made = await served(() => call(`${url(other, 'long')}/fork`, 'POST', { id: 'copy' }));
+    const made = await call(`${url(other, 'long')}/fork`, 'POST', { id: 'copy' });
     assert.deepEqual([made.status, made.json['last_seq']], [201, 8000]);
     assert.deepEqual(await log(other, 'copy'), (await log(other, 'long')).slice(0, 8000));
   });

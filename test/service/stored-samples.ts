@@ -1,7 +1,7 @@
 /** Data that must outlast archive, backup and upgrade: given times, a large text, costs. */
 import assert from 'node:assert/strict';
 import { createClient } from '../../sdk/src/index.ts';
-import { call, served, type NodeProcess } from '../support/processes.ts';
+import { call, type NodeProcess } from '../support/processes.ts';
 
 export const TIMES = [
   '9999-12-31T23:59:59.000Z',
@@ -25,11 +25,10 @@ export const LARGE = {
 export async function assertLarge({ url }: NodeProcess, id: string): Promise<void> {
   const context = `${url}/v1/contexts/${id}`;
   for (const path of ['/messages', '/tail?limit=1000', '/messages/1', '/context?at_version=1']) {
-    // On a busy machine, such a read can block a node until the others take it for down.
-    const { text } = await served(() => call(context + path));
+    const { text } = await call(context + path);
     assert.ok(text.includes(JSON.stringify(LARGE.parts)), `${path}: ${text.slice(0, 200)}`);
   }
-  assert.match((await served(() => call(`${context}/find?q=heron&to_seq=1`))).text, /"seq":1,/);
+  assert.match((await call(`${context}/find?q=heron&to_seq=1`)).text, /"seq":1,/);
 }
 
 /** A question, and the report of its call, sent twice. */

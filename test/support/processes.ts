@@ -54,15 +54,8 @@ export async function until(what: string, condition: () => boolean | Promise<boo
   }
 }
 
-/** Repeats a request while its status is 503, as on a busy machine with a short request timeout. */
-export async function served(send: () => Promise<Answer>): Promise<Answer> {
-  let answer!: Answer;
-  await until('a status other than 503', async () => {
-    answer = await send();
-    return answer.status !== 503;
-  });
-  return answer;
-}
+/** Options of a client that waits for each answer. With its default timeout, it repeats a slow call early. */
+export const PATIENT = { timeoutMs: 60_000 } as const;
 
 /** A text of so many characters that takes about as much room in a log, where large messages are compressed. */
 export function noise(characters: number): string {

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { access, cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { ClusterProcesses, call, served, until } from '../support/processes.ts';
+import { ClusterProcesses, call, until } from '../support/processes.ts';
 import type { Answer, NodeProcess } from '../support/processes.ts';
 
 const CONTEXTS = Array.from({ length: 12 }, (_, i) => `rollback-${i}`);
@@ -60,8 +60,8 @@ describe('a rolled-back data directory', () => {
     appended++;
   };
   before(async () => {
-    cluster = await ClusterProcesses.start(3, { FASTPACA_REQUEST_TIMEOUT_MS: '1000' });
-    for (const id of CONTEXTS) assert.ok((await served(() => call(`${cluster.node(0).url}/v1/contexts/${id}`, 'PUT', {}))).status <= 201);
+    cluster = await ClusterProcesses.start(3, { FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
+    for (const id of CONTEXTS) assert.equal((await call(`${cluster.node(0).url}/v1/contexts/${id}`, 'PUT', {})).status, 201);
   });
   after(() => cluster.stop());
 
@@ -114,7 +114,7 @@ describe('a rolled-back data directory', () => {
     await gone.kill('SIGKILL');
     await appendToAll(victim.url, 'on its new vote');
     for (const id of CONTEXTS) {
-      const { json } = await served(() => call(`${victim.url}/v1/contexts/${id}`));
+      const { json } = await call(`${victim.url}/v1/contexts/${id}`);
       // An append that was not answered, and was sent again, may be there twice.
       assert.ok(Number(json['last_seq']) >= appended, `${id}: ${String(json['last_seq'])} of ${appended}`);
     }

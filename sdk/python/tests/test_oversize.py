@@ -17,7 +17,7 @@ NOTE = r"\[Not saved: about \d+ characters, too large to store\.\]"
 
 def new_session() -> FastpacaSession:
     """On a busy machine, counting the tokens of 34 MiB takes longer than the default timeout."""
-    return FastpacaSession(AsyncClient(timeout=300).context(new_id()))
+    return FastpacaSession(AsyncClient(timeout=60).context(new_id()))
 
 
 class OversizeTest(unittest.IsolatedAsyncioTestCase):

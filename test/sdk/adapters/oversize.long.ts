@@ -15,12 +15,11 @@ import { FastpacaSession } from '../../../sdk/src/openai-agents.ts';
 import { saveRest, withNote } from '../../../sdk/src/adapters/oversize.ts';
 import { packRest, unpack } from '../../../sdk/src/adapters/packing.ts';
 import { calls, says, scripted } from '../../chat/scripted-model.ts';
-import { ClusterProcesses, until } from '../../support/processes.ts';
+import { ClusterProcesses, until, PATIENT } from '../../support/processes.ts';
 
 const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());
-// On a busy machine, counting the tokens of such texts takes longer than the default timeout.
-const client = createClient({ baseUrl: cluster.node(0).url, timeoutMs: 300_000 });
+const client = createClient({ baseUrl: cluster.node(0).url, ...PATIENT });
 const words = (mebibytes: number): string => 'word'.padEnd(8).repeat(mebibytes * 131_072);
 const NOTE = /\[Not saved: about \d+ characters, too large to store\.\]/;
 const question: UIMessage = { id: 'q', role: 'user', parts: [{ type: 'text', text: 'Export.' }] };

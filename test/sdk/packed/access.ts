@@ -1,6 +1,7 @@
 /** Tokens and tenants through the packed client. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { PATIENT } from '../../support/processes.ts';
 import { client, KEY, sdk, url } from '../setup.ts';
 
 const HELLO = { role: 'user', content: 'Hello' };
@@ -119,12 +120,11 @@ describe('access with the client', { concurrency: true }, () => {
       requests++;
       return fetch(...call);
     };
-    // With the default timeout, a slow answer would add a request.
     const small = sdk.createClient({
       baseUrl: url,
       tenant: 'small',
       fetch: counted,
-      timeoutMs: 60_000,
+      ...PATIENT,
     });
     await small.context('first').append(HELLO);
     const signal = AbortSignal.timeout(30_000);

@@ -7,7 +7,7 @@ import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { Annotation, Command, INTERRUPT, interrupt, MemorySaver, Send, START, StateGraph } from '@langchain/langgraph';
 import { emptyCheckpoint, type BaseCheckpointSaver } from '@langchain/langgraph-checkpoint';
-import { until } from '../../support/processes.ts';
+import { until, PATIENT } from '../../support/processes.ts';
 import { importAdapters } from '../package.ts';
 import { app, client, sdk, url } from '../setup.ts';
 
@@ -79,8 +79,7 @@ describe('the checkpointer for LangGraph', () => {
       bytes += String(init?.body ?? '').length;
       return fetch(input, init);
     };
-    // With the default timeout, a slow answer would add a request.
-    const checkpointer = new langgraph.FastpacaSaver({ client: sdk.createClient({ baseUrl: url, fetch: counted, timeoutMs: 60_000 }) });
+    const checkpointer = new langgraph.FastpacaSaver({ client: sdk.createClient({ baseUrl: url, fetch: counted, ...PATIENT }) });
     const graph = new StateGraph(Annotation.Root({ photo: Annotation<Uint8Array>, count: Annotation<number> })).addNode('add', ({ count }) => ({ count: count + 1 })).addEdge(START, 'add').compile({ checkpointer });
     const step = async (input: object): Promise<{ calls: number; bytes: number }> => {
       [calls, bytes] = [0, 0];
