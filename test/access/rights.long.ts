@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { base64url, exportJWK, exportSPKI, generateKeyPair } from 'jose';
 import { RIGHTS, type CallNeeds } from '../../src/base/rights.ts';
-import { startModel } from '../models/gateway/setup.ts';
+import { startModel } from '../support/model/index.ts';
 import { call, until } from '../support/processes.ts';
 import { refusal, SseClient, StreamClient, streamUrl } from '../support/stream-client.ts';
 import { CALLS, fill, send, type Example } from './calls.ts';

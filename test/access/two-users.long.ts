@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import OpenAI from 'openai';
-import { startModel } from '../models/gateway/setup.ts';
+import { startModel } from '../support/model/index.ts';
 import { SseClient } from '../support/stream-client.ts';
 import { startApp } from '../support/http-double.ts';
 import { CALLS, fill, namesContext, send } from './calls.ts';

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
-import { startModel, user } from '../models/gateway/setup.ts';
+import { user } from '../models/gateway/setup.ts';
+import { startModel } from '../support/model/index.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 

@@ -3,24 +3,17 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { createServer, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import type { ServerResponse } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { startNode } from '../cli/setup.ts';
+import { serveModel } from '../support/model/index.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
 import { commandOf } from '../support/programs.ts';
 
 const ECHO_ROW = /Upstream echo answers, and lists 1 model: echo \(4,096 tokens\)/;
-
-async function serve(t: TestContext, answer: (out: ServerResponse) => unknown): Promise<string> {
-  const server = createServer((_request, out) => answer(out)).listen(0, '127.0.0.1');
-  t.after(() => server.close().closeAllConnections());
-  await once(server, 'listening');
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-}
 
 /** Runs `fastpaca start` with these options. */
 async function start(t: TestContext, options: string[]) {
@@ -65,7 +58,8 @@ test('a local cluster names echo, and its nodes continue one conversation', asyn
 
 test('the start does not wait for the upstream, and a long list is shown briefly', async (t) => {
   const waiting: ServerResponse[] = [];
-  const origin = await serve(t, (out) => waiting.push(out));
+  const { origin, close } = await serveModel(({ out }) => waiting.push(out));
+  t.after(close);
   const url = `${origin}/hunter2/v1?key=hunter2`;
   const { shows } = await start(t, ['--pretty', '--upstream', url, '--upstream-key', 'hunter2']);
   assert.doesNotMatch(await shows(/is ready/), /Upstream/);
@@ -96,7 +90,8 @@ test('the log and doctor report an upstream that is down', async () => {
 
 test('doctor asks the upstream each time, and fails only if calls would', async (t) => {
   let answer: (out: ServerResponse) => unknown = (out) => out.end('{}');
-  const origin = await serve(t, (out) => answer(out));
+  const { origin, close } = await serveModel(({ out }) => answer(out));
+  t.after(close);
   const { node, cli } = await startNode(undefined, { FASTPACA_UPSTREAM_URL: `${origin}/v1` });
   const cases: [status: number, body: string, says: RegExp, code: number][] = [
     [200, '{"data":[{"id":"a","max_model_len":900}]}', /lists 1 model: a \(900 tokens\)/, 0],

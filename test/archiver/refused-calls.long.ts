@@ -1,7 +1,8 @@
 /** Calls that the upstream refused stay out of the archive, and hold up none of the others. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import { json, startModel, user } from '../models/gateway/setup.ts';
+import { user } from '../models/gateway/setup.ts';
+import { json, startModel } from '../support/model/index.ts';
 import { PostgresServer, queryOnce } from '../support/postgres.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 

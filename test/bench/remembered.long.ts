@@ -1,13 +1,11 @@
 /** `npm run bench -- remembered`: what it counts, and its runs on the sample and on a user's file. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { factsOf, spread } from '../../bench/remembered/facts.ts';
+import { json, say, serveModel } from '../support/model/index.ts';
 import { execute, ROOT } from '../support/programs.ts';
 
 const said = (role: string, text: string) => ({ role, parts: [{ type: 'text', text }] });
@@ -27,15 +25,13 @@ const filler = Array.from({ length: 12 }, (_, i) =>
 );
 const messages = [said('user', 'My locker is B-204.'), said('user', 'Pin 7391.'), ...filler];
 await writeFile(file, JSON.stringify({ messages }));
-const model = createServer(({ headers, url = '' }, response) => {
-  const isRight = headers.authorization === 'Bearer the-key' && url.startsWith('/v1/');
-  const choices = [{ message: { content: 'The user has the locker B-204.' } }];
-  response.writeHead(isRight ? 200 : 404).end(JSON.stringify({ choices }));
+const { origin, close } = await serveModel((seen) => {
+  const isRight = seen.headers.authorization === 'Bearer the-key' && seen.path.startsWith('/v1/');
+  if (isRight) say(seen, 'The user has the locker B-204.', { tokens: undefined });
+  else json(seen, {}, 404);
 });
-await once(model.listen(0, '127.0.0.1'), 'listening');
-const origin = `http://127.0.0.1:${(model.address() as AddressInfo).port}`;
 after(async () => {
-  model.close().closeAllConnections();
+  close();
   await rm(directory, { recursive: true });
 });
 

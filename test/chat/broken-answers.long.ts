@@ -8,8 +8,9 @@ import { z } from 'zod';
 import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { requestIn, RULES } from '../providers/rules/index.ts';
+import { encodeMessage, encodeResponse, frameOf, outputItem } from '../support/model/index.ts';
 import { ClusterProcesses } from '../support/processes.ts';
-import { blockEvents, itemEvents, type Json } from './oracle/providers.ts';
+import type { Json } from './oracle/providers.ts';
 
 const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());
@@ -21,22 +22,33 @@ const locate = tool({ inputSchema: z.object({}), outputSchema: z.string() });
 const summary = [{ type: 'summary_text', text: 'Hm.' }];
 const mcp = { server_label: 'shop', name: 'order', arguments: '{}', output: 'Ordered.' };
 const hit = { type: 'web_search_result', url: 'https://a.example', title: 'A' };
+const ITEMS = [
+  { type: 'reasoning', id: 'rs_1', summary, encrypted_content: 'secret' },
+  outputItem('Seen', '1'),
+  { type: 'compaction', id: 'cmp_1', encrypted_content: 'short' },
+  { type: 'web_search_call', id: 'ws_1', action: { type: 'search', query: 'Rome' } },
+  { type: 'mcp_call', id: 'mcp_1', ...mcp },
+  { type: 'reasoning', id: 'rs_2', summary: [] },
+  { type: 'function_call', id: 'fc_1', call_id: 'call_1', name: 'locate', arguments: '{}' },
+].map((item) => ({ status: 'completed', ...item }));
+/** Its id must not look like that of an item of OpenAI. */
+const MESSAGE = { id: '1', fields: { id: 'm' }, tokens: { input_tokens: 0 } };
+const BLOCKS = [
+  { type: 'thinking', thinking: 'Hm.', signature: 'SIG' },
+  { type: 'text', text: 'Seen' },
+  { type: 'server_tool_use', id: 'srvtoolu_1', name: 'web_search', input: { query: 'Rome' } },
+  {
+    type: 'web_search_tool_result',
+    tool_use_id: 'srvtoolu_1',
+    content: [{ ...hit, encrypted_content: 'page', page_age: null }],
+  },
+  { type: 'tool_use', id: 'toolu_1', name: 'locate', input: {} },
+];
 
 /** The events of an answer without its last, and how a request is made and judged. */
 const VENDORS = {
   OpenAI: {
-    events: [
-      { type: 'response.created', response: { id: 'resp_1', created_at: 1, model: 'gpt-5' } },
-      ...[
-        { type: 'reasoning', id: 'rs_1', summary, encrypted_content: 'secret' },
-        { type: 'message', id: 'msg_1', text: 'Seen' },
-        { type: 'compaction', id: 'cmp_1', encrypted_content: 'short' },
-        { type: 'web_search_call', id: 'ws_1', action: { type: 'search', query: 'Rome' } },
-        { type: 'mcp_call', id: 'mcp_1', ...mcp },
-        { type: 'reasoning', id: 'rs_2', summary: [] },
-        { type: 'function_call', id: 'fc_1', call_id: 'call_1', name: 'locate', arguments: '{}' },
-      ].flatMap(itemEvents),
-    ],
+    events: encodeResponse(ITEMS, { id: '1', model: 'gpt-5' }).events.slice(0, -1),
     call(fetch: typeof globalThis.fetch) {
       const openai = createOpenAI({ apiKey: 'none', fetch });
       return { model: openai('gpt-5'), tools: { locate, web_search: openai.tools.webSearch() } };
@@ -47,20 +59,7 @@ const VENDORS = {
     },
   },
   Anthropic: {
-    events: [
-      { type: 'message_start', message: { id: 'm', usage: { input_tokens: 0 } } },
-      ...[
-        { type: 'thinking', thinking: 'Hm.', signature: 'SIG' },
-        { type: 'text', text: 'Seen' },
-        { type: 'server_tool_use', id: 'srvtoolu_1', name: 'web_search', input: { query: 'Rome' } },
-        {
-          type: 'web_search_tool_result',
-          tool_use_id: 'srvtoolu_1',
-          content: [{ ...hit, encrypted_content: 'page', page_age: null }],
-        },
-        { type: 'tool_use', id: 'toolu_1', name: 'locate', input: {} },
-      ].flatMap(blockEvents),
-    ],
+    events: encodeMessage(BLOCKS, MESSAGE).events.slice(0, -2),
     call(fetch: typeof globalThis.fetch) {
       const anthropic = createAnthropic({ apiKey: 'none', fetch });
       const tools = { locate, web_search: anthropic.tools.webSearch_20250305() };
@@ -86,7 +85,7 @@ async function ask(vendor: Vendor, id: string, message: UIMessage, events: reado
   let request: Json | undefined;
   const fetch: typeof globalThis.fetch = async (_, init) => {
     request = JSON.parse(String(init?.body));
-    return new Response(events.map((event) => `data: ${JSON.stringify(event)}\n\n`).join(''));
+    return new Response(events.map(frameOf).join(''));
   };
   const options = { id, message, ...vendor.call(fetch), onError() {} };
   await (await store.answer(options as AnswerOptions)).text();

@@ -5,6 +5,7 @@ import { createAnthropic } from '@ai-sdk/anthropic';
 import type { UIMessage } from 'ai';
 import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
+import { encode, toResponse } from '../support/model/index.ts';
 import { ClusterProcesses } from '../support/processes.ts';
 import { assertAnthropic, type Request } from '../providers/rules/index.ts';
 import { assertSameBills, assertSameRequests, forEachSeed } from '../support/oracle/index.ts';
@@ -19,21 +20,13 @@ const cluster = await ClusterProcesses.start(1);
 after(() => cluster.stop());
 const client = createClient({ baseUrl: cluster.node(0).url });
 
-const EVENTS = [
-  { type: 'message_start', message: { id: 'm', usage: { input_tokens: 20 } } },
-  { type: 'content_block_start', index: 0, content_block: { type: 'text', text: '' } },
-  { type: 'content_block_delta', index: 0, delta: { type: 'text_delta', text: 'Fine.' } },
-  { type: 'content_block_stop', index: 0 },
-  { type: 'message_delta', delta: { stop_reason: 'end_turn' }, usage: { output_tokens: 1 } },
-  { type: 'message_stop' },
-];
-
 /** Answers a question, and returns the request that @ai-sdk/anthropic made. */
 async function ask(id: string, text: string): Promise<Request> {
   const requests: Request[] = [];
   const fetch: typeof globalThis.fetch = async (_, init) => {
     requests.push(JSON.parse(String(init?.body)));
-    return new Response(EVENTS.map((event) => `data: ${JSON.stringify(event)}\n\n`).join(''));
+    const tokens = { input_tokens: 20, output_tokens: 1 };
+    return toResponse(encode('messages', 'Fine.', { id: '1', tokens }), true);
   };
   const response = await createChatStore(client).answer({
     id,

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { CALLS, fill, namesContext, send } from '../access/calls.ts';
 import { bearer, OPERATOR, said, type Ask } from '../access/setup.ts';
-import { startModel } from '../models/gateway/setup.ts';
+import { startModel } from '../support/model/index.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { Network } from '../support/relays.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';

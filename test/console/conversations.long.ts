@@ -9,7 +9,7 @@ import { MessagesAnnotation, START, StateGraph } from '@langchain/langgraph';
 import type { Page } from 'playwright-core';
 import { createChatStore } from '../../sdk/src/ai-sdk.ts';
 import { FastpacaSaver } from '../../sdk/src/langgraph.ts';
-import { startModel } from '../models/gateway/setup.ts';
+import { startModel } from '../support/model/index.ts';
 import { until as untilTrue } from '../support/processes.ts';
 import { ConsoleBrowser, KEY, PHONE } from './setup.ts';
 

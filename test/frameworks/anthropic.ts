@@ -1,4 +1,5 @@
 /** Answers of Anthropic's Messages API for the oracles, and the ledger of what they cost. */
+import { encodeMessage, toResponse, type Fields } from '../support/model/index.ts';
 import type { Bill, Dice } from '../support/oracle/index.ts';
 
 export interface Block {
@@ -43,21 +44,13 @@ export class Provider {
     this.#dice = dice;
   }
 
-  answer(request: ModelRequest, content: readonly Block[]): Response {
-    const [model, usage] = [`${request.model}-20260101`, randomUsage(this.#dice)];
+  answer(request: ModelRequest, content: readonly Fields[]): Response {
+    const model = `${request.model}-20260101`;
+    const tokens = billOf(model, randomUsage(this.#dice));
     this.requests.push(request);
-    this.ledger.push(billOf(model, usage));
-    const stop_reason = content.some(({ type }) => type === 'tool_use') ? 'tool_use' : 'end_turn';
-    const message = { id: this.#dice.name('msg'), type: 'message', role: 'assistant', model };
-    if (!request.stream) return Response.json({ ...message, content, usage, stop_reason });
-    const start = { ...message, content: [], usage: { ...usage, output_tokens: 1 } };
-    const events = [
-      { type: 'message_start', message: start },
-      ...content.flatMap(eventsOf),
-      { type: 'message_delta', delta: { stop_reason }, usage },
-      { type: 'message_stop' },
-    ].map((event) => `event: ${event.type}\ndata: ${JSON.stringify(event)}\n\n`);
-    return new Response(events.join(''), { headers: { 'content-type': 'text/event-stream' } });
+    this.ledger.push(tokens);
+    const envelope = { id: this.#dice.name('answer'), model, tokens, repeatsInput: true };
+    return toResponse(encodeMessage(content, envelope), request.stream);
   }
 
   refuse(request: ModelRequest): Response {
@@ -65,26 +58,6 @@ export class Provider {
     const error = { type: 'permission_error', message: 'Refused.' };
     return Response.json({ type: 'error', error }, { status: 403 });
   }
-}
-
-function eventsOf(block: Block, index: number): Block[] {
-  const [start, ...deltas] = piecesOf(block);
-  return [
-    { type: 'content_block_start', index, content_block: { ...block, ...start } },
-    ...deltas.map((delta) => ({ type: 'content_block_delta', index, delta })),
-    { type: 'content_block_stop', index },
-  ];
-}
-
-/** The fields with which a block starts, then its deltas. */
-function piecesOf({ type, text, thinking, signature, input }: Block): object[] {
-  if (type === 'text') return [{ text: '' }, { type: 'text_delta', text }];
-  if (type === 'thinking') {
-    const start = { thinking: '', signature: '' };
-    return [start, { type: 'thinking_delta', thinking }, { type: 'signature_delta', signature }];
-  }
-  if (input === undefined) return [{}];
-  return [{ input: {} }, { type: 'input_json_delta', partial_json: JSON.stringify(input) }];
 }
 
 /** Numbers the UUIDs that a framework drew, in the order of their first use. */

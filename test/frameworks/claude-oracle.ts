@@ -3,14 +3,10 @@
  * the program resumes from the loaded entries alone. Every hundredth seed also runs the program.
  */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { mkdtempSync } from 'node:fs';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { text as readText } from 'node:stream/consumers';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import * as claude from '@anthropic-ai/claude-agent-sdk';
 import { createClient } from '@fastpaca/client';
 import {
@@ -18,6 +14,7 @@ import {
   type SessionEntry as Entry,
   type SessionKey,
 } from '@fastpaca/client/claude-agent-sdk';
+import { sendResponse, serveModel } from '../support/model/index.ts';
 import {
   assertSameBills,
   assertSameRequests,
@@ -184,16 +181,15 @@ async function playProgram(seed: number, newStore: () => Store) {
   const dice = new Dice(seed);
   const provider = new Provider(dice);
   let refusals = 1;
-  const server = createServer(async (request, response) => {
-    if (!request.url?.startsWith('/v1/messages?')) return void response.writeHead(404).end();
-    const body = JSON.parse(await readText(request)) as ModelRequest;
-    if (body.tools?.length && refusals-- > 0) return void response.writeHead(500).end();
-    const answer = provider.answer(body, blocksOf(dice, body));
-    response.writeHead(200, Object.fromEntries(answer.headers)).end(await answer.text());
+  const server = await serveModel((seen) => {
+    if (!seen.url.startsWith('/v1/messages?')) return seen.out.writeHead(404).end();
+    const body: ModelRequest = JSON.parse(seen.text);
+    if (body.tools?.length && refusals-- > 0) return seen.out.writeHead(500).end();
+    return sendResponse(seen, provider.answer(body, blocksOf(dice, body)));
   });
-  await once(server.listen(0, '127.0.0.1').unref(), 'listening');
+  after(server.close);
   // The server refuses tunnels, so no request leaves this machine.
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const url = server.origin;
   const proxies = { HTTPS_PROXY: url, HTTP_PROXY: url, NO_PROXY: '127.0.0.1' };
   const env = { ...process.env, ...proxies, ANTHROPIC_BASE_URL: url, ANTHROPIC_API_KEY: 'none' };
   let resume: string | undefined;
@@ -212,7 +208,6 @@ async function playProgram(seed: number, newStore: () => Store) {
       resume = (await claude.forkSession(String(resume), { sessionStore: newStore() })).sessionId;
     }
   }
-  server.close();
   const requests = provider.requests.map((request) => ({ ...request, metadata: null }));
   const varying = /\ba[\da-f]{16}\b|duration_ms: \d+|claude-resume-[\w-]+|\/claude-\w{6}\b/g;
   const sent = JSON.parse(JSON.stringify(requests).replace(varying, '')) as unknown[];

@@ -1,26 +1,21 @@
 /** The Claude Agent SDK with the tools of /mcp, whose scope is a token for one user's sessions. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { text as readText } from 'node:stream/consumers';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import { query } from '@anthropic-ai/claude-agent-sdk';
 import { createClient } from '@fastpaca/client';
 import { recallTools } from '@fastpaca/client/tools';
+import { sendResponse, serveModel } from '../support/model/index.ts';
 import { sessionsOf } from './claude-sample.ts';
 import { recallOf } from './claude-tools-sample.ts';
 import { playRecall, type Turn } from './recall-story.ts';
 
 async function ask({ user, text, fetch: model }: Turn): Promise<void> {
-  await using server = createServer(async (request, response) => {
-    const answer = await model(request.url, { body: (await readText(request)) || '{}' });
-    response.writeHead(200, Object.fromEntries(answer.headers)).end(await answer.text());
-  });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { origin: url, close } = await serveModel(async (seen) =>
+    sendResponse(seen, await model(seen.url, { body: seen.text || '{}' })),
+  );
+  after(close);
   const env = {
     ...process.env,
     ANTHROPIC_BASE_URL: url,

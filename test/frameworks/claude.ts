@@ -14,7 +14,7 @@ import { eraseUser } from './erase-sample.ts';
 import { startModel } from './model.ts';
 
 const input = { file_path: join(import.meta.dirname, 'package.json') };
-const model = await startModel({ name: 'Read', input });
+const model = await startModel({ name: 'Read', arguments: input });
 Object.assign(process.env, { ANTHROPIC_BASE_URL: model, ANTHROPIC_API_KEY: 'none' });
 // The model's server refuses tunnels, so no request leaves this machine.
 Object.assign(process.env, { HTTPS_PROXY: model, HTTP_PROXY: model, NO_PROXY: '127.0.0.1' });

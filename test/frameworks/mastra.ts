@@ -16,7 +16,10 @@ import './mastra-oracle.ts';
 import './mastra-recall.ts';
 import { startModel } from './model.ts';
 
-const url = await startModel({ name: 'updateWorkingMemory', input: { memory: 'My name is Eve' } });
+const url = await startModel({
+  name: 'updateWorkingMemory',
+  arguments: { memory: 'My name is Eve' },
+});
 process.env['MODEL_URL'] = url;
 const { ask } = await import('./mastra-sample.ts');
 const client = createClient();

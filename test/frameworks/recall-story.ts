@@ -1,10 +1,15 @@
 /** One story for every framework: a scripted model recalls and reads an earlier conversation. */
 import assert from 'node:assert/strict';
+import {
+  apiOf,
+  contentBlock,
+  encode,
+  toResponse,
+  type Answer,
+  type Fields,
+} from '../support/model/index.ts';
 import { Dice } from '../support/oracle/index.ts';
 import { Provider, type ModelRequest } from './anthropic.ts';
-
-type Fields = Readonly<Record<string, unknown>>;
-type Call = { readonly name: string; readonly input: object };
 
 interface Result {
   readonly passages: readonly {
@@ -91,14 +96,14 @@ function resultsIn(value: unknown): Result[] {
   return Object.values(value ?? {}).flatMap(resultsIn);
 }
 
-function nextStep(request: Fields): Call | string {
+function nextStep(request: Fields): Answer {
   if (!JSON.stringify(request).includes(QUESTION)) return 'Noted.';
   const prefix = /"name":"(\w*)recall"/.exec(JSON.stringify(request['tools']))?.[1];
   const [found, read] = resultsIn(request);
-  if (found === undefined) return { name: `${prefix}recall`, input: QUERY };
+  if (found === undefined) return { name: `${prefix}recall`, arguments: QUERY };
   if (read !== undefined) return 'Found it.';
   const { context, from_seq } = found.passages[0] ?? {};
-  return { name: `${prefix}read`, input: { context, from_seq } };
+  return { name: `${prefix}read`, arguments: { context, from_seq } };
 }
 
 export function modelOf(requests: Fields[]): Turn['fetch'] {
@@ -109,32 +114,9 @@ export function modelOf(requests: Fields[]): Turn['fetch'] {
     const hasTools = Boolean(request.tools?.length);
     if (hasTools) requests.push(request);
     const step = hasTools && requests.length <= 3 ? nextStep(request) : 'Nothing.';
-    const id = `call_${requests.length}`;
-    if (String(url).endsWith('/chat/completions')) return Response.json(completion(step, id));
-    if (String(url).endsWith('/responses')) return Response.json(response(step, id));
-    const isText = typeof step === 'string';
-    const block = isText ? { type: 'text', text: step } : { type: 'tool_use', id, ...step };
-    return anthropic.answer(request, [block]);
+    const id = String(requests.length);
+    const api = apiOf({ path: new URL(String(url), 'http://model').pathname });
+    if (api === 'messages') return anthropic.answer(request, [contentBlock(step, id)]);
+    return toResponse(encode(api, step, { id }));
   };
-}
-
-function functionOf({ name, input }: Call) {
-  return { name, arguments: JSON.stringify(input) };
-}
-
-function completion(step: Call | string, id: string): object {
-  const fields =
-    typeof step === 'string'
-      ? { content: step }
-      : { content: null, tool_calls: [{ id, type: 'function', function: functionOf(step) }] };
-  return { id, choices: [{ index: 0, message: { role: 'assistant', ...fields } }] };
-}
-
-function response(step: Call | string, id: string): object {
-  const content = [{ type: 'output_text', text: step, annotations: [] }];
-  const item =
-    typeof step === 'string'
-      ? { type: 'message', id: `msg_${id}`, role: 'assistant', content }
-      : { type: 'function_call', id: `fc_${id}`, call_id: id, ...functionOf(step) };
-  return { id, status: 'completed', output: [{ ...item, status: 'completed' }] };
 }

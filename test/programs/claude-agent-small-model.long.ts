@@ -4,13 +4,14 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Answer } from '../support/model/index.ts';
 import { startBothWays } from './both-ways.ts';
 import { launchClaude, readFile, RULE, SESSION_HEADER } from './claude-agent.ts';
 import { steady, TASK, TITLE } from './claude-agent.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request, Script } from './model.ts';
 import { assertBill, assertFinished } from './verdicts.ts';
-import { blocksOf, itemsOf, lastTextOf, textOf, type Answer } from './wire.ts';
+import { blocksOf, itemsOf, lastTextOf, textOf } from './requests.ts';
 
 const SIZE = 24_000;
 const STEPS = 30;
@@ -53,7 +54,7 @@ test('directly, the agent dies when it outgrows the model', () => {
 });
 
 test('through the store, the agent finishes all steps', (t) => {
-  t.diagnostic(`input tokens: ${steps.map((call) => call.inputTokens).join(' ')}`);
+  t.diagnostic(`input tokens: ${steps.map((call) => call.tokens.input_tokens).join(' ')}`);
   assertFinished(through, DONE);
   assert.equal(steps.length, STEPS + 1);
 });

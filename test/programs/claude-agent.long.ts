@@ -1,12 +1,13 @@
 /** The Claude Agent SDK asks for a title, reads files, starts a subagent and compacts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Answer } from '../support/model/index.ts';
 import { startBothWays, type Run } from './both-ways.ts';
 import { launchClaude, readFile, SESSION_HEADER, steady, TITLE } from './claude-agent.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request, Script } from './model.ts';
 import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
-import { lastTextOf, type Answer } from './wire.ts';
+import { lastTextOf } from './requests.ts';
 
 const SUBTASK = 'Check the prices of f20.py.';
 const DONE = 'All prices are right.';

@@ -1,7 +1,7 @@
 /** The Claude Agent SDK with the prompt of Claude Code, in a repository with a CLAUDE.md. */
 import { join } from 'node:path';
+import type { Answer } from '../support/model/index.ts';
 import { installed, TOOLS } from '../support/tools.ts';
-import type { Answer } from './wire.ts';
 import { sourceFiles, type Launch } from './workspace.ts';
 
 export const TASK = 'Read the files and check the prices.';

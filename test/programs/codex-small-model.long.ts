@@ -6,7 +6,7 @@ import { launchCodex, readFile, RULE, steady, TASK } from './codex.ts';
 import { assertContexts } from './contexts.ts';
 import type { Script } from './model.ts';
 import { assertBill, assertFinished } from './verdicts.ts';
-import { itemsOf, lastTextOf, textOf } from './wire.ts';
+import { itemsOf, lastTextOf, textOf } from './requests.ts';
 
 const SIZE = 24_000;
 const STEPS = 30;
@@ -29,7 +29,7 @@ test('directly, Codex dies when it outgrows the model', () => {
 });
 
 test('through the store, Codex finishes all steps', (t) => {
-  t.diagnostic(`input tokens: ${through.calls.map((call) => call.inputTokens).join(' ')}`);
+  t.diagnostic(`input tokens: ${through.calls.map((call) => call.tokens.input_tokens).join(' ')}`);
   assertFinished(through, DONE);
   assert.equal(through.calls.length, STEPS + 1);
 });

@@ -1,12 +1,13 @@
 /** Codex reads files, starts a subagent and compacts its history, over the Responses API. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Answer } from '../support/model/index.ts';
 import { startBothWays } from './both-ways.ts';
 import { launchCodex, readFile, steady, TASK } from './codex.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request, Script } from './model.ts';
 import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
-import { itemsOf, lastTextOf, textOf, type Answer } from './wire.ts';
+import { itemsOf, lastTextOf, textOf } from './requests.ts';
 
 const SUBTASK = 'Check the prices of f20.py.';
 const DONE = 'All prices are right.';

@@ -1,7 +1,8 @@
 /** Codex with a provider of its own, in a repository with an AGENTS.md. */
 import { join } from 'node:path';
+import type { Answer } from '../support/model/index.ts';
 import { installed, TOOLS } from '../support/tools.ts';
-import { itemsOf, textOf, type Answer, type Body } from './wire.ts';
+import { itemsOf, textOf, type Body } from './requests.ts';
 import { sourceFiles, type Launch } from './workspace.ts';
 
 export const TASK = 'Read the files and check the prices.';

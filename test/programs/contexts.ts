@@ -1,9 +1,10 @@
 /** Compares the contexts of an application with the conversations that its model has seen. */
 import assert from 'node:assert/strict';
 import type { Client, ContextEntry } from '../../sdk/src/index.ts';
+import type { Answer } from '../support/model/index.ts';
 import type { Runs } from './both-ways.ts';
 import type { Call } from './model.ts';
-import { blocksOf, itemsOf, textOf, type Answer, type Block, type Item } from './wire.ts';
+import { blocksOf, itemsOf, textOf, type Block, type Item } from './requests.ts';
 
 interface Conversation {
   /** One line for each question, answer, call of a tool and result. */
@@ -55,7 +56,7 @@ function expected(calls: readonly Call[], sessionHeader?: string): Conversation 
   return {
     transcript,
     sessionId: sessionHeader && calls[0]?.headers[sessionHeader],
-    billed: calls.map((call) => call.inputTokens),
+    billed: calls.map((call) => call.tokens.input_tokens),
   };
 }
 

@@ -7,7 +7,7 @@ import { startBothWays } from './both-ways.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request } from './model.ts';
 import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
-import { itemsOf, lastTextOf, textOf } from './wire.ts';
+import { itemsOf, lastTextOf, textOf } from './requests.ts';
 import type { Launch } from './workspace.ts';
 
 const DONE = 'Bob, the handbook has a page on training.';

@@ -1,12 +1,21 @@
 /** A model server on loopback that answers by a script, counts tokens and records its calls. */
 import { createHash } from 'node:crypto';
-import { createServer, type IncomingHttpHeaders } from 'node:http';
-import { text as readText } from 'node:stream/consumers';
+import type { IncomingHttpHeaders } from 'node:http';
+import { after } from 'node:test';
 import { getEncoding } from 'js-tiktoken';
-import { listen } from '../models/upstream/raw-upstream.ts';
-import { faultOf, sendInvalid, sendMessage, sendPromptTooLong } from './anthropic-wire.ts';
-import { itemsOf, sendCompletion, sendJson, sendResponse, sendTooLong } from './wire.ts';
-import type { Answer, Body, Reply } from './wire.ts';
+import {
+  contentBlock,
+  encodeMessage,
+  json,
+  refuse,
+  say,
+  send,
+  serveModel,
+  type Answer,
+  type Tokens,
+} from '../support/model/index.ts';
+import { faultOf, thinkingOf } from './claude-rules.ts';
+import { itemsOf, type Body } from './requests.ts';
 
 export interface Request {
   readonly body: Body;
@@ -14,7 +23,10 @@ export interface Request {
   readonly headers: IncomingHttpHeaders;
 }
 
-export interface Call extends Request, Reply {
+export interface Call extends Request {
+  readonly id: string;
+  readonly answer: Answer;
+  readonly tokens: Tokens;
   /** The text of the request, without what the program varies from run to run. */
   readonly steady: string;
 }
@@ -47,7 +59,14 @@ export interface Model {
 
 const CHARACTERS_PER_TOKEN = 4;
 const UNCACHED_TOKENS = 3;
-const NO_CACHE = { cacheReadTokens: 0, cacheWriteTokens: 0 };
+/** In the words of OpenAI. */
+const TOO_LONG = {
+  message:
+    'Your input exceeds the context window of this model. Please adjust your input and try again.',
+  type: 'invalid_request_error',
+  param: 'input',
+  code: 'context_length_exceeded',
+};
 const encoding = getEncoding('o200k_base');
 /** Cache of token counts, because each request repeats most of the previous one. */
 const counts = new Map<string, number>();
@@ -65,22 +84,21 @@ function inputTokensOf(body: Body): number {
 }
 
 /** The Messages API reads the prompt before the newest answer from its cache, and writes the rest. */
-function cacheUseOf(body: Body): Pick<Reply, 'cacheReadTokens' | 'cacheWriteTokens'> {
+function cacheUseOf(body: Body) {
   const newest = itemsOf(body).findLastIndex(({ role }) => role === 'assistant');
   const known = { ...body, messages: itemsOf(body).slice(0, newest) };
-  const cacheReadTokens = newest === -1 ? 0 : inputTokensOf(known);
-  const cacheWriteTokens = inputTokensOf(body) - cacheReadTokens - UNCACHED_TOKENS;
-  return { cacheReadTokens, cacheWriteTokens };
+  const cached_tokens = newest === -1 ? 0 : inputTokensOf(known);
+  const cache_write_tokens = inputTokensOf(body) - cached_tokens - UNCACHED_TOKENS;
+  return { cached_tokens, cache_write_tokens };
 }
 
 export async function startModel(): Promise<Model> {
   let script: Script = { answer: () => 'No script is playing.' };
   let recording: Recording = { calls: [], refused: [], faults: [] };
 
-  const server = createServer(async (incoming, out) => {
-    const text = await readText(incoming);
-    if (incoming.method === 'GET') return sendJson(out, 200, { object: 'list', data: [] });
-    const { url = '', headers } = incoming;
+  const server = await serveModel((seen) => {
+    const { method, url, headers, text } = seen;
+    if (method === 'GET') return json(seen, { object: 'list', data: [] });
     const request: Request = { body: JSON.parse(text), url, headers };
     const isMessages = url.startsWith('/v1/messages');
     const steady = script.steady?.(text) ?? text;
@@ -88,30 +106,32 @@ export async function startModel(): Promise<Model> {
     const inputTokens = inputTokensOf(body);
     if (script.size !== undefined && inputTokens > script.size) {
       recording.refused.push(request);
-      return isMessages ? sendPromptTooLong(out, inputTokens, script.size) : sendTooLong(out);
+      if (!isMessages) return json(seen, { error: TOO_LONG }, 400);
+      return refuse(seen, `prompt is too long: ${inputTokens} tokens > ${script.size} maximum`);
     }
     const code = script.limitOf?.(request);
-    if (code !== undefined) return sendJson(out, 429, { error: { code, message: 'Try later.' } });
+    if (code !== undefined) return json(seen, { error: { code, message: 'Try later.' } }, 429);
     const fault = script.isStrict ? faultOf(body) : null;
     if (fault !== null) {
       recording.faults.push(fault);
-      return sendInvalid(out, fault);
+      return refuse(seen, fault);
     }
     const answer = script.answer(request);
     // Concurrent calls arrive in any order, so a counter would give other ids in the next run.
     const id = createHash('sha256').update(steady).digest('hex').slice(0, 24);
     // An answer can quote an id of the program, whose length is steady but whose tokens are not.
     const outputTokens = Math.ceil(JSON.stringify(answer).length / CHARACTERS_PER_TOKEN);
-    const cacheUse = isMessages ? cacheUseOf(body) : NO_CACHE;
-    const reply = { id, answer, inputTokens, outputTokens, ...cacheUse };
-    recording.calls.push({ ...request, ...reply, steady });
-    if (isMessages) return sendMessage(out, body, reply);
-    const send = url === '/v1/responses' ? sendResponse : sendCompletion;
-    return send(out, request.body, reply);
+    const cacheUse = isMessages ? cacheUseOf(body) : {};
+    const tokens = { input_tokens: inputTokens, output_tokens: outputTokens, ...cacheUse };
+    recording.calls.push({ ...request, id, answer, tokens, steady });
+    const envelope = { id, model: body.model, tokens };
+    if (!isMessages || !body.thinking) return say(seen, answer, envelope);
+    return send(seen, encodeMessage([thinkingOf(body), contentBlock(answer, id)], envelope));
   });
+  after(server.close);
 
   return {
-    url: `http://127.0.0.1:${await listen(server)}/v1`,
+    url: server.url,
     play(next) {
       script = next;
       recording = { calls: [], refused: [], faults: [] };

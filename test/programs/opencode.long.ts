@@ -2,12 +2,13 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import type { Answer } from '../support/model/index.ts';
 import { installed, TOOLS } from '../support/tools.ts';
 import { startBothWays } from './both-ways.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request, Script } from './model.ts';
 import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
-import { itemsOf, lastTextOf, textOf, type Answer } from './wire.ts';
+import { itemsOf, lastTextOf, textOf } from './requests.ts';
 import { sourceFiles, type Launch } from './workspace.ts';
 
 const PROGRAM = join(TOOLS, `programs/node_modules/opencode-linux-${process.arch}/bin/opencode`);

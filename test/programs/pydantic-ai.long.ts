@@ -2,12 +2,13 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import type { Answer } from '../support/model/index.ts';
 import { tool } from '../support/tools.ts';
 import { startBothWays } from './both-ways.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request } from './model.ts';
 import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
-import { itemsOf, lastTextOf, textOf, type Answer } from './wire.ts';
+import { itemsOf, lastTextOf, textOf } from './requests.ts';
 import type { Launch } from './workspace.ts';
 
 const DONE = 'Goodbye, Bob.';

@@ -12,17 +12,17 @@ export function assertFinished({ code, out, err }: Run, lastWords: string): void
 function totalOf(calls: readonly Call[]) {
   return {
     calls: calls.length,
-    input_tokens: calls.reduce((sum, call) => sum + call.inputTokens, 0),
-    cached_tokens: calls.reduce((sum, call) => sum + call.cacheReadTokens, 0),
-    cache_write_tokens: calls.reduce((sum, call) => sum + call.cacheWriteTokens, 0),
-    output_tokens: calls.reduce((sum, call) => sum + call.outputTokens, 0),
+    input_tokens: calls.reduce((sum, call) => sum + call.tokens.input_tokens, 0),
+    cached_tokens: calls.reduce((sum, call) => sum + (call.tokens.cached_tokens ?? 0), 0),
+    cache_write_tokens: calls.reduce((sum, call) => sum + (call.tokens.cache_write_tokens ?? 0), 0),
+    output_tokens: calls.reduce((sum, call) => sum + (call.tokens.output_tokens ?? 0), 0),
   };
 }
 
 /** Titles and subagents run beside the chat, so the order of arrival is no part of the verdict. */
 function requestsOf({ calls }: Run): string[] {
   const ordered = calls.toSorted(
-    (a, b) => a.inputTokens - b.inputTokens || a.id.localeCompare(b.id),
+    (a, b) => a.tokens.input_tokens - b.tokens.input_tokens || a.id.localeCompare(b.id),
   );
   return ordered.map((call) => call.steady);
 }

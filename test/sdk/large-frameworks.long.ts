@@ -22,7 +22,12 @@ const SAMPLES = {
   'assistant-ui': ['assistant-ui', -1],
 } as const;
 /** Files of test/ that test/frameworks imports. */
-const SUPPORT = ['support/oracle', 'providers/simulation/dice.ts', 'raft/sim/clock.ts'];
+const SUPPORT = [
+  'support/model',
+  'support/oracle',
+  'providers/simulation/dice.ts',
+  'raft/sim/clock.ts',
+];
 const parent = mkdtempSync(join(tmpdir(), 'fastpaca-frameworks-'));
 /** Has the client in its own `node_modules`, and the frameworks in that of its parent. */
 const dir = join(parent, 'app');

@@ -13,12 +13,12 @@ import { environmentOf, playQuickStart, quickStartsOf } from './quickstarts.ts';
 const run = promisify(execFile);
 const [app, cluster, model] = await Promise.all([packClient(), ClusterProcesses.start(1), startModel()]);
 after(async () => {
-  model.server.close();
+  model.close();
   await cluster.stop();
 });
 /** Holds the packed client, where the commands look for it. */
 const home = dirname(app);
-const env = { ...environmentOf(cluster.node(0).url, model.baseUrl), npm_config_cache: process.env['npm_config_cache'] ?? join(process.env['HOME'] ?? '', '.npm') };
+const env = { ...environmentOf(cluster.node(0).url, model.url), npm_config_cache: process.env['npm_config_cache'] ?? join(process.env['HOME'] ?? '', '.npm') };
 
 for (const start of quickStartsOf('js')) {
   test(`${start.file} runs with the packed client`, async () => {

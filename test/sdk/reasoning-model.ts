@@ -3,20 +3,11 @@
  * or returns an item other than it was written. Run as a program, it prints its base URL.
  */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer, type Server } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { json } from 'node:stream/consumers';
 import { assertOpenAIResponses } from '../providers/rules/index.ts';
 import type { Fields } from '../providers/rules/json.ts';
+import { encodeResponse, json, serveModel } from '../support/model/index.ts';
 
-const USAGE = {
-  input_tokens: 1,
-  output_tokens: 1,
-  total_tokens: 2,
-  input_tokens_details: { cached_tokens: 0 },
-  output_tokens_details: { reasoning_tokens: 0 },
-};
+const tokens = { input_tokens: 1, output_tokens: 1 };
 
 /** Calls the tools that a question names, as in "Call pay weather". GET lists all inputs. */
 export class ReasoningModel {
@@ -25,19 +16,15 @@ export class ReasoningModel {
   next: Fields[] | null = null;
   readonly #written = new Map<unknown, { item: Fields; first: Fields | undefined }>();
 
-  async listen(): Promise<{ server: Server; baseURL: string }> {
-    const server = createServer(async (request, response) => {
-      response.setHeader('content-type', 'application/json');
-      if (request.method === 'GET') return void response.end(JSON.stringify(this.inputs));
+  listen() {
+    return serveModel((seen) => {
+      if (seen.method === 'GET') return json(seen, this.inputs);
       try {
-        const { input } = (await json(request)) as { input: Fields[] };
-        response.end(JSON.stringify(this.#answer(input, request.url ?? '')));
+        json(seen, this.#answer(seen.body['input'] as Fields[], seen.path));
       } catch (error) {
-        response.writeHead(400).end(JSON.stringify({ error: { message: String(error) } }));
+        json(seen, { error: { message: String(error) } }, 400);
       }
     });
-    await once(server.listen(0, '127.0.0.1'), 'listening');
-    return { server, baseURL: `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1` };
   }
 
   #answer(input: Fields[], path: string): object {
@@ -56,7 +43,7 @@ export class ReasoningModel {
     const output = this.next ?? (path.endsWith('/compact') ? [compaction] : outputOf(input, n));
     this.next = null;
     for (const item of output) this.#written.set(item['id'], { item, first: output[0] });
-    return { id: `resp_${n}`, object: 'response', status: 'completed', output, usage: USAGE };
+    return encodeResponse(output, { id: String(n), tokens }).body;
   }
 }
 
@@ -81,4 +68,4 @@ export function outputOf(input: readonly Fields[], n: number): Fields[] {
   return [reasoning, ...(calls ?? [{ ...head, status, content }])];
 }
 
-if (import.meta.main) console.log((await new ReasoningModel().listen()).baseURL);
+if (import.meta.main) console.log((await new ReasoningModel().listen()).url);

@@ -2,12 +2,9 @@
  * A stand-in for the model server. Its summary is the list of all markers that it was shown. The
  * assistant answers the calls of the gateway.
  */
-import { once } from 'node:events';
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Dice } from '../providers/simulation/dice.ts';
+import { json, say, serveModel } from '../support/model/index.ts';
 import type { Assistant } from './gateway/assistant.ts';
 import type { Journal } from './journal.ts';
 import { textMarksIn } from './markers.ts';
@@ -17,21 +14,21 @@ const CONTEXT_TOKENS = 3000;
 /** By count and not by chance, so that a short round meets it too. */
 const AWAY_EVERY = 25;
 
-export async function serveUpstream(journal: Journal, assistant: Assistant, dice: Dice) {
+export function serveUpstream(journal: Journal, assistant: Assistant, dice: Dice) {
   let calls = 0;
 
-  async function answer(request: IncomingMessage, response: ServerResponse): Promise<unknown> {
-    const prompt = await text(request);
-    if (request.url === '/v1/models') return response.end('{"data":[]}');
+  return serveModel(async (seen) => {
+    const { text: prompt, out: response } = seen;
+    if (seen.url === '/v1/models') return json(seen, { data: [] });
     const body: { metadata?: { turn: string }; max_tokens: number } = JSON.parse(prompt);
-    if (body.metadata !== undefined) return assistant.answer(body.metadata.turn, prompt, response);
+    if (body.metadata !== undefined) return assistant.answer(body.metadata.turn, seen);
     if (++calls % AWAY_EVERY === 2) {
       journal.count('upstream away');
       return response.destroy();
     }
     if (prompt.length / 4 + body.max_tokens > CONTEXT_TOKENS) {
       journal.count('piece too long');
-      return response.writeHead(400).end('{"error":{"code":"context_length_exceeded"}}');
+      return json(seen, { error: { code: 'context_length_exceeded' } }, 400);
     }
     const content = textMarksIn(prompt).join(' ') || 'Nothing.';
     // Long enough for an erasure or a failover to end meanwhile.
@@ -39,15 +36,7 @@ export async function serveUpstream(journal: Journal, assistant: Assistant, dice
     journal.note(`UPSTREAM answers in ${ms} ms: ${content}`);
     await delay(ms, null, { ref: false });
     journal.count(ms > 0 ? 'slow summary' : 'summary');
-    const usage = { prompt_tokens: 100, completion_tokens: 10 };
-    return response.end(JSON.stringify({ choices: [{ message: { content } }], usage }));
-  }
-
-  // A node may be killed while it sends its request.
-  const server = createServer((request, response) => {
-    answer(request, response).catch(() => response.destroy());
+    const tokens = { input_tokens: 100, output_tokens: 10 };
+    return say(seen, content, { model: undefined, tokens });
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1`;
-  return { url, close: () => server.close().closeAllConnections() };
 }

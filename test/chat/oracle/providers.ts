@@ -2,6 +2,7 @@
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { createOpenAI } from '@ai-sdk/openai';
 import type { LanguageModel, ToolSet } from 'ai';
+import { encodeMessage, encodeResponse, frameOf, outputItem } from '../../support/model/index.ts';
 import { Dice, type Bill } from '../../support/oracle/index.ts';
 
 export type Vendor = 'anthropic' | 'openai';
@@ -87,7 +88,7 @@ export class Providers {
     const store = (): void => this.#store(events);
     const aborted = new Promise((resolve) => init?.signal?.addEventListener('abort', resolve));
     async function* stream(): AsyncGenerator<Uint8Array> {
-      const lines = events.map((event) => `data: ${JSON.stringify(event)}\n\n`);
+      const lines = events.map(frameOf);
       const at = lines.findIndex((line) => line.includes(HELD)) + 1;
       if (hold) {
         yield Buffer.from(lines.splice(0, at).join(''));
@@ -104,7 +105,7 @@ export class Providers {
     return new Response(ReadableStream.from(stream()));
   }
 
-  #claude(request: Json, plan: Plan, bill: Required<Bill>): Json[] {
+  #claude(request: Json, plan: Plan, bill: Bill): readonly Json[] {
     const dice = this.#dice;
     const promptOf = (end?: number): string =>
       JSON.stringify([request['system'], request['messages'].slice(0, end)], (name, value) =>
@@ -131,26 +132,14 @@ export class Providers {
       );
     }
     const cited = { type: 'web_search_result_location', ...SOURCE, cited_text: 'It rains.' };
-    const citation = plan.searches ? { ...cited, encrypted_index: 'index' } : undefined;
-    if (plan.text !== '') blocks.push({ type: 'text', text: plan.text, citation });
+    const citations = plan.searches ? [{ ...cited, encrypted_index: 'index' }] : [];
+    if (plan.text !== '') blocks.push({ type: 'text', text: plan.text, citations });
     for (const name of plan.calls)
       blocks.push({ type: 'tool_use', id: dice.name('toolu'), name, input: this.#input() });
-    const { input_tokens, cached_tokens = 0, cache_write_tokens = 0, output_tokens } = bill;
-    const usage = {
-      input_tokens: input_tokens - cached_tokens - cache_write_tokens,
-      cache_read_input_tokens: cached_tokens,
-      cache_creation_input_tokens: cache_write_tokens,
-    };
-    const stop_reason = plan.calls.length > 0 ? 'tool_use' : 'end_turn';
-    return [
-      { type: 'message_start', message: { id: dice.name('msg'), model: bill.model, usage } },
-      ...blocks.flatMap(blockEvents),
-      { type: 'message_delta', delta: { stop_reason }, usage: { output_tokens } },
-      { type: 'message_stop' },
-    ];
+    return encodeMessage(blocks, { id: dice.name('a'), model: bill.model, tokens: bill }).events;
   }
 
-  #gpt(request: Json, plan: Plan, bill: Required<Bill>): Json[] {
+  #gpt(request: Json, plan: Plan, bill: Bill): readonly Json[] {
     const dice = this.#dice;
     this.#checkReferences(request['input']);
     const items: Json[] = [];
@@ -171,24 +160,15 @@ export class Providers {
     const id = dice.name('ws').padEnd(53, 'x');
     if (plan.searches)
       items.push({ type: 'web_search_call', id, action: { type: 'search', query: id } });
-    if (plan.text !== '') items.push({ type: 'message', id: dice.name('msg'), text: plan.text });
+    if (plan.text !== '') items.push(outputItem(plan.text, dice.name('text')));
     if (plan.asksForMcp)
       items.push({ type: 'mcp_approval_request', id: dice.name('mcpr'), ...mcp });
     for (const name of plan.calls) {
       const call = { call_id: dice.name('call'), name, arguments: JSON.stringify(this.#input()) };
       items.push({ type: 'function_call', id: dice.name('fc'), ...call });
     }
-    const usage = {
-      input_tokens: bill.input_tokens,
-      input_tokens_details: { cached_tokens: bill.cached_tokens },
-      output_tokens: bill.output_tokens,
-    };
-    const response = { id: dice.name('resp'), created_at: 1, model: bill.model };
-    return [
-      { type: 'response.created', response },
-      ...items.flatMap(itemEvents),
-      { type: 'response.completed', response: { ...response, usage } },
-    ];
+    const output = items.map((item) => ({ status: 'completed', ...item }));
+    return encodeResponse(output, { id: dice.name('a'), model: bill.model, tokens: bill }).events;
   }
 
   /** OpenAI keeps the items of a response only when it is complete. */
@@ -213,40 +193,4 @@ export class Providers {
   #input(): Json {
     return { n: this.#dice.between(0, 9) };
   }
-}
-
-export function blockEvents(block: Json, index: number): Json[] {
-  const { type, text, thinking, signature, input, citation, ...start } = block;
-  const deltas = [
-    citation && { type: 'citations_delta', citation },
-    text && { type: 'text_delta', text },
-    thinking && { type: 'thinking_delta', thinking },
-    signature && { type: 'signature_delta', signature },
-    input && { type: 'input_json_delta', partial_json: JSON.stringify(input) },
-  ];
-  const content_block = { type, text: '', thinking: '', input: {}, ...start };
-  return [
-    { type: 'content_block_start', index, content_block },
-    ...deltas.filter(Boolean).map((delta) => ({ type: 'content_block_delta', index, delta })),
-    { type: 'content_block_stop', index },
-  ];
-}
-
-export function itemEvents({ text, ...fields }: Json, output_index: number): Json[] {
-  const item = { status: 'completed', ...fields };
-  const place = { item_id: fields['id'], output_index };
-  const summaries = (fields['summary'] ?? []).flatMap((part: Json, summary_index: number) =>
-    ['part.added', 'text.delta', 'part.done'].map((name) => ({
-      type: `response.reasoning_summary_${name}`,
-      ...place,
-      summary_index,
-      delta: part['text'],
-    })),
-  );
-  return [
-    { type: 'response.output_item.added', output_index, item },
-    ...summaries,
-    ...(text ? [{ type: 'response.output_text.delta', ...place, delta: text }] : []),
-    { type: 'response.output_item.done', output_index, item },
-  ];
 }

@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ApiError } from '../../../src/base/errors.ts';
+import { delta, endChat, say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { delta, endChat, say, user } from '../gateway/setup.ts';
+import { user } from '../gateway/setup.ts';
 import { assistant, startApps, telling } from './setup.ts';
 
 const KEY = 'a-key-of-thirty-two-characters-or-more';

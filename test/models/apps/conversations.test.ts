@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import OpenAI from 'openai';
+import { json, say, type Seen } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
-import { json, say, textsOf, user, type Seen } from '../gateway/setup.ts';
+import { textsOf, user } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
 const { model, url, get, post, ask, last, contextsOf } = await startApps();

@@ -1,7 +1,8 @@
 /** A request at an application's URL is cut only if it must be. Each test has a model of its own. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { json, textsOf, user, type Seen } from '../gateway/setup.ts';
+import { chatMessage, encodeChat, json, say, send, type Seen } from '../../support/model/index.ts';
+import { textsOf, user } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
 const { model, post, last } = await startApps();
@@ -26,10 +27,7 @@ function play(
     else answer(seen, sent);
   };
   const answer = (seen: Seen, read: number) =>
-    json(seen, {
-      choices: [{ message: assistant(telling(`A${state.turns}`)), finish_reason: 'stop' }],
-      usage: { prompt_tokens: read, completion_tokens: 9 },
-    });
+    say(seen, telling(`A${state.turns}`), { tokens: { input_tokens: read, output_tokens: 9 } });
   model.next.splice(0, Infinity, serve);
   const turn = async (): Promise<{ status: number; isWhole: boolean }> => {
     const request = [...state.history, user(`Q${++state.turns} ${words(questionWords)}`)];
@@ -120,20 +118,11 @@ test('a cut fits although the window has shortened results that the request has 
   const messages: object[] = [system('S'), user('Task')];
   let refusals = 0;
   for (let step = 1; step <= 15; step++) {
-    const calling = {
-      role: 'assistant',
-      content: null,
-      tool_calls: [
-        { id: `call_${step}`, type: 'function', function: { name: 'read', arguments: '{}' } },
-      ],
-    };
+    const calling = chatMessage({ name: 'read', arguments: {} }, String(step));
     const serve = (seen: Seen): void => {
       const sent = tokensOf(seen.body['messages']);
-      if (sent <= 8000)
-        return json(seen, {
-          choices: [{ message: calling, finish_reason: 'tool_calls' }],
-          usage: { prompt_tokens: sent, completion_tokens: 9 },
-        });
+      const tokens = { input_tokens: sent, output_tokens: 9 };
+      if (sent <= 8000) return send(seen, encodeChat(calling, { id: '1', tokens }));
       refusals++;
       model.next.push(serve);
       stating(8000)(seen, sent);

@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { json, say, type Seen } from '../../support/model/index.ts';
 import '../../support/seed.ts';
-import { delta, event, json, textsOf, user, type Seen } from '../gateway/setup.ts';
+import { textsOf, user } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
 const { model, post, contextsOf } = await startApps();
@@ -38,16 +39,8 @@ function serve(seen: Seen): void {
     script.failsOnce = false;
     return json(seen, {}, 503);
   }
-  const usage = { prompt_tokens: 20, completion_tokens: ++answers };
-  answered.push(answers);
-  if (seen.body['stream'] !== true)
-    return json(seen, {
-      choices: [{ message: assistant(script.text), finish_reason: 'stop' }],
-      usage,
-    });
-  delta(seen, assistant(script.text), 'stop');
-  event(seen, { choices: [], usage });
-  seen.out.end('data: [DONE]\n\n');
+  answered.push(++answers);
+  say(seen, script.text, { tokens: { input_tokens: 20, output_tokens: answers } });
 }
 
 async function send(

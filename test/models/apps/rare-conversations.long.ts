@@ -1,8 +1,9 @@
 /** Rarer ways in which a call at an application's URL finds its conversation. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { say, type Seen } from '../../support/model/index.ts';
 import { until } from '../../support/processes.ts';
-import { say, textsOf, user, type Seen } from '../gateway/setup.ts';
+import { textsOf, user } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
 const { model, url, get, post, ask, contextsOf } = await startApps();

@@ -1,6 +1,7 @@
 /** A store with a stand-in model, and programs that call it at the URL of an application. */
+import { say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { say, startGateway, type Seen } from '../gateway/setup.ts';
+import { startGateway } from '../gateway/setup.ts';
 
 export interface Message {
   readonly role: string;

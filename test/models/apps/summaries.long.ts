@@ -1,8 +1,9 @@
 /** A cut at an application's URL has a summary of the rest if a header asks for one. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { say, startModel, type Seen } from '../../support/model/index.ts';
 import { call, ClusterProcesses, until } from '../../support/processes.ts';
-import { json, startModel, textsOf, user, type Seen } from '../gateway/setup.ts';
+import { textsOf, user } from '../gateway/setup.ts';
 import { assistant, system, telling } from './setup.ts';
 
 test('a cut has the summary after the system prompt, and else only messages of the request', async (t) => {
@@ -13,7 +14,7 @@ test('a cut has the summary after the system prompt, and else only messages of t
   const serve = (seen: Seen): void => {
     model.next.push(serve);
     const text = seen.text.includes('<new_messages>') ? 'The gist.' : telling(`A${turns}`);
-    json(seen, { choices: [{ message: assistant(text), finish_reason: 'stop' }] });
+    say(seen, text, { tokens: undefined });
   };
   model.next.push(serve);
   const headers = { 'fastpaca-budget': '2000', 'fastpaca-policy': 'summary' };

@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import Anthropic from '@anthropic-ai/sdk';
+import { blockEvents, event, json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { json, say, UPSTREAM_KEY, type Seen } from '../gateway/setup.ts';
+import { UPSTREAM_KEY } from '../gateway/setup.ts';
 import {
   answer,
   assistant,
@@ -12,10 +13,8 @@ import {
   MARK,
   REQUEST,
   result,
-  send,
   START,
   startClaude,
-  streamed,
   text,
   use,
   user,
@@ -114,28 +113,28 @@ const input = (partial_json: string) => ({ type: 'input_json_delta', partial_jso
 
 test('a streamed answer of every kind of block is stored, billed, replayed and sent back', async () => {
   model.next.push((seen) => {
-    send(
+    event(
       seen,
       START,
       { type: 'ping' },
-      ...streamed(
+      ...blockEvents(
         0,
         { type: 'thinking', thinking: '', signature: '' },
         { type: 'thinking_delta', thinking: 'Hm.' },
         { type: 'signature_delta', signature: 'signed' },
       ),
-      ...streamed(1, { type: 'redacted_thinking', data: 'sealed' }),
-      ...streamed(2, { ...SEARCH, input: {} }, input('{"query"'), input(':"a"}')),
-      ...streamed(3, FOUND),
-      ...streamed(
+      ...blockEvents(1, { type: 'redacted_thinking', data: 'sealed' }),
+      ...blockEvents(2, { ...SEARCH, input: {} }, input('{"query"'), input(':"a"}')),
+      ...blockEvents(3, FOUND),
+      ...blockEvents(
         4,
         text(''),
         { type: 'citations_delta', citation: CITATION },
         { type: 'text_delta', text: 'It ' },
         { type: 'text_delta', text: 'is.' },
       ),
-      ...streamed(5, { type: 'novel', words: 'a' }, { type: 'novel_delta', words: 'b' }),
-      ...streamed(6, { ...use('toolu_1'), input: {} }, input(''), input('{"file":"toolu_1"}')),
+      ...blockEvents(5, { type: 'novel', words: 'a' }, { type: 'novel_delta', words: 'b' }),
+      ...blockEvents(6, { ...use('toolu_1'), input: {} }, input(''), input('{"file":"toolu_1"}')),
       ...ending('tool_use'),
     );
     seen.out.end();
@@ -184,7 +183,7 @@ test('a streamed answer of every kind of block is stored, billed, replayed and s
 test('an error before the first output is a refusal: it costs nothing, and its question is taken back', async () => {
   const overloaded = { type: 'error', error: { type: 'overloaded_error', message: 'Overloaded' } };
   model.next.push((seen) => {
-    send(
+    event(
       seen,
       START,
       { type: 'content_block_start', index: 0, content_block: text('') },
@@ -202,8 +201,8 @@ test('an error before the first output is a refusal: it costs nothing, and its q
 
 test('a broken stream ends in an error, and its text is stored without the unfinished tool call', async () => {
   model.next.push((seen) => {
-    const words = streamed(0, text(''), { type: 'text_delta', text: 'I will ' });
-    send(seen, START, ...words, ...streamed(1, use('toolu_1'), input('{"fi')).slice(0, 2));
+    const words = blockEvents(0, text(''), { type: 'text_delta', text: 'I will ' });
+    event(seen, START, ...words, ...blockEvents(1, use('toolu_1'), input('{"fi')).slice(0, 2));
     seen.out.end();
   });
   const base = '/v1/contexts/broken';
@@ -288,20 +287,8 @@ test("moving cache marks and Claude Code's attribution change no stored message"
 test('a conversation goes from Chat Completions to Messages and back, with its calls', async () => {
   const chat = (messages: Json[]) =>
     client('across').chat.completions.create({ model: 'gpt-4o', messages } as never);
-  const called = {
-    id: 'call_1',
-    type: 'function',
-    function: { name: 'read', arguments: '{"file":"call_1"}' },
-  };
   model.next.push((seen) =>
-    json(seen, {
-      choices: [
-        {
-          message: { role: 'assistant', content: null, tool_calls: [called] },
-          finish_reason: 'tool_calls',
-        },
-      ],
-    }),
+    say(seen, { name: 'read', arguments: { file: 'call_1' } }, { id: '1' }),
   );
   await chat([
     { role: 'system', content: 'Be brief.' },

@@ -2,15 +2,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SummaryRouter } from '../../../src/models/summary-router.ts';
+import { refuse, say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { say } from '../gateway/setup.ts';
 import {
   answer as answerWith,
   assistant,
   blocksOf,
   faultOf,
   MARK,
-  refuse,
   REQUEST,
   result,
   startClaude,

@@ -3,8 +3,8 @@ import { hash } from 'node:crypto';
 import Anthropic from '@anthropic-ai/sdk';
 import { clock } from '../../http/tables.ts';
 import { assertAnthropic } from '../../providers/rules/anthropic.ts';
+import { encodeMessage, json, refuse, type Seen } from '../../support/model/index.ts';
 import { startApps } from '../apps/setup.ts';
-import { json, type Seen } from '../gateway/setup.ts';
 
 // oxlint-disable-next-line typescript/no-explicit-any
 export type Json = Record<string, any>;
@@ -31,16 +31,6 @@ export function blocksOf({ content }: Json): Json[] {
   return typeof content === 'string' ? [text(content)] : content;
 }
 
-export function send({ out }: Seen, ...events: Json[]): void {
-  if (!out.headersSent) out.writeHead(200, { 'content-type': 'text/event-stream' });
-  for (const event of events)
-    out.write(`event: ${event['type']}\ndata: ${JSON.stringify(event)}\n\n`);
-}
-
-export function refuse(seen: Seen, message: string): void {
-  json(seen, { type: 'error', error: { type: 'invalid_request_error', message } }, 400);
-}
-
 const HEAD = { id: 'msg_1', type: 'message', role: 'assistant', model: REQUEST.model };
 export const START = {
   type: 'message_start',
@@ -55,20 +45,10 @@ export function ending(stop_reason: string): Json[] {
   ];
 }
 
-/** The events of a block, from its start and its deltas. */
-export function streamed(index: number, content_block: Json, ...deltas: Json[]): Json[] {
-  return [
-    { type: 'content_block_start', index, content_block },
-    ...deltas.map((delta) => ({ type: 'content_block_delta', index, delta })),
-    { type: 'content_block_stop', index },
-  ];
-}
-
-export function answer(seen: Seen, content: readonly Json[], reason?: string): void {
+export function answer(seen: Seen, content: readonly Json[], stopReason?: string): void {
   const input_tokens = JSON.stringify(seen.body['messages']).length >> 2;
-  const stop_reason = reason ?? (content.at(-1)?.['type'] === 'tool_use' ? 'tool_use' : 'end_turn');
-  const usage = { input_tokens, output_tokens: 9 };
-  json(seen, { ...HEAD, content, stop_reason, stop_sequence: null, usage });
+  const tokens = { input_tokens, output_tokens: 9 };
+  json(seen, encodeMessage(content, { id: '1', model: REQUEST.model, tokens, stopReason }).body);
 }
 
 /** The API joins messages of one role. */

@@ -5,8 +5,8 @@ import { loadConfig } from '../../../src/config/config.ts';
 import { openModels } from '../../../src/models/index.ts';
 import { startApi } from '../../http/tables.ts';
 import { until } from '../../support/mesh.ts';
-import { json, type Seen } from '../gateway/setup.ts';
-import { answer, refuse, REQUEST, text, type Json } from './setup.ts';
+import { json, refuse, type Seen } from '../../support/model/index.ts';
+import { answer, REQUEST, text, type Json } from './setup.ts';
 import { startUpstreams } from './upstreams.ts';
 
 const { app, node } = await startApi();

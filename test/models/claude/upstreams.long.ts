@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startNode } from '../../cli/setup.ts';
+import { json } from '../../support/model/index.ts';
 import { freePort } from '../../support/ports.ts';
 import { call, until } from '../../support/processes.ts';
-import { json, user } from '../gateway/setup.ts';
+import { user } from '../gateway/setup.ts';
 import { REQUEST, type Json } from './setup.ts';
 import { startUpstreams } from './upstreams.ts';
 

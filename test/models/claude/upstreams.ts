@@ -1,11 +1,7 @@
 /** Two stand-ins for the upstreams of one node: one with OpenAI's API, and one with Anthropic's. */
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { text as bodyOf } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import type { ModelApi } from '../../../src/base/base-urls.ts';
-import { json, say, type Seen } from '../gateway/setup.ts';
+import { json, say, serveModel, type Seen } from '../../support/model/index.ts';
 import { answer, text } from './setup.ts';
 
 const PAGE_SIZE = 20;
@@ -31,18 +27,13 @@ async function startUpstream(t: TestContext, api: ModelApi) {
   };
   const reply = (seen: Seen): void =>
     api === 'openai' ? say(seen, 'Said by openai') : answer(seen, [text('Said by anthropic')]);
-  const server = createServer(async (request, out) => {
-    const { pathname: path, searchParams } = new URL(request.url ?? '', 'http://upstream');
-    const sent = await bodyOf(request);
-    const body = JSON.parse(sent || '{}');
-    const seen = { path, text: sent, headers: request.headers, body, out };
-    state[path === '/v1/models' ? 'lists' : 'seen'].push(seen);
-    if (path === '/v1/models') json(seen, pageOf(api, searchParams), state.listStatus);
+  const { origin, close } = await serveModel((seen) => {
+    const isList = seen.path === '/v1/models';
+    state[isList ? 'lists' : 'seen'].push(seen);
+    if (isList) json(seen, pageOf(api, new URL(seen.url, origin).searchParams), state.listStatus);
     else (state.next.shift() ?? reply)(seen);
-  }).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  t.after(() => server.close().closeAllConnections());
-  const origin = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  });
+  t.after(close);
   const key = `the-key-of-${api}`;
   const env: Record<string, string> =
     api === 'openai'

@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { chatCompletions } from '../../../src/models/gateway/protocols/chat-completions.ts';
 import { responses } from '../../../src/models/gateway/protocols/responses.ts';
+import { json } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { json, startGateway, user } from './setup.ts';
+import { startGateway, user } from './setup.ts';
 
 const { model, url, get, client } = await startGateway();
 const thinking = (text: string) => ({ type: 'thinking', thinking: [{ type: 'text', text }] });

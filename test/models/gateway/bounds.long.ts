@@ -5,8 +5,9 @@ import { request } from 'node:http';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { delta, endChat, type Seen } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
-import { delta, endChat, startGateway, user, type Seen } from './setup.ts';
+import { startGateway, user } from './setup.ts';
 
 const { model, url, stored, get, node } = await startGateway();
 const post = (id: string, body: unknown, headers = {}) =>

@@ -8,9 +8,10 @@ import { completed } from '../../../src/models/call-meter.ts';
 import type { AppCall, ModelCall } from '../../../src/models/gateway/call.ts';
 import { Gateway } from '../../../src/models/gateway/gateway.ts';
 import { persist } from '../../../src/models/persist.ts';
+import { delta, endChat, type Seen } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
 import { PLAN, prepareCall } from '../calls/setup.ts';
-import { delta, endChat, startGateway, user, type Seen } from './setup.ts';
+import { startGateway, user } from './setup.ts';
 
 const { model, url, client, stored, get, node } = await startGateway();
 const post = (base: string, messages: readonly object[], headers = {}, more = {}) =>

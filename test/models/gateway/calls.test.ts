@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { test } from 'node:test';
+import { delta, event, json, say, type Seen } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
-import { delta, event, json, say, startGateway, user, type Seen } from './setup.ts';
+import { startGateway, user } from './setup.ts';
 
 const { model, url, client, stored, get, counted, node } = await startGateway();
 const post = (id: string, body: unknown, headers = {}) =>

@@ -2,19 +2,10 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
+import { delta, endChat, json, say, type Seen } from '../../support/model/index.ts';
 import { freePort } from '../../support/ports.ts';
 import { call, until } from '../../support/processes.ts';
-import {
-  delta,
-  endChat,
-  json,
-  say,
-  startGateway,
-  textsOf,
-  UPSTREAM_KEY,
-  user,
-  type Seen,
-} from './setup.ts';
+import { startGateway, textsOf, UPSTREAM_KEY, user } from './setup.ts';
 
 const { model, url, client, stored, get } = await startGateway();
 const last = (): Seen => model.seen.at(-1) as Seen;

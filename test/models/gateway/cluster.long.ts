@@ -11,19 +11,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import OpenAI from 'openai';
 import { bearer, keyOf, keysJson, OPERATOR, type Ask } from '../../access/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
+import { delta, endChat, json, say, startModel, type Seen } from '../../support/model/index.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../../support/processes.ts';
 import { checkOutRelease, RELEASES } from '../../support/released.ts';
-import {
-  delta,
-  endChat,
-  json,
-  say,
-  startModel,
-  textsOf,
-  UPSTREAM_KEY,
-  user,
-  type Seen,
-} from './setup.ts';
+import { textsOf, UPSTREAM_KEY, user } from './setup.ts';
 
 const URL_KEY = 'the-key-in-the-url';
 /** Beyond the time that a stopping node gives other requests. */

@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import { ROUNDS } from '../../support/seed.ts';
-import { json, say, startGateway, textsOf, user, type Seen } from './setup.ts';
+import { startGateway, textsOf, user } from './setup.ts';
 
 const { model, url, stored } = await startGateway();
 

@@ -1,7 +1,8 @@
 /** A model that thinks for long: the program gets comments meanwhile, and then its answer or its error. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { delta, json, say, startGateway, user, type Seen } from './setup.ts';
+import { delta, json, say, type Seen } from '../../support/model/index.ts';
+import { startGateway, user } from './setup.ts';
 
 const CASES: Record<
   string,

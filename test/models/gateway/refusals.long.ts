@@ -1,19 +1,9 @@
 /** An upstream that refuses: what the program sees, and what stays of its question. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { delta, endChat, event, json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import {
-  delta,
-  endChat,
-  event,
-  json,
-  say,
-  startGateway,
-  textsOf,
-  UPSTREAM_KEY,
-  user,
-  type Seen,
-} from './setup.ts';
+import { startGateway, textsOf, UPSTREAM_KEY, user } from './setup.ts';
 
 const { model, url, stored, get } = await startGateway();
 const post = (id: string, path: string, body: object) =>
@@ -124,7 +114,14 @@ test('a stream whose opening was shown before the refusal opens once', async () 
   );
   const answer = await post('late', 'responses', { input: history, stream: true });
   shown.resolve();
-  assert.deepEqual(typesIn(await answer.text()), ['response.created', 'response.completed']);
+  assert.deepEqual(typesIn(await answer.text()), [
+    'response.created',
+    'response.output_item.added',
+    'response.content_part.added',
+    'response.output_text.delta',
+    'response.output_item.done',
+    'response.completed',
+  ]);
 });
 
 test('a refusal by status ends a stream that has begun with an error event', async () => {

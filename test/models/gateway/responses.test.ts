@@ -1,7 +1,16 @@
 /** The Responses API through the gateway, over an upstream without state. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { event, respond, say, startGateway, textsOf, user, type Seen } from './setup.ts';
+import {
+  encodeResponse,
+  event,
+  outputItem,
+  respond,
+  say,
+  send,
+  type Seen,
+} from '../../support/model/index.ts';
+import { startGateway, textsOf, user } from './setup.ts';
 
 const { model, client, stored, get } = await startGateway();
 const openai = client(null);
@@ -110,6 +119,14 @@ test("a stream has our id, also when it is replayed to the package's accumulator
   assert.equal((await openai.responses.retrieve(first.id)).output_text, 'A');
 });
 
+test('a stream without the events of its items is stored whole', async () => {
+  const { events } = encodeResponse([outputItem('A', '1')], { id: '1' });
+  const terse = events.filter((each) => 'response' in each);
+  model.next.push((seen) => send(seen, { body: {}, events: terse }));
+  await client('terse').responses.stream({ model: 'gpt-4o', input: 'Q' }).done();
+  assert.deepEqual(await stored('terse'), ['Q', 'A']);
+});
+
 test('a stream gets the members that llama.cpp leaves out', async () => {
   const call = { type: 'function_call', call_id: 'c', name: 'find', arguments: '{}' };
   const thought = { id: 't', type: 'reasoning', summary: [] };
@@ -161,7 +178,9 @@ test('reasoning and calls return to the model, also by item_reference', async ()
 });
 
 test('store: false is passed on, and background is refused by name', async () => {
-  assert.equal((await turn('1', 'A', { store: false })).id, 'r');
+  model.next.push((seen) => say(seen, 'A', { id: 'own' }));
+  const { id } = await openai.responses.create({ model: 'gpt-4o', input: '1', store: false });
+  assert.equal(id, 'resp_own');
   await assert.rejects(openai.responses.create({ model: 'm', input: '1', background: true }), {
     status: 400,
     param: 'background',

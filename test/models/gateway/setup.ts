@@ -1,94 +1,15 @@
-/** A stand-in for a model server, and a store whose gateway calls it. */
-import { once } from 'node:events';
-import { createServer, type IncomingHttpHeaders, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { text as bodyOf } from 'node:stream/consumers';
-import { after } from 'node:test';
+/** A store whose gateway calls the scripted model. */
 import OpenAI from 'openai';
 import { Gateway } from '../../../src/models/gateway/gateway.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
 import type { CountedCall } from '../../../src/telemetry/metrics.ts';
 import { startApi } from '../../http/tables.ts';
+import { startModel } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 
 export const UPSTREAM_KEY = 'the-key-of-the-upstream';
-const USAGE = { prompt_tokens: 20, completion_tokens: 5 };
-
-export interface Seen {
-  readonly path: string;
-  readonly text: string;
-  readonly headers: IncomingHttpHeaders;
-  readonly body: Record<string, unknown>;
-  readonly out: ServerResponse;
-}
-type Script = (seen: Seen) => unknown;
 
 export const user = (content: string) => ({ role: 'user' as const, content });
-
-export function event({ out }: Seen, data: object | string): void {
-  if (!out.headersSent) out.writeHead(200, { 'content-type': 'text/event-stream' });
-  out.write(`data: ${typeof data === 'string' ? data : JSON.stringify(data)}\n\n`);
-}
-
-export function delta(seen: Seen, fields: object, finish_reason: string | null = null): void {
-  const choices = [{ index: 0, delta: fields, finish_reason }];
-  event(seen, { id: 'c', object: 'chat.completion.chunk', model: 'gpt-4o', choices });
-}
-
-export function endChat(seen: Seen, reason = 'stop'): void {
-  delta(seen, {}, reason);
-  event(seen, { id: 'c', choices: [], usage: USAGE });
-  event(seen, '[DONE]');
-  seen.out.end();
-}
-
-export function json({ out }: Seen, value: object, status = 200, headers = {}): void {
-  out.writeHead(status, { 'content-type': 'application/json', ...headers });
-  out.end(JSON.stringify(value));
-}
-
-export function respond(seen: Seen, output: readonly object[]): void {
-  const usage = { input_tokens: 20, output_tokens: 5 };
-  const response = { id: 'r', object: 'response', status: 'completed', output, usage };
-  if (seen.body['stream'] !== true) return json(seen, response);
-  event(seen, { type: 'response.created', response: { ...response, output: [], usage: null } });
-  event(seen, { type: 'response.completed', response });
-  seen.out.end();
-}
-
-/** Answers in the API and form that was asked for. */
-export function say(seen: Seen, content: string): void {
-  if (seen.path.endsWith('/responses')) {
-    const parts = [{ type: 'output_text', text: content, annotations: [] }];
-    const id = `msg_${content.replaceAll(/\W/g, '')}`;
-    respond(seen, [
-      { id, type: 'message', role: 'assistant', status: 'completed', content: parts },
-    ]);
-  } else if (seen.body['stream'] === true) {
-    delta(seen, { role: 'assistant', content });
-    endChat(seen);
-  } else {
-    const choices = [{ index: 0, message: { role: 'assistant', content }, finish_reason: 'stop' }];
-    json(seen, { id: 'c', object: 'chat.completion', model: 'gpt-4o', choices, usage: USAGE });
-  }
-}
-
-/** Each of `next` answers one call. Others get "A" and the number of the call. */
-export async function startModel() {
-  const model = { url: '', seen: [] as Seen[], next: [] as Script[] };
-  const server = createServer(async (request, out) => {
-    const [text, path = ''] = [await bodyOf(request), request.url?.split('?')[0]];
-    const seen = { path, text, headers: request.headers, body: JSON.parse(text || '{}'), out };
-    if (path.endsWith('/models'))
-      return json(seen, { data: [{ id: 'gpt-4o' }, { id: 'small', max_model_len: 4000 }] });
-    const number = model.seen.push(seen);
-    return model.next.length > 0 ? model.next.shift()?.(seen) : say(seen, `A${number}`);
-  }).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  after(() => server.close().closeAllConnections());
-  model.url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1`;
-  return model;
-}
 
 /** Texts of Chat Completions' messages or of the Responses API's items. */
 export function textsOf(messages: unknown): string[] {

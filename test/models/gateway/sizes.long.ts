@@ -1,8 +1,9 @@
 /** The sizes that calls teach, and the budgets that their contexts get. Each test has a model of its own. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { json, startGateway, textsOf, user, type Seen } from './setup.ts';
+import { startGateway, textsOf, user } from './setup.ts';
 
 const { model, url, get } = await startGateway();
 const ROOT_KEY = 'a-key-of-thirty-two-characters-or-more';
@@ -12,8 +13,7 @@ const budgetOf = async (id: string) => Number((await get(id))['token_budget']);
 const lastTexts = () => textsOf(model.seen.at(-1)?.body['messages']);
 
 function answer(seen: Seen, read = tokensOf(seen.body['messages'])): void {
-  const choices = [{ message: { role: 'assistant', content: 'A' }, finish_reason: 'stop' }];
-  json(seen, { choices, usage: { prompt_tokens: read, completion_tokens: 1 } });
+  say(seen, 'A', { model: undefined, tokens: { input_tokens: read, output_tokens: 1 } });
 }
 
 /** Serves all calls by `script`. Returns a function that asks, and the statuses of the upstream. */

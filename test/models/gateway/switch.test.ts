@@ -1,8 +1,9 @@
 /** A program at a context's URL that switches to a larger model after a cut. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { json, say, startGateway, user, type Seen } from './setup.ts';
+import { startGateway, user } from './setup.ts';
 
 const { model, url } = await startGateway();
 

@@ -3,8 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ApiError } from '../../../src/base/errors.ts';
 import { StoredConversation } from '../../../src/models/gateway/stored-conversation.ts';
+import { json, respond, say, type Seen } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
-import { json, respond, say, startGateway, textsOf, user, type Seen } from './setup.ts';
+import { startGateway, textsOf, user } from './setup.ts';
 
 const { model, url, client, stored, get, node } = await startGateway();
 const at = (path: string) => `${url}/v1/contexts/${path}`;

@@ -1,8 +1,9 @@
 /** The model gets each message as it was spelt, from the request or from the log. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { json, respond, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { json, respond, startGateway, textsOf, user, type Seen } from './setup.ts';
+import { startGateway, textsOf, user } from './setup.ts';
 
 const { model, url, get } = await startGateway();
 const FILE = Buffer.alloc(60_000, 0).toString('base64');

@@ -1,14 +1,11 @@
 /** The job `summaries` and POST …/summary over a real store, with a stand-in for the model server. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { text as bodyOf } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { groupOf } from '../../../src/base/constants.ts';
 import { openModels } from '../../../src/models/index.ts';
 import { startApi, talk } from '../../http/tables.ts';
 import { until } from '../../support/mesh.ts';
+import { serveModel } from '../../support/model/index.ts';
 
 const KEY = 'the-key-of-the-upstream';
 const { app, node, table } = await startApi();
@@ -77,20 +74,18 @@ async function startJob(
   summaryConcurrency = 2,
 ) {
   const requests: Request[] = [];
-  const server = createServer(async (request, response) => {
-    assert.equal(request.headers.authorization, `Bearer ${KEY}`);
-    if (request.url === '/v1/models') return response.end('{"data":[{"id":"only"}]}');
-    const body = JSON.parse(await bodyOf(request));
+  const model = await serveModel(async ({ url, headers: given, text, out }) => {
+    assert.equal(given.authorization, `Bearer ${KEY}`);
+    if (url === '/v1/models') return out.end('{"data":[{"id":"only"}]}');
+    const body: Request = JSON.parse(text);
     requests.push(body);
     const { status = 200, headers, json } = await reply(body);
-    return response.writeHead(status, headers).end(JSON.stringify(json));
-  }).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/v1/`;
+    return out.writeHead(status, headers).end(JSON.stringify(json));
+  });
   const logs: object[] = [];
   const { summaries: job, gateway } = openModels(
     {
-      url,
+      url: `${model.url}/`,
       key: KEY,
       headers: [],
       summaryModel: null,
@@ -114,7 +109,7 @@ async function startJob(
   t.after(async () => {
     await job.close();
     await gateway.close();
-    server.close();
+    model.close();
   });
   return { job, requests, logs, state: () => job.job.report() };
 }

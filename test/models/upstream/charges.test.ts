@@ -1,21 +1,19 @@
 /** The bill takes the amount that an upstream says it has charged. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { encode, json, say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { delta, event, json, startGateway, user, type Seen } from '../gateway/setup.ts';
+import { startGateway, user } from '../gateway/setup.ts';
 
 const { model, url, client, get } = await startGateway();
-const TOKENS = { prompt_tokens: 1000, completion_tokens: 100 };
+const TOKENS = { input_tokens: 1000, output_tokens: 100 };
 /** Of TOKENS, by the bundled price of gpt-4o. */
 const LISTED = 0.0035;
 const ask = { model: 'gpt-4o', messages: [user('Q')] };
 
 function charge(usage: object, headers = {}): void {
-  const choices = [
-    { index: 0, message: { role: 'assistant', content: 'A' }, finish_reason: 'stop' },
-  ];
-  const answer = { id: 'c', model: 'gpt-4o', choices, usage: { ...TOKENS, ...usage } };
-  model.next.push((seen) => json(seen, answer, 200, headers));
+  const { body } = encode('chat', 'A', { id: '1', model: 'gpt-4o', tokens: TOKENS, usage });
+  model.next.push((seen) => json(seen, body, 200, headers));
 }
 
 async function usdOf(id: string): Promise<unknown[]> {
@@ -67,12 +65,7 @@ test("LiteLLM's header is the price of a turn unless it is 0, and reaches the pr
 });
 
 test('a stream has its charge in its last usage, also for a model without a price', async () => {
-  model.next.push((seen: Seen) => {
-    delta(seen, { role: 'assistant', content: 'A' }, 'stop');
-    event(seen, { id: 'c', model: 'own', choices: [], usage: { ...TOKENS, cost: 0.5 } });
-    event(seen, '[DONE]');
-    seen.out.end();
-  });
+  model.next.push((seen) => say(seen, 'A', { model: 'own', tokens: TOKENS, usage: { cost: 0.5 } }));
   await client('stream').chat.completions.stream(ask).done();
   assert.deepEqual(await usdOf('stream'), [0.5]);
 });

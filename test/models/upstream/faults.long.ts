@@ -1,25 +1,21 @@
 /** A wrong key or model shows in the job, `doctor` and the alert's metric, and quotes no secret. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { startNode } from '../../cli/setup.ts';
+import { json, say, serveModel } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
 
 test('a refusal of the upstream is shown until it has ended', async (t) => {
   let status = 401;
-  const upstream = createServer(({ url, headers }, response) => {
-    const refusal = { error: { message: `Refused ${url} with ${headers.authorization}` } };
-    const answer = { choices: [{ message: { content: 'Facts were told.' } }] };
-    response.writeHead(status).end(JSON.stringify(status === 200 ? answer : refusal));
-  }).listen(0, '127.0.0.1');
-  t.after(() => upstream.close());
-  await once(upstream, 'listening');
-  const { port } = upstream.address() as AddressInfo;
+  const upstream = await serveModel((seen) => {
+    const message = `Refused ${seen.url} with ${seen.headers.authorization}`;
+    if (status === 200) say(seen, 'Facts were told.');
+    else json(seen, { error: { message } }, status);
+  });
+  t.after(upstream.close);
   const { node, cli } = await startNode(undefined, {
-    FASTPACA_UPSTREAM_URL: `http://127.0.0.1:${port}/v1?key=hunter2`,
+    FASTPACA_UPSTREAM_URL: `${upstream.url}?key=hunter2`,
     FASTPACA_UPSTREAM_KEY: 'sk-hunter2',
     FASTPACA_SUMMARY_MODEL: 'misspelt',
     FASTPACA_LOG_LEVEL: 'trace',

@@ -1,9 +1,5 @@
 /** A metered model of the Agents SDK, against a server with the OpenAI API of four providers. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { json } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { Agent, OpenAIProvider, Runner, tool } from '@openai/agents';
 import { calcPrice, extractUsage, findProvider } from '@pydantic/genai-prices';
@@ -11,6 +7,7 @@ import OpenAI from 'openai';
 import { z } from 'zod';
 import { createClient } from '../../../sdk/src/index.ts';
 import { FastpacaSession } from '../../../sdk/src/openai-agents.ts';
+import { encode, event, json, send, serveModel } from '../../support/model/index.ts';
 import { until } from '../../support/processes.ts';
 import { url } from '../setup.ts';
 
@@ -25,53 +22,27 @@ const SERVED = [
 type Served = (typeof SERVED)[number];
 type Step = 'tool' | 'text' | 'refuse' | 'mute' | 'hang';
 
-/** A whole response, and its events. All have equal usage. */
+const TOKENS = { input_tokens: 9000, cached_tokens: 4000, output_tokens: 300 };
+
 function answerOf({ model, useResponses, tier }: Served, step: Step | undefined) {
-  const isCall = step === 'tool';
-  const id = crypto.randomUUID();
-  const head = { id, model, service_tier: tier };
-  const call = { name: 'look', arguments: '{}' };
-  const [given, made] = useResponses ? ['input', 'output'] : ['prompt', 'completion'];
-  const counts = {
-    [`${given}_tokens`]: 9000,
-    [`${given}_tokens_details`]: { cached_tokens: 4000 },
-    [`${made}_tokens`]: 300,
-    total_tokens: 9300,
-  };
-  const usage = step === 'mute' ? undefined : counts;
-  if (useResponses) {
-    const text = { role: 'assistant', content: [{ type: 'output_text', text: 'Hi' }] };
-    const item = isCall
-      ? { type: 'function_call', call_id: id, ...call }
-      : { type: 'message', ...text };
-    const whole = { ...head, output: [{ id, status: 'completed', ...item }], usage };
-    const created = { type: 'response.created', response: head };
-    return { whole, events: [created, { type: 'response.completed', response: whole }] };
-  }
-  const calls = [{ index: 0, id, type: 'function', function: call }];
-  const message = { role: 'assistant', ...(isCall ? { tool_calls: calls } : { content: 'Hi' }) };
-  const choice = { index: 0, finish_reason: isCall ? 'tool_calls' : 'stop' };
-  const events = [
-    { ...head, choices: [{ ...choice, delta: message }] },
-    { ...head, choices: [], usage },
-  ];
-  return { whole: { ...head, choices: [{ ...choice, message }], usage }, events };
+  const answer = step === 'tool' ? { name: 'look', arguments: {} } : 'Hi';
+  const tokens = step === 'mute' ? undefined : TOKENS;
+  const envelope = { id: crypto.randomUUID(), model, tokens, fields: { service_tier: tier } };
+  return encode(useResponses ? 'responses' : 'chat', answer, envelope);
 }
 
 async function serve(t: TestContext, served: Served, steps: Step[], onHang: () => void) {
-  const server = createServer(async (request, response) => {
-    const { stream } = (await json(request)) as { stream?: boolean };
+  const { origin, close } = await serveModel((seen) => {
     const step = steps.shift();
-    const { whole, events } = answerOf(served, step);
-    const frames = events.map((event) => `data: ${JSON.stringify(event)}\n\n`);
-    const type = stream ? 'text/event-stream' : 'application/json';
-    response.writeHead(step === 'refuse' ? 500 : 200, { 'content-type': type });
-    if (step === 'hang') response.write(stream ? frames[0] : ' ', onHang);
-    else response.end(stream ? frames.join('') : JSON.stringify(whole));
+    const wire = answerOf(served, step);
+    if (step === 'refuse') return json(seen, wire.body, 500);
+    if (step !== 'hang') return send(seen, wire);
+    if (seen.body['stream']) event(seen, ...wire.events.slice(0, 1));
+    else seen.out.setHeader('content-type', 'application/json');
+    return seen.out.write('\n', onHang);
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  t.after(() => server.close().closeAllConnections());
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  t.after(close);
+  return origin;
 }
 
 function priceOf(served: Served): number {
@@ -79,7 +50,7 @@ function priceOf(served: Served): number {
   const reader = findProvider({ providerId: 'openai' }) ?? assert.fail();
   const { usage } = extractUsage(
     reader,
-    answerOf(served, 'text').whole,
+    answerOf(served, 'text').body,
     useResponses ? 'responses' : 'chat',
   );
   const price = calcPrice(usage, model, { providerId }) ?? assert.fail(model);

@@ -4,9 +4,8 @@
  */
 import { createHash } from 'node:crypto';
 import type { Settings } from '../../../sdk/src/index.ts';
+import { encodeChat, encodeResponse, toResponse, type Fields } from '../../support/model/index.ts';
 import { Dice, type Bill } from '../../support/oracle/index.ts';
-
-export type Fields = Readonly<Record<string, unknown>>;
 
 export interface ProviderRequest {
   readonly model: string;
@@ -69,8 +68,12 @@ export class Provider {
       output_tokens: dice.between(1, 900),
     };
     this.ledger.push(bill);
-    const answer = { request, dice, id, bill };
-    return request.messages === undefined ? responseOf(answer) : completionOf(answer);
+    const answer = { request, dice, id };
+    const envelope = { id, model: request.model, tokens: bill };
+    const wire = this.usesChat
+      ? encodeChat(messageOf(answer), envelope)
+      : encodeResponse(outputOf(answer), envelope);
+    return toResponse(wire, request.stream);
   };
 
   #idOf(request: ProviderRequest): string {
@@ -94,7 +97,6 @@ interface Answer {
   readonly request: ProviderRequest;
   readonly dice: Dice;
   readonly id: string;
-  readonly bill: Bill & { readonly output_tokens: number };
 }
 
 /** The tools that an answer calls; each once. */
@@ -172,73 +174,21 @@ function outputOf(answer: Answer): Fields[] {
   return [...output, ...calls];
 }
 
-function responseOf(answer: Answer): Response {
-  const { request, id, bill } = answer;
-  const { model, input_tokens, output_tokens, ...input_tokens_details } = bill;
-  const total_tokens = input_tokens + output_tokens;
-  const usage = { input_tokens, output_tokens, total_tokens, input_tokens_details };
-  const output = outputOf(answer);
-  const response = { id: `resp_${id}`, object: 'response', model, status, output, usage };
-  if (!request.stream) return Response.json(response);
-  return eventsOf([
-    { type: 'response.created', response: { ...response, status: 'in_progress', output: [] } },
-    ...output.flatMap(itemEvents),
-    { type: 'response.completed', response },
-  ]);
-}
-
-function itemEvents(item: Fields, output_index: number): Fields[] {
-  const at = { output_index, item_id: item['id'] };
-  const [part] = (item['content'] ?? []) as Fields[];
-  const isCall = item['type'] === 'function_call';
-  const empty = { ...(isCall && { arguments: '' }), ...(part && { content: [] }) };
-  const text = { type: 'response.output_text.delta', content_index: 0, delta: part?.['text'] };
-  const input = { type: 'response.function_call_arguments.delta', delta: item['arguments'] };
-  return [
-    { type: 'response.output_item.added', output_index, item: { ...item, ...empty } },
-    ...(part === undefined ? [] : [{ ...at, ...text }]),
-    ...(isCall ? [{ ...at, ...input }] : []),
-    { type: 'response.output_item.done', output_index, item },
-  ];
-}
-
-function completionOf(answer: Answer): Response {
-  const { request, dice, id, bill } = answer;
-  const { model, input_tokens, output_tokens, ...prompt_tokens_details } = bill;
-  const usage = {
-    prompt_tokens: input_tokens,
-    completion_tokens: output_tokens,
-    total_tokens: input_tokens + output_tokens,
-    prompt_tokens_details,
-  };
+function messageOf(answer: Answer) {
+  const { dice, id } = answer;
   const calls = toolsOf(answer).map((tool, index) => ({
-    ...(request.stream && { index }),
     id: `call_${id}${index}`,
     type: 'function',
     function: callOf((tool['function'] as Fields)['name'], dice),
     // As Gemini signs its calls.
     ...(dice.chance(0.3) && { extra_content: { google: { thought_signature: id } } }),
   }));
-  const message = {
+  return {
     role: 'assistant',
     content: calls.length === 0 || dice.chance(0.3) ? textOf(dice) : null,
     ...(dice.chance(0.3) && { [dice.pick(['reasoning', 'reasoning_content'])]: textOf(dice) }),
     ...(calls.length > 0 && { tool_calls: calls }),
   };
-  const finish_reason = calls.length > 0 ? 'tool_calls' : 'stop';
-  const head = { id: `chatcmpl-${id}`, created: 1, model };
-  if (!request.stream)
-    return Response.json({ ...head, choices: [{ index: 0, message, finish_reason }], usage });
-  return eventsOf([
-    { ...head, choices: [{ index: 0, delta: message }] },
-    { ...head, choices: [{ index: 0, delta: {}, finish_reason }] },
-    { ...head, choices: [], usage },
-  ]);
-}
-
-function eventsOf(events: readonly Fields[]): Response {
-  const text = events.map((event) => `data: ${JSON.stringify(event)}\n\n`).join('');
-  return new Response(text, { headers: { 'content-type': 'text/event-stream' } });
 }
 
 /** Throws if a call has no result or a result no call, or if reasoning has lost its item. */

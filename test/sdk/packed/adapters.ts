@@ -192,9 +192,9 @@ describe('the adapter', () => {
 
   test('of each framework runs its quick start', async (t) => {
     const model = await startModel();
-    t.after(() => model.server.close());
+    t.after(() => model.close());
     const starts = quickStartsOf('js');
     assert.equal(starts.length, 4);
-    await Promise.all(starts.map((start) => playQuickStart(start, app, environmentOf(url, model.baseUrl))));
+    await Promise.all(starts.map((start) => playQuickStart(start, app, environmentOf(url, model.url))));
   });
 });

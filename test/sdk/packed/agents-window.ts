@@ -35,8 +35,8 @@ const outputsOf = (input: Fields[]): unknown[] => input.flatMap(({ output }) => 
 
 async function start(t: TestContext) {
   const mock = new ReasoningModel();
-  const { server, baseURL } = await mock.listen();
-  t.after(() => void server.close());
+  const { url: baseURL, close } = await mock.listen();
+  t.after(close);
   // The Agents SDK has its own copy of the package.
   const openai = new OpenAI({ apiKey: 'none', baseURL }) as never;
   const model = new OpenAIResponsesModel(openai, 'gpt-5');

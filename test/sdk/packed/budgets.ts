@@ -130,8 +130,8 @@ describe('settings of adapters', () => {
   });
 
   test('a run sends the window to a chat model', async (t) => {
-    const { server, baseUrl } = await startModel();
-    t.after(() => void server.close());
+    const { url: baseUrl, close } = await startModel();
+    t.after(close);
     const openai = new OpenAI({ apiKey: 'none', baseURL: baseUrl }) as never;
     const agent = new Agent({
       name: 'shop',

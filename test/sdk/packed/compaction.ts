@@ -208,8 +208,8 @@ describe('compactWith', () => {
     const code = opening + documentedCode('docs/summaries.md').join('');
     await compile(app, 'summaries', code, ['--skipLibCheck']);
     const { compact } = await import(join(app, 'summaries.mjs'));
-    const { server, baseUrl } = await startModel();
-    t.after(() => void server.close());
+    const { url: baseUrl, close } = await startModel();
+    t.after(close);
     const chat = await longChat('documented', ['My name is Ada', 'a1', 'q2', 'a2']);
     await chat.replace(3, { role: 'assistant', parts: FILES });
     const sent = t.mock.fn(fetch);

@@ -1,12 +1,11 @@
 /** The stand-in's answers to the gateway. It pauses in most of them, so faults meet open calls. */
-import type { ServerResponse } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Dice } from '../../providers/simulation/dice.ts';
+import { apiOf, encode, frameOf, json, type Seen } from '../../support/model/index.ts';
 import type { Journal } from '../journal.ts';
 import { textMarksIn, type Markers } from '../markers.ts';
 import { Turn, type Chat, type Message, type ModelCall } from './chat.ts';
-import { messagesOf } from './requests.ts';
-import { wireOf } from './wire.ts';
+import { messagesOf, MODEL } from './requests.ts';
 
 /** Time that a program first gives an attempt, and a silent stream. */
 export const TIMEOUT_MS = 4000;
@@ -14,6 +13,20 @@ export const TIMEOUT_MS = 4000;
 const MISHAP_EVERY = 12;
 const MISHAPS = ['model refuses', 'model breaks off', 'model is too slow'] as const;
 const POLL_MS = 5;
+
+/** An answer, cut where the stand-in may pause: in a stream, after the event with the marker. */
+function halvesOf(seen: Seen, { tokens, marker, text }: ModelCall) {
+  const { body, events } = encode(apiOf(seen), text, {
+    id: String(tokens),
+    model: MODEL,
+    tokens: { input_tokens: 100, output_tokens: tokens },
+    splitAt: marker.text.length,
+  });
+  if (seen.body['stream'] !== true) return { beginning: '', rest: JSON.stringify(body) };
+  const frames = events.map(frameOf);
+  const cut = frames.findIndex((frame) => frame.includes(marker.text)) + 1;
+  return { beginning: frames.slice(0, cut).join(''), rest: frames.slice(cut).join('') };
+}
 
 export class Assistant {
   readonly #journal: Journal;
@@ -56,7 +69,8 @@ export class Assistant {
     }
   }
 
-  async answer(turnId: string, prompt: string, response: ServerResponse): Promise<void> {
+  async answer(turnId: string, seen: Seen): Promise<void> {
+    const { text: prompt, out: response } = seen;
     const turn = this.#turns.get(turnId);
     if (turn === undefined) return this.#journal.fail(`the model got the unknown ${turnId}`);
     if (turn.chat.user !== null) this.#checkUnchanged(turn, prompt);
@@ -65,13 +79,10 @@ export class Assistant {
     const name = `MODEL call ${call.tokens} of ${turn.id}`;
     this.#journal.note(`${name} begins with ${call.marker.text}: ${mishap ?? 'no mishap'}`);
     if (mishap !== null) this.#journal.count(mishap);
-    if (mishap === 'model refuses') {
-      response.writeHead(503, { 'content-type': 'application/json' });
-      response.end('{"error":{"code":"overloaded","message":"Try again."}}');
-      return;
-    }
+    if (mishap === 'model refuses')
+      return json(seen, { error: { code: 'overloaded', message: 'Try again.' } }, 503);
 
-    const { beginning, rest } = wireOf(turn, call);
+    const { beginning, rest } = halvesOf(seen, call);
     response.setHeader('content-type', turn.isStream ? 'text/event-stream' : 'application/json');
     if (turn.isStream) response.write(beginning);
     await this.#pause(turn, mishap === 'model is too slow' ? TIMEOUT_MS + 1000 : this.#pauseMs());

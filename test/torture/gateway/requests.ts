@@ -1,7 +1,8 @@
 /** One call of OpenAI's package for a turn, in the API and with the history that its chat uses. */
 import type OpenAI from 'openai';
 import type { Message, Turn } from './chat.ts';
-import { MODEL } from './wire.ts';
+
+export const MODEL = 'gpt-4o';
 
 export interface Reply {
   readonly text: string;
