@@ -196,6 +196,21 @@ test('an erasure also ends a call whose model stays silent', async () => {
   assert.equal((await answer).status, 409);
 });
 
+test('an erasure ends an open call aside, and closes its connection to the model', async () => {
+  await post('aside', ask('Secret'));
+  const held = nextCall();
+  const answer = post('aside', ask('A title for: Secret'), { 'fastpaca-task': 'title' });
+  const { out } = await held;
+  await call(`${url}/v1/contexts/aside/messages/1?erase=true`, 'DELETE');
+  const statuses = (await records('aside')).map(({ status }) => status);
+  assert.deepEqual(statuses, ['completed', 'stopped']);
+  await until('the connection to close', () => out.destroyed);
+  assert.partialDeepStrictEqual(await answer, {
+    status: 409,
+    json: { error: { code: 'draft_ended' } },
+  });
+});
+
 test('a call that an erasure has ended keeps its times, also without a usage', async () => {
   await post('timed', ask('Secret'));
   const held = nextCall();

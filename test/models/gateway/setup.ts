@@ -30,9 +30,10 @@ export async function startGateway({
   timeoutMs = 60_000,
   callsMax = 100,
   upstream = '',
+  hasKey = true,
 } = {}) {
   const model = await startModel();
-  const config = { url: upstream || model.url, key: UPSTREAM_KEY, timeoutMs };
+  const config = { url: upstream || model.url, key: hasKey ? UPSTREAM_KEY : null, timeoutMs };
   const counted: CountedCall[] = [];
   const metrics = { modelCalled: (each: CountedCall) => void counted.push(each) };
   const logger = { warn() {}, info() {}, error() {} };
