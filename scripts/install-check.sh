@@ -9,7 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-END_TO_END=(test/{admin/start,install/on-demand,storage/memory}.long.ts)
+END_TO_END=(test/{admin/start,install/on-demand}.long.ts)
 TOOLS=/opt/fastpaca-test-tools
 # Each major version that the package supports is tried once; the end-to-end tests run on 26.
 declare -A NODES=([npm]=20 [git]=20 [npm12]=22 [pnpm]=24 [bun]=24)
@@ -87,9 +87,12 @@ first_window() {
 }
 
 end_to_end() {
+  local files=("test/install/$1.ts" "${END_TO_END[@]}")
+  # node --test ignores a missing file.
+  ls "${files[@]}" > /dev/null
   echo "End-to-end tests of the $1:"
   TEST_PROGRAM=$2 node --test --test-concurrency=2 --test-timeout=600000 \
-    --test-reporter=./test/support/reporter.ts "test/install/$1.ts" "${END_TO_END[@]}"
+    --test-reporter=./test/support/reporter.ts "${files[@]}"
 }
 
 prepare_downloads "$@"

@@ -10,17 +10,32 @@ import { promisify } from 'node:util';
 const run = promisify(execFile);
 const ROOT = join(import.meta.dirname, '../..');
 
-/** Packs in a copy, because several test processes do it at once. The folder is removed when this process ends. */
-export async function packClient(checkout = ROOT): Promise<string> {
+/** The folder is removed when this process ends. */
+function newFolder(): string {
   const dir = mkdtempSync(join(tmpdir(), 'fastpaca-sdk-'));
   process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
+  return dir;
+}
+
+/** Packs in a copy, because several test processes may do it at once. Returns the path of the file. */
+export async function packTarball(checkout = ROOT): Promise<string> {
+  const dir = newFolder();
   cpSync(join(checkout, 'sdk'), join(dir, 'sdk'), { recursive: true, filter: (path) => !/\/(node_modules|dist|python)$/.test(path) });
   for (const name of ['docs', 'node_modules']) symlinkSync(join(checkout, name), join(dir, name));
   const { stdout } = await run('npm', ['pack', '--silent', '--pack-destination', dir], { cwd: join(dir, 'sdk') });
+  return join(dir, stdout.trim().split('\n').at(-1) ?? '');
+}
+
+/** An application's folder with the client. A run of the long tests packs today's client once, as TEST_CLIENT. */
+export async function packClient(checkout = ROOT): Promise<string> {
+  const shared = checkout === ROOT ? process.env['TEST_CLIENT'] : undefined;
+  const tarball = shared ?? (await packTarball(checkout));
+  const dir = newFolder();
   const target = join(dir, 'app/node_modules/@fastpaca');
   mkdirSync(target, { recursive: true });
-  await run('tar', ['-xzf', join(dir, stdout.trim().split('\n').at(-1) ?? ''), '-C', target]);
+  await run('tar', ['-xzf', tarball, '-C', target]);
   await run('mv', [join(target, 'package'), join(target, 'client')]);
+  symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
   // Deno resolves only packages that are listed.
   writeFileSync(join(dir, 'app/package.json'), '{"type":"module","dependencies":{"@fastpaca/client":"*"}}');
   // The client's optional dependency, and the packages that adapters are for.

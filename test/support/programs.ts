@@ -12,7 +12,7 @@ export const ROOT = join(import.meta.dirname, '../..');
 export const SERVER_FLAGS = /\.(test|long|part)\.ts$/.test(process.argv[1] ?? '') ? ['--max-opt=2'] : [];
 
 export const SERVER_SOURCE = join(ROOT, 'src/main.ts');
-/** Program of the tests' nodes. run-long.ts bundles it. */
+/** Program of the tests' nodes. long/run.ts bundles it. */
 export const SERVER = process.env['TEST_SERVER'] ?? SERVER_SOURCE;
 
 /**

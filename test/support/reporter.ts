@@ -1,5 +1,5 @@
 /**
- * Test reporter: a line per file with its duration, and coverage by room where it is measured. A failure is printed at
+ * Test reporter: a line per file with its duration, the slowest files, and coverage by room where it is measured. A failure is printed at
  * once, as the run may be cut off, and again at the end with the output of its file. A skipped test fails the run.
  */
 import { relative, resolve } from 'node:path';
@@ -10,6 +10,7 @@ type Failure = Extract<TestEvent, { readonly type: 'test:fail' }>['data'];
 type Coverage = Extract<TestEvent, { readonly type: 'test:coverage' }>['data']['summary'];
 
 const EARLY_CHARACTERS_MAX = 600;
+const SLOWEST_FILES = 10;
 
 interface FileResult {
   readonly failures: Failure[];
@@ -25,6 +26,7 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
     return result;
   };
   const skipped: string[] = [];
+  const durations = new Map<string, number>();
   for await (const { type, data } of events) {
     switch (type) {
       case 'test:fail':
@@ -35,7 +37,10 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
         break;
       case 'test:pass':
         // A file that shares its process has no summary of its own.
-        if (data.name.endsWith('.test.ts')) yield `ok     ${(data.details.duration_ms / 1000).toFixed(1).padStart(6)} s  ${data.name}\n`;
+        if (data.name.endsWith('.test.ts')) {
+          durations.set(data.name, data.details.duration_ms);
+          yield `ok     ${secondsOf(data.details.duration_ms)} s  ${data.name}\n`;
+        }
         if (data.skip === undefined && data.todo === undefined) break;
         skipped.push(`${relative(process.cwd(), data.file ?? '')}: ${data.name} (${data.skip ?? data.todo})`);
         process.exitCode = 1;
@@ -51,12 +56,28 @@ export default async function* report(events: AsyncIterable<TestEvent>): AsyncGe
         const { file, success, counts, duration_ms } = data;
         // The failures of a shared process are filed under its test files, and its output is not.
         if (!success && file?.endsWith('.part.ts')) yield fileResult(file).output;
-        const seconds = (duration_ms / 1000).toFixed(1).padStart(6);
-        if (file !== undefined) yield `${success ? 'ok    ' : 'FAILED'} ${seconds} s  ${relative(process.cwd(), file)} (${counts.passed} of ${counts.tests})\n`;
-        else yield* summary(files, skipped, `${counts.passed} of ${counts.tests} tests passed, ${counts.skipped} skipped, in ${seconds.trim()} s\n`);
+        const seconds = secondsOf(duration_ms);
+        if (file === undefined) {
+          yield* slowest(durations);
+          yield* summary(files, skipped, `${counts.passed} of ${counts.tests} tests passed, ${counts.skipped} skipped, in ${seconds.trim()} s\n`);
+          break;
+        }
+        const name = relative(process.cwd(), file);
+        if (!name.endsWith('.part.ts')) durations.set(name, duration_ms);
+        yield `${success ? 'ok    ' : 'FAILED'} ${seconds} s  ${name} (${counts.passed} of ${counts.tests})\n`;
       }
     }
   }
+}
+
+function secondsOf(ms: number): string {
+  return (ms / 1000).toFixed(1).padStart(6);
+}
+
+function* slowest(durations: ReadonlyMap<string, number>): Generator<string> {
+  yield '\nSlowest files:\n';
+  const sorted = [...durations].toSorted(([, a], [, b]) => b - a);
+  for (const [name, ms] of sorted.slice(0, SLOWEST_FILES)) yield `       ${secondsOf(ms)} s  ${name}\n`;
 }
 
 function described({ file = '', line = 1, name, details }: Failure): string {

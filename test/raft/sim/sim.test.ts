@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runFarm, violations } from './farm.ts';
 
-const SEEDS = 3;
+const SEEDS = 10;
 
 test(`simulated clusters keep every invariant over ${SEEDS} seeds of faults`, async () => {
   const { findings, acks } = await runFarm({ from: 1, seeds: SEEDS });
