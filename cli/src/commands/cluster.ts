@@ -100,6 +100,7 @@ function renderStatus(status: Status, jobs: Jobs): string {
         { title: 'LEADERS', cell: ({ leaders }) => String(leaders), align: 'right' },
         { title: 'DATA', cell: ({ disk }) => (disk ? bytesOf(disk.used_bytes) : '-'), align: 'right' },
         { title: 'FREE', cell: ({ disk }) => (disk ? bytesOf(disk.free_bytes) : '-'), align: 'right' },
+        { title: 'VERSION', cell: ({ version }) => version ?? '-' },
       ],
       nodes,
     ),
