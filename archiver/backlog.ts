@@ -35,7 +35,6 @@ export interface ArchiveNode {
   /** Data groups with a replica on this node. */
   readonly groups: () => readonly number[];
   readonly leads: (group: number) => boolean;
-  readonly hasFormat: (format: number) => boolean;
   /** Commits a command in a group led here; true once it is applied here. Never rejects. */
   readonly propose: (group: number, command: Uint8Array) => Promise<boolean>;
   /** A message and a policy as the API returns them. */
@@ -128,14 +127,14 @@ export class Backlog {
 
   /** The listed contexts, then those with calls of earlier releases, which listed none. */
   private async *pendingIds(group: number): AsyncGenerator<string, void, void> {
-    const { storage, leads, hasFormat, rowsOf } = this.node;
+    const { storage, leads, rowsOf } = this.node;
     for (let from: { after?: string } = {}; leads(group); ) {
       const page = await storage.listed(group, 'unarchived', { ...from, limit: PAGE });
       yield* page;
       if (page.length < PAGE) break;
       from = { after: page.at(-1) ?? '' };
     }
-    if (this.backfilled.has(group) || !hasFormat(FLOOR_FORMAT)) return;
+    if (this.backfilled.has(group)) return;
     let isComplete = true;
     for (let from: { after?: string } = {}; leads(group); ) {
       const page = await storage.contexts(group, { ...from, limit: PAGE });
@@ -153,13 +152,12 @@ export class Backlog {
 
   /** Unarchived messages and changes from `bounds` on, with the context's state; null if it was purged or is led elsewhere. */
   async read(context: string, { fromSeq, afterVersion, countMax, bytesMax }: SliceBounds): Promise<ContextSlice | null> {
-    const { rowsOf, groupOf, leads, hasFormat, renderPolicy } = this.node;
+    const { rowsOf, groupOf, leads, renderPolicy } = this.node;
     const rows = rowsOf(context);
     const header = rows.header(context);
     const config = rows.config(context);
     if (!isVisible(header) || config === undefined || !leads(groupOf(context))) return null;
-    // An older node could neither apply their mark nor erase them.
-    const calls = fromSeq === 1 && afterVersion === 0 && hasFormat(FLOOR_FORMAT) ? unarchivedCalls(rows, context) : undefined;
+    const calls = fromSeq === 1 && afterVersion === 0 ? unarchivedCalls(rows, context) : undefined;
     const compactions = await this.compactions(context, header);
     let seq = Math.max(fromSeq, header.archivedSeq + 1);
     const reader = new MessageReader(this.node, context, { countMax, bytesMax });
@@ -210,8 +208,7 @@ export class Backlog {
     for (let waited = 0; rows > 0 && this.isDiskBusy && waited < DISK_WAIT_MS; waited += DISK_POLL_MS) await sleep(DISK_POLL_MS);
     const context = acks[0]?.context ?? '';
     const before = this.trimmedSeqs(acks);
-    const format = acks.some(({ calls, incarnation }) => calls !== undefined || incarnation !== undefined) ? FLOOR_FORMAT : undefined;
-    if (!(await propose(group, encodeCommand({ type: 'ack_archived', context, acks, tailKeep }, format)))) return;
+    if (!(await propose(group, encodeCommand({ type: 'ack_archived', context, acks, tailKeep }, FLOOR_FORMAT)))) return;
     for (const ack of acks) applied.add(ack.context);
     trimmed.inc(Math.max(0, this.trimmedSeqs(acks) - before));
   }

@@ -278,8 +278,8 @@ export class FlushLoop {
   }
 
   private async checkStatistics(client: pg.Client): Promise<void> {
-    const { config, log, needsStatistics } = this.options;
-    if (performance.now() < this.statisticsDueAt || needsStatistics?.() === true) return;
+    const { config, log } = this.options;
+    if (performance.now() < this.statisticsDueAt) return;
     const isSettled = await stopSampling(client, { migrate: config.migrateOnBoot, log });
     this.statisticsDueAt = isSettled ? Infinity : performance.now() + STATISTICS_RETRY_MS;
   }

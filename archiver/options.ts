@@ -20,8 +20,6 @@ export interface ArchiveOptions {
     Counters<'attempted' | 'inserted' | 'bytesAttempted' | 'bytesInserted' | 'jsonRefused'> &
     ContextGauges<'lag' | 'tailSize' | 'llmTokenCount'> & { readonly flushDuration: { observe(milliseconds: number): void } };
   readonly log: Record<'info' | 'warn' | 'error', (fields: Readonly<{ type: string } & Record<string, unknown>>, message: string) => void>;
-  /** True while the cluster may have nodes whose searches are slow without statistics of words. */
-  readonly needsStatistics?: () => boolean;
   /** In [0, 1): spreads retries. */
   readonly random: () => number;
 }

@@ -206,7 +206,7 @@ async function openAccess({ config, logger, metrics, identity }: Base, { keys, v
 /** Step 3: the service room, streams and background jobs. */
 function buildServices({ config, logger, metrics, storage, identity, prices }: Base, cluster: ClusterNode, archive: Archive | null, openModels: OpenModels | null) {
   const { host, router, links: network, machine, clock, view } = cluster;
-  const leads = (group: number): boolean => host.isLeader(group);
+  const leads = (group: number): boolean => host.isLeader(group) && cluster.formats.isOpen;
   const now = (): number => clock.now();
   const places = connectionPlaces(config, logger);
   const connections = new Connections({ placesMax: places.connections, logger, onAnswered: metrics.requestAnswered });
@@ -218,7 +218,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const appliedIndex = (group: number): number => host.status(group)?.applied ?? 0;
   const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const recent = new RecentContexts(storage);
-  const bill = new Bill({ rows: storage, router, network, commandFormat, appliedIndex, prices, timeoutMs });
+  const bill = new Bill({ rows: storage, router, network, appliedIndex, prices, timeoutMs });
   const listing = new Listing({ rows: storage, recent, bill, router, network, timeoutMs });
   const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), isArchiveUnusable: () => archive?.flushes.isUnusable === true, timeoutMs });
   const search = new Search(archive?.search ?? null);
@@ -265,7 +265,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
       streams.hub.changed(event);
       if (event.type === 'message' && leads(group)) archive?.flushes.noteAppended(1);
       if (event.type === 'call_lost' && leads(group)) metrics.modelCalled({ model: event.model, status: 'lost', inputTokens: 0, cachedTokens: 0, outputTokens: 0, firstTokenMs: null });
-      if (event.type === 'purged' || event.type === 'erasing') erasure.check(group);
+      if ((event.type === 'purged' || event.type === 'erasing') && leads(group)) erasure.check(group);
       if (event.type === 'purged') webhook?.cancel(event.context);
       if (event.type !== 'context' || event.compactionTriggered === undefined || !leads(group)) return;
       webhook?.notify(group, { context: event.context, version: event.version, usedTokens: event.usedTokens, tokenBudget: event.compactionTriggered.tokenBudget });
@@ -318,6 +318,7 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
     ...services,
     exports: messageExporter((id, query, consistency) => store.slice(id, query, consistency), store.attachments),
     health: cluster.health,
+    formats: cluster.formats,
     cluster: cluster.api,
     leaders: { self: identity.name, leaderOf: (group) => cluster.router.likelyLeader(group) },
     metrics,

@@ -1,5 +1,4 @@
 /** Calls of operators about the cluster: GET /v1/cluster, drain, remove, transfer and the record of a backup. */
-import { requireKnownFeature } from '../base/features.ts';
 import type { RaftHost } from '../../raft/host.ts';
 import type { GroupId, NodeId } from '../../raft/types.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
@@ -28,7 +27,9 @@ interface ClusterApiOptions {
   readonly self: NodeId;
   readonly host: RaftHost;
   readonly network: PeerNetwork;
-  readonly router: Pick<Router, 'barrier' | 'hasFormat'>;
+  readonly router: Pick<Router, 'barrier'>;
+  /** Rejects with ApiError while this node serves no requests. */
+  readonly commandFormat: () => number | Promise<number>;
   readonly view: TopologyView;
   readonly membership: Membership;
   readonly statuses: PeerStatuses;
@@ -147,7 +148,8 @@ export class ClusterApi {
   /** `error`: null for a backup that finished. Resolves to the time of the record. */
   async recordBackup(error: string | null): Promise<number> {
     const { router, membership, now } = this.options;
-    requireKnownFeature('backupRecords', router);
+    // Members of the first releases cannot apply the record.
+    await this.options.commandFormat();
     const at = Math.round(now());
     await membership.propose({ type: 'backup', at, error });
     // So that this node shows the record at once. It is committed either way.

@@ -61,9 +61,9 @@ interface ClusterNodeOptions extends NodeParts {
 }
 
 interface ClusterListener {
-  /** This node became the leader of a data group. */
+  /** This node became the leader of a data group. Never before `joined`. */
   readonly led?: (group: GroupId) => void;
-  /** This node belongs to a cluster. */
+  /** This node belongs to a cluster whose command format it serves. */
   readonly joined?: (clusterId: string) => void;
   /** The disk is full: no more changes are applied here until the node restarts. */
   readonly halted?: () => void;
@@ -101,6 +101,8 @@ export class ClusterNode {
   private readonly startedAt = Date.now();
   private readonly listeners: ClusterListener[] = [];
   private readonly stops: (() => void)[] = [];
+  private hasOpenGroups = false;
+  private runsJobs = false;
   private halted = false;
   private lookups = 0;
   private closing = false;
@@ -152,11 +154,12 @@ export class ClusterNode {
       deadAfterMs: config.nodeDeadAfterMs,
       onReplicaRemoved: (group) => (group === TOPOLOGY_GROUP ? this.topologyMachine.forget() : this.machine.forget(group)),
       onRemoved: (reason) => this.health.stop('refused', reason),
+      onUpdated: () => this.startJobs(),
       logger,
       fatal,
     });
     const { host, view, statuses, membership, links: network } = this;
-    this.formats = new FormatGate({ view, router: this.router, isSettled: () => membership.hasSettledFormats() });
+    this.formats = new FormatGate({ self: identity.name, view, router: this.router, isSettled: () => membership.hasSettledFormats() });
     this.history = new History({
       self: identity.name,
       metrics,
@@ -167,7 +170,8 @@ export class ClusterNode {
       now: () => this.clock.now(),
     });
     this.recorder = new Recorder({ self: identity.name, config, host, network, view, statuses, status: () => this.status(), isReady: () => this.health.ready().ready, now: () => this.clock.now(), logger });
-    this.api = new ClusterApi({ self: identity.name, host, network, router: this.router, view, membership, statuses, recorder: this.recorder, history: this.history, status: () => this.status(), jobs: () => this.jobs(), now: () => this.clock.now() });
+    const commandFormat = () => this.formats.commandFormat(performance.now() + config.requestTimeoutMs);
+    this.api = new ClusterApi({ self: identity.name, host, network, router: this.router, commandFormat, view, membership, statuses, recorder: this.recorder, history: this.history, status: () => this.status(), jobs: () => this.jobs(), now: () => this.clock.now() });
     this.health = new Health({
       self: identity.name,
       host,
@@ -175,7 +179,7 @@ export class ClusterNode {
       unlinked: () => membership.unlinked(identity.name),
       isStopped: (name) => network.isStopped(name),
       starting: () => this.startingReason(),
-      hasSettledFormats: () => membership.hasSettledFormats(),
+      hasSettledFormats: () => this.formats.isOpen && membership.hasSettledFormats(),
       logger,
     });
     this.founding = new Founding({
@@ -323,7 +327,7 @@ export class ClusterNode {
         onLeader: (group, leader, term, isLeader) => {
           this.router.onLeader(group);
           logger.debug({ type: 'leader', group, leader, term, led: isLeader }, 'group has a new leader or term');
-          if (isLeader && group !== TOPOLOGY_GROUP) for (const listener of this.listeners) listener.led?.(group);
+          if (isLeader) this.announceLead(group);
         },
       },
     );
@@ -337,7 +341,23 @@ export class ClusterNode {
     this.stops.push(this.ticker.every(TICK_MS, () => this.host.tick()), this.ticker.every(DISK_CHECK_MS, () => void this.checkDisk()));
     if (this.view.table?.nodes.length === 1) for (const group of this.host.groups()) this.host.campaign(group);
     this.health.open();
+    this.hasOpenGroups = true;
+    this.startJobs();
+  }
+
+  /** Jobs propose commands and migrate the archive, so they wait for the format as requests do. */
+  private startJobs(): void {
+    const { record } = this.founding;
+    if (this.runsJobs || this.closing) return;
+    if (record === null || !this.hasOpenGroups || !this.formats.isOpen) return;
+    this.runsJobs = true;
     for (const listener of this.listeners) listener.joined?.(record.clusterId);
+    for (const group of this.host.groups()) if (this.host.isLeader(group)) this.announceLead(group);
+  }
+
+  private announceLead(group: GroupId): void {
+    if (!this.runsJobs || group === TOPOLOGY_GROUP) return;
+    for (const listener of this.listeners) listener.led?.(group);
   }
 
   private watch(): void {
@@ -409,12 +429,14 @@ export class ClusterNode {
     return hosts.filter((host) => this.statuses.isLow(host)).length > hosts.length / 2;
   }
 
-  /** Why this node belongs to no cluster yet, or has no peer; else null. */
+  /** Why this node belongs to no cluster yet, has no peer, or waits for older members; else null. */
   private startingReason(): { status: ReadinessStatus; reason: string } | null {
     const { founding } = this;
     if (founding.state !== 'founded') return { status: founding.state, reason: founding.missing().join('; ') };
     const refusal = this.links.refusals()[0];
-    return refusal === undefined || this.links.up().length > 0 ? null : { status: 'refused', reason: `node '${refusal.node}': ${refusal.reason}` };
+    if (refusal !== undefined && this.links.up().length === 0) return { status: 'refused', reason: `node '${refusal.node}': ${refusal.reason}` };
+    const obstacle = this.formats.obstacle();
+    return obstacle === null ? null : { status: 'starting', reason: obstacle };
   }
 }
 

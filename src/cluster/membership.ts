@@ -42,6 +42,8 @@ interface MembershipOptions {
   readonly onReplicaRemoved: (group: GroupId) => void;
   /** This node was removed from the cluster. */
   readonly onRemoved: (reason: string) => void;
+  /** The view has a later table. Never called while an entry is applied. */
+  readonly onUpdated: () => void;
   readonly logger: Logger;
   readonly fatal: (error: Error) => void;
 }
@@ -142,6 +144,7 @@ export class Membership {
       this.isPlanScheduled = false;
       this.plan();
       this.correctTable();
+      this.options.onUpdated();
     });
   }
 

@@ -27,5 +27,4 @@ export { hasTextResult, NOTE_TOKENS } from './window/shrink-results.ts';
 export type { ShrunkResult } from './window/window-items.ts';
 export { RESTORE_ROWS_MAX, RESTORED_TABLES } from './commands/restore.ts';
 export { withUsedVersions } from './commands/skip-versions.ts';
-export { UNDO_FORMAT } from './commands/tombstone.ts';
 export { USAGE_TOKENS_MAX } from './commands/usage-reports.ts';

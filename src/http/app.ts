@@ -25,6 +25,7 @@ import { answerClientError, sendError, unknownCall } from './error-answers.ts';
 import { acceptOnlyJson, LargeAnswers, limitBodies } from './hooks/memory-limits.ts';
 import { mountFindRoutes } from './routes/find-routes.ts';
 import { mountForkRoutes } from './routes/fork-routes.ts';
+import { waitForFormat, type Formats } from './hooks/format-wait.ts';
 import { mountGatewayRoutes, withContextInPath } from './routes/gateway-routes.ts';
 import { nameLeaders, type Leaders } from './hooks/leader-headers.ts';
 import { mountMcpRoutes } from './routes/mcp-routes.ts';
@@ -45,6 +46,7 @@ export interface AppDeps extends RouteDeps {
   /** Outlines bodies for the audit trail. */
   readonly ingest?: Pick<Ingest, 'outline'>;
   readonly leaders?: Leaders;
+  readonly formats?: Formats;
   readonly traces?: OtlpTraces | null;
   /** null: plain TCP. */
   readonly tls?: NodeTls | null;
@@ -106,6 +108,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   // Before refusals, so that guesses count.
   limitRate(api, counter, config);
   authorizeCallers(api, callers);
+  if (deps.formats !== undefined) waitForFormat(api, deps.formats, config.requestTimeoutMs);
   // No tenant can take all streams.
   limitTenants(api, { ...deps, counter, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });
   shareTime(api, deps.shares, config.requestTimeoutMs);

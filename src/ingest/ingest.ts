@@ -4,8 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { requireFeature } from '../base/features.ts';
-import { BODY_AT, CALL_FORMAT, FLOOR_FORMAT, GIVEN_TIME_FORMAT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
+import { BODY_AT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { ATTACHMENT_CHARS_MIN } from '../base/message-limits.ts';
 import { detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
@@ -13,7 +12,7 @@ import { decodeClaimToken } from './claim-requests.ts';
 import { Encodings, estimate, type SharedTable } from './tokenizer/estimate.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { moveTexts, withStandIns } from './large-texts.ts';
-import { parseAppend, parseCompact, parseEdit, parseRewind, withoutTime, type IngestLimits, type MessageDraft } from './messages.ts';
+import { parseAppend, parseCompact, parseEdit, parseRewind, type IngestLimits, type MessageDraft } from './messages.ts';
 import { encodingOf, type EncodingName } from './tokenizer/models.ts';
 import { OUTLINE_SYNC_BYTES_MAX, outlineOf } from './outline.ts';
 import { assertStorable } from './settings.ts';
@@ -210,16 +209,15 @@ interface RequestBody {
 
 function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: CommandRequest, configured: IngestLimits, count: (text: string) => number): MadeCommand {
   const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, format, rights = RIGHTS } = request;
-  // Older nodes would show the stand-ins of large texts to clients.
-  const isLarge = format >= FLOOR_FORMAT && body.length > configured.messageBytesMax;
+  const isLarge = body.length > configured.messageBytesMax;
   const limits = !isLarge ? configured : { ...configured, messageBytesMax: Infinity };
   const attachments = [...files];
   const complete = (drafts: readonly MessageDraft[]): NewMessage[] => {
-    if (!isLarge) return estimate(drafts, count, format, model);
+    if (!isLarge) return estimate(drafts, count, model);
     // Before the count, which takes seconds for a text that is refused.
     const moved = drafts.map((each) => moveTexts(each, configured.messageBytesMax));
     for (const texts of moved) if (texts !== null) attachments.push(...texts.attachments);
-    return estimate(drafts, count, format, model).map((message, i) => withStandIns(message, moved[i] ?? null));
+    return estimate(drafts, count, model).map((message, i) => withStandIns(message, moved[i] ?? null));
   };
   if (kind === 'edit') {
     const { message, ifVersion } = parseEdit(body, limits);
@@ -231,15 +229,13 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
     const { messages, ifVersion, many, upsert, create, imported, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
     if (upsert && !rights.includes('write')) throw new ApiError('forbidden', 'upsert replaces messages, which needs the right "write".');
     if (imported !== undefined && !rights.includes('write')) throw new ApiError('forbidden', 'imported changes the times of the context, which needs the right "write".');
-    if (imported !== undefined) requireFeature('imported', format);
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);
-    assertStorable(create ?? {}, format, rights);
-    const storable = format < GIVEN_TIME_FORMAT ? messages.map(withoutTime) : messages;
+    assertStorable(create ?? {}, rights);
     // The digest tells whether a repeated key comes with the same request.
     const digested = erase === true ? Buffer.concat([ERASE, sent]) : sent;
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
-    const retry = request.firstSentAt !== undefined && format >= CALL_FORMAT && { firstSentAt: request.firstSentAt };
-    const append = { ...retry, messages: complete(storable), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
+    const retry = request.firstSentAt !== undefined && { firstSentAt: request.firstSentAt };
+    const append = { ...retry, messages: complete(messages), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
     const command = encodeCommand(draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append }, format);
     return { command: packCommand(command), roles: messages.map(roleOf), many, window, attachments };
   }

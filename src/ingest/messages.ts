@@ -325,7 +325,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   };
 }
 
-export function withoutTime(message: MessageDraft): MessageDraft {
+function withoutTime(message: MessageDraft): MessageDraft {
   return { ...message, givenMs: undefined };
 }
 

@@ -1,5 +1,4 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
-import { requireFeature } from '../base/features.ts';
 import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
 import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, NO_BUDGET, POLICY_LIMIT_MAX, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
 import { DIALECTS } from '../base/dialects.ts';
@@ -139,19 +138,11 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   };
 }
 
-/**
- * Every write of settings passes here. Throws ApiError: forbidden if the caller's `rights` do not allow them, invalid_request
- * while a member of the cluster could not read them.
- */
-export function assertStorable({ policy, dialect }: Pick<PutSettings, 'policy' | 'dialect'>, format: number, rights: readonly Right[]): void {
+/** Every write of settings passes here. Throws ApiError forbidden if the caller's `rights` do not allow them. */
+export function assertStorable({ policy }: Pick<PutSettings, 'policy'>, rights: readonly Right[]): void {
   if (policy?.strategy === 'summary' && !rights.includes('generate')) {
     throw new ApiError('forbidden', 'The policy summary calls a model, which needs the right "generate". GET /v1/access shows your rights.');
   }
-  if (policy?.savings !== undefined) requireFeature('savings', format);
-  if (policy?.strategy === 'summary') requireFeature('summaryPolicy', format);
-  if (policy?.pinsFirstMessages === true) requireFeature('firstMessages', format);
-  if (policy?.recallTokens !== undefined) requireFeature('recallInWindow', format);
-  if (dialect !== undefined) requireFeature('dialect', format);
 }
 
 /** Applies a JSON merge patch (RFC 7396) to metadata text. Throws ApiError payload_too_large if the result is too large. */

@@ -4,9 +4,6 @@ import type { ClusterNode, NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
 import { policyText, renderMessage } from '../service/index.ts';
 
-/** Programs with this command format plan their searches without statistics of words. */
-const OWN_PLANS_FORMAT = 5;
-
 /** null where no archive is configured; nothing of Postgres is loaded then. */
 export async function openNodeArchive({ config, storage, metrics, logger }: NodeParts, { host, machine, router }: ClusterNode): Promise<Archive | null> {
   if (config.archiver === null) return null;
@@ -16,13 +13,11 @@ export async function openNodeArchive({ config, storage, metrics, logger }: Node
     rowsOf: (context) => machine.rowsOf(context),
     groups: () => host.groups().filter((group) => group !== TOPOLOGY_GROUP),
     leads: (group) => host.isLeader(group),
-    hasFormat: (format) => router.hasFormat(format),
     propose: (group, command) => router.proposeLed(group, command),
     renderMessage,
     renderPolicy: policyText,
     tailKeep: config.tailKeep,
     trimmed: metrics.archive.trimmed,
   });
-  const needsStatistics = (): boolean => !router.hasFormat(OWN_PLANS_FORMAT);
-  return openArchive({ config: config.archiver, backlog, metrics: metrics.archive, log: logger, needsStatistics, random: Math.random });
+  return openArchive({ config: config.archiver, backlog, metrics: metrics.archive, log: logger, random: Math.random });
 }

@@ -8,7 +8,7 @@ import type { Archive } from '../../archiver/index.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { CALL_FORMAT, ERASED_TABLES, LIFE_FORMAT, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
+import { CALL_FORMAT, ERASED_TABLES, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
@@ -37,7 +37,7 @@ export interface ErasureOptions {
     status(group: GroupId): Pick<GroupStatus, 'applied' | 'conf' | 'firstIndex' | 'fetchingSnapshot'> | undefined;
   };
   readonly storage: ReplicaCleanerOptions['storage'] & ErasedRows & Pick<Storage, 'listed'>;
-  readonly router: Pick<Router, 'barrier' | 'hasFormat' | 'propose'>;
+  readonly router: Pick<Router, 'barrier' | 'propose'>;
   readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'isUp'>;
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId | undefined;
   /** Nodes whose disks may have traces of former replicas. */
@@ -249,7 +249,7 @@ export class Erasure {
 
   private async propose(group: GroupId, command: Command): Promise<void> {
     const { router } = this.options;
-    await router.propose(group, encodeCommand(command, [CALL_FORMAT, LIFE_FORMAT].find((format) => router.hasFormat(format))), 'essential');
+    await router.propose(group, encodeCommand(command, CALL_FORMAT), 'essential');
   }
 
   /** Takes the contexts that are done out of `erasures`, and returns whether all are. */
@@ -283,13 +283,12 @@ export class Erasure {
 
   /** Whether all replicas are clean, and the nodes that hold it up. None starts to clean before all have applied. */
   private async checkReplicas({ trace, startedAt }: Round): Promise<{ isClean: boolean; reasons: readonly string[] }> {
-    const { router, network, mayHaveHosted } = this.options;
+    const { network, mayHaveHosted } = this.options;
     const nodes = this.nodesOf(trace.group);
     if (nodes === null) return { isClean: false, reasons: ['a replica on an unknown node'] };
     const behind = await this.denyingNodes(nodes, { ...trace, ask: 'applied' });
     if (behind.length > 0) return { isClean: false, reasons: behind };
-    // Nodes of earlier releases cannot clean former replicas, so asking them would block the erasure.
-    const others = router.hasFormat(LIFE_FORMAT) ? mayHaveHosted(trace.group).filter((node) => !nodes.includes(node)) : [];
+    const others = mayHaveHosted(trace.group).filter((node) => !nodes.includes(node));
     const [own, former] = await Promise.all([this.denyingNodes(nodes, { ...trace, ask: 'clean' }), this.denyingNodes(others, { ...trace, contexts: [], ask: 'clean' })]);
     const unclean = [...own, ...former];
     return { isClean: unclean.length === 0, reasons: performance.now() - startedAt < CLEANING_MS ? former.filter((node) => !network.isUp(node)) : unclean };

@@ -4,14 +4,13 @@ import type { ClientName } from '../base/fair-queue.ts';
 import { reasonOf, type JobLog } from '../base/job.ts';
 import { resultOf, withResult, type Usage } from '../contexts/index.ts';
 import type {
+  AtomicCalls,
   Beginning,
   BeginOutcome,
   CallName,
-  CallStore,
   ContextService,
   Ending,
 } from '../service/index.ts';
-import { StepwiseCall } from '../service/index.ts';
 import type { CallMeter, CallOutcome, MeterParts } from './call-meter.ts';
 import { DraftWriter } from './draft-writer.ts';
 import { persist } from './persist.ts';
@@ -42,27 +41,25 @@ export interface Closing extends Partial<Pick<Ending, 'messages' | 'key' | 'take
 export class OpenCall {
   readonly meter: CallMeter;
   readonly #parts: CallParts;
-  readonly #name: CallName & Pick<Ending, 'isAside'>;
+  readonly #name: CallName;
   readonly #abort: AbortController;
-  readonly #writes: CallStore;
+  readonly #writes: AtomicCalls;
   #contextModel = '';
   /** Set from the beginning of the call to its end. */
   #draft: { readonly writer: DraftWriter; readonly unlisten: () => void } | null = null;
 
-  private constructor(parts: CallParts, options: CallOptions, writes: CallStore) {
+  private constructor(parts: CallParts, options: CallOptions, writes: AtomicCalls) {
     const { context, client, meter, abort } = options;
-    const { isAside } = meter;
     this.meter = meter;
     this.#parts = parts;
-    this.#name = { context, client, call: this.meter.id, isAside };
+    this.#name = { context, client, call: this.meter.id };
     this.#abort = abort;
     this.#writes = writes;
   }
 
   /** Stores nothing yet. Throws ApiError while the cluster's format is unknown. */
   static async prepare(parts: CallParts, options: CallOptions): Promise<OpenCall> {
-    const writes = (await parts.store.atomicCalls()) ?? new StepwiseCall(parts.store);
-    return new OpenCall(parts, options, writes);
+    return new OpenCall(parts, options, await parts.store.atomicCalls());
   }
 
   /** After `begun`, `end` or `cancel` must follow. Throws ApiError. */

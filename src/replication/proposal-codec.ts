@@ -1,9 +1,7 @@
 /**
- * Proposals on their way to the leader's node, and their outcomes on the way back. Outcomes are JSON,
- * but older nodes send that of an append in a binary form:
+ * Proposals on their way to the leader's node, and their outcomes on the way back. Outcomes are JSON.
  *
- *   proposal        = group u16, flags u8, (length u8, trace)?, command                       big-endian
- *   applied append  = 1 u8, replayed u8, first seq f64, first version f64, (tokens u32)*
+ *   proposal = group u16, flags u8, (length u8, trace)?, command                       big-endian
  */
 import type { GroupId, NodeId } from '../../raft/types.ts';
 
@@ -25,8 +23,6 @@ export type Outcome =
 
 const ESSENTIAL = 1;
 const TRACED = 2;
-const APPENDED = 1;
-const APPENDED_BYTES = 18;
 
 export function encodeProposal({ group, command, urgency, trace }: Proposal): Uint8Array {
   const start = trace === null ? 3 : 4 + trace.length;
@@ -63,18 +59,10 @@ export function encodeOutcome(outcome: Outcome): Uint8Array {
 /** An answer that cannot be read says nothing about the command: its outcome is unknown. */
 export function decodeOutcome(bytes: Uint8Array): Outcome {
   try {
-    if (bytes[0] === APPENDED) return { status: 'applied', reply: decodeAppended(bytes) };
     const outcome = JSON.parse(Buffer.from(bytes).toString()) as Outcome | null;
     if (outcome?.status === 'applied' || outcome?.status === 'not_applied' || outcome?.status === 'unknown') return outcome;
   } catch {
-    // Neither form.
+    // Not JSON.
   }
   return { status: 'unknown', reason: "the leader's node gave no valid answer" };
-}
-
-function decodeAppended(bytes: Uint8Array): object {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
-  const tokens: number[] = [];
-  for (let at = APPENDED_BYTES; at < bytes.length; at += 4) tokens.push(view.getUint32(at));
-  return { ok: true, type: 'append', firstSeq: view.getFloat64(2), firstVersion: view.getFloat64(10), tokens, replayed: bytes[1] === 1 };
 }

@@ -37,7 +37,7 @@ export class Attachments {
   }
 
   /** Stores the attachments of a write that the context lacks. If it refuses them, it will refuse the write too. Throws ApiError. */
-  async store(id: string, { attachments, command }: MadeCommand, judged?: Judged): Promise<void> {
+  async store(id: string, { attachments, command }: MadeCommand, judged: Judged): Promise<void> {
     const stored = await this.findStored(id, attachments.map(({ sha }) => sha));
     for (const file of attachments) {
       if (stored.has(file.sha)) continue;
@@ -49,7 +49,7 @@ export class Attachments {
   }
 
   /** Copies the attachments that JSON text of context `from` refers to. */
-  async copy(from: string, to: string, text: Uint8Array, judged?: Judged): Promise<void> {
+  async copy(from: string, to: string, text: Uint8Array, judged: Judged): Promise<void> {
     for (const sha of new Set(findReferences(text).map((reference) => reference.sha))) {
       await this.sendPieces(to, sha, (number) => this.piece(from, sha, number), judged);
     }
@@ -134,11 +134,11 @@ export class Attachments {
   }
 
   /** Sends pieces as the context asks for them; false if it does not exist or takes no writes. */
-  private async sendPieces(id: string, sha: string, pieceAt: (number: number) => Promise<Piece | null>, judged?: Judged): Promise<boolean> {
+  private async sendPieces(id: string, sha: string, pieceAt: (number: number) => Promise<Piece | null>, judged: Judged): Promise<boolean> {
     for (let number = 0; ; ) {
       const piece = await pieceAt(number);
       if (piece === null) throw new ApiError('conflict', 'An attachment was erased while it was copied. Nothing was applied.');
-      const reply = await this.access.propose(id, packCommand(encodeCommand({ type: 'attach', context: id, sha, piece: number, ...piece, ...judged }, judged && LIFE_FORMAT))).catch((error: unknown) => {
+      const reply = await this.access.propose(id, packCommand(encodeCommand({ type: 'attach', context: id, sha, piece: number, ...piece, ...judged }, LIFE_FORMAT))).catch((error: unknown) => {
         throw notApplied(error, 'A file could not be stored in time. Nothing was applied. Retry.');
       });
       if (!reply.ok && NO_WRITES.has(reply.code)) return false;

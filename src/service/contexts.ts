@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { CALL_FORMAT, encodeCommand, encodeConfig, withSettings, formatOf, LIFE_FORMAT, quotedId, SAVINGS_FORMAT, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { encodeCommand, encodeConfig, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
@@ -14,9 +14,7 @@ import type { Metrics } from '../telemetry/metrics.ts';
 import { Attachments } from './attachments.ts';
 import { AtomicCalls } from './calls/atomic-calls.ts';
 import { Attention } from './calls/attention.ts';
-import type { CallStore } from './calls/call-store.ts';
 import { Marks } from './calls/marks.ts';
-import { requireFeature, type FeatureName } from '../base/features.ts';
 import { DraftService } from './drafts.ts';
 import { find, type FindQuery } from './search/find.ts';
 import { Scanner } from './search/scan.ts';
@@ -29,7 +27,6 @@ import { accepted, contextNotFound, notApplied, replyError } from './reply-error
 import { proposeRestoring } from './restored-messages.ts';
 import { Summaries } from './summaries.ts';
 import { TypedReads } from './typed-reads.ts';
-import { assertUnderstood } from './windows.ts';
 import { cacheTtlOf, windowRequest, type WindowRequest, type Written } from './write-window.ts';
 
 /** Attempts to write messages for the model and with the files that the context has when the command is applied. */
@@ -97,7 +94,6 @@ export class ContextService {
       read: (id, verb, client) => this.reads.read(id, verb, 'linearizable', client),
       propose: (command) => this.propose(command),
       prepare: (id, body, client) => this.prepareCompaction(id, body, client),
-      assertSupported: () => this.deadlineWith('summaries'),
     });
     this.typed = new TypedReads(this.reads, this.attachments);
     this.attention = new Attention(options.network);
@@ -129,7 +125,7 @@ export class ContextService {
 
   /** Creates or updates a context. `body`: the context as `get` returns it. Without the right `write`, an update must change nothing. */
   async put(id: string, settings: PutSettings, rights: readonly Right[] = RIGHTS): Promise<{ created: boolean; body: Buffer }> {
-    assertStorable(settings, await this.options.commandFormat(this.newDeadline()), rights);
+    assertStorable(settings, rights);
     const isAppendOnly = !rights.includes('write');
     const hasBudget = settings.tokenBudget !== undefined;
     return this.changeSettings(id, (current) => {
@@ -162,38 +158,30 @@ export class ContextService {
 
   /** Makes a deleted context active again; idempotent. `body`: the context. */
   async undelete(id: string): Promise<{ body: Buffer }> {
-    const deadline = await this.deadlineWith('undelete');
-    accepted(id, 'undelete', await this.propose({ type: 'undelete', context: id }, 'essential', deadline));
+    accepted(id, 'undelete', await this.propose({ type: 'undelete', context: id }, 'essential'));
     return { body: await this.readBack(id) };
-  }
-
-  /** Throws ApiError raft_unavailable while a node is too old for the gateway. */
-  async assertUpgraded(): Promise<void> {
-    await this.deadlineWith('gateway');
   }
 
   get draftBytesMax(): number {
     return this.options.drafts.bytesMax;
   }
 
-  /** The two commands of a model call; null while a node is too old for them. */
-  async atomicCalls(): Promise<CallStore | null> {
-    const format = await this.options.commandFormat(this.newDeadline());
-    return format >= CALL_FORMAT ? this.calls : null;
+  /** The two commands of a model call. Throws ApiError while the cluster's format is unknown. */
+  async atomicCalls(): Promise<AtomicCalls> {
+    await this.options.commandFormat(this.newDeadline());
+    return this.calls;
   }
 
-  /** Records a call that has no context, once all nodes can. A repetition with the same `tag` adds nothing. */
+  /** Records a call that has no context. A repetition with the same `tag` adds nothing. */
   async addToLedger(tenant: string, call: Pick<CommandOf<'ledger_add'>, 'report' | 'atMs' | 'tag'>): Promise<void> {
-    const deadline = this.newDeadline();
-    if ((await this.options.commandFormat(deadline)) < CALL_FORMAT) return;
     // The name only chooses a group.
     const context = storedId(tenant, String(call.tag % LEDGER_GROUPS));
-    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call }, 'normal', deadline));
+    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call }));
   }
 
   /** One step of restoring a context from a backup. */
   async restore(step: CommandOf<'restore'>, client: ClientName = NO_CLIENT): Promise<{ status: 'copying' | 'purging' | 'restored' }> {
-    const deadline = await this.deadlineWith('restore');
+    const deadline = this.newDeadline();
     const reply = await this.proposeInTurn(step.context, await this.encode(step, deadline), client, deadline);
     if (!reply.ok && reply.code === 'invalid_command') {
       throw new ApiError('invalid_request', `The rows of context ${quotedId(step.context)} are damaged or incomplete. It was not restored. Use another backup.`, { path: 'rows' });
@@ -238,7 +226,7 @@ export class ContextService {
 
   /** Applies a JSON merge patch to the metadata of a current message. */
   async patchMessage(id: string, message: MessageName, patch: { readonly patchText: Buffer; readonly bytesMax: number }, client: ClientName = NO_CLIENT): Promise<{ body: string }> {
-    const deadline = await this.deadlineWith('patches');
+    const deadline = this.newDeadline();
     const command = await this.encode({ type: 'patch_message', context: id, seq: message.seq, idText: idTextOf(message), ...patch }, deadline);
     return editAnswer(id, await this.proposeInTurn(id, command, client, deadline));
   }
@@ -270,18 +258,11 @@ export class ContextService {
     return { body: Buffer.from(`{"claim":"${encodeClaimToken(token)}","expires_at":${expiresAt === 0 ? 'null' : `"${timestamp(expiresAt)}"`}}\n`) };
   }
 
-  /** Calibrates the context's token estimate, and stores the call once all nodes can. `create`: settings for a context that does not exist. */
+  /** Calibrates the context's token estimate, and stores the call. `create`: settings for a context that does not exist. */
   async usage(id: string, report: Usage, create: ContextConfig | null = null, rights: readonly Right[] = RIGHTS): Promise<{ body: Buffer }> {
     const deadline = this.newDeadline();
-    const commandFormat = await this.options.commandFormat(deadline);
-    const type = commandFormat >= SAVINGS_FORMAT ? 'model_call' : 'usage';
-    if (report.details !== undefined) requireFeature('usageDetails', commandFormat);
-    if (report.details?.billing !== undefined) requireFeature('usageBilling', commandFormat);
-    if (create !== null) {
-      requireFeature('usageCreate', commandFormat);
-      assertStorable(create, commandFormat, rights);
-    }
-    const send = (): Promise<Reply> => this.propose({ type, context: id, ...report }, 'normal', deadline);
+    if (create !== null) assertStorable(create, rights);
+    const send = (): Promise<Reply> => this.propose({ type: 'model_call', context: id, ...report }, 'normal', deadline);
     let reply = await send();
     // A new context has no later version, so such a report would leave an empty one behind.
     if (!reply.ok && reply.code === 'context_not_found' && create !== null && report.version === 0) {
@@ -295,9 +276,7 @@ export class ContextService {
   }
 
   /** The reported model calls, oldest first, and their sums. */
-  async costs(id: string, query: CostsQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
-    // A stale read needs no majority if the table here has the format.
-    if (!this.options.router.hasFormat(SAVINGS_FORMAT)) requireFeature('costs', await this.options.commandFormat(this.newDeadline()));
+  costs(id: string, query: CostsQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
     return this.reads.read(id, { verb: 'costs', query }, consistency, client);
   }
 
@@ -321,10 +300,8 @@ export class ContextService {
     return this.reads.read(id, { verb: 'messages', query }, consistency, client);
   }
 
-  async window(id: string, query: WindowQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
-    const answer = await this.reads.read(id, { verb: 'window', query }, consistency, client);
-    assertUnderstood(answer.etag, query);
-    return answer;
+  window(id: string, query: WindowQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
+    return this.reads.read(id, { verb: 'window', query }, consistency, client);
   }
 
   /** The window right after the write that made `version`. */
@@ -431,15 +408,11 @@ export class ContextService {
     }
   }
 
-  /** Stores the files of a write only once nothing else keeps it from being applied. Older formats cannot tell that. */
+  /** Stores the files of a write only once nothing else keeps it from being applied. */
   private async proposeWithFiles(id: string, made: MadeCommand, client: ClientName, deadline: number): Promise<Reply> {
-    if (formatOf(made.command) < LIFE_FORMAT && made.attachments.length > 0) {
-      await this.attachments.store(id, made);
-    } else {
-      const reply = await this.proposeInTurn(id, made.command, client, deadline);
-      if (reply.ok || reply.code !== 'attachment_missing' || made.attachments.length === 0) return reply;
-      await this.attachments.store(id, made, { incarnation: reply.incarnation, erasedVersion: reply.erasedVersion });
-    }
+    const reply = await this.proposeInTurn(id, made.command, client, deadline);
+    if (reply.ok || reply.code !== 'attachment_missing' || made.attachments.length === 0) return reply;
+    await this.attachments.store(id, made, { incarnation: reply.incarnation, erasedVersion: reply.erasedVersion });
     // Files take as long as they take: each of their pieces has a deadline.
     return this.proposeInTurn(id, made.command, client);
   }
@@ -465,13 +438,6 @@ export class ContextService {
 
   private async propose(command: Command, urgency: Urgency = 'normal', deadline = this.newDeadline()): Promise<Reply> {
     return this.proposeEncoded(command.context, await this.encode(command, deadline), urgency, deadline);
-  }
-
-  /** The deadline of a call that needs this feature. Throws ApiError while a node is too old for it. */
-  private async deadlineWith(feature: FeatureName): Promise<number> {
-    const deadline = this.newDeadline();
-    requireFeature(feature, await this.options.commandFormat(deadline));
-    return deadline;
   }
 
   private async encode(command: Command, deadline: number): Promise<Uint8Array> {

@@ -40,14 +40,6 @@ export class DraftService {
     return { body: `{"draft":${JSON.stringify(request.draft)},"offset":${offset}}\n` };
   }
 
-  /** Opens or renews a draft, unless another one is open: then null. */
-  async openAlone(id: string, request: DraftRequest): Promise<{ stop: boolean } | null> {
-    const { bytesMax, propose } = this.options;
-    const reply = await propose({ type: 'draft_open', context: id, ...request, bytesMax, openMax: 1 }, 'normal');
-    if (!reply.ok && reply.code === 'too_many_drafts' && reply.open > 0) return null;
-    return { stop: accepted(id, 'draft', reply).isStopped };
-  }
-
   /** Adds chunks. `stop` in the answer: somebody asked for the end. */
   async add(id: string, draft: string, { offset, lines }: ChunksRequest, client: ClientName): Promise<{ offset: number; stop: boolean }> {
     const { offset: next, isStopped } = accepted(id, 'draft', await this.options.proposeInTurn({ type: 'draft_add', context: id, draft, offset, lines }, client));

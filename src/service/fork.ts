@@ -2,7 +2,7 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { decodeCommand, encodeCommand, findReferences, LIFE_FORMAT, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
+import { decodeCommand, encodeCommand, findReferences, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
 import { packCommand, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
@@ -52,7 +52,7 @@ export async function fork({ reads, propose, attachments, format }: ForkAccess, 
     if (complete) return;
     // An earlier call began the copy, maybe from another version. It may have copied messages, but not their attachments.
     const isResumed = slice !== null && slice.plan !== null && slice.plan.forkedFrom.version !== forkedFrom.version;
-    if (hasReferences && !isResumed) await attachments.copy(source, id, body, format < LIFE_FORMAT ? undefined : UNTOUCHED).catch(cancel);
+    if (hasReferences && !isResumed) await attachments.copy(source, id, body, UNTOUCHED).catch(cancel);
     const copiedSeq = slice === null ? lastSeq : isResumed ? 0 : Math.min(lastSeq, slice.fromSeq + slice.rows.length - 1);
     query = { to: id, atSeq: forkedFrom.seq, version: forkedFrom.version, fromSeq: copiedSeq + 1, metadata: null };
   }

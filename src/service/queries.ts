@@ -23,9 +23,8 @@ export interface WindowSelection extends ProjectionQuery {
   readonly revision?: number;
   /** Replaces the context's dialect. */
   readonly dialect?: string | undefined;
-  /** An older node ignores it in a forwarded read, which its answer shows. */
   readonly uiSteps?: boolean | undefined;
-  /** Messages that were spelt for the format keep their spelling. An older node translates them. */
+  /** Messages that were spelt for the format keep their spelling. */
   readonly asSpelt?: boolean;
   /** Set by the replica that reads, after an answer with `needs`. */
   readonly recalled?: Recalled;

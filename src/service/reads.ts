@@ -43,7 +43,7 @@ interface ReadRequest {
   readonly id: string;
   readonly verb: ReadVerb;
   readonly consistency: Consistency;
-  /** Saves the barrier of a linearizable read on a replica that has this version. Older nodes ignore it. */
+  /** Saves the barrier of a linearizable read on a replica that has this version. */
   readonly afterVersion?: number | undefined;
   /** The client of the node that first received the request (see ClientName). */
   readonly client: string;

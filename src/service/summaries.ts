@@ -70,8 +70,6 @@ interface SummariesOptions {
   readonly propose: (command: Command) => Promise<Reply>;
   /** Encodes the body of a compaction, with the tokenizer of the context. */
   readonly prepare: (id: string, body: Buffer, client: ClientName) => Promise<Prepared>;
-  /** Rejects while a node is too old for summaries. */
-  readonly assertSupported: () => Promise<unknown>;
 }
 
 interface Prepared {
@@ -88,7 +86,6 @@ export class Summaries {
 
   /** Null if nothing is due. A text that only has to enter the window does so here. */
   async piece(id: string, query: Partial<PieceQuery>, client: ClientName): Promise<Piece | null> {
-    await this.#options.assertSupported();
     const { tokens = null, keepRatio = KEEP_RATIO_DEFAULT, shorten = false } = query;
     const verb = { verb: 'piece', query: { tokens, keepRatio, shorten } } as const;
     const { body } = await this.#options.read(id, verb, client);

@@ -1,5 +1,4 @@
 /** Operations on many contexts of a tenant: counting all, and erasing all or those of a filter. */
-import { requireKnownFeature } from '../base/features.ts';
 import {
   decodeConfig,
   decodeListedHeader,
@@ -29,7 +28,7 @@ type Rows = ListedRows & Pick<Storage, 'listed'>;
 
 interface TenantsOptions {
   readonly rows: Rows;
-  readonly router: GroupRouter & { hasFormat(format: number): boolean };
+  readonly router: GroupRouter;
   /** True while no erasure can complete until an operator acts. */
   readonly isArchiveUnusable?: () => boolean;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
@@ -42,7 +41,7 @@ type Filter = Pick<ListSelection, 'prefix' | 'terms'>;
 interface CensusQuery {
   /** '': the contexts without a tenant, which need a filter. */
   readonly tenant: string;
-  /** Absent: all contexts of the tenant. Nodes before FINGERPRINT_FORMAT ignore it. */
+  /** Absent: all contexts of the tenant. */
   readonly filter?: Filter | undefined;
   /** Also find `ids` and `isPurging`. */
   readonly isForErasure: boolean;
@@ -79,11 +78,6 @@ export class Tenants {
     );
   }
 
-  /** An older node would show a tenant's contexts to others. Throws ApiError raft_unavailable. */
-  assertSupported(): void {
-    requireKnownFeature('tenants', this.#options.router);
-  }
-
   /** Contexts that are not purged. Throws ApiError. */
   async count(tenant: string): Promise<number> {
     return (await this.#census({ tenant, isForErasure: false })).count;
@@ -91,8 +85,6 @@ export class Tenants {
 
   /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
   async erase(tenant: string, filter?: Filter): Promise<ErasureProgress> {
-    if (filter === undefined) this.assertSupported();
-    else requireKnownFeature('erasureByFilter', this.#options.router);
     const query = { tenant, filter, isForErasure: true };
     let census = await this.#census(query);
     let purged = 0;

@@ -49,18 +49,12 @@ export interface WindowFields {
   /** Blocks of text, in the format of Anthropic. */
   readonly system?: readonly JsonObject[] | null;
   readonly dialect?: string;
-  /** Indexes of the messages that are not as they were spelt. An older node translates all. */
+  /** Indexes of the messages that are not as they were spelt. */
   readonly changed?: readonly number[];
   /** `text`: of its recalled passages. */
   readonly recalled?: { readonly text?: string };
   readonly used_tokens: number;
   readonly token_budget: number;
-  readonly truncated: boolean;
-  readonly segments: readonly {
-    readonly type: string;
-    readonly from_seq: number;
-    readonly to_seq: number;
-  }[];
 }
 
 export interface WindowParts {

@@ -157,16 +157,6 @@ function etagOf(scope: string, view: WindowView, query: WindowQuery, dialect: Di
   return `"${scope}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${shape}${marks}"`;
 }
 
-/** An older node ignores these parameters in a forwarded read, which its ETag shows. Throws ApiError raft_unavailable. */
-export function assertUnderstood(etag: string, { cacheTtl, dialect = 'none', asItems }: Partial<WindowQuery>): void {
-  const refuse = (name: string, value: string): never => {
-    throw new ApiError('raft_unavailable', `The node that has this context is too old for ${name}=${value}. Finish the upgrade, or leave out ${name}.`);
-  };
-  if (cacheTtl !== undefined && !etag.endsWith(`-${cacheTtl}"`)) refuse('cache', cacheTtl);
-  if (dialect !== 'none' && !etag.includes(`~${dialect}`)) refuse('dialect', dialect);
-  if (asItems === true && !etag.endsWith('-items"')) refuse('parts', 'items');
-}
-
 /** RFC 9110 If-None-Match: `*` or a list; the comparison is weak. */
 function matches(header: string, etag: string): boolean {
   if (header.trim() === '*') return true;

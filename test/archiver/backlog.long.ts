@@ -38,7 +38,6 @@ function source(): Backlog {
     rowsOf: (context) => node.machine.rowsOf(context),
     groups: () => node.host.groups(),
     leads,
-    hasFormat: (format) => node.router.hasFormat(format),
     propose: (group, command) => {
       proposed.push(group);
       const commit = (): Promise<boolean> => node.router.proposeLed(group, command);
@@ -83,6 +82,7 @@ const byGroup = (a: string, b: string): number => groupOf(a) - groupOf(b) || Buf
 
 before(async () => {
   mesh = await Mesh.start(1, { groups: Array.from({ length: 256 }, (_, group) => group) });
+  mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
   node = mesh.node('node-1');
 });
 after(() => mesh.close());
@@ -261,10 +261,9 @@ describe('a slice', () => {
     await node.store.put(id, { model: 'm' });
     await append(id, 3);
     await report(3, 1, 4);
+    mesh.topology = before;
     await source().ack([{ context: id, upto: 3, version: 3, configRevision: 9 }]);
     assert.equal(node.storage.get(groupOf(id), 'unarchived', id, ''), undefined);
-    assert.equal((await slice(id)).calls, undefined);
-    mesh.topology = { ...before, formats: OWN_FORMATS };
     assert.ok((await pendingIds()).includes(id));
     assert.deepEqual(await flush(() => report(2, 1, 5)), ['3,1,m']);
     assert.deepEqual(await flush(), ['2,1,m', '3,1,m']);

@@ -35,13 +35,13 @@ before(async () => {
     leads: (group) => node.host.isLeader(group),
     propose: (group, command) => node.router.proposeLed(group, command),
     renderMessage,
-    hasFormat: () => true,
     renderPolicy: policyText,
     tailKeep: 2,
     trimmed: { inc: () => undefined },
   });
   archive = await openArchive({ config: { postgresUrl: database.url, poolSize: 4, flushIntervalMs: 5, batchSize: 7, migrateOnBoot: true }, backlog, metrics: new CountingMetrics(), log, random: Math.random });
   mesh = await Mesh.start(1, { groups: Array.from({ length: GROUPS }, (_, group) => group), cold: new ColdReads(archive.reader), now: () => clockMs });
+  mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
   node = mesh.node('node-1');
   archive.flushes.start('cluster');
 });
@@ -186,7 +186,6 @@ describe('edits of archived conversations', () => {
   });
 
   test('votes on a trimmed message reach Postgres, and are no edits', async () => {
-    mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
     const id = await create();
     await append(id, Array.from({ length: 30 }, (_, n) => `${n}`));
     const name = { seq: 2, id: '' };

@@ -33,9 +33,9 @@ afterEach(async () => {
   await server.query(`DO $$ BEGIN IF to_regclass('messages') IS NOT NULL THEN TRUNCATE messages, contexts, compactions, fastpaca_unindexed CASCADE; END IF; END $$`);
 });
 
-function open(over: Partial<ArchiveOptions['config']> = {}, counted: ArchiveOptions['metrics'] = metrics, needsStatistics = () => false): Promise<Archive> {
+function open(over: Partial<ArchiveOptions['config']> = {}, counted: ArchiveOptions['metrics'] = metrics): Promise<Archive> {
   const config = { postgresUrl: server.url, poolSize: 3, flushIntervalMs: 50, batchSize: 200, migrateOnBoot: true, ...over };
-  return openArchive({ config, backlog: source, metrics: counted, log, needsStatistics, random: Math.random });
+  return openArchive({ config, backlog: source, metrics: counted, log, random: Math.random });
 }
 
 async function start(over: Partial<ArchiveOptions['config']> = {}, clusterId = 'c'): Promise<Archive> {
@@ -387,16 +387,11 @@ describe('the circuit breaker', () => {
   });
 });
 
-test('statistics of words stay on until all nodes can search without them', async () => {
+test('statistics of words that an earlier release left on are turned off', async () => {
   await server.query('ALTER TABLE IF EXISTS message_words ALTER words SET STATISTICS -1');
   const isOff = async (): Promise<boolean> => (await server.query(`SELECT FROM pg_attribute WHERE attrelid = 'message_words'::regclass AND attname = 'words' AND attstattarget = 0`)).length > 0;
-  let isMixed = true;
   fill(1, 1);
-  archive = await open({}, metrics, () => isMixed);
-  archive.flushes.start('c');
-  await until('the flush', () => source.done);
-  assert.equal(await isOff(), false);
-  isMixed = false;
+  await start();
   await until('the statistics to be off', isOff);
 });
 

@@ -1,12 +1,12 @@
 /** The command format that requests get, by what a node knows of its cluster. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { FormatGate } from '../../src/cluster/format-gate.ts';
+import { FormatGate, SERVED_FORMAT_MIN } from '../../src/cluster/format-gate.ts';
 import { foundingTopology, type Topology } from '../../src/cluster/topology.ts';
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 
 const NOT_APPLIED = { code: 'raft_unavailable', fields: { outcome: 'not_applied' } };
-const OLDER = COMMAND_FORMAT - 1;
+const OLDER = SERVED_FORMAT_MIN - 1;
 
 /** The result of a barrier, and the state of the node after it. */
 interface Step {
@@ -16,7 +16,7 @@ interface Step {
 }
 
 function tableIn(command: number): Topology {
-  const members = [{ name: 'a', storeId: 'a', address: 'a:1' }];
+  const members = ['a', 'b'].map((name) => ({ name, storeId: name, address: `${name}:1` }));
   const formats = { disk: 1, wire: 1, command };
   return foundingTopology({ clusterId: 'c', members, mintedKey: '', formats });
 }
@@ -34,6 +34,7 @@ function gateOf(format: number | null, steps: readonly Step[]): FormatGate {
   };
   const hasFormat = (needed: number): boolean => (view.table?.formats.command ?? 0) >= needed;
   return new FormatGate({
+    self: 'a',
     view,
     router: { barrier, hasFormat },
     isSettled: () => !step?.isRaising,
@@ -56,20 +57,24 @@ test('a node without a table waits for one', async () => {
   assert.equal(await ask(gateOf(null, steps)), COMMAND_FORMAT);
 });
 
-test('an older format is confirmed for each request', async () => {
+test('a format before the previous release is refused at once, until it is raised', async () => {
   const gate = gateOf(OLDER, [
     { barrier: 'passes' },
     { barrier: 'passes', format: COMMAND_FORMAT },
   ]);
-  assert.deepEqual([await ask(gate), await ask(gate)], [OLDER, COMMAND_FORMAT]);
+  const message = /waiting for b to.*stop all nodes.*previous release/;
+  await assert.rejects(ask(gate), { ...NOT_APPLIED, message });
+  assert.equal(gate.isOpen, false);
+  assert.equal(await ask(gate), COMMAND_FORMAT);
+  assert.deepEqual([gate.isOpen, gate.obstacle()], [true, null]);
 });
 
 test('a request waits while the format is being raised', async () => {
   const steps: Step[] = [
     { barrier: 'passes', isRaising: true },
-    { barrier: 'passes', format: OLDER },
+    { barrier: 'passes', format: SERVED_FORMAT_MIN },
   ];
-  assert.equal(await ask(gateOf(1, steps)), OLDER);
+  assert.equal(await ask(gateOf(1, steps)), SERVED_FORMAT_MIN);
 });
 
 test('without proof a request is refused as not applied', async () => {

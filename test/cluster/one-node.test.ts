@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { TrailFile } from '../../src/access/audit-file.ts';
 import { loadConfig } from '../../src/config/config.ts';
-import { openNodeArchive } from '../../src/jobs/index.ts';
 import { Node } from '../../src/node.ts';
 import { createLogger } from '../../src/telemetry/log.ts';
 import { freePort } from '../support/ports.ts';
@@ -11,7 +10,6 @@ import { call, until } from '../support/processes.ts';
 import { newDirectory } from '../storage/stores.ts';
 
 const KEY = 'the-key-of-the-operator';
-const TIME = '2020-02-03T04:05:06.000Z';
 const config = loadConfig({
   FASTPACA_HOST: '127.0.0.1',
   PORT: String(await freePort()),
@@ -158,66 +156,6 @@ test('on a low disk, appends and settings are refused and deletes continue', asy
   ] as const) {
     const { status: found, json } = await send(line, body);
     assert.deepEqual([found, json['error']], [status, body && 'read_only'], line);
-  }
-});
-
-test('each feature waits for the command format that docs/upgrade.md names', async (t) => {
-  let format = 1;
-  t.mock.method(cluster.formats, 'commandFormat', () => format);
-  t.mock.method(cluster.router, 'hasFormat', (needed: number) => needed <= format);
-  const context = '/v1/contexts/mixed';
-  for (format of [1, 2]) await send(`POST ${context}/messages`, said('a', { inserted_at: TIME }));
-  const { messages } = JSON.parse((await send(`GET ${context}/messages`)).text);
-  assert.deepEqual([messages[0].inserted_at > TIME, messages[1].inserted_at], [true, TIME]);
-  const bill = { version: 1, input_tokens: 9 };
-  assert.equal((await send(`POST ${context}/usage`, bill)).status, 200);
-  format = 3;
-  assert.deepEqual((await send(`GET ${context}/costs`)).json['calls'], [], 'it only calibrated');
-  await send(`POST ${context}/usage`, bill);
-  assert.match((await send(`GET ${context}/costs`)).text, /"input_tokens":9/);
-
-  type Row = readonly [format: number, refusal: number, ...request: Parameters<typeof send>];
-  const savings = [{ cache: 'anthropic' }, { mask: true }, { max_result_tokens: 4000 }];
-  const policies = savings.map((each) => ({ policy: { strategy: 'skip_parts', config: each } }));
-  const details = [{ calibrate: false }, { step: 1 }, { model: 'm' }, { cache_write_tokens: 4 }];
-  const rows: Row[] = [
-    ...policies.map((body): Row => [3, 400, `PUT ${context}`, body]),
-    [3, 400, 'POST /v1/contexts/new/messages', { ...said('a'), create: policies[0] }],
-    [3, 400, `GET ${context}/costs`],
-    [4, 503, `PUT ${context}`, {}, { 'fastpaca-tenant': 'acme' }],
-    [5, 503, 'POST /v1/cluster/backups', { state: 'finished' }],
-    [5, 503, 'DELETE /v1/contexts?purge=true&prefix=none'],
-    [5, 503, 'DELETE /v1/contexts?purge=true&metadata.user=none'],
-    ...details.map((more): Row => [5, 400, `POST ${context}/usage`, { ...bill, ...more }]),
-    [5, 413, `POST ${context}/messages`, said('large '.repeat(1000))],
-  ];
-  for (const [needed, refusal, ...request] of rows) {
-    format = needed - 1;
-    assert.equal((await send(...request)).status, refusal, JSON.stringify(request));
-    format = needed;
-    const { status, text } = await send(...request);
-    assert.ok(status < 300, `${request[0]}: ${text}`);
-  }
-});
-
-test('a window with cache= gets 503 from a replica that ignores it', async (t) => {
-  t.mock.method(services.store['reads'], 'read', async () => ({ etag: '"1-0-default-anthropic"' }));
-  const { status, text } = await send('GET /v1/contexts/c/context?for=anthropic&cache=5m');
-  assert.deepEqual([status, text.includes('too old for cache=5m')], [503, true]);
-});
-
-test('Postgres keeps its statistics until format 5', async (t) => {
-  const env = { FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: 'postgres://127.0.0.1/unused' };
-  const archive = await openNodeArchive({ ...base, config: loadConfig(env) }, cluster);
-  t.after(() => archive?.close());
-  for (const format of [4, 5]) {
-    const { mock } = t.mock.method(
-      cluster.router,
-      'hasFormat',
-      (needed: number) => needed <= format,
-    );
-    assert.equal(archive?.flushes['options'].needsStatistics?.(), format === 4);
-    mock.restore();
   }
 });
 

@@ -19,7 +19,7 @@ import { anyUsage, commands } from './models/windows.ts';
 
 const STAMP_MS = 1_700_000_000_000;
 
-/** Without settings that no release can read. */
+/** Without settings that releases before format 7 cannot read. */
 function asReleased(command: today.Command): today.Command {
   if (command.type !== 'put' || command.settings.policy === undefined) return command;
   const { pinsFirstMessages: _, ...known } = command.settings.policy;
@@ -67,7 +67,7 @@ const anyEnding = fc.constantFrom<today.Command>(
 );
 
 // Replicas compare a hash of their writes, so even the order must be the same during an upgrade.
-for (const format of [5, 6] as const) {
+for (const format of [5, 6, 7] as const) {
   const release = RELEASES[format];
   it(`writes drafts, erasures and purges of format ${format} as ${release} does`, async () => {
     const folder = checkOutRelease(['src/contexts', 'src/base'], release);

@@ -113,7 +113,8 @@ describe('Kubernetes', () => {
     ['production', 5],
   ] as const) {
     test(`an upgrade from the released chart keeps pods and keys: ${values} values`, async () => {
-      const file = `--values released/ci/${values}-values.yaml`;
+      // Without a tag, the image follows the chart's version.
+      const file = `--values released/ci/${values}-values.yaml --set image.tag=0.1.0`;
       await type(`${INSTALL.replace('./helm', './released')} ${file}`);
       await rolledOut(members);
       const released = [await podIds(), await keys()];
@@ -124,6 +125,18 @@ describe('Kubernetes', () => {
       }
     });
   }
+
+  test('an upgrade that stops all members replaces every pod, and keeps the claims', async () => {
+    const claimIds = async () => (await claims()).map(({ metadata }) => metadata.uid);
+    await type(INSTALL.replace('./helm', './released'));
+    await rolledOut();
+    const kept = await claimIds();
+    await type(...documented('docs/upgrade.md', 'Stop all nodes'));
+    await rolledOut();
+    const images = await type(`${KUBECTL} get pods --output 'jsonpath={..containers[0].image}'`);
+    assert.equal(images.match(/:0\.2\.0/g)?.length, 3);
+    assert.deepEqual(await claimIds(), kept);
+  });
 
   test('the pods of both hooks are admitted, and only a lower replicas starts a Job', async () => {
     const [grow, grown, ...shrink] = documented(CHART_PAGE, 'Scale');

@@ -18,7 +18,6 @@ import type { FastifyInstance } from 'fastify';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import { messageExporter } from '../../src/service/export.ts';
 import { Bill, Listing, RecentContexts, Tenants } from '../../src/service/index.ts';
-import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { OwnPrices } from '../../src/config/prices-file.ts';
 import { startApp } from '../support/http-double.ts';
 import { Mesh, until } from '../support/mesh.ts';
@@ -114,7 +113,6 @@ export async function startApi({
     network,
     timeoutMs,
     prices,
-    commandFormat: () => COMMAND_FORMAT,
     appliedIndex: (group) => node.host.status(group)?.applied ?? 0,
   });
   machine.subscribe({

@@ -1,7 +1,7 @@
 /** Counts of files in unknown places, of items and of documents, and what windows show of such files. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { decodeCommand, decodeMessageRow, FLOOR_FORMAT } from '../../src/contexts/index.ts';
+import { decodeCommand, decodeMessageRow, COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import { encodeMessageRow, type NewMessage } from '../../src/contexts/records/message.ts';
 import { shrunkResults } from '../../src/contexts/window/shrink-results.ts';
 import { makeCommand, unpackCommand } from '../../src/ingest/ingest.ts';
@@ -15,14 +15,14 @@ const png = (bytes: number): string =>
 const url = (bytes: number): string => `data:image/png;base64,${png(bytes)}`;
 
 /** Four characters are a token. */
-function stored(part: object, format = FLOOR_FORMAT): NewMessage {
+function stored(part: object): NewMessage {
   const body = Buffer.from(JSON.stringify({ message: { role: 'assistant', parts: [part] } }));
   const request = {
     kind: 'append',
     context: 'c',
     model: '',
     idempotencyKey: null,
-    format,
+    format: COMMAND_FORMAT,
   } as const;
   const limits = { messageBytesMax: 1 << 20, depthMax: 64 };
   const { command } = makeCommand(body, request, limits, (text) => Math.ceil(text.length / 4));
@@ -145,12 +145,6 @@ test('a document of plain text counts its text, also inside a result', () => {
   const document = { type: 'document', source: { type: 'text', data: 'word '.repeat(9000) } };
   assert.ok(stored(document).tokens > 10_000);
   assert.ok(stored({ type: 'tool_result', tool_use_id: 'a', content: [document] }).tokens > 10_000);
-});
-
-test('an older command format has the counts and the size limit of its release', () => {
-  const format = FLOOR_FORMAT - 1;
-  assert.ok(stored(ui({ scan: png(30_000) }), format).tokens > 10_000);
-  assert.throws(() => stored(ui('word '.repeat(300_000)), format), { code: 'payload_too_large' });
 });
 
 test('a message with the count of a large text can be sent back as it was read', () => {

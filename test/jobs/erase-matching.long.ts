@@ -10,13 +10,12 @@ for (const tenant of ['', 'acme']) {
   const own = (id: string): string => storedId(tenant, id);
   const where = tenant === '' ? 'without a tenant' : 'in a tenant';
 
-  const setUp = (commandFormat = COMMAND_FORMAT) => {
+  const setUp = () => {
     const rows = new OneGroup();
     const purged: string[] = [];
     const tenants = new Tenants({
       ...ALONE,
       rows,
-      router: { ...ALONE.router, hasFormat: (format) => commandFormat >= format },
       purge: async (context) => {
         rows.run({ type: 'purge', context });
         purged.push(context);
@@ -94,13 +93,6 @@ for (const tenant of ['', 'acme']) {
     finish(own('old'));
     assert.equal((await erase({ user: 'u' })).complete, true);
   });
-
-  test(`it is refused while a node would ignore the filter, ${where}`, async () => {
-    const { rows, purged, erase } = setUp(4);
-    rows.create(own('chat'), { user: 'u' });
-    await assert.rejects(erase({ user: 'u' }), { code: 'raft_unavailable' });
-    assert.deepEqual(purged, []);
-  });
 }
 
 test('an expiry is proposed in the format that leaves fingerprints', async () => {
@@ -110,7 +102,7 @@ test('an expiry is proposed in the format that leaves fingerprints', async () =>
   const expiry = new Expiry({
     host: { groups: () => [0], isLeader: () => true, status: () => ({ applied: 1 }) },
     storage: rows,
-    router: { hasFormat: () => true, propose: async (_group, bytes) => resolve(bytes) },
+    router: { propose: async (_group, bytes) => resolve(bytes) },
     logger: { warn: () => undefined },
     now: () => 1_800_000_000_000,
   });
@@ -124,8 +116,7 @@ test('an index entry that an earlier release left behind matches nothing', async
   const rows = new OneGroup();
   rows.create('reused', { user: 'ann' });
   for (const table of ['header', 'config']) rows.state.stored.delete(`${table}|reused|`);
-  const router = { ...ALONE.router, hasFormat: () => true };
-  const tenants = new Tenants({ ...ALONE, rows, router, purge: (id) => assert.fail(id) });
+  const tenants = new Tenants({ ...ALONE, rows, purge: (id) => assert.fail(id) });
   const erase = () => tenants.erase('', { prefix: '', terms: [metadataTerm('user', 'ann') ?? ''] });
   assert.equal((await erase()).complete, true);
   rows.create('reused', { user: 'bob' });

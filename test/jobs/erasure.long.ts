@@ -7,7 +7,7 @@ import { groupOf } from '../../src/base/constants.ts';
 import { PeerRequests, RequestKind, type PeerNetwork, type RequestHandler } from '../../src/transport/peer-network.ts';
 import { Erasure } from '../../src/jobs/erasure.ts';
 import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
-import { CALL_FORMAT, copyCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, type Command, type ContextHeader } from '../../src/contexts/index.ts';
+import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
@@ -44,6 +44,7 @@ describe('erasure', () => {
 
   async function start(archive: ErasureArchive | null = null): Promise<MeshNode> {
     mesh = await Mesh.start(3, { groups: [GROUP] });
+    mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
     for (const node of mesh.nodes.values()) equip(node, archive);
     return mesh.leader(GROUP);
   }
@@ -152,7 +153,6 @@ describe('erasure', () => {
   for (const [when, earlier] of [['during it', 1], ['before it, beyond its size', 64]] as const) {
     it(`moves all calls to the ledger while a round waits for a replica, of a context that is purged ${when}`, async () => {
       const leader = await start();
-      mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
       const run = (command: Command): Promise<unknown> => leader.router.propose(GROUP, encodeCommand(command, CALL_FORMAT), 'normal');
       await leader.store.put('c', {});
       // All at once, the last calls could time out on a busy machine.
@@ -211,10 +211,9 @@ describe('erasure', () => {
     const row = (table: 'header' | 'config'): Uint8Array => storage.get(GROUP, table, 'c', '') ?? assert.fail();
     const last = { header: row('header'), config: row('config'), erasures: new Uint8Array() };
     const propose = router.propose.bind(router);
-    const done = Buffer.from(encodeCommand({ type: 'purge_done', context: 'c' }));
     let isRestored = false;
     t.mock.method(router, 'propose', async (...given: Parameters<typeof propose>) => {
-      if (isRestored || !done.equals(given[1])) return propose(...given);
+      if (isRestored || decodeCommand(given[1])?.type !== 'purge_done') return propose(...given);
       await propose(...given);
       await propose(GROUP, encodeCommand({ type: 'restore', context: 'c', source: 'a', run: 1, isFirst: true, rows: [{ table: 'keyed', key: 'k', value: Buffer.from(SECRET) }], last }), 'normal');
       await leader.store.purge('c');
@@ -320,7 +319,7 @@ describe('many purges at once', () => {
       // The log never moves, so this replica never finishes.
       host: { isLeader: () => true, trimLog: () => undefined, status: () => ({ applied: 10, conf, firstIndex: 1, fetchingSnapshot: false }) },
       storage: { listed: async () => ['c'], get: () => undefined, keys: async () => [], durableApplied: () => 10, purgeDeleted: async () => [] },
-      router: { hasFormat: () => true, barrier: async () => true, propose: async () => undefined },
+      router: { barrier: async () => true, propose: async () => undefined },
       network,
       nodeOf: (_group, replica) => `node-${replica}`,
       mayHaveHosted: () => [],

@@ -128,7 +128,7 @@ for (const [place, type] of [
         status: ignore,
       },
       storage: { listed: async () => nothing(), get: ignore },
-      router: { hasFormat: () => true, propose: async () => null },
+      router: { propose: async () => null },
       logger,
       now: Date.now,
     });

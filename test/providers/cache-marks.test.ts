@@ -4,7 +4,6 @@ import { it } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { generateText } from 'ai';
 import type { Provider } from '../../src/providers/index.ts';
-import { assertUnderstood } from '../../src/service/windows.ts';
 import { put } from '../support/contexts-fixture.ts';
 import { RULES } from './rules/index.ts';
 import type { Fields } from './rules/json.ts';
@@ -123,14 +122,6 @@ it('all but Anthropic get a cache key, and only with marks', () => {
     const has = (query = {}) => /prompt_?cache_?key/i.test(store.text({ provider, ...query }));
     assert.deepEqual([has(), has({ cacheTtl: '5m' })], [false, provider !== 'anthropic']);
   }
-});
-
-it('the answer of a node that ignored the parameter is not passed on', () => {
-  assert.throws(() => assertUnderstood('"1-0-default-anthropic"', { cacheTtl: '5m' }), /cache=5m/);
-  assert.throws(
-    () => assertUnderstood('"1-0-default-openai"', { dialect: 'qwen' }),
-    /dialect=qwen/,
-  );
 });
 
 it('the rules refuse wrong marks', () => {

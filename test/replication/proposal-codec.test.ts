@@ -14,8 +14,3 @@ test('outcomes of proposals come back as they were, also of messages that replac
   ];
   for (const outcome of outcomes) assert.deepEqual(decodeOutcome(encodeOutcome(outcome)), outcome);
 });
-
-test('the binary outcome of an append, which older nodes send, is read', () => {
-  const bytes = Buffer.from('01 00 401c000000000000 4028000000000000 00000003 0003d090'.replaceAll(' ', ''), 'hex');
-  assert.deepEqual(decodeOutcome(bytes), { status: 'applied', reply: appended });
-});

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { createClient, type FastpacaError } from '../../sdk/src/index.ts';
 import { call, ClusterProcesses, noise } from '../support/processes.ts';
-import { checkOutRelease } from '../support/released.ts';
+import { releasedServer, RELEASES } from '../support/released.ts';
 import { user } from './cases.ts';
 
 // Of four nodes, one leads a group, two follow and one has no replica.
@@ -127,9 +127,7 @@ test('a replica that has the version needs no other node', async () => {
 test('the client says that a released node is too old for its call', async (t) => {
   const old = await ClusterProcesses.create(1);
   t.after(() => old.stop());
-  old
-    .node(0)
-    .start({}, `${checkOutRelease(['src', 'raft', 'archiver', 'console', 'sdk'])}/src/main.ts`);
+  old.node(0).start({}, releasedServer(RELEASES[1]));
   await old.ready();
   const sdk = createClient({ baseUrl: old.node(0).url });
   const chat = sdk.context('old');

@@ -4,24 +4,31 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as today from '../../sdk/src/index.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
-import { checkOutRelease, RELEASES } from '../support/released.ts';
+import {
+  checkOutRelease,
+  PREVIOUS_RELEASE,
+  releasedServer,
+  RELEASES,
+} from '../support/released.ts';
 import { user } from './cases.ts';
 
-const TOKEN_MS = 20;
+const TOKEN_MS = 100;
 
 test('each client reads every chunk of each client once, during an upgrade', async (t) => {
-  const server = checkOutRelease(['src', 'raft', 'archiver', 'console', 'cli', 'sdk'], RELEASES[4]);
+  const server = releasedServer(PREVIOUS_RELEASE);
   const cluster = await ClusterProcesses.create(3);
   t.after(() => cluster.stop());
-  for (const node of cluster.nodes) node.start({}, `${server}/src/main.ts`);
+  for (const node of cluster.nodes) node.start({}, server);
   await cluster.ready();
   const released: (typeof today)[] = await Promise.all(
-    [checkOutRelease(['sdk']), server].map((folder) => import(`${folder}/sdk/src/index.ts`)),
+    Object.values(RELEASES).map(
+      (release) => import(`${checkOutRelease(['sdk'], release)}/sdk/src/index.ts`),
+    ),
   );
   const baseUrl = cluster.nodes.map(({ url }) => url);
   const clients = [...released, today].map(({ createClient }) => createClient({ baseUrl }));
   // Of four drafts, two have the same leader and share their calls.
-  const writers = [...clients, ...Array.from({ length: 3 }, () => clients[2] ?? assert.fail())];
+  const writers = [...clients, ...Array.from({ length: 3 }, () => clients.at(-1) ?? assert.fail())];
   const reads: unknown[][] = [];
   let isUpgraded = false;
   const answers = writers.map(async (writer, i) => {
@@ -44,7 +51,7 @@ test('each client reads every chunk of each client once, during an upgrade', asy
   const allRead = async (): Promise<void> => {
     await until('the readers', () => reads.length === writers.length * clients.length);
     const before = reads.map(({ length }) => length);
-    await until('new chunks', () => reads.every(({ length }, i) => length > (before[i] ?? 0) + 10));
+    await until('new chunks', () => reads.every(({ length }, i) => length > (before[i] ?? 0) + 2));
   };
   const upgrade = async (): Promise<void> => {
     for (const node of cluster.nodes) {

@@ -12,6 +12,7 @@ import { RenderCache } from '../../src/service/render-cache.ts';
 import type { ReadVerb, WindowAnswer } from '../../src/service/queries.ts';
 import { append, MemoryRows, message, put, text, TOMBSTONE, user } from '../support/contexts-fixture.ts';
 
+const UNTOUCHED = { incarnation: 0, erasedVersion: 0 };
 /** A context store of one node. */
 class Store {
   readonly rows = new MemoryRows();
@@ -45,9 +46,9 @@ describe('files of a write', () => {
   it('are proposed only if the context lacks them', async () => {
     const store = new Store();
     store.rows.run(put());
-    await store.attachments.store('c', write(photo(1, PIECE_BYTES + 1)));
+    await store.attachments.store('c', write(photo(1, PIECE_BYTES + 1)), UNTOUCHED);
     store.rows.run(showing(photo(1, PIECE_BYTES + 1)));
-    await store.attachments.store('c', write(photo(1, PIECE_BYTES + 1)));
+    await store.attachments.store('c', write(photo(1, PIECE_BYTES + 1)), UNTOUCHED);
     assert.deepEqual(store.proposed, ['attach', 'attach']);
     assert.deepEqual([...(await store.attachments.findStored('c', [photo(1, PIECE_BYTES + 1).sha, photo(2).sha])).values()], ['AQEBAQEBAQEBAQEB']);
   });
@@ -59,7 +60,7 @@ describe('files of a write', () => {
     const isThere = async (): Promise<boolean> => (await store.attachments.piece('c', file.sha, 0)) !== null;
     const during: Promise<boolean>[] = [];
     store.before = () => void during.push(isThere());
-    await store.attachments.store('c', write(file));
+    await store.attachments.store('c', write(file), UNTOUCHED);
     assert.deepEqual([await Promise.all(during), await isThere()], [[false, false], false]);
     store.rows.run(showing(file));
     assert.equal(await isThere(), true);
@@ -68,12 +69,12 @@ describe('files of a write', () => {
   it('leave it to the write to be refused', async () => {
     const { rows, attachments } = new Store();
     assert.equal((await attachments.findStored('c', [photo(1).sha])).size, 0);
-    await attachments.store('c', write(photo(1)));
-    await attachments.store('c', write(photo(1), { create: DEFAULT_CONFIG, ifVersion: 5 }));
+    await attachments.store('c', write(photo(1)), UNTOUCHED);
+    await attachments.store('c', write(photo(1), { create: DEFAULT_CONFIG, ifVersion: 5 }), UNTOUCHED);
     assert.equal(rows.header('c'), undefined);
     rows.run(put());
     rows.run(TOMBSTONE);
-    await attachments.store('c', write(photo(1)));
+    await attachments.store('c', write(photo(1)), UNTOUCHED);
   });
 });
 
@@ -82,7 +83,7 @@ it('a fork that was interrupted copies the files it had not reached', async () =
   store.rows.run(put());
   const files = [1, 2, 3].map((fill) => photo(fill));
   for (const file of files) {
-    await store.attachments.store('c', write(file));
+    await store.attachments.store('c', write(file), UNTOUCHED);
     // Longer than a slice of a fork.
     store.rows.run(append([message('user', [text('long '.repeat(80_000)), { type: 'image', image: `AQEB\u0001${file.sha}` }])]));
   }
@@ -105,7 +106,7 @@ it('a fork whose source loses a file meanwhile is erased', async () => {
   const store = new Store();
   store.rows.run(put());
   const file = photo(1);
-  await store.attachments.store('c', write(file));
+  await store.attachments.store('c', write(file), UNTOUCHED);
   store.rows.run(append([message('user', [{ type: 'image', image: `AQEB\u0001${file.sha}` }])]));
   store.before = (command) => {
     if (command.type === 'copy') store.rows.stored.delete(`attachment|c|${file.sha}`);

@@ -12,7 +12,7 @@ import { ALONE, OneGroup } from './listed-rows.ts';
 
 function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}, rows = new OneGroup()) {
   let index = 0;
-  const node = { rows, commandFormat: () => COMMAND_FORMAT, appliedIndex: () => index };
+  const node = { rows, appliedIndex: () => index };
   const bill = new Bill({ ...ALONE, ...node, prices: new Map(), ...changes });
   const filter = { prefixes: [''], ids: [], terms: [], since: null, until: null };
   const query = {
@@ -44,13 +44,12 @@ function modelCall(inputTokens: number, { version = 0, model = '', atMs = 0 } = 
   return { type: 'model_call', context: 'c', version, ...counts, details };
 }
 
-test('a group without a leader or a host, and an older node, are errors', async () => {
+test('a group without a leader or a host is an error', async () => {
   const others = (group: number): boolean => group !== 7;
   const leaderless = { ...ALONE.router, barrier: async (group: number) => others(group) };
   for (const router of [leaderless, { ...ALONE.router, hosts: others }]) {
     await assert.rejects(open({ router }).page(), { code: 'raft_unavailable', message: /group 7/ });
   }
-  await assert.rejects(open({ commandFormat: () => 4 }).page(), /Finish the upgrade/);
 });
 
 test('sums share a scan, and read calls only where there are new ones', async (t) => {

@@ -5,7 +5,6 @@ import fc from 'fast-check';
 import { DAY_MS } from '../../src/base/time.ts';
 import { parsePrices } from '../../src/config/prices-file.ts';
 import {
-  CALL_FORMAT,
   LEDGER_ROW,
   ledgerName,
   PURGE_STEP_ROWS_MAX,
@@ -32,7 +31,7 @@ const ALL_TIME: TimeRange = { since: null, until: null };
 
 function open(rows = new OneGroup()) {
   let index = 0;
-  const node = { rows, commandFormat: () => CALL_FORMAT, appliedIndex: () => ++index };
+  const node = { rows, appliedIndex: () => ++index };
   const bill = new Bill({ ...ALONE, ...node, prices: PRICES });
   const sums = async (tenant = '', range = ALL_TIME, cursor: string | null = null) => {
     const filter = { prefixes: [storedId(tenant, '')], ids: [], terms: [], ...range };

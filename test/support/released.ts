@@ -7,6 +7,8 @@ import RELEASES from './releases.json' with { type: 'json' };
 
 /** The commit of each release, by its command format. */
 export { RELEASES };
+/** The release at which a rolling upgrade begins. */
+export const PREVIOUS_RELEASE = RELEASES[7];
 const ROOT = join(import.meta.dirname, '../..');
 
 /**
@@ -24,4 +26,10 @@ export function checkOutRelease(paths: readonly string[], release = RELEASES[1])
   execFileSync('tar', ['-xf', tar, '-C', dir]);
   symlinkSync(join(ROOT, 'node_modules'), join(dir, 'node_modules'));
   return dir;
+}
+
+/** The main file of a release's server, for `NodeProcess.start`. */
+export function releasedServer(release: string): string {
+  const paths = ['src', 'raft', 'archiver', 'console', 'cli', 'sdk'];
+  return join(checkOutRelease(paths, release), 'src/main.ts');
 }

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { parse } from 'yaml';
-import { FEATURES, type FeatureName } from '../../src/base/features.ts';
 import { VARIABLES } from '../../src/config/config.ts';
 import type { Variable } from '../../src/config/config.ts';
 import { BASE_URLS } from '../../src/base/base-urls.ts';
@@ -106,19 +105,6 @@ test('links of every page lead somewhere, to a heading too', () => {
       assert.ok(existsSync(to), `${from} links to ${target}`);
       if (anchor !== '' && (target === '' || target.endsWith('.md'))) assert.ok(anchors(readFileSync(to, 'utf8')).includes(anchor), `${from} links to ${target}${anchor}`);
     }
-  }
-});
-
-test('docs/upgrade.md has the format and the status of every feature that waits for an upgrade', () => {
-  const words: Record<FeatureName, string> = {
-    savings: '`mask`', costs: '`costs`', tenants: 'Tenants', backupRecords: 'Records of backups', undelete: 'Undelete', erasureByFilter: 'Erasure by metadata',
-    sumsOfCosts: '/v1/costs', usageDetails: '`calibrate`', usageCreate: '`create`', imported: '`imported`', dialect: 'Dialects', restore: 'Restores into', gateway: 'Calls of the [gateway]',
-    usageBilling: '`provider`', summaryPolicy: 'policy `summary`', summaries: '`compactWith`', patches: '`PATCH`', applications: 'URL of an application', firstMessages: '`pin_first_messages`', recallInWindow: '`recall_tokens`',
-  };
-  const rows = page('docs/upgrade.md').split('\n').map((line) => line.split(' | '));
-  for (const [name, { format, status }] of Object.entries(FEATURES)) {
-    const [, listed, until = ''] = rows.find(([feature = '', cell = '']) => /^\d$/.test(cell) && feature.includes(words[name as FeatureName])) ?? [];
-    assert.deepEqual([name, Number(listed), until.includes(String(status))], [name, format, true]);
   }
 });
 

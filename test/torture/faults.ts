@@ -37,7 +37,7 @@ async function gatherAnswers({ assistant, balancer, journal, victim }: Plan): Pr
 
 /** Each resolves when its cause has ended. */
 const INJECT = {
-  async upgrade({ nodes, start, stop, recovered, journal, phase }) {
+  async upgrade({ nodes, start, stop, recovered, journal }) {
     for (const node of nodes) {
       await stop([node], 'SIGTERM');
       start(node);
@@ -47,7 +47,6 @@ const INJECT = {
       const views = await Promise.all(nodes.map(viewOf));
       return views.every(({ formats }) => Object(formats).command === COMMAND_FORMAT);
     });
-    phase.isUpgraded = true;
   },
   'kill-one': (plan) => kill(plan, [plan.victim], true),
   'kill-all': (plan) => kill(plan, plan.nodes, true),

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { Dice } from '../providers/simulation/dice.ts';
 import { History } from '../support/history.ts';
 import type { NodeProcess } from '../support/processes.ts';
-import { checkOutRelease, RELEASES } from '../support/released.ts';
+import { PREVIOUS_RELEASE, releasedServer } from '../support/released.ts';
 import { createContexts } from '../support/retrying.ts';
 import {
   awaitErasures,
@@ -24,7 +24,6 @@ import { createSite, type Site } from './site.ts';
 import { USERS, write } from './workload.ts';
 import { Writer } from './writer.ts';
 
-const RELEASE = RELEASES[5];
 const TENANTS = ['acme', 'globex'];
 /** A replica or disk that differs, is damaged or went back is rebuilt, which would hide it. */
 const DAMAGE = /^.*"type":"(state_mismatch|damage|set_aside|archive_incomplete)".*$/m;
@@ -69,10 +68,8 @@ async function compareAtEnd(writer: Writer): Promise<void> {
 }
 
 async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Round): Promise<void> {
-  const { journal, nodes, phase } = site;
-  phase.isUpgraded = !faults.includes('upgrade');
-  const paths = ['src', 'raft', 'archiver', 'console', 'sdk', 'cli'];
-  const main = phase.isUpgraded ? undefined : `${checkOutRelease(paths, RELEASE)}/src/main.ts`;
+  const { journal, nodes } = site;
+  const main = faults.includes('upgrade') ? releasedServer(PREVIOUS_RELEASE) : undefined;
   for (const node of nodes) site.start(node, main);
   await site.recovered();
 

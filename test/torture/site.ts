@@ -47,9 +47,8 @@ export async function createSite(count: number, seed: number) {
   function start(node: NodeProcess, main?: string): void {
     journal.ended.signal.throwIfAborted();
     stopped.delete(node);
-    // The release refuses settings that it does not know.
     const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
-    node.start(main === undefined ? model : {}, main);
+    node.start(model, main);
     void node.exited().then(async () => {
       if (!stopped.has(node)) journal.fail(`${node.name} ended by itself: ${await node.logTail()}`);
     });
@@ -91,7 +90,7 @@ export async function createSite(count: number, seed: number) {
   }
 
   // Calm ends with a fault, and returns when the cluster has recovered from it.
-  const phase = { isUpgraded: true, isCalm: true };
+  const phase = { isCalm: true };
   const parts = { cluster, nodes, postgres, disk, network, archive, journal, phase };
   const gateway = { assistant, balancer: new Balancer(nodes) };
   return { ...parts, ...gateway, markers, start, stop, recovered, query, close };

@@ -153,10 +153,6 @@ const STEPS: typeof STEADY_STEPS = [
   [2, 'fork', (writer, chat) => writer.fork(chat)],
   [2, 'delete and undelete', (writer, chat) => writer.deleteAndUndelete(chat)],
   [1, 'keep_id', (writer, chat) => writer.keepId(chat)],
-];
-/** The further ones meet faults that the release is known to have. */
-const UPGRADED_STEPS: typeof STEPS = [
-  ...STEPS,
   [2, 'retry after an erasure', resendErased],
   [1, 'fork', forkAgain],
   [2, 'refused edit', (writer, chat) => writer.refusedEdit(chat)],
@@ -165,29 +161,27 @@ const UPGRADED_STEPS: typeof STEPS = [
 ];
 
 export async function write(writer: Writer, isOver: () => boolean): Promise<void> {
-  const { site, journal, dice, followers, user } = writer;
+  const { journal, dice, followers, user } = writer;
   const [restores, isSteady] = [user === RESTORER, user === STEADY];
   const statesMax = isSteady ? STEADY_STATES_MAX : STATES_MAX;
   for (let turn = 0, purges = 0; !isOver(); await journal.sleep(dice.between(0, 150))) {
-    const { isUpgraded } = site.phase;
     const hasNone = ![...followers.keys()].some(({ state }) => state.hasSummaries);
-    if (isUpgraded && !isSteady && hasNone) await needSummary(writer);
+    if (!isSteady && hasNone) await needSummary(writer);
     const chat = followers.size < 2 ? await writer.create(false) : dice.pick([...followers.keys()]);
     const { hasSummaries, messages } = chat.state;
     const isFull =
       chat.states.length > statesMax || (hasSummaries && messages.length > SUMMARISED_MAX);
     if (followers.size > CONVERSATIONS_MAX || isFull) {
-      await retire(writer, chat, isUpgraded && purges++ % 3 === 0);
+      await retire(writer, chat, purges++ % 3 === 0);
       continue;
     }
-    let [event, step] = pickStep(writer, chat, isUpgraded);
-    if (restores && isUpgraded && turn++ % 20 === 2)
-      [event, step] = ['backup and restore', restore];
+    let [event, step] = pickStep(writer, chat);
+    if (restores && turn++ % 20 === 2) [event, step] = ['backup and restore', restore];
     await step(writer, chat);
     journal.count(event);
     await checkContext(writer, chat);
     // A node caches what it has searched for a window, and the next step may erase some of that.
-    if (isUpgraded) await checkRead(writer, chat, 'window');
+    await checkRead(writer, chat, 'window');
   }
 }
 
@@ -202,8 +196,8 @@ async function retire(writer: Writer, chat: Conversation, purgesAll: boolean): P
   }
 }
 
-function pickStep({ dice, user }: Writer, { state }: Conversation, isUpgraded: boolean) {
-  const steps = user === STEADY ? STEADY_STEPS : isUpgraded ? UPGRADED_STEPS : STEPS;
+function pickStep({ dice, user }: Writer, { state }: Conversation) {
+  const steps = user === STEADY ? STEADY_STEPS : STEPS;
   const [, event, step] = dice.pick(steps.flatMap((row) => Array<typeof row>(row[0]).fill(row)));
   // A client's replacement has none of the markers that it stands for.
   const mustAppend = state.messages.length === 0 || (state.hasSummaries && event === 'compact');

@@ -50,7 +50,7 @@ export class Writer extends Client {
   }
 
   async rewind(chat: Conversation, toSeq: number, erases: boolean): Promise<void> {
-    const stored = erases ? await this.#erase(chat, ({ seq }) => seq > toSeq) : chat.state.stored;
+    const stored = erases ? this.#erase(chat, ({ seq }) => seq > toSeq) : chat.state.stored;
     const messages = chat.state.messages.filter(({ seq }) => seq <= toSeq);
     const base = { ...chat.state, version: chat.state.version + 1, messages, stored };
     const mayWithdraw = erases && mayHaveReplacement(chat);
@@ -112,7 +112,7 @@ export class Writer extends Client {
   }
 
   async eraseMessage(chat: Conversation, seq: number): Promise<void> {
-    const stored = await this.#erase(chat, (entry) => entry.seq === seq);
+    const stored = this.#erase(chat, (entry) => entry.seq === seq);
     const messages = chat.state.messages.filter((entry) => entry.seq !== seq);
     const path = `${chat.path}/messages/${seq}?erase=true&if_version=`;
     const change = { messages, stored, mayWithdraw: mayHaveReplacement(chat) };
@@ -121,7 +121,7 @@ export class Writer extends Client {
   }
 
   async keepId(chat: Conversation): Promise<void> {
-    const change = { messages: [], keyed: [], stored: await this.#erase(chat, () => true) };
+    const change = { messages: [], keyed: [], stored: this.#erase(chat, () => true) };
     await this.#writeAlone(chat, ['DELETE', `${chat.path}?purge=true&keep_id=true`], change);
   }
 
@@ -162,9 +162,9 @@ export class Writer extends Client {
     await checkFile(this, chat, marker);
   }
 
-  /** Half of the conversations recall. The release does not know the setting. */
+  /** Half of the conversations recall. */
   #withRecall(settings: typeof SHORT | typeof SUMMARISED): object {
-    if (!this.site.phase.isUpgraded || this.dice.chance(0.5)) return settings;
+    if (this.dice.chance(0.5)) return settings;
     const config = { ...settings.policy.config, recall_tokens: RECALL_TOKENS };
     return { ...settings, policy: { ...settings.policy, config } };
   }
@@ -177,9 +177,7 @@ export class Writer extends Client {
   }
 
   /** Notes the entries as being erased, and returns the others. */
-  async #erase(chat: Conversation, isErased: (entry: Entry) => boolean): Promise<Entry[]> {
-    // In the release, a late write brings its erased file back.
-    if (!this.site.phase.isUpgraded) await this.settle();
+  #erase(chat: Conversation, isErased: (entry: Entry) => boolean): Entry[] {
     chat.erasing.push(...chat.state.stored.filter(isErased));
     return chat.state.stored.filter((entry) => !isErased(entry));
   }

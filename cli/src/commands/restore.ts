@@ -62,13 +62,13 @@ function selectionOf({ context, metadata, prefix, as, dataDir, trial }: Options,
 async function restoreContexts(command: Command, { path, ...wanted }: { readonly path: string; readonly selection: Selection; readonly newId: string | undefined }): Promise<void> {
   const reader = await loadEntry<{ BackupFolder: { open(path: string): Promise<Folder> } }>('backup');
   if (reader === null) return;
-  // They load the state machine, which would slow down the start of every command.
-  const [{ LIFE_FORMAT }, { ContextsRestore }] = await Promise.all([import('../../../src/contexts/index.ts'), import('../restore/restore-contexts.ts')]);
+  // It loads the state machine, which would slow down the start of every command.
+  const { ContextsRestore } = await import('../restore/restore-contexts.ts');
   const folder = await reader.BackupFolder.open(path);
   const client = await clientOf(command);
   const { formats } = await client.request<{ formats: { command: number } | null }>({ path: '/cluster', retries: RETRIES });
   // Rows are copied as they are, so every node must read the backup's format.
-  if (formats !== null && formats.command < Math.max(LIFE_FORMAT, folder.manifest.formats.command)) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');
+  if (formats !== null && formats.command < folder.manifest.formats.command) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');
   // Scripts of earlier releases pass --prefix and --tenant without --yes.
   const asks = command.opts<Options>().metadata !== undefined || (process.stdin.isTTY && process.stderr.isTTY);
   await new ContextsRestore({ client, folder, ...wanted, confirm: async (ids, question) => (asks ? confirmAll(command, ids, question) : undefined), isJson: isJson(command) }).run();

@@ -189,8 +189,6 @@ const SAVINGS = record({
   keepTools: list(STRING),
 });
 export interface Savings extends ValueOf<typeof SAVINGS> {}
-/** The command format that a policy with savings and `model_call` need. */
-export const SAVINGS_FORMAT = 3;
 export const KEEP_TOOLS_MAX = 64;
 
 const BASE_POLICY = record({

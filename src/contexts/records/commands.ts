@@ -195,7 +195,7 @@ const COMMANDS = {
   draft_finish: record({ draft: STRING, append: APPEND }),
   /** Adds a piece of an attachment; see attachments.ts. `bytes`: of all its content. `erasedVersion`: of the header that lacked it; needs LIFE_FORMAT. */
   attach: withOptional(record({ sha: STRING, bytes: UINT, piece: UINT, content: BYTES }), 'erasedVersion', UINT),
-  /** As `usage`, and stores the call (costs.ts). Needs SAVINGS_FORMAT. */
+  /** As `usage`, and stores the call (costs.ts). Since format 3. */
   model_call: USAGE,
   /** Records the lifetime of the cache marks of the window that a write asked for. Needs FLOOR_FORMAT. */
   cache_marks: record({ isHour: BOOL }),

@@ -35,6 +35,6 @@ export * from './model-fit.ts';
 export * from './summary.ts';
 export { listing, ERASED_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, StoredRow, Write } from './tables.ts';
-export { plainId, quotedId, storedId, TENANT_FORMAT, tenantOf, tenantTerm } from './tenants.ts';
+export { plainId, quotedId, storedId, tenantOf, tenantTerm } from './tenants.ts';
 export * from './window-history.ts';
 export * from './window-state.ts';

@@ -118,11 +118,9 @@ export interface NewMessage {
   /** The client's `token_count` when tokensGiven, else the sum of the parts' estimates. */
   readonly tokens: number;
   readonly tokensGiven: boolean;
-  /** The client's `inserted_at`. Needs the command format GIVEN_TIME_FORMAT. */
+  /** The client's `inserted_at`. Since command format 2. */
   readonly givenMs?: number | undefined;
 }
-
-export const GIVEN_TIME_FORMAT = 2;
 
 /** Whether these milliseconds since the epoch are in the years 1 to 9999. */
 export function isGivenTime(ms: number): boolean {

@@ -6,9 +6,6 @@
 
 const MARK = '\x1f';
 
-/** The command format that contexts of tenants need. */
-export const TENANT_FORMAT = 4;
-
 /** Also for prefixes of ids, and for metadata terms. `tenant` '': none. */
 export function storedId(tenant: string, id: string): string {
   return tenant === '' ? id : `${MARK}${tenant}${MARK}${id}`;

@@ -15,7 +15,6 @@ import { splitAtBase } from '../../base/base-urls.ts';
 import { isTenantName, TENANT_NAMES } from '../../base/tenant-names.ts';
 import { storedId } from '../../contexts/index.ts';
 import { invalid } from '../../base/validation.ts';
-import type { TenantApi } from '../../service/index.ts';
 import { checkContextId } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { modelApiOf } from '../upstream-calls.ts';
@@ -50,7 +49,6 @@ declare module 'fastify' {
 
 interface CallerDeps {
   readonly authenticator: Authenticator;
-  readonly tenants: Pick<TenantApi, 'assertSupported'>;
   /** Guards a node that asks for no credential. Throws ApiError. */
   readonly checkPage: (request: FastifyRequest) => void;
   /** Closes the stream on a socket; false if there is none. */
@@ -173,7 +171,6 @@ export function authorizeCallers(api: FastifyInstance, deps: CallerDeps): void {
     if (grant.via === 'open') deps.checkPage(request);
     if (failure !== null) throw failure;
     assertMayCall(grant, call);
-    if (grant.tenant !== '') deps.tenants.assertSupported();
     if (call.on === 'context') {
       const params = request.params as { id: string };
       params.id = grantedId(grant, params.id);

@@ -10,12 +10,12 @@
  * A media block inside another part (a screenshot in a tool result) counts FILE_TOKENS instead of its base64 if its
  * own JSON is longer than NESTED_MEDIA_CHARS or refers to an attachment. Others, such as a listing of {"type":"file"}, count as JSON.
  *
- * From FLOOR_FORMAT on, files in unknown places count FILE_TOKENS too, a document of plain text counts as text, and items of
+ * Files in unknown places count FILE_TOKENS too, a document of plain text counts as text, and items of
  * OpenAI count without their bookkeeping, messages by their content. For models with a chat template, see templateTokens.
  */
 import type { TiktokenBPE } from 'js-tiktoken/lite';
 import { isPydanticFile, isPydanticPart, pydanticText } from '../../base/parts/part-types.ts';
-import { COMMAND_FORMAT, FILE_TOKENS, FLOOR_FORMAT, INPUT_MEMBERS, PartRole, documentText, referenceText, replaceFiles, type NewMessage } from '../../contexts/index.ts';
+import { FILE_TOKENS, INPUT_MEMBERS, PartRole, documentText, referenceText, replaceFiles, type NewMessage } from '../../contexts/index.ts';
 import { Encoding } from './tokens.ts';
 import { type RankTable, buildRankTable } from './tokens-table.ts';
 import type { MessageDraft, PartDraft } from '../messages.ts';
@@ -41,14 +41,13 @@ const BOOKKEEPING: ReadonlySet<string> = new Set(['id', 'call_id', 'callId', 'st
 const CACHE_ENTRIES = 32_768;
 
 /** Completes drafts. Parts are counted even if the client sent a `token_count`, because skip_parts scales that by them. */
-export function estimate(drafts: readonly MessageDraft[], count: (text: string) => number, format = COMMAND_FORMAT, model = ''): NewMessage[] {
-  const isLegacy = format < FLOOR_FORMAT;
+export function estimate(drafts: readonly MessageDraft[], count: (text: string) => number, model = ''): NewMessage[] {
   const hasCalls = drafts.some(({ parts }) => parts.some(({ callId }) => callId !== ''));
-  const hasTemplate = !isLegacy && hasCalls && dialectOf(model).hasTemplate === true;
+  const hasTemplate = hasCalls && dialectOf(model).hasTemplate === true;
   return drafts.map(({ roleText, roleKind, idText, partsText, metadataText, parts, tokenCount, givenMs }) => {
     let sum = 0;
     const counted = parts.map((part) => {
-      const tokens = hasTemplate && part.callId !== '' ? templateTokens(part, count) : partTokens(asCounted(part), count, isLegacy);
+      const tokens = hasTemplate && part.callId !== '' ? templateTokens(part, count) : partTokens(asCounted(part), count);
       sum += tokens;
       return { start: part.start, end: part.end, kind: part.kind, role: part.role, callId: part.callId, tokens };
     });
@@ -68,33 +67,33 @@ function asCounted(part: PartDraft): PartDraft {
 function templateTokens(part: PartDraft, count: (text: string) => number): number {
   const output = part.role === PartRole.result ? (part.value['content'] ?? part.value['output']) : null;
   if (typeof output === 'string') return tokensWithFiles(output, count);
-  return partTokens(asCounted(part), (json) => count(json.replace(`:${JSON.stringify(part.callId)}`, '')), false);
+  return partTokens(asCounted(part), (json) => count(json.replace(`:${JSON.stringify(part.callId)}`, '')));
 }
 
-function partTokens(part: PartDraft, count: (text: string) => number, isLegacy: boolean): number {
-  if (isPydanticPart(part.value)) return pydanticTokens(part, isLegacy || part.role !== PartRole.result ? count : (text) => tokensWithFiles(text, count));
+function partTokens(part: PartDraft, count: (text: string) => number): number {
+  if (isPydanticPart(part.value)) return pydanticTokens(part, part.role !== PartRole.result ? count : (text) => tokensWithFiles(text, count));
   if (MEDIA_TYPES.has(part.kind)) {
-    const document = isLegacy ? null : documentText(part.value);
+    const document = documentText(part.value);
     return document === null ? FILE_TOKENS : count(document);
   }
-  if (!isLegacy && isStartNote(part.value)) return 0;
+  if (isStartNote(part.value)) return 0;
   const { content } = part.value;
-  if (!isLegacy && part.kind === 'message' && typeof content === 'string') return count(content);
-  if (!isLegacy && part.kind === 'message' && Array.isArray(content) && content.every(isObject)) {
-    return content.reduce((sum, value) => sum + partTokens({ ...part, kind: String(value['type']), value }, count, false), 0);
+  if (part.kind === 'message' && typeof content === 'string') return count(content);
+  if (part.kind === 'message' && Array.isArray(content) && content.every(isObject)) {
+    return content.reduce((sum, value) => sum + partTokens({ ...part, kind: String(value['type']), value }, count), 0);
   }
   const text = plainText(part);
   if (text !== null) return count(text);
-  const value = !isLegacy && COUNTED_ITEM.test(part.kind) ? withoutBookkeeping(part.value) : part.value;
+  const value = COUNTED_ITEM.test(part.kind) ? withoutBookkeeping(part.value) : part.value;
   if (part.kind === 'reasoning' || part.kind === 'compaction') {
     const json = JSON.stringify(value);
     const readable = json.replace(ENCRYPTED, '');
     return count(readable) + Math.ceil((json.length - readable.length) / ENCRYPTED_CHARS_PER_TOKEN);
   }
-  let json = part.end - part.start <= NESTED_MEDIA_CHARS && (isLegacy || !NATIVE_RESULTS.has(part.kind)) ? JSON.stringify(value) : null;
-  const media = json === null || json.includes(REFERENCE_START) ? removeMedia(value, isLegacy) : 0;
+  let json = part.end - part.start <= NESTED_MEDIA_CHARS && !NATIVE_RESULTS.has(part.kind) ? JSON.stringify(value) : null;
+  const media = json === null || json.includes(REFERENCE_START) ? removeMedia(value) : 0;
   if (json === null || media > 0) json = JSON.stringify(value);
-  const isText = isLegacy || part.role === PartRole.call || part.kind === 'message';
+  const isText = part.role === PartRole.call || part.kind === 'message';
   const hasFiles = !isText && replaceFiles(json, '').files > 0;
   if (!hasFiles) return media * FILE_TOKENS + count(json);
   const memberTokens = ([name, member]: [string, unknown]): number => {
@@ -138,16 +137,16 @@ function pydanticTokens({ value, callId }: PartDraft, count: (text: string) => n
  * Removes the media blocks inside `part` and returns their number. Changes the parsed part, which is not used again: a
  * replacer for JSON.stringify takes ten times as long.
  */
-function removeMedia(part: object, isLegacy: boolean): number {
+function removeMedia(part: object): number {
   let media = 0;
   const open = [part];
   const visit = (holder: object, key: string | number, value: unknown): void => {
     if (typeof value !== 'object' || value === null) return;
-    const native = isLegacy || !isObject(value) || !Array.isArray(holder) ? null : asTyped(value);
+    const native = !isObject(value) || !Array.isArray(holder) ? null : asTyped(value);
     const block: object = native ?? value;
     if (!('type' in block && MEDIA_TYPES.has(block.type))) {
       open.push(value);
-    } else if ((isLegacy || documentText(block) === null) && (native !== null || isLong(JSON.stringify(value)))) {
+    } else if (documentText(block) === null && (native !== null || isLong(JSON.stringify(value)))) {
       Reflect.set(holder, key, undefined);
       media += 1;
     }

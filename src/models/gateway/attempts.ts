@@ -154,7 +154,7 @@ export class Attempts {
   async #refit(): Promise<void> {
     const { store, sizes } = this.#parts;
     const info = await this.#turn.conversation.info();
-    if (info === null || (await store.atomicCalls()) === null) return;
+    if (info === null) return;
     const fit = (await settingsFor(this.#call, info, sizes, { wasRefused: true })).change?.fit;
     if (fit !== undefined) await store.put(this.#turn.context, { fit });
   }

@@ -137,7 +137,7 @@ class CallStart {
   /** Adds what the last answer has noted, and whether the model gets the request's own history. */
   #withHistory(turn: OpenTurn, { isOwnHistory }: WritePlan, log: LogEnd): OpenTurn {
     const { protocol, body } = this.#call;
-    const isLeftToProvider = turn.wholeCount !== null && protocol.isEditedByProvider(body.fields);
+    const isLeftToProvider = turn.isRequestWhole && protocol.isEditedByProvider(body.fields);
     const last = receiptOf(log.messages.findLast(receiptOf));
     const freshCount = last?.freshCount;
     if (!isOwnHistory && !isLeftToProvider) return { ...turn, freshCount };

@@ -1,5 +1,4 @@
 /** The gateway: calls for models, with the conversation in the store. It bounds and ends them. */
-import { missingFeature } from '../../base/features.ts';
 import type { ModelApi } from '../../base/base-urls.ts';
 import { MODEL_ANSWERS_MS } from '../../base/constants.ts';
 import { ApiError, stopping } from '../../base/errors.ts';
@@ -99,19 +98,14 @@ export class Gateway {
   }
 
   answer(call: ModelCall): Promise<void> {
-    return this.#run(call, async (abort) => {
-      // An older format could not store the bill.
-      await this.#store.assertUpgraded();
-      await new Exchange(this.#partsOf(call), call, abort).run();
-    });
+    return this.#run(call, (abort) => new Exchange(this.#partsOf(call), call, abort).run());
   }
 
   /** A call at an application's URL. */
   answerInApp(call: AppCall): Promise<void> {
-    return this.#run(call, async (abort) => {
-      if ((await this.#store.atomicCalls()) === null) throw missingFeature('applications');
-      await new Exchange(this.#partsOf(call), call, abort).runInApp(call);
-    });
+    return this.#run(call, (abort) =>
+      new Exchange(this.#partsOf(call), call, abort).runInApp(call),
+    );
   }
 
   /** A stored response of the Responses API. `remove` takes its input too. Throws ApiError not_found. */

@@ -59,13 +59,8 @@ export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messa
   readonly needsWindow?: boolean;
   /** The request leaves out messages in the middle of the log. The model must not get them back. */
   readonly isOwnHistory?: boolean;
-  /** Null unless the request has all that the log then has. */
-  readonly whole: {
-    /** Messages of the request after its system prompt. */
-    readonly sent: number;
-    /** Messages of the log. They may be more than the request's, which may lack reasoning. */
-    readonly stored: number;
-  } | null;
+  /** Messages of the request after its system prompt. Null unless it has all that the log then has. */
+  readonly wholeCount: number | null;
 }
 
 /** The plan depends on older messages: ask again with at least `count`, or with all. */
@@ -122,9 +117,15 @@ function planWrite(
     prompt.length > log.prompt.length ? withLongerPrompt(comparison) : withSamePlaces(comparison);
   if (plan.kind === 'readMore') return plan;
   const needsWindow = isFilledIn || request.messages.some(isReference);
-  const whole = isFilledIn ? null : plan.whole;
+  const wholeCount = isFilledIn ? null : plan.wholeCount;
   const isOwnHistory = shared.hasGap && !needsWindow;
-  return { ...plan, messages: plan.messages.map(withSpelling), whole, needsWindow, isOwnHistory };
+  return {
+    ...plan,
+    messages: plan.messages.map(withSpelling),
+    wholeCount,
+    needsWindow,
+    isOwnHistory,
+  };
 }
 
 /** A program that always sends its history, and now sends none, asks for something else, such as a title. */
@@ -283,7 +284,6 @@ function withSamePlaces(comparison: Comparison): WritePlan {
   const added = messages.slice(knownCount);
   const removed = stored.messages.slice(keptCount);
   const hasPrompt = prompt.length > 0 || stored.prompt.length === 0;
-  const whole = { sent: messages.length, stored: prompt.length + keptCount + added.length };
   return {
     kind: 'write',
     edits: prompt.length === 0 ? [] : promptEdits(stored.prompt, prompt),
@@ -292,7 +292,7 @@ function withSamePlaces(comparison: Comparison): WritePlan {
     copies: copiesAmong(removed, added),
     questionCount: added.length,
     echo: echoPlaces(stored.messages.slice(0, keptCount)),
-    whole: hasAllKept && hasPrompt ? whole : null,
+    wholeCount: hasAllKept && hasPrompt ? messages.length : null,
   };
 }
 
@@ -338,7 +338,7 @@ function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
     copies: copiesAmong(removed, all),
     questionCount: removed.length === 0 ? all.length : added.length,
     echo: {},
-    whole: hasAllKept ? { sent: messages.length, stored: all.length } : null,
+    wholeCount: hasAllKept ? messages.length : null,
   };
 }
 

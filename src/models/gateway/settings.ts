@@ -24,7 +24,7 @@ export interface CallSettings {
   readonly change: PutSettings | null;
   /** The context's model afterwards. */
   readonly model: string;
-  /** Of this call's window. While the cluster is upgraded, the context may keep a larger one. */
+  /** Of this call's window. */
   readonly budget: number;
   /** The policy shows messages as they are. */
   readonly isTransparent: boolean;

@@ -44,10 +44,10 @@ export interface OpenTurn extends Pick<Begun, 'version' | 'countedTokens'> {
   readonly firstSeq: number;
   readonly question: Ending['takeBack'];
   readonly budget: number;
-  /** Whether the window has all messages, and fits that budget. Null: only reading it tells. */
-  readonly isWindowWhole: boolean | null;
-  /** The request may go on as it came if the window has so many messages. Null: it may not. */
-  readonly wholeCount: number | null;
+  /** Whether the window has all messages, and fits that budget. */
+  readonly isWindowWhole: boolean;
+  /** The request may go on as it came if the window is whole. */
+  readonly isRequestWhole: boolean;
   readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history' | 'echo'>;
   readonly key: CallKey | null;
   /** Of the answer before. See Receipt. */
@@ -156,13 +156,13 @@ export class TurnStart {
       firstSeq,
       question: questionOf(plan, { firstSeq, lastSeq }),
       budget: settings.budget,
-      wholeCount:
-        settings.isTransparent && plan.needsWindow !== true ? (plan.whole?.stored ?? null) : null,
+      isRequestWhole:
+        settings.isTransparent && plan.needsWindow !== true && plan.wholeCount !== null,
       receipt: {
         request: body.digest,
         key,
         isRetry: (isRetry && key === undefined) || undefined,
-        history: plan.whole?.sent,
+        history: plan.wholeCount ?? undefined,
         echo: ownPlaces(plan.echo, info),
       },
       key: this.#key,

@@ -1,7 +1,6 @@
 /** GET /v1/costs: sums of model calls over all groups, wherever their replicas are. */
 import { groupOf } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
-import { requireFeature } from '../../base/features.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { asObject } from '../../base/json.ts';
 import { DAY_MS } from '../../base/time.ts';
@@ -46,7 +45,6 @@ interface BillOptions extends GroupCallsOptions {
   readonly rows: GroupCallsOptions['rows'] & LedgerRows;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
-  readonly commandFormat: (deadline: number) => number | Promise<number>;
   readonly prices: OwnPrices;
   readonly timeoutMs: number;
 }
@@ -90,10 +88,9 @@ export class Bill {
 
   /** The answer's body. Throws ApiError unless all groups were read. */
   async page({ cursor, ledgerTenant, ...query }: BillQuery, client: ClientName): Promise<Buffer> {
-    const { router, timeoutMs, commandFormat } = this.#options;
+    const { router, timeoutMs } = this.#options;
     const identity = [query.by, query.filter];
     const after = cursor === null ? null : readCursor(cursor, identity, isCursor);
-    requireFeature('sumsOfCosts', await commandFormat(performance.now() + timeoutMs));
     const filter = { ...query.filter, until: after?.until ?? query.filter.until };
     const ledger = ledgerTenant !== null && { ledger: ledgerQuery(ledgerTenant, query.filter) };
     const asked = { ...query, ...ledger, filter, after, client: client() };

@@ -143,7 +143,7 @@ function reportOf(
   if (Math.max(inputTokens, usage.outputTokens) > USAGE_TOKENS_MAX) {
     throw invalid('usage', `usage counts more than ${USAGE_TOKENS_MAX} tokens.`);
   }
-  // A report that says no more than older nodes know is written in their format.
+  // A report is stored in its shortest form.
   const { passes: stored, ...names } = billing;
   const hasBilling = stored.length > 0 || Object.values(names).some(Boolean);
   if (hasBilling) return { ...usage, details: { ...details, billing } };

@@ -17,7 +17,7 @@ export interface Sum {
   nanos: number;
   /** Calls without a price. */
   unpriced: number;
-  /** Calls of unknown size. Nodes of earlier versions leave it out. */
+  /** Calls of unknown size. Absent if there are none. */
   unmeasured?: number;
 }
 
@@ -39,8 +39,7 @@ export interface RowsQuery {
 export interface Part {
   readonly rows: readonly Row[];
   readonly total: Sum;
-  /** Absent from nodes of earlier versions. The ledger is empty while the cluster has such a node. */
-  readonly withoutContext?: Sum;
+  readonly withoutContext: Sum;
   readonly unpricedModels: readonly string[];
   /** Time of the newest call. */
   readonly newestMs: number;
@@ -85,7 +84,7 @@ export class Sums {
     if (this.#unpricedModels.size < UNPRICED_MODELS_MAX) this.#unpricedModels.add(model);
   }
 
-  merge({ rows, total, withoutContext = noCalls(), unpricedModels, newestMs }: Part): void {
+  merge({ rows, total, withoutContext, unpricedModels, newestMs }: Part): void {
     for (const row of rows) this.add(row.key, row);
     for (const model of unpricedModels) this.addUnpriced(model);
     this.count(total);

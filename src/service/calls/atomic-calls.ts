@@ -1,5 +1,6 @@
 /** Encodes and proposes the two commands of a model call (src/contexts/commands/calls.ts). */
 import { decoded } from '../../base/codec.ts';
+import { ApiError } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import {
   CALL_FORMAT,
@@ -24,19 +25,17 @@ import type { ItemMessage } from '../../providers/index.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
 import type { Attachments } from '../attachments.ts';
 import { accepted, replyError } from '../reply-errors.ts';
-import {
-  CALL_TTL_SECONDS,
-  jsonOf,
-  withFreeIds,
-  type Beginning,
-  type BeginOutcome,
-  type CallName,
-  type CallStore,
-  type ChunkWrite,
-  type Ending,
-  type TurnWrite,
-} from './call-store.ts';
+import type {
+  Beginning,
+  BeginOutcome,
+  CallName,
+  ChunkWrite,
+  Ending,
+  TurnWrite,
+} from './call-writes.ts';
 
+/** The draft of a call whose node has died expires after this time. */
+const CALL_TTL_SECONDS = 10;
 /** Refusals of a plan that another plan may not meet. */
 const OVERTAKEN = new Set(['conflict', 'revision_conflict', 'model_mismatch', 'too_many_drafts']);
 
@@ -64,7 +63,8 @@ interface Step<Type extends 'append' | 'edit'> {
 
 type AnyStep = Step<'append'> | Step<'edit'>;
 
-export class AtomicCalls implements CallStore {
+/** All methods throw ApiError. `write` and `end` may be repeated. */
+export class AtomicCalls {
   readonly #options: AtomicCallsOptions;
 
   constructor(options: AtomicCallsOptions) {
@@ -73,14 +73,14 @@ export class AtomicCalls implements CallStore {
 
   begin(beginning: Beginning): Promise<BeginOutcome> {
     const { turn, create, rights } = beginning;
-    for (const settings of [create, turn?.settings])
-      assertStorable(settings ?? {}, CALL_FORMAT, rights);
+    for (const settings of [create, turn?.settings]) assertStorable(settings ?? {}, rights);
     if (turn === null) return this.#begin(beginning);
     return withFreeIds(turn.messages, (messages) =>
       this.#begin({ ...beginning, turn: { ...turn, messages } }),
     );
   }
 
+  /** Resolves to whether somebody has asked the call to stop. */
   async write({ context, call, client }: CallName, chunks: ChunkWrite): Promise<boolean> {
     const reply = await this.#propose(
       { type: 'draft_add', context, draft: call, ...chunks },
@@ -89,6 +89,7 @@ export class AtomicCalls implements CallStore {
     return accepted(context, 'draft', reply).isStopped;
   }
 
+  /** `wasLost`: the call had expired before, or had given way to its retry. */
   end(ending: Ending): Promise<{ wasLost: boolean }> {
     return withFreeIds(ending.messages, async (messages) => {
       let reply = await this.#end({ ...ending, messages });
@@ -239,4 +240,23 @@ function stepOf<Type extends 'append' | 'edit'>(type: Type, made: MadeCommand): 
   const command = decodeCommand(decoded(unpackCommand(made.command), 'a packed command'));
   if (command?.type !== type) throw new Error(`a body of ${type} was encoded as ${command?.type}`);
   return { command: command as Command & CommandOf<Type>, made };
+}
+
+/** Some servers repeat the ids of their items. Such messages are stored without theirs. */
+async function withFreeIds<T>(
+  messages: readonly ItemMessage[],
+  write: (messages: readonly ItemMessage[]) => Promise<T>,
+): Promise<T> {
+  try {
+    return await write(messages);
+  } catch (error) {
+    if (!(error instanceof ApiError)) throw error;
+    const isTaken = error.code === 'message_exists' || String(error.fields['path']).endsWith('.id');
+    if (!isTaken) throw error;
+    return write(messages.map(({ id: _, ...message }) => message));
+  }
+}
+
+function jsonOf(value: object): Buffer {
+  return Buffer.from(JSON.stringify(value));
 }

@@ -1,5 +1,5 @@
 /** Finds answers by their marks (src/contexts/records/answer-marks.ts), wherever their groups are. */
-import { CALL_FORMAT, findMarks, type MarkHit } from '../../contexts/index.ts';
+import { findMarks, type MarkHit } from '../../contexts/index.ts';
 import type { Machine } from '../../replication/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
@@ -14,7 +14,6 @@ interface MarksOptions {
   readonly machine: Pick<Machine, 'rows'>;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
-  readonly commandFormat: (deadline: number) => number | Promise<number>;
   readonly timeoutMs: number;
 }
 
@@ -40,7 +39,7 @@ export class Marks {
   /** The hits of different groups are in no order. Throws ApiError raft_unavailable. */
   async find({ groups, marks }: MarkQuery, consistency: Consistency): Promise<MarkHit[]> {
     if (marks.length === 0) return [];
-    const { router, commandFormat, timeoutMs } = this.#options;
+    const { router, timeoutMs } = this.#options;
     const deadline = performance.now() + timeoutMs;
     const found = await readGroups(
       router,
@@ -48,8 +47,6 @@ export class Marks {
       {
         here: (some) => this.#findHere({ groups: some, marks, consistency }, deadline),
         there: async (node, some, waitMs) => {
-          // A node of an earlier release does not know the request, and its cluster has no marks.
-          if ((await commandFormat(deadline)) < CALL_FORMAT) return [];
           const request = { groups: some, marks, consistency };
           return (await this.#requests.send(node, request, waitMs)).hits;
         },

@@ -38,11 +38,10 @@ export const installStep = (isPrevious: boolean): Step => ({
   title: isPrevious ? `Install ${PREVIOUS}` : 'Install',
   async run(release) {
     release.useChart(isPrevious ? checkOutRelease(['helm'], PREVIOUS) : undefined);
-    // The previous version has no gateway.
-    const options = isPrevious ? { tag: 'previous' } : { values: WITH_GATEWAY };
+    const options = { values: WITH_GATEWAY, ...(isPrevious && { tag: 'previous' }) };
     await release.documents.paste(install(), options);
     await release.startLoad();
-    if (!isPrevious) await release.load?.order('chat');
+    await release.load?.order('chat');
   },
 });
 
@@ -54,7 +53,6 @@ export const MEMBER_STEPS: readonly Step[] = [
       release.useChart();
       await release.documents.paste(code(CHART, 'Upgrade'), { values: WITH_GATEWAY });
       await release.kube.rolledOut();
-      await release.load?.order('chat');
     },
   },
   {

@@ -3,7 +3,7 @@ import type { TestContext } from 'node:test';
 import { CallMeter } from '../../../src/models/call-meter.ts';
 import { OpenCall, type CallParts } from '../../../src/models/open-call.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
-import type { CallStore, Ending } from '../../../src/service/index.ts';
+import type { AtomicCalls, Ending } from '../../../src/service/index.ts';
 import type { CountedCall } from '../../../src/telemetry/metrics.ts';
 
 /** Only reads usages, and is never called. */
@@ -19,7 +19,7 @@ export async function prepareCall(t: TestContext, { isAside = false } = {}) {
   const refuse = (): void => {
     if (refusals.length > 0) throw refusals.shift();
   };
-  const writes: CallStore = {
+  const writes: Pick<AtomicCalls, 'begin' | 'write' | 'end'> = {
     async begin() {
       refuse();
       return {

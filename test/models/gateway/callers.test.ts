@@ -101,7 +101,7 @@ test('a replayed stream is a stream, and says that it is replayed', async () => 
 });
 
 test("the draft of an application's call has the chunks from before and after it began", async (t) => {
-  const writes = (await node.store.atomicCalls()) ?? assert.fail();
+  const writes = await node.store.atomicCalls();
   const prototype = Object.getPrototypeOf(writes) as typeof writes;
   const { begin } = prototype;
   // The draft has a reader from its beginning.

@@ -13,7 +13,7 @@ import { bearer, keyOf, keysJson, OPERATOR, type Ask } from '../../access/setup.
 import { newDirectory } from '../../storage/stores.ts';
 import { delta, endChat, json, say, startModel, type Seen } from '../../support/model/index.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../../support/processes.ts';
-import { checkOutRelease, RELEASES } from '../../support/released.ts';
+import { PREVIOUS_RELEASE, releasedServer } from '../../support/released.ts';
 import { textsOf, UPSTREAM_KEY, user } from './setup.ts';
 
 const URL_KEY = 'the-key-in-the-url';
@@ -47,14 +47,9 @@ const env = {
   OTEL_BSP_SCHEDULE_DELAY: '100',
 };
 const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)];
-const mainOf = (release: string) =>
-  join(
-    checkOutRelease(['src', 'raft', 'archiver', 'console', 'cli', 'sdk'], release),
-    'src/main.ts',
-  );
 first.start(env);
 second.start(env);
-third.start({}, mainOf(RELEASES[5]));
+third.start(env, releasedServer(PREVIOUS_RELEASE));
 await cluster.ready();
 
 const as =
@@ -89,21 +84,6 @@ async function records(id: string): Promise<Record<string, unknown>[]> {
   >[];
 }
 
-test('a conversation is refused while a node has no gateway, before the model is called', async () => {
-  const refused = await chat(first, 'early', question('Q'));
-  assert.equal(refused.status, 503);
-  assert.match(refused.text, /Finish the upgrade first/);
-  assert.equal(model.seen.length, 0);
-  assert.equal((await operator('GET', '/contexts/early')).status, 404);
-  assert.equal((await operator('POST', '/chat/completions', question('Q'))).status, 200);
-
-  await third.kill('SIGTERM');
-  third.start(env, mainOf(RELEASES[6]));
-  await third.ready();
-  for (const node of cluster.nodes)
-    await until('the format', async () => (await chat(node, 'early', question('Q'))).status < 300);
-});
-
 test('beside a node of the previous release, turns are stored and billed, also across the upgrade', async () => {
   const system = { role: 'system', content: 'S' };
   const says = (text: string) => model.next.push((seen) => say(seen, text));
@@ -121,8 +101,7 @@ test('beside a node of the previous release, turns are stored and billed, also a
   says('A title');
   await turn(first, [user('Name it')], { 'fastpaca-task': 'title' });
   await until('the bills', async () => (await records('mixed')).length === 5);
-  assert.ok((await records('mixed')).every(({ status }) => status === undefined));
-  assert.doesNotMatch((await operator('GET', '/contexts/mixed')).text, /pin_first_messages/);
+  assert.ok((await records('mixed')).every(({ status }) => status === 'completed'));
 
   const held = nextCall();
   const across = turn(first, [user('Q4')]);
@@ -130,10 +109,6 @@ test('beside a node of the previous release, turns are stored and billed, also a
   await third.kill('SIGTERM');
   third.start(env);
   await third.ready();
-  await until('the format', async () => {
-    await chat(first, 'early', question('Q'));
-    return (await records('early')).at(-1)?.['status'] === 'completed';
-  });
   say(seen, 'A4');
   assert.match((await across).text, /\[DONE\]/);
   const turns = [0, 1, 2, 3, 4].flatMap((i) => [`Q${i}`, `A${i}`]);

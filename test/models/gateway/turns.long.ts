@@ -81,7 +81,7 @@ test('a question is taken back if its window cannot be read, and the model is no
 });
 
 test('a question of several commands is taken back if one of them is overtaken', async (t) => {
-  const writes = (await node.store.atomicCalls()) ?? assert.fail();
+  const writes = await node.store.atomicCalls();
   const { mock } = t.mock.method(Object.getPrototypeOf(writes) as typeof writes, 'begin');
   mock.mockImplementationOnce(async () => ({ kind: 'overtaken' }), 1);
   assert.equal((await post('halved', chat(1001))).status, 409);

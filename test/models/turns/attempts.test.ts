@@ -47,10 +47,9 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
       // The context of an own history pins its first message.
       if (setup.own && shown.length > 1) shown.splice(0, 1, ...HISTORY.slice(0, 1));
       const summary = setup.hasSummary ? [{ role: 'user', content: SUMMARY_PREFIX }] : [];
-      const segments = [{ type: 'live', from_seq: 42 - shown.length, to_seq: 41 }];
       const tokens = { used_tokens: 100 * shown.length, token_budget: smaller ?? budget };
       const messages = Buffer.from(JSON.stringify([...summary, ...shown]));
-      return { messages, fields: { version: 7, segments, ...tokens, ...setup.window } };
+      return { messages, fields: { version: 7, ...tokens, ...setup.window } };
     },
   };
   const own = setup.own && { isExact: true, count: 41, conversation, ...setup.own };
@@ -59,7 +58,7 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
     budget,
     countedTokens: 4100,
     isWindowWhole: budget >= 4100,
-    wholeCount: null,
+    isRequestWhole: false,
     conversation,
     own,
     ...setup.turn,
@@ -79,7 +78,6 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
 }
 
 const IF_TOO_LONG = { cuts: 'ifTooLong' };
-const OWN_SPELLING = { messages: HISTORY.map((message) => ({ ...message, own: 1 })) };
 
 // prettier-ignore
 const FIRST: [name: string, setup: Setup, count: number, version: number | null][] = [
@@ -87,7 +85,7 @@ const FIRST: [name: string, setup: Setup, count: number, version: number | null]
   ["a window above the call's budget", { turn: { budget: 1100 } }, 11, null],
   ["a larger context whose window fits the call's budget", { turn: { budget: 4100 } }, 41, 7],
   ['a window above its own budget', { window: { used_tokens: 6000 } }, 41, 7],
-  ['a whole history that the window lacks one message of', { budget: 4000, turn: { wholeCount: 41 } }, 40, 7],
+  ['a whole history that the window lacks one message of', { budget: 4000, turn: { isRequestWhole: true } }, 40, 7],
   ['an own history that fits', { own: {} }, 41, 7],
   ['an own history above the budget', { own: {}, budget: 1200 }, 12, 7],
   ['the same, if only a refusal cuts', { own: {}, budget: 1100, call: IF_TOO_LONG }, 41, null],
@@ -110,22 +108,6 @@ for (const [name, setup, count, version] of FIRST) {
     assert.equal('differs' in prompt.facts(), version === null);
   });
 }
-
-test('during an upgrade a whole history goes as it came, unless the window has shortened or summarised a message', async () => {
-  const summarised = { segments: [{ type: 'summary', from_seq: 1, to_seq: 41 }] };
-  for (const [window, expected] of [
-    [{}, OWN_SPELLING.messages],
-    [{ truncated: true }, HISTORY],
-    [summarised, HISTORY],
-  ] as const) {
-    const { got } = await start({
-      request: OWN_SPELLING,
-      turn: { wholeCount: 41, isWindowWhole: null },
-      window,
-    });
-    assert.deepEqual(got(), expected);
-  }
-});
 
 // prettier-ignore
 const SHORTER: [name: string, words: string, request: object, count: number][] = [
@@ -296,7 +278,7 @@ test('refused thinking is dropped once, if the gateway may have outdated it', as
 test('thinking that was dropped stays out of a later whole history', async () => {
   const { got, prompt } = await start({
     call: { protocol: THINKING },
-    turn: { freshCount: 3, wholeCount: 41 },
+    turn: { freshCount: 3, isRequestWhole: true },
   });
   assert.deepEqual([got().at(-1)?.fresh, prompt.facts().freshCount], [3, 4]);
 });

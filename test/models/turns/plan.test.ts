@@ -101,7 +101,7 @@ function described(plan: Plan): string {
     ...plan.edits.map(({ seq, message }) => `${seq} becomes ${textOf(message)},`),
     ...(plan.rewindTo === null ? [] : [`rewind to ${plan.rewindTo},`]),
     ...words.toSpliced(words.length - plan.questionCount, 0, '|'),
-    ...(plan.whole === null ? [] : ['(whole)']),
+    ...(plan.wholeCount === null ? [] : ['(whole)']),
     ...(plan.isOwnHistory === true ? ['(own history)'] : []),
   ].join(' ');
 }
@@ -352,10 +352,11 @@ function writeOf(log: LogEnd, request: TurnRequest): WritePlan {
   return plan.kind === 'write' ? plan : assert.fail(plan.kind);
 }
 
-test('a plan counts the messages of a whole history, and those that the log then has', () => {
-  const whole = (log: string, request: string) => writeOf(logOf(log), requestOf(request, {})).whole;
-  assert.deepEqual(whole('S Q1 T1 A1', 'S Q1 A1 Q2'), { sent: 3, stored: 5 });
-  assert.deepEqual(whole('Q1 A1', 'S Q1 A1 Q2'), { sent: 3, stored: 4 });
+test('a plan counts the messages of a whole history after its system prompt', () => {
+  const whole = (log: string, request: string) =>
+    writeOf(logOf(log), requestOf(request, {})).wholeCount;
+  assert.deepEqual(whole('S Q1 T1 A1', 'S Q1 A1 Q2'), 3);
+  assert.deepEqual(whole('Q1 A1', 'S Q1 A1 Q2'), 3);
 });
 
 test('a request needs a window if it only names an item that the log has', () => {

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import { groupOf } from '../../../src/base/constants.ts';
 import { RIGHTS } from '../../../src/base/rights.ts';
-import { CALL_FORMAT, findMarks } from '../../../src/contexts/index.ts';
+import { OWN_FORMATS } from '../../../src/cluster/formats.ts';
+import { findMarks } from '../../../src/contexts/index.ts';
 import type { Consistency, Ending } from '../../../src/service/index.ts';
-import { RequestKind } from '../../../src/transport/index.ts';
 import { madeCall } from '../../models/calls/made-call.ts';
 import { GROUP, Mesh, until, type MeshNode } from '../../support/mesh.ts';
 
@@ -15,13 +15,9 @@ let mesh: Mesh;
 let calls = 0;
 beforeEach(async () => {
   mesh = await Mesh.start(5, { groups: GROUPS, timeoutMs: 3000 });
-  useFormat(CALL_FORMAT);
+  mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
 });
 afterEach(() => mesh.close());
-
-function useFormat(command: number): void {
-  mesh.topology = { ...mesh.topology, formats: { ...mesh.topology.formats, command } };
-}
 
 function said(role: string) {
   return [{ role, parts: [{ type: 'text', text: 'Hello' }] }];
@@ -29,7 +25,7 @@ function said(role: string) {
 
 /** Stores a question. The result stores its answer. */
 async function ask({ store }: MeshNode, context: string) {
-  const writes = (await store.atomicCalls()) ?? assert.fail();
+  const writes = await store.atomicCalls();
   const name = { context, call: `call-${++calls}`, client: () => '', model: '' };
   const report = madeCall({ id: name.call });
   const stored = await store.get(context, 'linearizable').catch(() => null);
@@ -133,10 +129,4 @@ test('an end without its answer puts no mark into the log', async () => {
   await end({ messages: [], marks: ['the-mark'] });
   assert.ok(Buffer.concat(entries).includes(`call-${calls}`));
   assert.ok(!Buffer.concat(entries).includes('the-mark'));
-});
-
-test('a cluster with a node of an earlier release is not asked', async () => {
-  useFormat(CALL_FORMAT - 1);
-  assert.deepEqual(await found(stranger(), 'a'), []);
-  assert.ok(!mesh.requests.some(({ kind }) => kind === RequestKind.marks));
 });

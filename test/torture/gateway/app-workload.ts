@@ -92,9 +92,7 @@ async function talk(program: AppProgram, chat: Chat, isOver: () => boolean): Pro
 }
 
 export async function serveUsers(program: AppProgram, isOver: () => boolean): Promise<void> {
-  const { site, journal, dice, tenant } = program;
-  // The release has no gateway.
-  while (!site.phase.isUpgraded && !isOver()) await journal.sleep(200);
+  const { dice, tenant } = program;
   while (!isOver()) {
     const user = dice.name('user');
     const chats = STYLES.map(

@@ -170,9 +170,7 @@ export async function converse(
   style: (typeof STYLES)[number],
   isOver: () => boolean,
 ): Promise<void> {
-  const { site, journal, dice, tenant } = program;
-  // The release has no gateway.
-  while (!site.phase.isUpgraded && !isOver()) await journal.sleep(200);
+  const { journal, dice, tenant } = program;
   const chats: Chat[] = [];
   while (!isOver()) {
     const chat = new Chat({ tenant, id: dice.name('chat'), ...style });

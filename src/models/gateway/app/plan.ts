@@ -31,7 +31,7 @@ export interface AppPlan extends WritePlan {
 
 /** For a conversation that has no messages. */
 export function planOpening(messages: readonly SentMessage[]): AppPlan {
-  const unchanged = { edits: [], rewindTo: null, copies: [], echo: {}, whole: null };
+  const unchanged = { edits: [], rewindTo: null, copies: [], echo: {}, wholeCount: null };
   const added = { messages: messages.map(withSpelling), questionCount: messages.length };
   return { kind: 'write', ...unchanged, ...added, hasPrompt: true };
 }
@@ -65,7 +65,7 @@ export function planAfter(
     copies: copiesAmong(removed, added),
     questionCount: added.length,
     echo: echoPlaces(log.messages.filter(({ seq }) => seq <= keptSeq)),
-    whole: null,
+    wholeCount: null,
     hasPrompt: prompt.length <= log.prompt.length && (mayEdit || edits.length === 0),
   };
 }

@@ -1,6 +1,6 @@
 /** The store keeps the history: the model gets the context's window, or the request if that has the same. */
 import { elementTexts } from '../../../base/json.ts';
-import type { WindowFields, WindowParts } from '../../../service/index.ts';
+import type { WindowParts } from '../../../service/index.ts';
 import type { ModelCall } from '../call.ts';
 import type { OpenTurn } from '../turn-start.ts';
 import type { Prompt, Sent } from './prompt.ts';
@@ -30,16 +30,14 @@ export class WindowPrompt implements Prompt {
   }
 
   async prepare(): Promise<void> {
-    const { isWindowWhole, budget } = this.#turn;
-    const wholeCount = this.#freshCount === undefined ? this.#turn.wholeCount : null;
-    if (wholeCount !== null && isWindowWhole) return;
+    const { isRequestWhole, isWindowWhole, budget } = this.#turn;
+    if (isRequestWhole && isWindowWhole && this.#freshCount === undefined) return;
     let window = await this.#window();
     if (window.fields.token_budget > budget && window.fields.used_tokens > budget) {
       window = await this.#smallerWindow(budget, window.messages);
     }
     this.#version = window.fields.version;
-    const mayBeWhole = wholeCount !== null && isWindowWhole === null;
-    if (!mayBeWhole || !windowHolds(window.fields, wholeCount)) this.#use(window);
+    this.#use(window);
   }
 
   async sent(): Promise<Sent | null> {
@@ -109,10 +107,4 @@ export class WindowPrompt implements Prompt {
 
 function countOf(list: Buffer): number {
   return elementTexts(String(list)).length;
-}
-
-/** Whether the window has `count` messages of the log, and nothing else. It cannot show what a stored cut has shortened. */
-function windowHolds({ segments, truncated }: WindowFields, count: number): boolean {
-  if (truncated || segments.some(({ type }) => type !== 'live')) return false;
-  return segments.reduce((sum, { from_seq, to_seq }) => sum + to_seq - from_seq + 1, 0) >= count;
 }

@@ -1,13 +1,10 @@
 /** The writes of a model call, as src/models asks for them. */
-import { ApiError } from '../../base/errors.ts';
+import type { ApiError } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import type { Right } from '../../base/rights.ts';
 import type { TurnChanges, Usage } from '../../contexts/index.ts';
 import type { PutSettings } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-
-/** The draft of a call whose node has died expires after this time. */
-export const CALL_TTL_SECONDS = 10;
 
 export interface CallName {
   readonly context: string;
@@ -54,11 +51,11 @@ export interface Begun {
   readonly kind: 'begun';
   readonly version: number;
   readonly lastSeq: number;
-  /** Of the window, as counted and as the provider would; 0 if they are unknown. */
+  /** Of the window, as counted and as the provider would. */
   readonly countedTokens: number;
   readonly usedTokens: number;
-  /** Whether the window has all messages as they came. Null during an upgrade: only reading it tells. */
-  readonly isWindowWhole: boolean | null;
+  /** Whether the window has all messages as they came. */
+  readonly isWindowWhole: boolean;
 }
 
 export type BeginOutcome =
@@ -75,7 +72,6 @@ export interface ChunkWrite {
 }
 
 export interface Ending extends CallName {
-  readonly isAside: boolean;
   /** Null: the model was not called. */
   readonly report: Usage | null;
   /** Empty if the draft has no readers. */
@@ -88,32 +84,4 @@ export interface Ending extends CallName {
   /** Only with a whole answer. */
   readonly key: CallKey | null;
   readonly takeBack: { readonly fromSeq: number; readonly toSeq: number } | null;
-}
-
-/** All methods throw ApiError. `write` and `end` may be repeated. */
-export interface CallStore {
-  begin(beginning: Beginning): Promise<BeginOutcome>;
-  /** Resolves to whether somebody has asked the call to stop. */
-  write(name: CallName & Pick<Ending, 'isAside'>, chunks: ChunkWrite): Promise<boolean>;
-  /** `wasLost`: the call had expired before, or had given way to its retry. */
-  end(ending: Ending): Promise<{ wasLost: boolean }>;
-}
-
-/** Some servers repeat the ids of their items. Such messages are stored without theirs. */
-export async function withFreeIds<T>(
-  messages: readonly ItemMessage[],
-  write: (messages: readonly ItemMessage[]) => Promise<T>,
-): Promise<T> {
-  try {
-    return await write(messages);
-  } catch (error) {
-    if (!(error instanceof ApiError)) throw error;
-    const isTaken = error.code === 'message_exists' || String(error.fields['path']).endsWith('.id');
-    if (!isTaken) throw error;
-    return write(messages.map(({ id: _, ...message }) => message));
-  }
-}
-
-export function jsonOf(value: object): Buffer {
-  return Buffer.from(JSON.stringify(value));
 }
