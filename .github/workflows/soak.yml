@@ -1,4 +1,4 @@
-# Runs what .ci/run leaves out, each week and before a release: the soaks, the deployment on
+# Runs what test.yml leaves out, each week and before a release: the soaks, the deployment on
 # Kubernetes, and the builds that need Docker or an arm64 machine. The release publishes these builds.
 name: Soak
 

@@ -1,4 +1,4 @@
-# Runs the parts of .ci/run side by side, for pull requests, for main, and before a release.
+# Runs the parts of `.ci/run all` side by side, for pull requests, for main, and before a release.
 name: Test
 
 on:
@@ -12,17 +12,24 @@ permissions:
 
 jobs:
   test:
+    name: ${{ matrix.part }}
     strategy:
       fail-fast: false
       matrix:
         part:
           - check
           - short
-          - install
           - python
-          - long "test/[a-c]*"
-          - long "test/[d-p]*"
-          - long "test/[!a-p]*"
+          - core
+          - campaign
+          - simulation
+          - benchmarks
+          - install
+          - deployment
+          - browser
+          - frameworks
+          - programs
+          - drills
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

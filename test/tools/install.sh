@@ -2,8 +2,11 @@
 # Installs the programs that the long tests need: Debian packages, conda-forge packages, the npm
 # and Python packages beside this file, the large frameworks, the programs of test/programs,
 # a tokenizer and chat templates.
-# Run it as root. A second run changes nothing. With the argument `kubernetes`, it installs only
-# the programs of the cluster that `npm run test:kubernetes` starts.
+# Run it as root. A second run changes nothing.
+#
+#   install.sh               all that `.ci/run all` needs
+#   install.sh fixed         only what the fixed set of `.ci/run` needs
+#   install.sh kubernetes    only the programs of the cluster that `npm run test:kubernetes` starts
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -47,7 +50,7 @@ install_debian() {
 
 install_conda() {
   local name packages
-  for name in "${!conda[@]}"; do
+  for name; do
     [[ $(cat "$prefix/$name/installed.txt" 2>/dev/null) != "${conda[$name]}" ]] || continue
     read -ra packages <<< "${conda[$name]}"
     rm -rf "${prefix:?}/$name"
@@ -92,16 +95,18 @@ if [[ ${1-} == kubernetes ]]; then
   debian=(buildah containerd containernetworking-plugins curl gcc iproute2 iptables libc6-dev mmdebstrap openssl runc)
   conda=([kubernetes]="$(echo kubernetes-{server,node,client}=1.34.3) kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4 seaweedfs=4.18")
   install_debian
-  install_conda
+  install_conda kubernetes
   exit
 fi
 install_debian &
 apt=$!
-install_conda
+install_conda oldest newest node-20
 install_npm . "$prefix/checkers"
-install_npm ../frameworks "$prefix/frameworks"
 install_npm ../programs "$prefix/programs"
 wait "$apt"
+if [[ ${1-} == fixed ]]; then exit; fi
+install_conda "${!conda[@]}"
+install_npm ../frameworks "$prefix/frameworks"
 install_python . "$prefix/python"
 install_python ../programs/pydantic-ai "$prefix/pydantic-ai"
 install_python ../programs/llamaindex "$prefix/llamaindex"
