@@ -392,6 +392,7 @@ test('statistics of words that an earlier release left on are turned off', async
   const isOff = async (): Promise<boolean> => (await server.query(`SELECT FROM pg_attribute WHERE attrelid = 'message_words'::regclass AND attname = 'words' AND attstattarget = 0`)).length > 0;
   fill(1, 1);
   await start();
+  await until('the flush', () => source.done);
   await until('the statistics to be off', isOff);
 });
 
