@@ -13,7 +13,7 @@ import { Members, Progress, ProgressState, Vote } from './progress.ts';
 import { EntryType, MessageType } from './types.ts';
 import type { ConfChange, ConfState, Entry, HardState, Message, PersistToken, ProposeRefusal, ProposeResult, RaftOptions, RaftStatus, ReadState, Ready, ReplicaId, Role, SnapshotMeta } from './types.ts';
 
-/** Reads that wait for a confirmation; more are refused. The host batches reads, so there is about one per replica. */
+/** Reads that wait for a confirmation; more are refused. The host batches reads, so there is about one per replica and retry. */
 const READS_MAX = 4096;
 /** Election timeouts until a snapshot is offered again to a replica that has not fetched it. */
 const SNAPSHOT_RETRY_TIMEOUTS = 2;

@@ -159,7 +159,7 @@ export class ClusterNode {
       fatal,
     });
     const { host, view, statuses, membership, links: network } = this;
-    this.formats = new FormatGate({ self: identity.name, view, router: this.router, isSettled: () => membership.hasSettledFormats() });
+    this.formats = new FormatGate({ storeId: identity.storeId, view, router: this.router, isSettled: () => membership.hasSettledFormats() });
     this.history = new History({
       self: identity.name,
       metrics,

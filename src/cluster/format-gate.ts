@@ -23,7 +23,8 @@ export const SERVED_FORMAT_MIN = 7;
 const RETRY_MS = 20;
 
 interface FormatGateOptions {
-  readonly self: string;
+  /** Of this node. */
+  readonly storeId: string;
   readonly view: Pick<TopologyView, 'table'>;
   readonly router: Pick<Router, 'barrier' | 'hasFormat'>;
   /** True if the table has the formats of this program, and none can be raised. */
@@ -44,10 +45,12 @@ export class FormatGate {
 
   /** Names the members that keep the gate closed, and the remedies. Null if there are none. */
   obstacle(): string | null {
-    const { self, view } = this.#options;
+    const { storeId, view } = this.#options;
     if (view.table === null || this.isOpen) return null;
+    // A joining node begins with the founding table, whose formats may have been raised long ago.
+    if (!view.table.nodes.some((node) => node.storeId === storeId)) return null;
     const older = view.table.nodes
-      .filter(({ name, state }) => name !== self && state !== 'removed')
+      .filter((node) => node.storeId !== storeId && node.state !== 'removed')
       .filter(({ formats }) => formats.command < SERVED_FORMAT_MIN)
       .map(({ name }) => name);
     if (older.length === 0) return null;

@@ -25,6 +25,7 @@ const MAINTAIN_MS = 250;
 const COMPARE_MS = 1000;
 /** Interval at which a node without a replica of the topology group asks a peer for the table. */
 const FETCH_MS = 1000;
+const FETCH_TIMEOUT_MS = 5000;
 
 interface MembershipOptions {
   readonly every: Every;
@@ -214,7 +215,7 @@ export class Membership {
     const up = links.up();
     const node = up[Math.floor(performance.now() / FETCH_MS) % up.length];
     if (node === undefined) return;
-    this.requests.send(node, {}, FETCH_MS).then(({ table }) => table !== null && this.update(table), () => undefined);
+    this.requests.send(node, {}, FETCH_TIMEOUT_MS).then(({ table }) => table !== null && this.update(table), () => undefined);
   }
 
   private nodesOrFormatsChanged(topology: Topology): void {

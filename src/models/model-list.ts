@@ -14,8 +14,8 @@ const SIZE_FIELDS = [
 
 /** Anthropic's list has pages, of 20 models unless the request asks for more. */
 const PAGE_SIZE = 1000;
-const TIMEOUT_MS = 30_000;
 const PAGES_MAX = 10;
+const TIMEOUT_MS = 30_000;
 
 export interface ListedModel {
   readonly id: string;

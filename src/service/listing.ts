@@ -90,7 +90,7 @@ export class Listing {
     });
     const { contexts, through } = merged(pages, query);
     const next = through === null ? 'null' : JSON.stringify(cursorAfter(through, selection));
-    // Added here, because nodes of earlier releases sort by the same time but do not show it.
+    // Added here, because a page from another node has this time only in its positions.
     const entries = contexts.map(({ json, position }) => (query.order === 'last_message_at' ? withField(json, 'last_message_at', `"${timestamp(position.time)}"`) : json));
     return Buffer.concat([Buffer.from('{"contexts":['), ...joined(entries), Buffer.from(`],"next_cursor":${next}}\n`)]);
   }

@@ -22,7 +22,7 @@ function tableIn(command: number): Topology {
 }
 
 /** `format` null: no table. The last step repeats. */
-function gateOf(format: number | null, steps: readonly Step[]): FormatGate {
+function gateOf(format: number | null, steps: readonly Step[], storeId = 'a'): FormatGate {
   const view = { table: format === null ? null : tableIn(format) };
   let barriers = 0;
   let step: Step | undefined;
@@ -34,7 +34,7 @@ function gateOf(format: number | null, steps: readonly Step[]): FormatGate {
   };
   const hasFormat = (needed: number): boolean => (view.table?.formats.command ?? 0) >= needed;
   return new FormatGate({
-    self: 'a',
+    storeId,
     view,
     router: { barrier, hasFormat },
     isSettled: () => !step?.isRaising,
@@ -67,6 +67,10 @@ test('a format before the previous release is refused at once, until it is raise
   assert.equal(gate.isOpen, false);
   assert.equal(await ask(gate), COMMAND_FORMAT);
   assert.deepEqual([gate.isOpen, gate.obstacle()], [true, null]);
+});
+
+test('a joining node draws no advice from the table with which its cluster was founded', () => {
+  assert.equal(gateOf(OLDER, [], 'a new disk').obstacle(), null);
 });
 
 test('a request waits while the format is being raised', async () => {

@@ -3,11 +3,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CALLS, GATEWAY_CALLS, send } from '../access/calls.ts';
 import type { Ask } from '../access/setup.ts';
+import { startModel } from '../support/model/index.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 
 const SECRET = { FASTPACA_CLUSTER_SECRET: 'a-secret-of-this-small-test-cluster' };
 const IMPATIENT = { FASTPACA_REQUEST_TIMEOUT_MS: '200' };
-/** Calls about the node itself and its settings, which name no upstream. */
+/** Calls about the node itself and its settings, and those of the gateway. */
 const LOCAL = new Set([
   'getAccess',
   'searchMessages',
@@ -28,7 +29,7 @@ test('a node without a cluster answers 503, and not_applied to writes', async (t
   const cluster = await ClusterProcesses.create(3, SECRET);
   t.after(() => cluster.stop());
   const node = cluster.node(0);
-  await startAlone(node);
+  await startAlone(node, { FASTPACA_UPSTREAM_URL: (await startModel()).url });
   const wrong: string[] = [];
   const ask: Ask = (method, path, body, headers) =>
     call(`${node.url}/v1${path}`, method, body, { ...headers });
@@ -43,6 +44,9 @@ test('a node without a cluster answers 503, and not_applied to writes', async (t
     wrong.push(`${name}: ${answer.status} ${answer.text}`);
   }
   assert.deepEqual(wrong, []);
+  const chat = { model: 'm', messages: [{ role: 'user', content: 'Hello' }] };
+  assert.equal((await ask('POST', '/contexts/c/chat/completions', chat)).status, 503);
+  assert.equal((await ask('POST', '/chat/completions', chat)).status, 200, 'it is only passed on');
 });
 
 test('a node with an empty disk does not call a token of its cluster invalid', async (t) => {

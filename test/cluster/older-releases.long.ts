@@ -9,6 +9,7 @@ import { restoreCommand } from '../../src/admin/index.ts';
 import { readTableCopy } from '../../src/cluster/topology-machine.ts';
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import { Storage } from '../../src/storage/index.ts';
+import { openDatabase } from '../support/postgres.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { releasedServer, RELEASES } from '../support/released.ts';
 import { assertFeaturesStored, SMALL_MESSAGES, writeFeatures } from './newest-features.ts';
@@ -124,8 +125,14 @@ test('a cluster of the first release', async (t) => {
     await waitsFor(first, 'node-2, node-3');
     second.start();
     await waitsFor(first, 'node-3');
+    // This node misses the switch of formats.
+    await second.kill('SIGKILL');
     third.start();
+    await third.ready();
+    second.start();
+    await writeFeatures(second.url, 'missed');
     await cluster.ready();
+    await assertFeaturesStored(second.url, 'missed');
     for (const node of cluster.nodes) {
       assert.deepEqual(await read(node), stored);
       assert.doesNotMatch(await node.log(), /"type":"(state_mismatch|damage|set_aside)"/);
@@ -149,8 +156,11 @@ test('a cluster of the first release', async (t) => {
 
 test('a member that is lost in the stop is replaced, and background jobs wait until then', async (t) => {
   const released = releasedServer(RELEASES[1]);
-  const cluster = await ClusterProcesses.create(3, ENV);
+  const database = await openDatabase();
+  const archive = { FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: database.url };
+  const cluster = await ClusterProcesses.create(3, { ...ENV, ...archive });
   t.after(() => cluster.stop());
+  t.after(() => database.close());
   const [first, second, lost] = [cluster.node(0), cluster.node(1), cluster.node(2)];
   // The first node proposes the founding record, and must leave its formats out of it.
   first.start();
@@ -171,6 +181,8 @@ test('a member that is lost in the stop is replaced, and background jobs wait un
   const jobs = async () => (await call(`${first.url}/v1/cluster/jobs`)).text;
   const hasExpired = /"name":"expiry"[^}]*"last_success_at":"/;
   assert.doesNotMatch(await jobs(), hasExpired);
+  const migrations = await database.query('SELECT version FROM fastpaca_migrations');
+  assert.deepEqual(migrations, [{ version: 1 }]);
 
   await rm(lost.dir, { recursive: true });
   lost.start();
@@ -178,4 +190,7 @@ test('a member that is lost in the stop is replaced, and background jobs wait un
   assert.deepEqual(await read(lost), stored);
   assert.match(await jobs(), hasExpired);
   await until('the purge to end', async () => (await purge()).status === 204);
+  await write(lost);
+  const archived = async () => (await database.query('SELECT seq FROM messages')).length;
+  await until('all messages in the archive', async () => (await archived()) === 4 * IDS.length);
 });

@@ -105,7 +105,7 @@ test('added calls sum as read ones do, whatever happens between them', async () 
       if (how === 'sum') assert.deepEqual(await page(), await open({}, rows).page());
     }
   });
-  await fc.assert(property, { seed: SEED, numRuns: 2 * ROUNDS });
+  await fc.assert(property, { seed: SEED, numRuns: 3 * ROUNDS });
 });
 
 test('a context that was created again or restored has none of the cached calls', async () => {

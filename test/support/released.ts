@@ -3,12 +3,13 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { SERVED_FORMAT_MIN } from '../../src/cluster/format-gate.ts';
 import RELEASES from './releases.json' with { type: 'json' };
 
 /** The commit of each release, by its command format. */
 export { RELEASES };
 /** The release at which a rolling upgrade begins. */
-export const PREVIOUS_RELEASE = RELEASES[7];
+export const PREVIOUS_RELEASE = RELEASES[SERVED_FORMAT_MIN];
 const ROOT = join(import.meta.dirname, '../..');
 
 /**

@@ -1,6 +1,7 @@
 /** The faults. One is injected at a time, and the cluster recovers before the next. */
 import { once } from 'node:events';
 import { rm } from 'node:fs/promises';
+import manifest from '../../package.json' with { type: 'json' };
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { Dice } from '../providers/simulation/dice.ts';
 import { call, type NodeProcess } from '../support/processes.ts';
@@ -43,8 +44,10 @@ const INJECT = {
       start(node);
       await recovered();
     }
-    await journal.until('all nodes to use the new command format', async () => {
+    await journal.until('all nodes to run this version, and use its command format', async () => {
       const views = await Promise.all(nodes.map(viewOf));
+      const members = views.flatMap((view) => view['nodes'] ?? []);
+      if (members.some((member) => Object(member).version !== manifest.version)) return false;
       return views.every(({ formats }) => Object(formats).command === COMMAND_FORMAT);
     });
   },

@@ -1,5 +1,6 @@
 /** Holds requests while the node serves no data (src/cluster/format-gate.ts). */
 import type { FastifyInstance } from 'fastify';
+import type { CallNeeds } from '../../base/rights.ts';
 
 export interface Formats {
   readonly isOpen: boolean;
@@ -9,9 +10,15 @@ export interface Formats {
 
 export function waitForFormat(api: FastifyInstance, formats: Formats, timeoutMs: number): void {
   api.addHook('onRequest', ({ call }, _reply, done) => {
-    // An operator needs these calls to see and replace the members that hold up an upgrade.
-    const isExempt = call.on === 'cluster' || call.on === 'caller';
-    if (isExempt || formats.isOpen) return done();
+    if (formats.isOpen || !needsData(call)) return done();
     Promise.resolve(formats.commandFormat(performance.now() + timeoutMs)).then(() => done(), done);
   });
+}
+
+function needsData({ on, rights }: CallNeeds): boolean {
+  // An operator needs these calls to see and replace the members that hold up an upgrade.
+  if (on === 'cluster' || on === 'caller') return false;
+  // If the body of such a call names a conversation, the gateway waits for the format itself.
+  const isPassedOn = rights.length === 1 && rights[0] === 'generate';
+  return !isPassedOn;
 }

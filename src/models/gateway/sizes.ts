@@ -21,6 +21,7 @@ const SIZE_MAX = 100_000_000;
 const ESTIMATE_ERROR = 1.5;
 const LEARNT_MS = 3_600_000;
 const MODELS_MAX = 1000;
+/** A slower list serves only later calls. */
 const LIST_WAIT_MS = 3000;
 /** A short list is that of a server nearby, which may be restarted with another size at any time. */
 const LIST_MS = { perModel: 1000, min: 5000, max: 300_000 };
@@ -73,8 +74,10 @@ export class ModelSizes {
 
   /** `kept`: what a context has of this model. Never rejects. */
   async of(name: string, kept: Learnt | null = null): Promise<Size> {
-    if (!this.#isUp || this.#listDueAt <= this.#now()) this.#listing ??= this.#readList();
-    if (!this.#isUp && this.#listing !== null) await within(LIST_WAIT_MS, this.#listing, undefined);
+    if (!this.#isUp || this.#listDueAt <= this.#now()) {
+      this.#listing ??= within(LIST_WAIT_MS, this.#readList(), undefined);
+    }
+    if (!this.#isUp) await this.#listing;
     const model = this.#model(name);
     if (kept !== null && kept.learntAt > (model.learnt?.learntAt ?? 0)) model.learnt = kept;
     const learnt = this.#learntOf(model);

@@ -234,5 +234,6 @@ test('a list that is too slow for one call serves the later ones', async () => {
   const sizes = new ModelSizes({ url: 'http://models.example/v1', call });
   assert.equal((await sizes.of('m')).source, 'default');
   late.resolve();
+  await setImmediate();
   assert.equal((await sizes.of('m')).tokens, 8192);
 });
