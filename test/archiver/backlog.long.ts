@@ -82,7 +82,6 @@ const byGroup = (a: string, b: string): number => groupOf(a) - groupOf(b) || Buf
 
 before(async () => {
   mesh = await Mesh.start(1, { groups: Array.from({ length: 256 }, (_, group) => group) });
-  mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
   node = mesh.node('node-1');
 });
 after(() => mesh.close());

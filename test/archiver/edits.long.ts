@@ -5,7 +5,6 @@ import fc from 'fast-check';
 import '../support/seed.ts';
 import { Backlog, ColdReads, openArchive, type Archive } from '../../archiver/index.ts';
 import { groupOf } from '../../src/base/constants.ts';
-import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { policyText } from '../../src/service/render.ts';
@@ -41,7 +40,6 @@ before(async () => {
   });
   archive = await openArchive({ config: { postgresUrl: database.url, poolSize: 4, flushIntervalMs: 5, batchSize: 7, migrateOnBoot: true }, backlog, metrics: new CountingMetrics(), log, random: Math.random });
   mesh = await Mesh.start(1, { groups: Array.from({ length: GROUPS }, (_, group) => group), cold: new ColdReads(archive.reader), now: () => clockMs });
-  mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
   node = mesh.node('node-1');
   archive.flushes.start('cluster');
 });

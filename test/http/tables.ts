@@ -15,7 +15,6 @@ import type { Gateway } from '../../src/models/index.ts';
 import type { ContextService } from '../../src/service/index.ts';
 import { isDeepStrictEqual } from 'node:util';
 import type { FastifyInstance } from 'fastify';
-import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import { messageExporter } from '../../src/service/export.ts';
 import { Bill, Listing, RecentContexts, Tenants } from '../../src/service/index.ts';
 import type { OwnPrices } from '../../src/config/prices-file.ts';
@@ -103,7 +102,6 @@ export async function startApi({
   const groups = Array.from({ length: 256 }, (_, group) => group);
   const timeoutMs = 60_000;
   const mesh = await Mesh.start(1, { groups, timeoutMs, now: () => clock.now });
-  mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
   const node = mesh.node('node-1');
   const { store, storage: rows, router, network, machine } = node;
   const recent = new RecentContexts(rows);

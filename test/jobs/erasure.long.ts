@@ -10,7 +10,6 @@ import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cle
 import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
-import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import { madeCall } from '../models/calls/made-call.ts';
 import { Mesh, until } from '../support/mesh.ts';
 import type { MeshNode } from '../support/mesh.ts';
@@ -44,7 +43,6 @@ describe('erasure', () => {
 
   async function start(archive: ErasureArchive | null = null): Promise<MeshNode> {
     mesh = await Mesh.start(3, { groups: [GROUP] });
-    mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
     for (const node of mesh.nodes.values()) equip(node, archive);
     return mesh.leader(GROUP);
   }

@@ -186,7 +186,7 @@ describe('router', () => {
     const routers = [...mesh.nodes.values()].map(({ router }) => router);
     const refusals = routers.map((router) => {
       const later = put();
-      later[0] = 2;
+      later[0] = mesh.topology.formats.command + 1;
       return assert.rejects(router.propose(GROUP, later, 'normal'), refusal('raft_unavailable', 'not_applied'));
     });
     await until('the followers to ask again', () => mesh.requests.length >= 6);

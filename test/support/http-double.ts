@@ -221,7 +221,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
     recordBackup: async () => 0,
   };
   const authenticator = await Authenticator.open({ config, logger, clusterKeys: () => [Buffer.from('the key of the cluster')] });
-  const tenants = { assertSupported: () => undefined, count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0 }) };
+  const tenants = { count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0 }) };
   const noAnswer = async () => ({ body: Buffer.from('{}'), appliedIndex: null });
   const app = await buildApp({ authenticator, tenants, shares: new Shares(config.tenantLimits), config, store, listing: store, bill: { priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, exports: store, logger, metrics, health, cluster, backups: { open: async () => Readable.from([]) }, ...extra });
   app.server.once('close', () => authenticator.close());

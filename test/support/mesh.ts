@@ -10,6 +10,7 @@ import { HOST_DEFAULTS, RaftHost } from '../../raft/host.ts';
 import type { SnapshotFetcher } from '../../raft/ports.ts';
 import { ConfChangeType, NO_CONF, type GroupId, type NodeId, type SnapshotMeta } from '../../raft/types.ts';
 import { ColdReads } from '../../archiver/index.ts';
+import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import { Health } from '../../src/cluster/health.ts';
 import type { PeerNetwork, RequestFailure, RequestHandler, RequestKind } from '../../src/transport/peer-network.ts';
 import { Router } from '../../src/replication/router.ts';
@@ -265,7 +266,7 @@ export class Mesh {
     this.options = options;
     this.directory = directory;
     const members = Array.from({ length: size }, (_, i) => ({ name: `node-${i + 1}`, storeId: `store-${i + 1}`, address: `127.0.0.1:${i + 1}` }));
-    this.topology = foundingTopology({ clusterId: 'cluster', members, mintedKey: '00' });
+    this.topology = { ...foundingTopology({ clusterId: 'cluster', members, mintedKey: '00' }), formats: OWN_FORMATS };
   }
 
   /** `size` running nodes with a leader in every group. */

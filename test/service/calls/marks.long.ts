@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import { groupOf } from '../../../src/base/constants.ts';
 import { RIGHTS } from '../../../src/base/rights.ts';
-import { OWN_FORMATS } from '../../../src/cluster/formats.ts';
 import { findMarks } from '../../../src/contexts/index.ts';
 import type { Consistency, Ending } from '../../../src/service/index.ts';
 import { madeCall } from '../../models/calls/made-call.ts';
@@ -15,7 +14,6 @@ let mesh: Mesh;
 let calls = 0;
 beforeEach(async () => {
   mesh = await Mesh.start(5, { groups: GROUPS, timeoutMs: 3000 });
-  mesh.topology = { ...mesh.topology, formats: OWN_FORMATS };
 });
 afterEach(() => mesh.close());
 
