@@ -1,10 +1,7 @@
 /** Keys files, JWTs, key sets, settings and CORS, over the real application. */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
-import { once } from 'node:events';
 import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import type { FastifyInstance } from 'fastify';
@@ -12,6 +9,7 @@ import { exportJWK, generateKeyPair } from 'jose';
 import { Authenticator } from '../../src/access/index.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import { loggedUrl } from '../../src/telemetry/log.ts';
+import { serve } from '../support/http-server.ts';
 import { until } from '../support/processes.ts';
 import { LogDouble, startApp } from '../support/http-double.ts';
 import { folder, openApp, saved } from './app.ts';
@@ -207,12 +205,10 @@ test('claims become the grant, and unusable ones are refused', async (t) => {
 test('a key set at a URL is fetched for a new key, and survives its server', async (t) => {
   const [first, second] = [await signer('ES256', 'one'), await signer('ES256', 'two')];
   let keys: object[] | null = null;
-  const issuer = createServer((_, response) => {
+  const issuer = await serve(t, (_, response) => {
     response.writeHead(keys === null ? 500 : 200).end(JSON.stringify({ keys }));
   });
-  await once(issuer.listen(0, '127.0.0.1'), 'listening');
-  t.after(() => issuer.close().closeAllConnections());
-  const url = `http://127.0.0.1:${(issuer.address() as AddressInfo).port}/jwks`;
+  const url = `${issuer}/jwks`;
   const { status } = await openApp(t, { FASTPACA_JWT_JWKS: url });
   assert.equal(await status(first.token), 503);
   keys = [first.jwk];

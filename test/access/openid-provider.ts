@@ -1,11 +1,10 @@
 /** A real OpenID provider on loopback, and the browser's part of a sign-in. */
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
-import { once } from 'node:events';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { exportJWK, generateKeyPair } from 'jose';
 import { Provider } from 'oidc-provider';
+import { listen } from '../support/ports.ts';
 
 export const STORE = 'https://store.example';
 const CLIENT = { client_id: 'web', client_secret: 'secret' };
@@ -13,8 +12,7 @@ const CALLBACK = 'https://app.example/callback';
 
 export async function startProvider() {
   const server = createServer();
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const url = `http://127.0.0.1:${await listen(server)}`;
   const { privateKey } = await generateKeyPair('RS256', { extractable: true });
   const grant_types = ['authorization_code', 'client_credentials'];
   const provider = new Provider(url, {

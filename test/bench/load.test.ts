@@ -1,8 +1,7 @@
 /** The parts of the load generator that would lie silently: answers in pieces, stalls, failures and order. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { createServer } from 'node:net';
-import type { AddressInfo, Server, Socket } from 'node:net';
+import type { Server, Socket } from 'node:net';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { partition, rotation, TURNS_EACH } from '../../bench/applications/plans.ts';
@@ -11,6 +10,7 @@ import type { Answer, Target } from '../../bench/load/connection.ts';
 import { Latencies } from '../../bench/load/latencies.ts';
 import { atRate, closedLoop } from '../../bench/load/loops.ts';
 import { textOf } from '../../bench/load/text.ts';
+import { listen } from '../support/ports.ts';
 
 async function serve(t: TestContext, onSocket: (socket: Socket) => void): Promise<Target> {
   const sockets = new Set<Socket>();
@@ -18,13 +18,12 @@ async function serve(t: TestContext, onSocket: (socket: Socket) => void): Promis
     sockets.add(socket);
     socket.on('error', () => undefined);
     onSocket(socket);
-  }).listen(0, '127.0.0.1');
-  await once(server, 'listening');
+  });
   t.after(() => {
     for (const socket of sockets) socket.destroy();
     server.close();
   });
-  return { host: '127.0.0.1', port: (server.address() as AddressInfo).port };
+  return { host: '127.0.0.1', port: await listen(server) };
 }
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));

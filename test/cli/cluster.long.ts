@@ -1,13 +1,12 @@
 /** `fastpaca cluster` against real nodes: output, refusals and exit codes. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { once } from 'node:events';
 import { cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
+import { serve } from '../support/http-server.ts';
 import { freePort } from '../support/ports.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import type { NodeProcess } from '../support/processes.ts';
@@ -146,11 +145,8 @@ describe('fastpaca cluster', () => {
     let answer: { status: number; body: string } = { status: 200, body: '' };
     // Another server at the same place, and states that no healthy cluster shows.
     const nothing = JSON.stringify({ events: [], nodes: [], jobs: [], missing: [] });
-    const api = createServer(({ url }, response) => response.writeHead(answer.status, { 'content-type': 'application/json' }).end(url === '/v1/cluster' ? answer.body : nothing)).listen(0, '127.0.0.1');
-    await once(api, 'listening');
-    t.after(() => api.close());
-    const address = api.address();
-    const env = { FASTPACA_URL: `http://127.0.0.1:${typeof address === 'object' ? address?.port : ''}` };
+    const api = await serve(t, ({ url }, response) => response.writeHead(answer.status, { 'content-type': 'application/json' }).end(url === '/v1/cluster' ? answer.body : nothing));
+    const env = { FASTPACA_URL: api };
     answer = {
       status: 200,
       body: JSON.stringify({

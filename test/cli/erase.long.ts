@@ -1,9 +1,7 @@
 /** `fastpaca erase` on a node with keys and tenants, and the note of `export --all`. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
+import { serve } from '../support/http-server.ts';
 import { startCluster } from '../support/processes.ts';
 import { outputOf, run } from './setup.ts';
 import {
@@ -75,17 +73,14 @@ test('export --all says that it leaves out tenants, unless it acts in one', asyn
 test('erase confirms an earlier erasure that it has waited for', async (t) => {
   const { url } = (await startCluster(1)).node(0);
   const pending = [{ status: 'purging', purged: 0, contexts: 0 }];
-  const proxy = createServer(async ({ method = 'GET', url: path }, response) => {
+  const through = await serve(t, async ({ method = 'GET', url: path }, response) => {
     const purging = method === 'DELETE' && pending.pop();
     const answer = purging
       ? Response.json(purging, { status: 202 })
       : await fetch(`${url}${path}`, { method });
     response.writeHead(answer.status, { 'content-type': 'application/json' });
     response.end(await answer.text());
-  }).listen(0, '127.0.0.1');
-  await once(proxy, 'listening');
-  t.after(() => proxy.close());
-  const through = `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  });
   const ended = await run(['erase', '-m', 'user_id=u-17', '-y', '--url', through]);
   assert.match(outputOf(ended), /^An earlier erasure is now complete/);
   assert.doesNotMatch(ended.err, /--metadata|--tenant/);

@@ -1,8 +1,6 @@
 /** `fastpaca restore` of single conversations into a running cluster with a real archive. */
 import assert from 'node:assert/strict';
 import { cp, readFile, writeFile } from 'node:fs/promises';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, test } from 'node:test';
@@ -10,6 +8,7 @@ import { createClient } from '../../sdk/src/index.ts';
 import { groupOf } from '../../src/base/constants.ts';
 import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';
 import { ask, LARGE } from '../service/stored-samples.ts';
+import { serve } from '../support/http-server.ts';
 import { PostgresServer, queryOnce } from '../support/postgres.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
@@ -142,7 +141,7 @@ test('an interrupted restore shows nothing, and can be run again', async (t) => 
   let steps = 0;
   // Only first steps have the settings, by which an erasure finds an unfinished restore.
   let wrong = 0;
-  const proxy = createServer(async (request, response) => {
+  const proxy = await serve(t, async (request, response) => {
     const body = await text(request);
     const { first, config } = JSON.parse(body || '{}');
     if (body !== '' && first !== (config !== undefined)) wrong++;
@@ -151,11 +150,8 @@ test('an interrupted restore shows nothing, and can be run again', async (t) => 
     const answer = await call(url + request.url, request.method, body || undefined);
     response.writeHead(answer.status, { 'content-type': 'application/json' }).end(answer.text);
   });
-  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
-  t.after(() => proxy.close());
   const line = 'restore monday --context long --as again';
-  const { port } = proxy.address() as AddressInfo;
-  await assertRefused(`${line} --url http://127.0.0.1:${port}`, /waiting and trying again/);
+  await assertRefused(`${line} --url ${proxy}`, /waiting and trying again/);
   assert.deepEqual([steps, wrong, await statusOf('again')], [5, 0, 404]);
   assert.deepEqual(await Array.fromAsync(client.contexts({ prefix: 'again' })), []);
   await assert.rejects(client.context('again').append(said('Hi')), /unfinished fork or restore/);

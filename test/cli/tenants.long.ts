@@ -2,12 +2,11 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import * as fs from 'node:fs';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { decodeJwt } from 'jose';
+import { serve } from '../support/http-server.ts';
 import { openDatabase } from '../support/postgres.ts';
 import { ClusterProcesses, until } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
@@ -100,16 +99,14 @@ describe('search without Postgres', { concurrency: 2 }, () => {
   });
 
   test('notes an incomplete answer', async (t) => {
-    const proxy = createServer(async ({ url: path = '', headers }, response) => {
+    const proxy = await serve(t, async ({ url: path = '', headers }, response) => {
       const answer = await fetch(url + path, {
         headers: { authorization: headers.authorization ?? '', 'fastpaca-tenant': 'trips' },
       });
       response.writeHead(answer.status, { 'content-type': 'application/json' });
       response.end((await answer.text()).replace('"complete":true', '"complete":false'));
     });
-    t.after(() => proxy.close());
-    await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
-    const line = `flight Lisbon ${ada} --url http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+    const line = `flight Lisbon ${ada} --url ${proxy}`;
     assert.match((await search(`${line} --json`)).err, /note: The search is incomplete/);
   });
 });
@@ -249,16 +246,14 @@ test('a command that the key may not finish names the reason, and changes nothin
 });
 
 test('--tenant is refused if a proxy drops its header', async (t) => {
-  const proxy = createServer(async ({ url: path = '', headers }, response) => {
+  const proxy = await serve(t, async ({ url: path = '', headers }, response) => {
     const answer = await fetch(url + path, {
       headers: { authorization: headers.authorization ?? '' },
     });
     response.writeHead(answer.status, { 'content-type': 'application/json' });
     response.end(await answer.text());
   });
-  t.after(() => proxy.close());
-  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve));
-  const at = `--url http://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  const at = `--url ${proxy}`;
   await assertRefused(OPERATOR, `rm chat --yes --tenant acme ${at}`, /ignores the tenant acme/);
 });
 

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { test, type TestContext } from 'node:test';
 import { Waiting } from '../../cli/src/waiting.ts';
 import { createClient, FastpacaError } from '../../sdk/src/index.ts';
+import { listen } from '../support/ports.ts';
 
 function notesOf(t: TestContext): string[] {
   const notes: string[] = [];
@@ -48,10 +48,9 @@ test('messages that a node of an earlier version lacks for good are asked for on
 });
 
 test('a node that does not answer is named', async (t) => {
-  const server = createServer().listen(0, '127.0.0.1');
+  const server = createServer();
   t.after(() => server.close().closeAllConnections());
-  await once(server, 'listening');
-  const baseUrl = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const baseUrl = `http://127.0.0.1:${await listen(server)}`;
   const notes = notesOf(t);
   new Waiting().watchRequests();
   t.mock.timers.enable({ apis: ['setTimeout'] });

@@ -1,10 +1,10 @@
 /** Routine work on three real nodes, as an orchestrator does it: it knows only their readiness. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
 import { rm } from 'node:fs/promises';
-import { connect, createServer, type AddressInfo } from 'node:net';
+import { connect, createServer } from 'node:net';
 import { after, test } from 'node:test';
+import { listen } from '../support/ports.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 
 const cluster = await ClusterProcesses.create(3, { FASTPACA_CLUSTER_SECRET: 'secret-of-the-test' });
@@ -21,8 +21,7 @@ for (const node of cluster.nodes) {
     to.setNoDelay().on('error', () => from.destroy());
     from.pipe(to).pipe(from);
   }).unref();
-  await once(relay.listen(0, '127.0.0.1'), 'listening');
-  node.env['FASTPACA_ADVERTISE'] = `127.0.0.1:${(relay.address() as AddressInfo).port}`;
+  node.env['FASTPACA_ADVERTISE'] = `127.0.0.1:${await listen(relay)}`;
   node.start();
 }
 await cluster.ready();

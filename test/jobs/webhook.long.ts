@@ -1,8 +1,7 @@
 /** Compaction webhook of three nodes: every context is reported, even if nodes are killed. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
 import { test } from 'node:test';
+import { serve } from '../support/http-server.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 
 const CONTEXTS = 40;
@@ -11,22 +10,15 @@ test('every context that needs compaction is reported although a node is killed'
   const told = new Set<string>();
   const figures = new Set<string>();
   let isTaking = false;
-  const server = createServer(async (request, response) => {
+  const origin = await serve(t, async (request, response) => {
     let body = '';
     for await (const chunk of request) body += String(chunk);
     const { context_id: id, version, used_tokens: used, token_budget: budget } = JSON.parse(body);
     figures.add(`${version} ${used} ${budget}`);
     if (isTaking) told.add(id);
     response.writeHead(isTaking ? 204 : 503).end();
-  }).listen(0, '127.0.0.1');
-  t.after(() => {
-    server.closeAllConnections();
-    server.close();
   });
-  await once(server, 'listening');
-  const address = server.address();
-  assert.ok(typeof address === 'object' && address !== null);
-  const cluster = await ClusterProcesses.start(3, { FASTPACA_COMPACTION_WEBHOOK: `http://127.0.0.1:${address.port}/`, FASTPACA_COMPACTION_WEBHOOK_SECRET: 'the-key-of-the-webhook' });
+  const cluster = await ClusterProcesses.start(3, { FASTPACA_COMPACTION_WEBHOOK: `${origin}/`, FASTPACA_COMPACTION_WEBHOOK_SECRET: 'the-key-of-the-webhook' });
   t.after(() => cluster.stop());
 
   const ids = Array.from({ length: CONTEXTS }, (_, i) => `due-${i}`);

@@ -1,11 +1,10 @@
 /** The compaction webhook against a real HTTP server on loopback. */
 import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
 import { test, type TestContext } from 'node:test';
 import { storedId } from '../../src/contexts/index.ts';
 import { CompactionWebhook, type WebhookOptions } from '../../src/jobs/webhook.ts';
+import { serve } from '../support/http-server.ts';
 import { until } from '../support/mesh.ts';
 
 const QUIET = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
@@ -19,21 +18,18 @@ interface Told {
 /** A sink that answers with what `status` says (0: it hangs up), and a webhook that tells it. */
 async function sink(t: TestContext, status: (told: Told, nth: number) => number | Promise<number>, options: Partial<WebhookOptions> = {}) {
   const told: Told[] = [];
-  const server = createServer(async (request, response) => {
+  const origin = await serve(t, async (request, response) => {
     let body = '';
     for await (const chunk of request) body += String(chunk);
     const one = { body, signature: String(request.headers['x-fastpaca-signature']), context: String(JSON.parse(body).context_id) };
     const answer = request.method === 'POST' ? await status(one, told.push(one)) : 405;
     if (answer === 0) response.destroy();
     else response.writeHead(answer).end();
-  }).listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const address = server.address();
-  assert.ok(typeof address === 'object' && address !== null);
+  });
   const counts = { sent: 0, failed: 0, dropped: 0 };
   const counter = (name: keyof typeof counts) => ({ inc: () => void counts[name]++ });
   const webhook = new CompactionWebhook({
-    url: `http://127.0.0.1:${address.port}/hook`,
+    url: `${origin}/hook`,
     secret: 'key',
     rows: { contexts: async () => [], get: () => undefined },
     leads: () => true,
@@ -44,11 +40,7 @@ async function sink(t: TestContext, status: (told: Told, nth: number) => number 
     ...options,
     bounds: { backoffMs: 1, ...options.bounds },
   });
-  t.after(async () => {
-    await webhook.close();
-    server.closeAllConnections();
-    server.close();
-  });
+  t.after(() => webhook.close());
   const settled = () => until('all notices to be settled', () => webhook.job.backlog === 0);
   return { webhook, told, counts, settled };
 }

@@ -1,12 +1,10 @@
 /** `npm run replay` against a real node, behind a proxy that can fail or change its answers. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, test, type TestContext } from 'node:test';
+import { serve } from '../support/http-server.ts';
 import { ClusterProcesses } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 
@@ -33,17 +31,14 @@ async function proxy(
   t: TestContext,
   change: (method: string, answer: [number, string]) => [number, string],
 ): Promise<string> {
-  const server = createServer(async (request, response) => {
+  return serve(t, async (request, response) => {
     const { method = '', url } = request;
     const { connection: _connection, ...headers } = request.headers as Record<string, string>;
     const body = (await text(request)) || null;
     const answer = await fetch(cluster.node(0).url + url, { method, headers, body });
     const [status, changed] = change(method, [answer.status, await answer.text()]);
     response.writeHead(status, { 'content-type': 'application/json' }).end(changed);
-  }).listen(0, '127.0.0.1');
-  t.after(() => server.close());
-  await once(server, 'listening');
-  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  });
 }
 
 const UNAVAILABLE: [number, string] = [503, '{"error":"unavailable","message":"No leader."}'];

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { after, describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
@@ -12,6 +11,7 @@ import { gzipSync } from 'node:zlib';
 import { getGlobalDispatcher, MockAgent, setGlobalDispatcher } from 'undici';
 import { loadUndici, quicken } from '../../sdk/src/client/quicken.ts';
 import { createClient, type ClientOptions } from '../../sdk/src/index.ts';
+import { listen } from '../support/ports.ts';
 
 const JSON_TYPE = { 'content-type': 'application/json' };
 const LONG = '€'.repeat(100_000);
@@ -31,10 +31,9 @@ const server = createServer((request, response) => {
   else if (url === '/v1/torn')
     response.writeHead(200, JSON_TYPE).write('1', () => response.destroy());
   else response.writeHead(200, JSON_TYPE).end(JSON.stringify({ ...headers, long: LONG }));
-}).listen(0, '127.0.0.1');
-await once(server, 'listening');
+});
 after(() => server.close().closeAllConnections());
-const baseUrl = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+const baseUrl = `http://127.0.0.1:${await listen(server)}`;
 const get = (path: string, options: ClientOptions = {}, signal?: AbortSignal) =>
   createClient({ baseUrl, retries: 0, ...options }).request<Record<string, string>>({
     path,

@@ -1,20 +1,18 @@
 /** A relayed stream, when the other node refuses or closes it. */
 import assert from 'node:assert/strict';
-import { EventEmitter, once } from 'node:events';
-import { createServer } from 'node:http';
-import { createConnection, type AddressInfo } from 'node:net';
+import { EventEmitter } from 'node:events';
+import { createConnection } from 'node:net';
 import { test } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
 import { dialPeer, Relay } from '../../src/streams/relay.ts';
+import { serve } from '../support/http-server.ts';
 
 test('a refusal of any size ends the dial', { timeout: 20_000 }, async (t) => {
-  const server = createServer(({ url }, response) => {
+  const origin = await serve(t, ({ url }, response) => {
     const error = new ApiError('conflict', 'x'.repeat(Number(url?.slice(1))));
     response.writeHead(url === '/0' ? 204 : 409).end(JSON.stringify(error.toBody()));
   });
-  t.after(() => server.close());
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const address = new URL(origin).host;
   const dial = (path: string) => dialPeer(address, path, { createConnection, timeoutMs: 10_000 });
   assert.deepEqual(await dial('/0'), { ended: true });
   for (const [bytes, code] of Object.entries({ 10: 'conflict', 1_000_000: 'raft_unavailable' })) {

@@ -3,7 +3,7 @@
  * range, and each test process reserves a block of them by listening on its first port.
  */
 import { once } from 'node:events';
-import { createServer, type Server } from 'node:net';
+import { createServer, type AddressInfo, type Server } from 'node:net';
 
 const FIRST = 10_000;
 const BLOCKS = 220;
@@ -25,6 +25,12 @@ export async function freePort(count = 1): Promise<number> {
     const free = await Promise.all(Array.from({ length: count }, (_, i) => isFree(port + i)));
     if (free.every(Boolean)) return port;
   }
+}
+
+/** Listens on loopback, on a port that the system picks, and resolves to that port. */
+export async function listen(server: Server): Promise<number> {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return (server.address() as AddressInfo).port;
 }
 
 async function leaseBlock(): Promise<void> {

@@ -10,6 +10,7 @@ import { connect as connectTls } from 'node:tls';
 import { Client } from 'undici';
 import { PeerKeys } from '../../src/transport/channel.ts';
 import { HANDSHAKES_MAX, PEER_PATH, PeerDialer, PeerDoor } from '../../src/transport/channel.ts';
+import { listen } from '../support/ports.ts';
 
 const closing: (() => unknown)[] = [];
 afterEach(async () => {
@@ -33,8 +34,7 @@ async function place(name: string, keys: PeerKeys): Promise<Place> {
   door.createServer((_request, response) => response.end(name));
   const server: Server = createServer((_request, response) => response.writeHead(404).end());
   server.on('upgrade', (request, socket, head) => door.handleUpgrade(request, socket, head));
-  server.listen(0, '127.0.0.1');
-  await once(server, 'listening');
+  await listen(server);
   const sockets = new Set<Socket>();
   server.on('connection', (socket: Socket) => sockets.add(socket));
   closing.push(() => {
@@ -131,8 +131,7 @@ test('a relay can neither read a connection nor take it over', async () => {
       });
     }
   });
-  relay.listen(0, '127.0.0.1');
-  await once(relay, 'listening');
+  await listen(relay);
   closing.push(() => relay.close());
   assert.equal(await ask(portOf(relay), new PeerKeys(secrets)), 'b');
   const all = Buffer.concat(heard).toString('latin1');

@@ -17,6 +17,7 @@ import { until } from '../support/mesh.ts';
 import type { Audience } from '../../src/transport/tls.ts';
 import { LogDouble } from '../support/http-double.ts';
 import { newDirectory } from '../storage/stores.ts';
+import { listen } from '../support/ports.ts';
 
 const directory = newDirectory();
 const [authority, stranger] = await Promise.all([Authority.create(directory, 'authority'), Authority.create(directory, 'stranger')]);
@@ -107,8 +108,7 @@ async function serve(t: { after(fn: () => unknown): void }, tls: NodeTls): Promi
     const kind: Audience = audience === 'peer' || audience === 'probe' ? audience : 'client';
     response.end(tls.refusal(incoming.socket, kind) ?? 'welcome');
   });
-  server.listen(0, '127.0.0.1');
-  await once(server, 'listening');
+  await listen(server);
   t.after(async () => {
     tls.close();
     server.closeAllConnections();

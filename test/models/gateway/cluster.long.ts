@@ -2,8 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFile, writeFile } from 'node:fs/promises';
-import { createServer, request } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { request } from 'node:http';
 import { join } from 'node:path';
 import { text as bodyOf } from 'node:stream/consumers';
 import { after, test } from 'node:test';
@@ -11,6 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import OpenAI from 'openai';
 import { bearer, keyOf, keysJson, OPERATOR, type Ask } from '../../access/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
+import { serve } from '../../support/http-server.ts';
 import { delta, endChat, json, say, startModel, type Seen } from '../../support/model/index.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../../support/processes.ts';
 import { PREVIOUS_RELEASE, releasedServer } from '../../support/released.ts';
@@ -22,13 +22,11 @@ const SLOW_ANSWER_MS = 7000;
 const RETRY = { 'x-stainless-retry-count': '1' };
 const model = await startModel();
 let traces = '';
-const collector = createServer(async (spans, out) => {
+const collector = await serve(null, async (spans, out) => {
   const text = await bodyOf(spans);
   traces += text;
   out.end('{}');
-}).listen(0, '127.0.0.1');
-await once(collector, 'listening');
-after(() => collector.close().closeAllConnections());
+});
 
 const rights = ['generate', 'read', 'write'];
 const keysFile = join(newDirectory(), 'keys.json');
@@ -43,7 +41,7 @@ const env = {
   FASTPACA_UPSTREAM_KEY: UPSTREAM_KEY,
   FASTPACA_AUDIT: 'file',
   FASTPACA_LOG_LEVEL: 'trace',
-  OTEL_EXPORTER_OTLP_ENDPOINT: `http://127.0.0.1:${(collector.address() as AddressInfo).port}`,
+  OTEL_EXPORTER_OTLP_ENDPOINT: collector,
   OTEL_BSP_SCHEDULE_DELAY: '100',
 };
 const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)];

@@ -1,14 +1,12 @@
 /** The upstream `echo`, called by the packages of OpenAI and Anthropic and the AI SDK through a real node. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { after, test } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { createOpenAI } from '@ai-sdk/openai';
 import Anthropic from '@anthropic-ai/sdk';
 import { generateText, streamText } from 'ai';
 import OpenAI from 'openai';
+import { serve } from '../../support/http-server.ts';
 import { call, ClusterProcesses, until } from '../../support/processes.ts';
 import { user } from '../gateway/setup.ts';
 
@@ -19,13 +17,11 @@ First (user): "${FACT}"
 Last (user): "${QUESTION}"`;
 
 // A proxy could not reach the stand-in. This one refuses every call.
-const proxy = createServer((_request, out) => out.writeHead(403).end()).listen(0, '127.0.0.1');
-await once(proxy, 'listening');
-after(() => proxy.close());
+const proxy = await serve(null, (_request, out) => out.writeHead(403).end());
 const cluster = await ClusterProcesses.start(1, {
   FASTPACA_UPSTREAM_URL: 'echo',
   NODE_USE_ENV_PROXY: '1',
-  HTTP_PROXY: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`,
+  HTTP_PROXY: proxy,
 });
 after(() => cluster.stop());
 const root = `${cluster.node(0).url}/v1`;

@@ -1,10 +1,9 @@
 /** A chat with a tool, of ten times the context of a real llama-server, for tests of the gateway. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer, request } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { request } from 'node:http';
 import { text as bodyOf } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
+import { serve } from '../../support/http-server.ts';
 import { MODELS } from './llama-server.ts';
 import type { Json } from './server-formats.ts';
 
@@ -27,7 +26,7 @@ function isQuestion({ role, content }: Json): boolean {
  */
 export async function steer(t: TestContext, server: string) {
   const statuses: number[] = [];
-  const proxy = createServer(async (given, out) => {
+  const proxy = await serve(t, async (given, out) => {
     const { url, method } = given;
     const body = JSON.parse((await bodyOf(given)) || '{}');
     const stop = url?.startsWith('/v1/messages') ? 'stop_sequences' : 'stop';
@@ -37,8 +36,6 @@ export async function steer(t: TestContext, server: string) {
       if (method === 'POST') statuses.push(answer.statusCode ?? 0);
       answer.pipe(out.writeHead(answer.statusCode ?? 0, answer.headers));
     }).end(method === 'POST' ? JSON.stringify(body) : undefined);
-  }).listen(0, '127.0.0.1');
-  await once(proxy, 'listening');
-  t.after(() => proxy.close().closeAllConnections());
-  return { url: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}/v1`, statuses };
+  });
+  return { url: `${proxy}/v1`, statuses };
 }
