@@ -2,12 +2,10 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
 import type { ServerResponse } from 'node:http';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { startNode } from '../cli/setup.ts';
+import { newDirectory } from '../storage/stores.ts';
 import { serveModel } from '../support/model/index.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
@@ -17,7 +15,7 @@ const ECHO_ROW = /Upstream echo answers, and lists 1 model: echo \(4,096 tokens\
 
 /** Runs `fastpaca start` with these options. */
 async function start(t: TestContext, options: string[]) {
-  const [cwd, port] = [mkdtempSync(join(tmpdir(), 'fastpaca-banner-')), await freePort(3)];
+  const [cwd, port] = [newDirectory(), await freePort(3)];
   const [command, ...args] = [...commandOf('cli/fastpaca.js'), 'start', `--port=${port}`];
   const env = { FASTPACA_HOST: '127.0.0.1', FASTPACA_BALLAST_BYTES: '0' };
   const child = spawn(command, [...args, ...options], { cwd, env });
@@ -25,7 +23,6 @@ async function start(t: TestContext, options: string[]) {
   t.after(async () => {
     child.kill();
     await closed;
-    rmSync(cwd, { recursive: true });
   });
   let text = '';
   for (const stream of [child.stdout, child.stderr]) stream.on('data', (part) => (text += part));

@@ -1,21 +1,17 @@
 /** `npm run bench` from end to end, at a small size: every figure is present and every request succeeds. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
+import { test } from 'node:test';
 import { promisify } from 'node:util';
 import type { Measurement } from '../../bench/runner.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const run = promisify(execFile);
 const MAIN = join(import.meta.dirname, '../../scripts/run.ts');
 
-let directory = '';
-before(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'fastpaca-bench-test-'));
-});
-after(() => rm(directory, { recursive: true, force: true }));
+const directory = newDirectory();
 
 interface Outcome {
   readonly printed: string;

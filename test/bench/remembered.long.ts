@@ -1,10 +1,10 @@
 /** `npm run bench -- remembered`: what it counts, and its runs on the sample and on a user's file. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { factsOf, spread } from '../../bench/remembered/facts.ts';
+import { newDirectory } from '../storage/stores.ts';
 import { json, say, serveModel } from '../support/model/index.ts';
 import { execute, ROOT } from '../support/programs.ts';
 
@@ -18,7 +18,7 @@ const bench = (...args: string[]) =>
 const sharesIn = (out: string) =>
   [...out.matchAll(/\| (\d+)% \| (\d+)% \|/g)].map((row) => row.slice(1).map(Number));
 
-const directory = await mkdtemp(join(tmpdir(), 'fastpaca-bench-test-'));
+const directory = newDirectory();
 const file = join(directory, 'own.jsonl');
 const filler = Array.from({ length: 12 }, (_, i) =>
   said(i % 2 === 0 ? 'assistant' : 'user', ' word'.repeat(100)),
@@ -30,10 +30,7 @@ const { origin, close } = await serveModel((seen) => {
   if (isRight) say(seen, 'The user has the locker B-204.', { tokens: undefined });
   else json(seen, {}, 404);
 });
-after(async () => {
-  close();
-  await rm(directory, { recursive: true });
-});
+after(() => close());
 
 test('a value counts once, and its question gives no value away', () => {
   const facts = factsOf([

@@ -1,11 +1,11 @@
 /** `fastpaca cluster` against real nodes: output, refusals and exit codes. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
+import { newDirectory } from '../storage/stores.ts';
 import { serve } from '../support/http-server.ts';
 import { freePort } from '../support/ports.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
@@ -27,21 +27,17 @@ interface ClusterStatus {
 const cli = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> => execute('cli/fastpaca.js', args, { cwd: directory, env });
 const server = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> => execute('src/main.ts', args, { cwd: directory, env });
 
-let directory = '';
+const directory = newDirectory();
 let cluster: ClusterProcesses;
 let node: NodeProcess;
 let reached: Record<string, string> = {};
 
 before(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'fastpaca-cli-'));
   cluster = await ClusterProcesses.start(1, { FASTPACA_API_KEY: `${KEY},an-older-key-of-clients` });
   node = cluster.node(0);
   reached = { FASTPACA_URL: node.url, FASTPACA_API_KEY: `${KEY},an-older-key-of-clients` };
 });
-after(async () => {
-  await cluster.stop();
-  await rm(directory, { recursive: true, force: true });
-});
+after(() => cluster.stop());
 
 describe('fastpaca cluster', () => {
   test('status prints a table, or the answer of the node with --json', async () => {

@@ -1,11 +1,11 @@
 /** The packed command line, installed in an empty folder under Node.js 20, against a node with TLS. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { newDirectory } from '../storage/stores.ts';
 import { Authority } from '../support/certificates.ts';
 import { freePort } from '../support/ports.ts';
 import { NodeProcess, until } from '../support/processes.ts';
@@ -16,8 +16,7 @@ import { SHAPES } from './shapes.ts';
 const run = promisify(execFile);
 
 test('the package works in Node.js 20, and over TLS', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'fastpaca-cli-'));
-  t.after(() => rm(folder, { recursive: true }));
+  const folder = newDirectory();
   const authority = await Authority.create(folder, 'authority');
   const { cert, key } = await authority.issue('node');
   const port = await freePort();

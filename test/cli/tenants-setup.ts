@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after } from 'node:test';
 import { createClient, type Client } from '../../sdk/src/index.ts';
+import { newDirectory } from '../storage/stores.ts';
 import { ClusterProcesses } from '../support/processes.ts';
 import { execute, type Ended } from '../support/programs.ts';
 
@@ -21,7 +21,7 @@ const KEYS = {
 export const ACME_IDS = ['chat', 'empty', 't-1', 't-2', 'u-1'];
 export const PHOTO = `data:image/png;base64,${Buffer.alloc(90_000, 'photo').toString('base64')}`;
 
-export const cwd = fs.mkdtempSync(join(tmpdir(), 'fastpaca-tenants-'));
+export const cwd = newDirectory();
 export const keysFile = join(cwd, 'keys.json');
 const entries = Object.entries(KEYS).map(([name, grant]) => ({
   name,
@@ -33,10 +33,7 @@ export const settings = { FASTPACA_API_KEY: OPERATOR, FASTPACA_KEYS_FILE: keysFi
 const cluster = await ClusterProcesses.start(1, settings);
 export const { url } = cluster.node(0);
 
-after(async () => {
-  await cluster.stop();
-  fs.rmSync(cwd, { recursive: true });
-});
+after(() => cluster.stop());
 
 /** `line` has no spaces within an argument. */
 export function cli(key: string, line: string): Promise<Ended> {

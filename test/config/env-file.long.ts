@@ -2,17 +2,16 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
+import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
 import { commandOf, execute, ROOT } from '../support/programs.ts';
 
 const KEY = 'abcdefghij0123456789';
-const cwd = mkdtempSync(join(tmpdir(), 'fastpaca-env-'));
-after(() => rmSync(cwd, { recursive: true }));
+const cwd = newDirectory();
 
 const STARTS = {
   'node --env-file': [process.execPath, '--env-file=.env', join(ROOT, 'src/main.ts')],

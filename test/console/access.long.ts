@@ -1,12 +1,12 @@
 /** The console with keys that have only some rights, and with tenants. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { createClient } from '../../sdk/src/index.ts';
+import { newDirectory } from '../storage/stores.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 
 const KEYS = {
@@ -40,7 +40,7 @@ async function photoShown(page: Page): Promise<void> {
 
 describe('the console with rights', () => {
   let browser: ConsoleBrowser;
-  let folder: string;
+  const folder = newDirectory();
 
   function writeKeys(without = ''): void {
     const entries = Object.entries(KEYS).map(([name, grant]) => ({
@@ -66,7 +66,6 @@ describe('the console with rights', () => {
   }
 
   before(async () => {
-    folder = mkdtempSync(join(tmpdir(), 'fastpaca-keys-'));
     writeKeys();
     browser = await ConsoleBrowser.start(1, { FASTPACA_KEYS_FILE: join(folder, 'keys.json') });
     const baseUrl = browser.cluster.node(0).url;
@@ -79,10 +78,7 @@ describe('the console with rights', () => {
     await acme.context('chat').append([{ role: 'user', parts }]);
     await browser.client.context('chat').append([{ role: 'user', content: 'chat of nobody' }]);
   });
-  after(async () => {
-    await browser?.stop();
-    rmSync(folder, { recursive: true });
-  });
+  after(() => browser?.stop());
 
   test('lists each prefix and id of a reader once', async () => {
     const flow = async (page: Page): Promise<void> => {

@@ -1,12 +1,12 @@
 /** Every entry of the client loads with the oldest version that its peer ranges allow. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { cp, mkdtemp, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { cp, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { test, type TestContext } from 'node:test';
+import { test } from 'node:test';
 import { promisify } from 'node:util';
 import manifest from '../../sdk/package.json' with { type: 'json' };
+import { newDirectory } from '../storage/stores.ts';
 import { ROOT } from '../support/programs.ts';
 
 const run = promisify(execFile);
@@ -14,9 +14,8 @@ const run = promisify(execFile);
 const CHECKPOINT = '@langchain/langgraph-checkpoint';
 const RANGES: Readonly<Record<string, string>> = manifest.peerDependencies;
 
-async function load(t: TestContext, entries: string[], peers: string[]): Promise<void> {
-  const cwd = await mkdtemp(join(tmpdir(), 'fastpaca-peers-'));
-  t.after(() => rm(cwd, { recursive: true }));
+async function load(entries: string[], peers: string[]): Promise<void> {
+  const cwd = newDirectory();
   const oldest = peers.map((name) => {
     const range = RANGES[name] ?? '';
     const lowest = /^>=([\d.]+)/.exec(range)?.[1] ?? assert.fail(`${name} needs a lower bound`);
@@ -31,12 +30,10 @@ async function load(t: TestContext, entries: string[], peers: string[]): Promise
   await run(process.execPath, [...imports, '--eval=0'], { cwd });
 }
 
-test('the entry for LangGraph loads with its oldest peer', (t) =>
-  load(t, ['langgraph'], [CHECKPOINT]));
+test('the entry for LangGraph loads with its oldest peer', () => load(['langgraph'], [CHECKPOINT]));
 
-test('all other entries load with their oldest peers', (t) =>
+test('all other entries load with their oldest peers', () =>
   load(
-    t,
     Object.keys(manifest.exports).filter((entry) => !/langgraph|package\.json/.test(entry)),
     Object.keys(RANGES).filter((name) => name !== CHECKPOINT),
   ));

@@ -1,14 +1,14 @@
 /** The code of the README, run as printed against a real node, with echo and with a real llama-server. */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
-import { mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
 import { serveModel, SMOLLM, TEXT } from '../providers/own-models/llama-server.ts';
 import { post, type Json } from '../providers/own-models/server-formats.ts';
+import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
@@ -18,7 +18,7 @@ const PATH = process.env['PATH'];
 
 /** Runs the command in the checkout, with a port and data of its own. */
 async function startNode(t: TestContext, command: string) {
-  const home = mkdtempSync(join(tmpdir(), 'fastpaca-readme-'));
+  const home = newDirectory();
   const env = {
     PATH,
     HOME: home,
@@ -36,7 +36,6 @@ async function startNode(t: TestContext, command: string) {
   t.after(async () => {
     if (shell.pid !== undefined && !isClosed) process.kill(-shell.pid, 'SIGKILL');
     await output;
-    rmSync(home, { recursive: true, force: true });
   });
   const url = `http://127.0.0.1:${env.PORT}`;
   await until('the node to be ready', async () => {
@@ -63,9 +62,8 @@ function block(start: string): string {
 const START = block('npm ci && ').replace('npm ci && ', '').trim();
 
 /** Saves the programs in a folder that stands in for the clone. */
-function savePrograms(t: TestContext, url: string) {
-  const cwd = mkdtempSync(join(tmpdir(), 'fastpaca-readme-'));
-  t.after(() => rmSync(cwd, { recursive: true }));
+function savePrograms(url: string) {
+  const cwd = newDirectory();
   symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
   const local = (first: string) => block(first).replaceAll('localhost:4000', new URL(url).host);
   writeFileSync(join(cwd, 'chat.mjs'), local('import OpenAI'));
@@ -83,7 +81,7 @@ function span(start: string): string {
 
 test('the code of the README', async (t) => {
   const node = await startNode(t, START);
-  const { local, run } = savePrograms(t, node.url);
+  const { local, run } = savePrograms(node.url);
 
   await t.test('the second answer is the one that is printed', async () => {
     const output = await run(block('node chat.mjs'));
@@ -110,7 +108,7 @@ test('with llama.cpp in place of echo, each program gets what the other one said
   const model = await serveModel(t, SMOLLM);
   const upstream = span('http://localhost:8080').replace('http://localhost:8080', model);
   const node = await startNode(t, START.replace('--upstream echo', `--upstream ${upstream}`));
-  const { run } = savePrograms(t, node.url);
+  const { run } = savePrograms(node.url);
   const script = `${block('node chat.mjs')}${span('python3 chat.py')}\n`;
   assert.equal(await run(script.repeat(2)), `${TEXT}\n`.repeat(6));
 

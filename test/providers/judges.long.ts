@@ -1,8 +1,7 @@
 /** The providers' own packages as judges of what is rendered: their schemas, their prompt conversion, their types. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
 import { promisify } from 'node:util';
@@ -10,6 +9,7 @@ import { convertToModelMessages, generateText, jsonSchema, modelMessageSchema, t
 import type { ModelMessage, UIMessage } from 'ai';
 import { MockLanguageModelV4 } from 'ai/test';
 import fc from 'fast-check';
+import { newDirectory } from '../storage/stores.ts';
 import { MemoryRows, append, message, put } from '../support/contexts-fixture.ts';
 import { CURIOSITIES, LAYOUTS, anyHistory, pairOf } from './histories.ts';
 import { requestOf } from './rules/index.ts';
@@ -43,18 +43,14 @@ function samples(provider: Provider, count: number): { system: unknown; messages
 
 /** Compiles `source` against the packages' types; answers what the compiler says, '' when it is content. */
 async function compile(source: string): Promise<string> {
-  const dir = await mkdtemp(join(tmpdir(), 'fastpaca-judges-'));
-  try {
-    await symlink(join(root, 'node_modules'), join(dir, 'node_modules'));
-    await writeFile(join(dir, 'samples.ts'), source);
-    const options = ['--ignoreConfig', '--noEmit', '--strict', '--skipLibCheck', '--target', 'es2024', '--module', 'nodenext', '--moduleResolution', 'nodenext', '--types', 'node'];
-    return await run(process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), ...options, join(dir, 'samples.ts')]).then(
-      () => '',
-      (error: { stdout?: string }) => String(error.stdout),
-    );
-  } finally {
-    await rm(dir, { recursive: true });
-  }
+  const dir = newDirectory();
+  await symlink(join(root, 'node_modules'), join(dir, 'node_modules'));
+  await writeFile(join(dir, 'samples.ts'), source);
+  const options = ['--ignoreConfig', '--noEmit', '--strict', '--skipLibCheck', '--target', 'es2024', '--module', 'nodenext', '--moduleResolution', 'nodenext', '--types', 'node'];
+  return await run(process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), ...options, join(dir, 'samples.ts')]).then(
+    () => '',
+    (error: { stdout?: string }) => String(error.stdout),
+  );
 }
 
 describe('the AI SDK', () => {
@@ -149,4 +145,3 @@ describe('the types of the SDKs', () => {
     });
   }
 });
-

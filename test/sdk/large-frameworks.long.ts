@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { promisify } from 'node:util';
+import { newDirectory } from '../storage/stores.ts';
 import { installed, TOOLS } from '../support/tools.ts';
 import { compileCommonJs } from './packed/commonjs.ts';
 import { documentedCode } from './package.ts';
@@ -28,7 +28,7 @@ const SUPPORT = [
   'providers/simulation/dice.ts',
   'raft/sim/clock.ts',
 ];
-const parent = mkdtempSync(join(tmpdir(), 'fastpaca-frameworks-'));
+const parent = newDirectory();
 /** Has the client in its own `node_modules`, and the frameworks in that of its parent. */
 const dir = join(parent, 'app');
 const providers = spawn(process.execPath, [join(ROOT, 'test/sdk/adapters/priced-providers.ts')], {
@@ -85,7 +85,6 @@ before(async () => {
 after(async () => {
   providers.stdin.end();
   await cluster.stop();
-  rmSync(parent, { recursive: true, force: true });
 });
 
 test('adapters, samples and tests have no type error', async () => {

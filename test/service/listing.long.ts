@@ -1,8 +1,5 @@
 /** Listings over real storage: order, pages, filters, nodes that host only some groups, and what a page may cost. */
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import fc from 'fast-check';
 import type { ConfState } from '../../raft/types.ts';
@@ -16,6 +13,7 @@ import type { ListingOptions } from '../../src/service/listing.ts';
 import { RecentContexts } from '../../src/service/recent-contexts.ts';
 import { DamageError } from '../../src/storage/disk-format.ts';
 import { Storage } from '../../src/storage/storage.ts';
+import { newDirectory } from '../storage/stores.ts';
 import { append, MemoryRows, put, user } from '../support/contexts-fixture.ts';
 import type { ListQuery, ListSelection } from '../../src/service/queries.ts';
 import type { RequestHandler } from '../../src/transport/peer-network.ts';
@@ -63,7 +61,7 @@ class GroupRows extends MemoryRows {
 }
 
 describe('listing', () => {
-  let directory = '';
+  const directory = newDirectory();
   let storage: Storage;
   let recent: RecentContexts;
   const ids: string[] = [];
@@ -122,7 +120,6 @@ describe('listing', () => {
   };
 
   before(async () => {
-    directory = await mkdtemp(join(tmpdir(), 'listing-'));
     storage = await Storage.open(directory);
     recent = new RecentContexts(storage);
     await storage.createGroups(Array.from({ length: GROUP_COUNT }, (_, group) => ({ group, replica: 1, conf: CONF, index: 1, term: 1 })));
@@ -138,10 +135,7 @@ describe('listing', () => {
     ids.sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
   });
 
-  after(async () => {
-    await storage.close();
-    await rm(directory, { recursive: true });
-  });
+  after(() => storage.close());
 
   for (const limit of [1000, 70]) {
     test(`pages of ${limit} hold every context once, in the order of the ids' bytes`, async () => {

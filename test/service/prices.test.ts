@@ -1,13 +1,13 @@
 /** Prices of calls: the bundled table, judged by its own package, and the operator's file. */
 import assert from 'node:assert/strict';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { calcPrice, waitForUpdate } from '@pydantic/genai-prices';
 import { parsePrices, readPricesFile } from '../../src/config/prices-file.ts';
 import { CACHE_PRESETS } from '../../src/ingest/savings.ts';
 import { Prices } from '../../src/service/bill/prices.ts';
+import { newDirectory } from '../storage/stores.ts';
 
 const bundled = await Prices.load(new Map());
 const NOW = '2026-12-01T12:00:00Z';
@@ -116,9 +116,8 @@ test("the manual's file adds and overrides prices", async () => {
   for (const [model, call, usd] of expected) assert.equal(usdOf(own, model, call), usd, model);
 });
 
-test('a wrong file is refused with the place and the remedy', async (t) => {
-  const folder = await mkdtemp(join(tmpdir(), 'prices-'));
-  t.after(() => rm(folder, { recursive: true }));
+test('a wrong file is refused with the place and the remedy', async () => {
+  const folder = newDirectory();
   const path = join(folder, 'prices.json');
   await assert.rejects(readPricesFile(path), /FASTPACA_PRICES_FILE .*no such file/);
   const good = '{"input_mtok":1,"output_mtok":2}';

@@ -4,15 +4,15 @@
  */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { request } from 'node:https';
 import type { AgentOptions } from 'node:https';
 import type { IncomingMessage } from 'node:http';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { connect, createSecureContext } from 'node:tls';
 import { WebSocket } from 'ws';
+import { newDirectory } from '../storage/stores.ts';
 import { Authority, replace } from '../support/certificates.ts';
 import type { Pair } from '../support/certificates.ts';
 import { PeerCaller } from '../support/peers.ts';
@@ -28,7 +28,7 @@ interface Answer {
   readonly json: Record<string, unknown>;
 }
 
-let directory = '';
+const directory = newDirectory();
 let authority: Authority;
 let stranger: Authority;
 let pairs: Pair[] = [];
@@ -37,7 +37,6 @@ let nodes: NodeProcess[] = [];
 let trust: AgentOptions = {};
 
 before(async () => {
-  directory = await mkdtemp(join(tmpdir(), 'fastpaca-tls-'));
   [authority, stranger] = await Promise.all([Authority.create(directory, 'authority'), Authority.create(directory, 'stranger')]);
   trust = { ca: await readFile(authority.cert) };
   const ports = await Promise.all(Array.from({ length: NODES }, () => freePort()));
@@ -47,10 +46,7 @@ before(async () => {
   await Promise.all(nodes.map(ready));
 });
 
-after(async () => {
-  await Promise.all(nodes.filter((node) => node.running).map((node) => node.kill('SIGKILL')));
-  await rm(directory, { recursive: true, force: true });
-});
+after(() => Promise.all(nodes.filter((node) => node.running).map((node) => node.kill('SIGKILL'))));
 
 function nodeOf(name: string, port: number, seeds: readonly number[], pair: Pair, ca: string, env: Record<string, string> = {}): NodeProcess {
   return new NodeProcess(name, port, join(directory, `data-${name}`), {

@@ -1,21 +1,19 @@
 /** Real nodes between a program and an upstream: headers, a company's proxy, certificates and the log. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import { readFile } from 'node:fs/promises';
 import { createServer, request as httpRequest, type IncomingMessage } from 'node:http';
 import { createServer as createTlsServer } from 'node:https';
 import { connect, type Socket } from 'node:net';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { after, test, type TestContext } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import WebSocket from 'ws';
+import { newDirectory } from '../../storage/stores.ts';
 import { Authority } from '../../support/certificates.ts';
 import { call, ClusterProcesses, until } from '../../support/processes.ts';
 import { CHAT, listen, startRawUpstream } from './raw-upstream.ts';
 
 const KEY = 'the-key-of-the-store-0123456789';
-const directory = await mkdtemp(join(tmpdir(), 'fastpaca-upstream-'));
-after(() => rm(directory, { recursive: true }));
+const directory = newDirectory();
 const authority = await Authority.create(directory, 'company');
 const pair = await authority.issue('models', { names: 'DNS:models.test,IP:127.0.0.1' });
 const tls = { cert: await readFile(pair.cert), key: await readFile(pair.key) };

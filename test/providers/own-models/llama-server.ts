@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, readFile, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { newDirectory } from '../../storage/stores.ts';
 import { freePort } from '../../support/ports.ts';
 import { call, until } from '../../support/processes.ts';
 import { tool } from '../../support/tools.ts';
@@ -72,8 +72,7 @@ export async function serveModel(
   // With one slot and no second cache, only the previous prompt can be a hit.
   slots = ['--parallel', '1'],
 ): Promise<string> {
-  const folder = await mkdtemp(join(tmpdir(), 'fastpaca-model-'));
-  t.after(() => rm(folder, { recursive: true }));
+  const folder = newDirectory();
   const model = join(folder, 'model.gguf');
   const file = template === undefined ? null : modelFile(`templates/${template}.jinja`);
   const markers = file === null ? [] : ((await readFile(file, 'utf8')).match(MARKER) ?? []);
