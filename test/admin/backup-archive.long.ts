@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join, relative } from 'node:path';
 import { text as textOf } from 'node:stream/consumers';
-import { after, before, test, type TestContext } from 'node:test';
+import { before, test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import { backup } from '../../cli/src/backup.ts';
@@ -14,8 +14,9 @@ import { restoreCommand } from '../../src/admin/index.ts';
 import { groupOf } from '../../src/base/constants.ts';
 import { RESTORED_MS } from '../../src/contexts/records/archive-marks.ts';
 import { answersAbout, createKinds } from '../service/conversation-kinds.ts';
-import { PostgresServer, queryOnce } from '../support/postgres.ts';
-import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
+import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { queryOnce } from '../support/postgres.ts';
+import { call, until, type NodeProcess } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
 import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { textsOf, Writers } from '../support/retrying.ts';
@@ -33,8 +34,6 @@ const purged = idIn(ERASED, 'late-purge');
 /** Alone in its group and never edited: an edit brings messages back to the disk for a minute. */
 const steady = idIn(13, 'steady');
 
-let postgres: PostgresServer;
-let cluster: ClusterProcesses;
 let source: NodeProcess;
 let folder = '';
 /** Contexts that do not change after the backup. */
@@ -114,14 +113,8 @@ async function assertArchiveFilled(node: NodeProcess, url: string): Promise<void
 const fastpaca = (args: string[], env: Record<string, string> = {}, cwd = cluster.dir) =>
   execute('cli/fastpaca.js', args, { cwd, env });
 
+const { cluster, postgres } = await startArchivedCluster(1, { FASTPACA_TAIL_KEEP: '2' });
 before(async () => {
-  postgres = await PostgresServer.start();
-  cluster = await ClusterProcesses.start(1, {
-    FASTPACA_ARCHIVER_ENABLED: 'true',
-    DATABASE_URL: postgres.url,
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
-    FASTPACA_TAIL_KEEP: '2',
-  });
   source = cluster.node(0);
   folder = join(cluster.dir, 'backup');
   quiet = [...(await createKinds(source.url)), 'long', erased, purged];
@@ -142,10 +135,6 @@ before(async () => {
   for (const id of [...short, idIn(EDITED, 'ballast'), idIn(ERASED, 'ballast')]) {
     await trimmed(source, id, 26);
   }
-});
-after(async () => {
-  await cluster?.stop();
-  await postgres?.remove();
 });
 
 test('a backup has each context as of one moment, while archived messages are edited, erased and purged', async (t) => {

@@ -4,7 +4,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { Authority } from '../support/certificates.ts';
-import { ClusterProcesses } from '../support/processes.ts';
+import { startCluster } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
 import type { Ended } from '../support/programs.ts';
 import { newDirectory } from '../storage/stores.ts';
@@ -71,8 +71,7 @@ describe('the server\'s command line', () => {
     assert.deepEqual([checked.code, /FASTPACA_JWT_AUDIENCE is not set/.test(checked.out)], [0, true]);
     const wrong = await server(['--check'], { ...env, FASTPACA_JWT_CONTEXTS: '{sub}*' });
     assert.deepEqual([wrong.code, /^fastpaca: FASTPACA_JWT_CONTEXTS is/.test(wrong.err)], [1, true]);
-    const cluster = await ClusterProcesses.start(1, env);
-    t.after(() => cluster.stop());
+    const cluster = await startCluster(1, env, t);
     assert.match(await cluster.node(0).log(), /FASTPACA_JWT_AUDIENCE is not set/);
   });
 
@@ -82,8 +81,7 @@ describe('the server\'s command line', () => {
   });
 
   test('--check inspects the data directory without harm', async (t) => {
-    const cluster = await ClusterProcesses.start(1);
-    t.after(() => cluster.stop());
+    const cluster = await startCluster(1, {}, t);
     const node = cluster.node(0);
     const fresh = join(directory, 'fresh');
     const absent = await server(['--check'], { FASTPACA_RAFT_DATA_DIR: fresh });

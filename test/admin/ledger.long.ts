@@ -1,19 +1,18 @@
 /** The ledger and the copies of messages on real nodes: on every node, in the CLI, and in backups. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
 import { user } from '../models/gateway/setup.ts';
 import { startModel } from '../support/model/index.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { call, startCluster, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 
 const model = await startModel();
 // With four nodes, each lacks some groups.
-const cluster = await ClusterProcesses.start(4, {
+const cluster = await startCluster(4, {
   FASTPACA_CLUSTER_SECRET: 'secret-of-the-ledger-test',
   FASTPACA_UPSTREAM_URL: model.url,
 });
-after(() => cluster.stop());
 const { url } = cluster.node(0);
 const client = createClient({ baseUrl: url });
 const PASSED = 20;

@@ -2,29 +2,22 @@
 import assert from 'node:assert/strict';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { storedTexts } from '../models/gateway/setup.ts';
+import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { startModel } from '../support/model/index.ts';
-import { PostgresServer } from '../support/postgres.ts';
-import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
+import { call, startCluster, until, type NodeProcess } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 
 const model = await startModel();
-const postgres = await PostgresServer.start();
 // With four nodes, each lacks some groups.
-const cluster = await ClusterProcesses.start(4, {
+const { cluster, postgres } = await startArchivedCluster(4, {
   FASTPACA_CLUSTER_SECRET: 'secret-of-the-test-of-marks',
   FASTPACA_UPSTREAM_URL: model.url,
-  FASTPACA_ARCHIVER_ENABLED: 'true',
   FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
   FASTPACA_TAIL_KEEP: '2',
-  DATABASE_URL: postgres.url,
-});
-after(async () => {
-  await cluster.stop();
-  await postgres.remove();
 });
 
 /** The one chat of a user, as its program keeps it. */
@@ -182,8 +175,7 @@ const ERASURES: Record<string, (context: string) => Promise<void>> = {
 
 for (const [name, erasure] of Object.entries(ERASURES)) {
   test(`${name} takes the marks out of the files`, async (t) => {
-    const alone = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: model.url });
-    t.after(() => alone.stop());
+    const alone = await startCluster(1, { FASTPACA_UPSTREAM_URL: model.url }, t);
     const node = alone.node(0);
     const chat: Chat = { user: 'eve', messages: [] };
     for (let i = 0; i < 12; i++) await ask(node, chat);

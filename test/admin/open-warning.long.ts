@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { readFile } from 'node:fs/promises';
-import { ClusterProcesses, until } from '../support/processes.ts';
+import { startCluster, until } from '../support/processes.ts';
 
 const CASES = [
   { name: 'without a key in development: a warning', env: {}, levels: ['warn'] },
@@ -12,8 +12,7 @@ const CASES = [
 
 for (const { name, env, levels } of CASES) {
   test(`a start ${name}`, async (t) => {
-    const cluster = await ClusterProcesses.start(1, env);
-    t.after(() => cluster.stop());
+    const cluster = await startCluster(1, env, t);
     const node = cluster.node(0);
     await node.kill('SIGTERM');
     const lines = async (): Promise<{ level: string; type: string; message: string }[]> =>

@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict';
 import { cp, mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, test } from 'node:test';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { before, describe, test } from 'node:test';
+import { call, startCluster, until } from '../support/processes.ts';
 import type { NodeProcess } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import type { Ended } from '../support/programs.ts';
@@ -14,8 +14,9 @@ import type { Ended } from '../support/programs.ts';
 const CONTEXTS = Array.from({ length: 24 }, (_, i) => `restore-${i}`);
 const SECRET = 'secret-of-the-restore-test';
 
+const cluster = await startCluster(3, { FASTPACA_CLUSTER_SECRET: SECRET });
+
 describe('a cluster restored from one directory', () => {
-  let cluster: ClusterProcesses;
   /** Of node 3, stopped cleanly, before the last round of appends. */
   let stopped = '';
 
@@ -39,7 +40,6 @@ describe('a cluster restored from one directory', () => {
   }
 
   before(async () => {
-    cluster = await ClusterProcesses.start(3, { FASTPACA_CLUSTER_SECRET: SECRET });
     const [first, , third] = [cluster.node(0), cluster.node(1), cluster.node(2)];
     for (const id of CONTEXTS) assert.equal((await call(`${first.url}/v1/contexts/${id}`, 'PUT', {})).status, 201);
     await append(first, 'one');
@@ -49,7 +49,6 @@ describe('a cluster restored from one directory', () => {
     await cp(third.dir, stopped, { recursive: true });
     await append(first, 'two');
   });
-  after(() => cluster.stop());
 
   test('directories that cannot be restored are refused and stay unchanged', async () => {
     const empty = join(cluster.dir, 'empty');

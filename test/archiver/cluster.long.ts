@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { join } from 'node:path';
-import { after, before, describe, test } from 'node:test';
-import { PostgresServer } from '../support/postgres.ts';
+import { describe, test } from 'node:test';
+import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { assertArchived, digest, linesOf, marksOf, MarksWatch } from '../support/archive-watch.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { call, until } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
 import { RetryingClient } from '../support/retrying.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
@@ -19,8 +19,6 @@ const MESSAGES = CONTEXTS * BATCH * ROUNDS;
 /** Texts that come back only if nobody parses and prints them again; jsonb takes neither. */
 const ODD = '"\\u0000 \\ud800 é", "n": 1.50e1, "z":0';
 
-let postgres: PostgresServer;
-let cluster: ClusterProcesses;
 const ids = Array.from({ length: CONTEXTS }, (_, i) => `arch/ive-${i}`);
 /** Lines as the API gave them right after the append, from hot storage; by context. */
 const hot = new Map<string, string[]>(ids.map((id) => [id, []]));
@@ -31,20 +29,10 @@ const path = (id: string, rest = ''): string => `/v1/contexts/${encodeURICompone
 const urls = (): string[] => cluster.nodes.map(({ url }) => url);
 const written = (): number => [...hot.values()].reduce((sum, lines) => sum + lines.length, 0);
 
-before(async () => {
-  postgres = await PostgresServer.start();
-  cluster = await ClusterProcesses.start(3, {
-    FASTPACA_ARCHIVER_ENABLED: 'true',
-    DATABASE_URL: postgres.url,
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
-    FASTPACA_ARCHIVER_BATCH_SIZE: '200',
-    FASTPACA_TAIL_KEEP: String(TAIL_KEEP),
-    FASTPACA_REQUEST_TIMEOUT_MS: '2000',
-  });
-});
-after(async () => {
-  await cluster?.stop();
-  await postgres?.remove();
+const { cluster, postgres } = await startArchivedCluster(3, {
+  FASTPACA_ARCHIVER_BATCH_SIZE: '200',
+  FASTPACA_TAIL_KEEP: String(TAIL_KEEP),
+  FASTPACA_REQUEST_TIMEOUT_MS: '2000',
 });
 
 async function write(id: string, first: number): Promise<void> {

@@ -1,20 +1,16 @@
 /** Calls that the upstream refused stay out of the archive, and hold up none of the others. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { user } from '../models/gateway/setup.ts';
+import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { json, startModel } from '../support/model/index.ts';
-import { PostgresServer, queryOnce } from '../support/postgres.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { queryOnce } from '../support/postgres.ts';
+import { call, until } from '../support/processes.ts';
 
 const model = await startModel();
-const database = await PostgresServer.start();
-const cluster = await ClusterProcesses.start(1, {
-  DATABASE_URL: database.url,
-  FASTPACA_ARCHIVER_ENABLED: 'true',
-  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+const { cluster, postgres: database } = await startArchivedCluster(1, {
   FASTPACA_UPSTREAM_URL: model.url,
 });
-after(() => cluster.stop().finally(() => database.remove()));
 const context = `${cluster.node(0).url}/v1/contexts/c`;
 
 test('SQL counts the calls that the API sums', async () => {

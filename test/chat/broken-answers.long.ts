@@ -1,6 +1,6 @@
 /** An answer breaks off after each event of its provider. The chat must go on, in every format. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { createOpenAI } from '@ai-sdk/openai';
 import { tool, type UIMessage } from 'ai';
@@ -9,11 +9,10 @@ import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { requestIn, RULES } from '../providers/rules/index.ts';
 import { encodeMessage, encodeResponse, frameOf, outputItem } from '../support/model/index.ts';
-import { ClusterProcesses } from '../support/processes.ts';
+import { startCluster } from '../support/processes.ts';
 import type { Json } from './oracle/providers.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 const client = createClient({ baseUrl: cluster.node(0).url });
 const store = createChatStore(client);
 Object.assign(globalThis, { AI_SDK_LOG_WARNINGS: false });

@@ -1,12 +1,12 @@
 /** Requests that reach a provider, from a node through the real client and AI SDK. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import type { UIMessage } from 'ai';
 import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { encode, toResponse } from '../support/model/index.ts';
-import { ClusterProcesses } from '../support/processes.ts';
+import { startCluster } from '../support/processes.ts';
 import { assertAnthropic, type Request } from '../providers/rules/index.ts';
 import { assertSameBills, assertSameRequests, forEachSeed } from '../support/oracle/index.ts';
 import { Conversation } from './oracle/conversation.ts';
@@ -16,8 +16,7 @@ import { HIDDEN, PICTURES, TOOLS } from './oracle/tools.ts';
 import { calls, says, scripted } from './scripted-model.ts';
 import { objects } from '../providers/rules/json.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 const client = createClient({ baseUrl: cluster.node(0).url });
 
 /** Answers a question, and returns the request that @ai-sdk/anthropic made. */

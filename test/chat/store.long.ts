@@ -1,7 +1,7 @@
 /** The chat store against a node, with the class behind `useChat` as the page. */
 /// <reference lib="esnext.array" />
 import assert from 'node:assert/strict';
-import { after, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { Chat } from '@ai-sdk/react';
 import {
   convertToModelMessages,
@@ -14,11 +14,10 @@ import {
 import { z } from 'zod';
 import { createChatStore, type AnswerOptions } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
-import { ClusterProcesses, until } from '../support/processes.ts';
+import { startCluster, until } from '../support/processes.ts';
 import { calls, counts, NEVER, says, scripted, thinks, type Script } from './scripted-model.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 const baseUrl = cluster.node(0).url;
 const client = createClient({ baseUrl });
 const store = createChatStore(client);

@@ -3,13 +3,12 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, test } from 'node:test';
+import { before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { newDirectory } from '../storage/stores.ts';
 import { serve } from '../support/http-server.ts';
 import { freePort } from '../support/ports.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
-import type { NodeProcess } from '../support/processes.ts';
+import { call, startCluster, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import type { Ended } from '../support/programs.ts';
 
@@ -28,16 +27,13 @@ const cli = (args: readonly string[], env: Record<string, string> = {}): Promise
 const server = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> => execute('src/main.ts', args, { cwd: directory, env });
 
 const directory = newDirectory();
-let cluster: ClusterProcesses;
-let node: NodeProcess;
+const cluster = await startCluster(1, { FASTPACA_API_KEY: `${KEY},an-older-key-of-clients` });
+const node = cluster.node(0);
 let reached: Record<string, string> = {};
 
 before(async () => {
-  cluster = await ClusterProcesses.start(1, { FASTPACA_API_KEY: `${KEY},an-older-key-of-clients` });
-  node = cluster.node(0);
   reached = { FASTPACA_URL: node.url, FASTPACA_API_KEY: `${KEY},an-older-key-of-clients` };
 });
-after(() => cluster.stop());
 
 describe('fastpaca cluster', () => {
   test('status prints a table, or the answer of the node with --json', async () => {
@@ -105,8 +101,7 @@ describe('fastpaca cluster', () => {
   });
 
   test('transfer, drain, undrain and remove change a real cluster, and print refusals', async (t) => {
-    const four = await ClusterProcesses.start(4, { FASTPACA_API_KEY: KEY });
-    t.after(() => four.stop());
+    const four = await startCluster(4, { FASTPACA_API_KEY: KEY }, t);
     const env = { FASTPACA_URL: four.node(0).url, FASTPACA_API_KEY: KEY };
     const seen = async (): Promise<ClusterStatus> => JSON.parse((await cli(['cluster', 'status', '--json'], env)).out);
     const nodeNamed = async (id: string): Promise<ClusterNode> => (await seen()).nodes.find((known) => known.id === id) ?? assert.fail(id);

@@ -3,25 +3,21 @@ import assert from 'node:assert/strict';
 import { cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
 import { groupOf } from '../../src/base/constants.ts';
 import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';
 import { ask, LARGE } from '../service/stored-samples.ts';
+import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { serve } from '../support/http-server.ts';
-import { PostgresServer, queryOnce } from '../support/postgres.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { queryOnce } from '../support/postgres.ts';
+import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 
-const database = await PostgresServer.start();
-const cluster = await ClusterProcesses.start(1, {
-  DATABASE_URL: database.url,
-  FASTPACA_ARCHIVER_ENABLED: 'true',
-  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+const { cluster, postgres: database } = await startArchivedCluster(1, {
   FASTPACA_TAIL_KEEP: '50',
   FASTPACA_AUDIT: 'stdout',
 });
-after(() => cluster.stop().finally(() => database.remove()));
 const node = cluster.node(0);
 const { url } = node;
 const client = createClient({ baseUrl: url });

@@ -3,10 +3,9 @@ import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
-import { after } from 'node:test';
 import { createClient, type Client } from '../../sdk/src/index.ts';
 import { newDirectory } from '../storage/stores.ts';
-import { ClusterProcesses } from '../support/processes.ts';
+import { startCluster } from '../support/processes.ts';
 import { execute, type Ended } from '../support/programs.ts';
 
 export const OPERATOR = 'the-key-of-the-operator';
@@ -30,10 +29,8 @@ const entries = Object.entries(KEYS).map(([name, grant]) => ({
 }));
 fs.writeFileSync(keysFile, JSON.stringify(entries));
 export const settings = { FASTPACA_API_KEY: OPERATOR, FASTPACA_KEYS_FILE: keysFile };
-const cluster = await ClusterProcesses.start(1, settings);
+const cluster = await startCluster(1, settings);
 export const { url } = cluster.node(0);
-
-after(() => cluster.stop());
 
 /** `line` has no spaces within an argument. */
 export function cli(key: string, line: string): Promise<Ended> {

@@ -1,14 +1,13 @@
 /** `fastpaca why` and its trace, against a real node. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createClient, type NewMessage } from '../../sdk/src/index.ts';
 import { tracePhrase } from '../../cli/src/diagnostics/why.ts';
-import { ClusterProcesses, until } from '../support/processes.ts';
+import { startCluster, until } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
 import { longAnswer } from '../sdk/long-answer.ts';
 
-const cluster = await ClusterProcesses.start(1, {});
-after(() => cluster.stop());
+const cluster = await startCluster(1, {});
 const env = { FASTPACA_URL: cluster.node(0).url };
 const client = createClient({ baseUrl: env.FASTPACA_URL });
 const cli = (...args: string[]) => execute('cli/fastpaca.js', args, { cwd: ROOT, env });

@@ -1,25 +1,13 @@
 /** The main job on a cluster of three real nodes: store a conversation, serve its window, survive a crash. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
-import { groupOf } from '../../src/base/constants.ts';
-import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
+import { test } from 'node:test';
+import { startCluster, until } from '../support/processes.ts';
 import { assertNothingLost, createContexts, RetryingClient, Writers } from '../support/retrying.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
 
-const cluster = await ClusterProcesses.start(3);
-after(() => cluster.stop());
+const cluster = await startCluster(3);
 const urls = cluster.nodes.map(({ url }) => url);
 const clientAt = (node: number) => new RetryingClient(urls, node);
-
-async function leaderOf(id: string): Promise<NodeProcess> {
-  let leader: NodeProcess | undefined;
-  await until(`a leader of ${id}`, async () => {
-    const { groups } = JSON.parse((await call(`${urls[0]}/v1/cluster`)).text);
-    leader = cluster.nodes.find(({ name }) => name === groups[groupOf(id)].leader);
-    return leader !== undefined;
-  });
-  return leader ?? assert.fail();
-}
 
 test('messages appended through one node are a budgeted request at the others', async () => {
   const system = { role: 'system', content: 'Be brief.' };
@@ -50,7 +38,7 @@ test('messages appended through one node are a budgeted request at the others', 
 
 test('kill -9 of a leader loses no acknowledged write, and its stream resumes elsewhere', async (t) => {
   const [id = '', ...others] = await createContexts(cluster.node(0).url, 'load', 4);
-  const leader = await leaderOf(id);
+  const leader = await cluster.leaderOf(id);
   const survivors = urls.filter((url) => url !== leader.url);
   const first = await StreamClient.open(streamUrl(leader.url, id, '?cursor=0'));
   const writers = new Writers(urls, [id, ...others], 20);

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { Agent, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
-import { after, before, describe, test } from 'node:test';
-import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
+import { describe, test } from 'node:test';
+import { call, startCluster, type NodeProcess, until } from '../support/processes.ts';
 import { createContexts } from '../support/retrying.ts';
 import { StreamClient, streamUrl } from '../support/stream-client.ts';
 
@@ -23,13 +23,9 @@ async function hold(node: NodeProcess, bytes: string): Promise<Socket> {
   return socket;
 }
 
-describe('stopping nodes of three', () => {
-  let cluster: ClusterProcesses;
-  before(async () => {
-    cluster = await ClusterProcesses.start(3, { FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
-  });
-  after(() => cluster.stop());
+const cluster = await startCluster(3, { FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
 
+describe('stopping nodes of three', () => {
   test('idle clients, a stalled peer and repeated signals do not delay a stop, and streams close with 1012', async () => {
     const node = cluster.node(0);
     const stalled = cluster.node(2);

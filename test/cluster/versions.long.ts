@@ -1,7 +1,7 @@
 /** Rolling upgrade to a version with higher wire and command formats. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
-import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
+import { describe, test } from 'node:test';
+import { call, startCluster, type NodeProcess, until } from '../support/processes.ts';
 import { SERVER_SOURCE } from '../support/programs.ts';
 import { assertNothingLost, createContexts, Writers } from '../support/retrying.ts';
 
@@ -11,13 +11,9 @@ async function formats(node: NodeProcess): Promise<unknown> {
   return (await call(`${node.url}/v1/cluster`)).json['formats'];
 }
 
-describe('a later version', () => {
-  let cluster: ClusterProcesses;
-  before(async () => {
-    cluster = await ClusterProcesses.start(3);
-  });
-  after(() => cluster.stop());
+const cluster = await startCluster(3);
 
+describe('a later version', () => {
   test('replaces the earlier one node by node without a loss, then raises the formats and refuses it', async (t) => {
     const writers = new Writers(
       cluster.nodes.map((node) => node.url),

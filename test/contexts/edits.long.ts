@@ -5,14 +5,14 @@
  *   FASTPACA_EDITS_SECONDS=600 npx node --test test/contexts/edits.long.ts
  */
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
+import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { PROVIDERS } from '../../src/providers/provider-formats.ts';
 import { seeded } from '../property/texts.ts';
+import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { SEED } from '../support/seed.ts';
-import { PostgresServer } from '../support/postgres.ts';
 import { requestIn, RULES } from '../providers/rules/index.ts';
-import { type Answer, ClusterProcesses, until } from '../support/processes.ts';
+import { type Answer, until } from '../support/processes.ts';
 import { RetryingClient } from '../support/retrying.ts';
 import { StreamClient, streamUrl, type StreamFrame } from '../support/stream-client.ts';
 
@@ -32,20 +32,9 @@ type Log = Map<number, string>;
 
 const contentOf = ({ parts }: Message): string => JSON.stringify(parts);
 
-let cluster: ClusterProcesses;
-let postgres: PostgresServer;
-before(async () => {
-  postgres = await PostgresServer.start();
-  cluster = await ClusterProcesses.start(3, {
-    FASTPACA_ARCHIVER_ENABLED: 'true',
-    DATABASE_URL: postgres.url,
-    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
-    FASTPACA_TAIL_KEEP: '10',
-  });
-});
-after(async () => {
-  await cluster?.stop();
-  await postgres?.remove();
+const { cluster, postgres } = await startArchivedCluster(3, {
+  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
+  FASTPACA_TAIL_KEEP: '10',
 });
 
 /** Operations and how often each is chosen. */

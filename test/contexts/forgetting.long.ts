@@ -1,11 +1,10 @@
 /** Floor, calibration, earlier versions and cache marks through the API, with default settings. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { after, test } from 'node:test';
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { test } from 'node:test';
+import { call, startCluster } from '../support/processes.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 
 async function context(id: string, settings: object = {}) {
   const url = `${cluster.node(0).url}/v1/contexts/${id}`;

@@ -1,13 +1,12 @@
 /** `cache`, `mask` and `max_result_tokens` through the API, for every layout of tool results. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { PROVIDERS } from '../../src/providers/index.ts';
 import { RESULT_LAYOUTS } from '../providers/result-layouts.ts';
 import { requestIn, RULES } from '../providers/rules/index.ts';
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { call, startCluster } from '../support/processes.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 const urlOf = (id: string): string => `${cluster.node(0).url}/v1/contexts/${id}`;
 const read = async (path: string): Promise<string> => (await fetch(urlOf(path))).text();
 

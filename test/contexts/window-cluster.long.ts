@@ -1,8 +1,8 @@
 /** Windows on three nodes: provider formats, old versions, explanations, claims and calibration. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { after, before, describe, test } from 'node:test';
-import { call, ClusterProcesses, until, type Answer } from '../support/processes.ts';
+import { describe, test } from 'node:test';
+import { call, startCluster, until, type Answer } from '../support/processes.ts';
 
 interface Window {
   version: number;
@@ -56,13 +56,10 @@ function round(n: number): { role: string; parts: Record<string, unknown>[] }[] 
   ];
 }
 
+const cluster = await startCluster(3);
+
 describe('windows on three nodes', () => {
-  let cluster: ClusterProcesses;
   let turn = 0;
-  before(async () => {
-    cluster = await ClusterProcesses.start(3);
-  });
-  after(() => cluster.stop());
 
   /** Each call through the next node. */
   const ask = (path: string, method = 'GET', body?: unknown): Promise<Answer> => call(`${cluster.node(turn++ % 3).url}/v1/contexts/${path}`, method, body);

@@ -8,11 +8,10 @@ import type { Browser, Page } from 'playwright-core';
 import { createClient } from '../../sdk/src/index.ts';
 import { launchChromium } from '../support/chromium.ts';
 import { freePort } from '../support/ports.ts';
-import { ClusterProcesses, until } from '../support/processes.ts';
+import { startCluster, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 
 describe('the example chat', () => {
   const problems: string[] = [];

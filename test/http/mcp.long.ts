@@ -1,15 +1,14 @@
 /** The official conformance suite and TypeScript client against /mcp of a real node. */
 import assert from 'node:assert/strict';
 import { globSync, readFileSync } from 'node:fs';
-import { after, test, type TestContext } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { Client, StreamableHTTPClientTransport } from '@modelcontextprotocol/client';
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { call, startCluster } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import { npmTool } from '../support/tools.ts';
 
-const cluster = await ClusterProcesses.start(1);
+const cluster = await startCluster(1);
 const { url } = cluster.node(0);
-after(() => cluster.stop());
 
 const SAID = 'My flight to Lisbon leaves on Friday.';
 const LONG = 'One more word about the weather. '.repeat(200);

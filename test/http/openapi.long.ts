@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { GATEWAY_CALLS } from '../access/calls.ts';
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { call, startCluster } from '../support/processes.ts';
 import { SEED } from '../support/seed.ts';
 import { tool } from '../support/tools.ts';
 
@@ -39,8 +39,7 @@ const NEVER_SUCCEED = [
 type Paths = Record<string, Record<string, { operationId: string }>>;
 
 test('schemathesis finds no answer that differs from the document', async (t) => {
-  const cluster = await ClusterProcesses.start(1, { FASTPACA_API_KEY: KEY });
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(1, { FASTPACA_API_KEY: KEY }, t);
   const document = `${cluster.node(0).url}/openapi.json`;
   const answersFile = join(cluster.dir, 'answers.jsonl');
   const args = [

@@ -1,16 +1,15 @@
 /** Messages above the size limit: they come back whole from every read, and models get them as text. */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { PROVIDERS } from '../../src/providers/index.ts';
 import { RESULT_LAYOUTS, toolStep } from '../providers/result-layouts.ts';
 import { Wire } from '../support/http-wire.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { call, startCluster, until } from '../support/processes.ts';
 import { requestIn, RULES } from '../providers/rules/index.ts';
 
 const MiB = 1024 * 1024;
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 const urlOf = (path: string): string => `${cluster.node(0).url}/v1/contexts/${path}`;
 
 const LINE = 'größer 語 🚲 "word" C:\\dir\n';

@@ -1,13 +1,12 @@
 /** Parts that a node loads on demand, and that a build could lose (TEST_PROGRAM). */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { consoleFiles, LIBRARIES } from '../../src/http/routes/console-files.ts';
 import { postMcp, toolCall } from '../support/mcp.ts';
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { call, startCluster } from '../support/processes.ts';
 
-const cluster = await ClusterProcesses.start(1);
+const cluster = await startCluster(1);
 const { url } = cluster.node(0);
-after(() => cluster.stop());
 
 async function append(id: string, text: string): Promise<void> {
   const message = { role: 'user', parts: [{ type: 'text', text }] };

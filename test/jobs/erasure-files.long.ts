@@ -61,18 +61,6 @@ describe('erasure', () => {
     return (await filesWith(user)).filter((path) => !/LOG|MANIFEST/.test(path));
   }
 
-  async function leaderOf(id: string): Promise<NodeProcess> {
-    let leader: NodeProcess | undefined;
-    await until('a leader', async () => {
-      const { json } = await call(`${cluster.nodes.find(({ running }) => running)?.url}/v1/cluster`);
-      const groups = json['groups'] as { id: number; leader: string | null }[];
-      const name = groups.find((group) => group.id === groupOf(id))?.leader;
-      leader = cluster.nodes.find((node) => node.name === name && node.running);
-      return leader !== undefined;
-    });
-    return leader ?? assert.fail();
-  }
-
   const purge = async (id: string, node?: NodeProcess): Promise<number> => (await call(`${url(id, node)}?purge=true`, 'DELETE').catch(() => ({ status: 0 }))).status;
 
   test('removes the text from every file of every node, though the leader is killed midway', async () => {
@@ -80,7 +68,7 @@ describe('erasure', () => {
     await converse('stays', 10);
     assert.ok((await filesWith(`${SECRET} gone`)).length >= 3);
     assert.equal(await purge('gone'), 202);
-    const leader = await leaderOf('gone');
+    const leader = await cluster.leaderOf('gone');
     await leader.kill('SIGKILL');
     const other = cluster.nodes.find(({ running }) => running) ?? assert.fail();
     await until('a new leader to know of it', async () => (await call(url('gone', other))).status === 404);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { serve } from '../support/http-server.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { call, startCluster, until } from '../support/processes.ts';
 
 const CONTEXTS = 40;
 
@@ -18,8 +18,7 @@ test('every context that needs compaction is reported although a node is killed'
     if (isTaking) told.add(id);
     response.writeHead(isTaking ? 204 : 503).end();
   });
-  const cluster = await ClusterProcesses.start(3, { FASTPACA_COMPACTION_WEBHOOK: `${origin}/`, FASTPACA_COMPACTION_WEBHOOK_SECRET: 'the-key-of-the-webhook' });
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(3, { FASTPACA_COMPACTION_WEBHOOK: `${origin}/`, FASTPACA_COMPACTION_WEBHOOK_SECRET: 'the-key-of-the-webhook' }, t);
 
   const ids = Array.from({ length: CONTEXTS }, (_, i) => `due-${i}`);
   for (const id of ids) {

@@ -1,11 +1,11 @@
 /** Parts of Pydantic AI in windows, in items and at the command line. */
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
-import { after, before, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { Transcript } from '../../cli/src/transcript.ts';
 import { itemsOfMessage, PROVIDERS } from '../../src/providers/index.ts';
 import PARTS from '../ingest/pydantic-parts.json' with { type: 'json' };
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { call, startCluster } from '../support/processes.ts';
 
 const user = (...parts: object[]) => ({ role: 'user', parts });
 const assistant = (...parts: object[]) => ({ role: 'assistant', parts });
@@ -16,13 +16,9 @@ const PNG = {
 };
 const RETRY = '\n\nFix the errors and try again.';
 
-describe('windows of Pydantic AI', () => {
-  let cluster: ClusterProcesses;
-  before(async () => {
-    cluster = await ClusterProcesses.start(1);
-  });
-  after(() => cluster.stop());
+const cluster = await startCluster(1);
 
+describe('windows of Pydantic AI', () => {
   async function render(provider: string, messages: readonly object[]): Promise<string> {
     const url = `${cluster.node(0).url}/v1/contexts/${randomUUID()}`;
     await call(`${url}/messages`, 'POST', { create: true, messages });

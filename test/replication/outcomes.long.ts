@@ -1,14 +1,14 @@
 /** Retries and outcomes as documented for the REST API, on three nodes that are killed while clients write. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Answer, call, ClusterProcesses, until } from '../support/processes.ts';
+import { startCluster, type Answer, call, until } from '../support/processes.ts';
 
 const body = (text: string, ifVersion?: number): object => ({ message: { role: 'user', parts: [{ type: 'text', text }] }, ...(ifVersion === undefined ? {} : { if_version: ifVersion }) });
 
-describe('retries and outcomes', () => {
-  let cluster: ClusterProcesses;
+const cluster = await startCluster(3, { FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
 
+describe('retries and outcomes', () => {
   const append = (node: number, id: string, text: string, options: { key?: string; ifVersion?: number } = {}): Promise<Answer> =>
     call(`${cluster.node(node).url}/v1/contexts/${id}/messages`, 'POST', body(text, options.ifVersion), options.key === undefined ? {} : { 'idempotency-key': options.key });
 
@@ -35,11 +35,6 @@ describe('retries and outcomes', () => {
     const { status } = await call(`${cluster.node(0).url}/v1/contexts/${id}`, 'PUT', {});
     assert.ok(status === 201 || status === 200);
   };
-
-  before(async () => {
-    cluster = await ClusterProcesses.start(3, { FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
-  });
-  after(() => cluster.stop());
 
   test('the reported outcome of every failed write is correct', async () => {
     const ids = Array.from({ length: 24 }, (_, i) => `outcome-${i}`);

@@ -4,13 +4,13 @@
  */
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { after, before, describe, test } from 'node:test';
+import { before, describe, test } from 'node:test';
 import { Level } from 'level';
 import { groupOf } from '../../src/base/constants.ts';
 import { decodeHeader, encodeHeader } from '../../src/contexts/index.ts';
 import { groupKey, groupSeed, readRecord, Space, stateKey, stripChecksum } from '../../src/storage/disk-format.ts';
 import { RowEncoder } from '../../src/storage/group-store.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { call, startCluster, until } from '../support/processes.ts';
 import type { NodeProcess } from '../support/processes.ts';
 
 const ID = 'compared';
@@ -31,13 +31,12 @@ async function tamper(directory: string): Promise<void> {
   await db.close();
 }
 
+const cluster = await startCluster(3);
+
 describe('a replica with another state than the others', () => {
-  let cluster: ClusterProcesses;
   before(async () => {
-    cluster = await ClusterProcesses.start(3);
     assert.equal((await call(`${cluster.node(0).url}/v1/contexts/${ID}`, 'PUT', {})).status, 201);
   });
-  after(() => cluster.stop());
 
   async function append(node: NodeProcess, text: string): Promise<void> {
     const message = { message: { role: 'user', parts: [{ type: 'text', text }] } };

@@ -3,19 +3,15 @@ import assert from 'node:assert/strict';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
-import { after, before, test, type TestContext } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { serve } from '../support/http-server.ts';
-import { ClusterProcesses } from '../support/processes.ts';
+import { startCluster } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 
 const KEY = 'a-key-of-the-replay-test-0123456789';
 const LINE = '{"id":"a","messages":[{"role":"user","parts": [ {"type":"t","n":1.50} ]}]}';
 
-let cluster: ClusterProcesses;
-before(async () => {
-  cluster = await ClusterProcesses.start(1, { FASTPACA_API_KEY: KEY });
-});
-after(() => cluster.stop());
+const cluster = await startCluster(1, { FASTPACA_API_KEY: KEY });
 
 function replay(url: string, ...args: string[]) {
   const file = join(cluster.dir, 'chats.jsonl');

@@ -1,16 +1,15 @@
 /** The parameter `cache` on a real node: reads, writes and the chat store. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createChatStore } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { PROVIDERS } from '../../src/providers/index.ts';
 import { says, scripted } from '../chat/scripted-model.ts';
-import { ClusterProcesses, noise } from '../support/processes.ts';
+import { noise, startCluster } from '../support/processes.ts';
 import { unmarked } from '../providers/simulation/marks.ts';
 import { user } from './cases.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 const { url } = cluster.node(0);
 const client = createClient({ baseUrl: url });
 const read = (id: string, query: string, etag = '"none"'): Promise<Response> =>

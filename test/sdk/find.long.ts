@@ -1,6 +1,6 @@
 /** `find` and its tool, and adapters over windows with shrunk results, on a real node. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import type Anthropic from '@anthropic-ai/sdk';
 import { AIMessage, HumanMessage, ToolMessage } from '@langchain/core/messages';
 import { streamText } from 'ai';
@@ -10,10 +10,9 @@ import { FastpacaChatMessageHistory } from '../../sdk/src/langchain.ts';
 import { FastpacaSession } from '../../sdk/src/openai-agents.ts';
 import { findTool } from '../../sdk/src/tools.ts';
 import { scripted } from '../chat/scripted-model.ts';
-import { ClusterProcesses } from '../support/processes.ts';
+import { startCluster } from '../support/processes.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 const client = createClient({ baseUrl: cluster.node(0).url });
 const user = (content: string): MessageInput => ({ role: 'user', content });
 const seqsOf = async (chat: Context, q: string, limit?: number): Promise<number[]> =>

@@ -1,16 +1,15 @@
 /** A client with several addresses calls the leader of each context. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
 import { groupIn } from '../../sdk/src/client/routes.ts';
 import { groupOf } from '../../src/base/constants.ts';
-import { ClusterProcesses, until, PATIENT } from '../support/processes.ts';
+import { startCluster, until, PATIENT } from '../support/processes.ts';
 import { user } from './cases.ts';
 
 const apiKey = 'a-key-of-24-characters-x';
 // Of four nodes, one has no replica of a group.
-const cluster = await ClusterProcesses.start(4, { FASTPACA_API_KEY: apiKey });
-after(() => cluster.stop());
+const cluster = await startCluster(4, { FASTPACA_API_KEY: apiKey });
 const urls = cluster.nodes.map(({ url }) => url);
 const IDS = Array.from({ length: 24 }, (_, i) => `chat/${i} ü🙂%`);
 

@@ -1,14 +1,13 @@
 /** Writes that answer with their window, and reads after a known version, on real nodes. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createClient, type FastpacaError } from '../../sdk/src/index.ts';
-import { call, ClusterProcesses, noise } from '../support/processes.ts';
+import { call, ClusterProcesses, noise, startCluster } from '../support/processes.ts';
 import { releasedServer, RELEASES } from '../support/released.ts';
 import { user } from './cases.ts';
 
 // Of four nodes, one leads a group, two follow and one has no replica.
-const cluster = await ClusterProcesses.start(4);
-after(() => cluster.stop());
+const cluster = await startCluster(4);
 const { url } = cluster.node(0);
 const client = createClient({ baseUrl: url });
 const everywhere = (id: string) =>

@@ -1,24 +1,19 @@
 /** Calls on messages that only a real Postgres has: search, find, large texts, refills. */
 import assert from 'node:assert/strict';
 import { isDeepStrictEqual } from 'node:util';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createClient, type Context } from '../../sdk/src/index.ts';
-import { PostgresServer } from '../support/postgres.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import { assertApi, assertCommandLine, assertSql, replay } from './bill-replay.ts';
 import { assertLarge, DATED, LARGE, TIMES, timesOf } from './stored-samples.ts';
 
-const postgres = await PostgresServer.start();
 // Of four nodes, one has no replica of a context.
-const cluster = await ClusterProcesses.start(4, {
+const { cluster, postgres } = await startArchivedCluster(4, {
   FASTPACA_REQUEST_TIMEOUT_MS: '60000',
-  FASTPACA_ARCHIVER_ENABLED: 'true',
-  DATABASE_URL: postgres.url,
-  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
   FASTPACA_TAIL_KEEP: '50',
 });
-after(() => cluster.stop().finally(() => postgres.remove()));
 
 const urlOf = (id: string, node = 0): string => `${cluster.node(node).url}/v1/contexts/${id}`;
 const user = (content: string, tokens = 10) => ({ role: 'user', content, token_count: tokens });

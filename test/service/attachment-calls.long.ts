@@ -1,8 +1,8 @@
 /** Files in messages: stored once, shown as they were sent or as links, and copied with a fork. erasure-files.long.ts erases some. */
 import assert from 'node:assert/strict';
 import { hash, randomBytes } from 'node:crypto';
-import { after, before, describe, test } from 'node:test';
-import { call, ClusterProcesses } from '../support/processes.ts';
+import { describe, test } from 'node:test';
+import { call, startCluster } from '../support/processes.ts';
 
 const MiB = 1024 * 1024;
 /** Random, so that nothing can compress it, behind the signature of its type. */
@@ -13,13 +13,9 @@ const ask = (photo: Buffer, extra: object = {}): object => ({ role: 'user', part
 
 type Message = { seq: number; parts: Record<string, unknown>[] };
 
-describe('files in messages', () => {
-  let cluster: ClusterProcesses;
-  before(async () => {
-    cluster = await ClusterProcesses.start(3);
-  });
-  after(() => cluster.stop());
+const cluster = await startCluster(3);
 
+describe('files in messages', () => {
   const url = (id: string, path = '', node = 0): string => `${cluster.node(node).url}/v1/contexts/${id}${path}`;
   const append = async (id: string, message: object, options: object = {}): Promise<void> => {
     const { status, text } = await call(url(id, '/messages'), 'POST', { message, create: true, ...options });

@@ -1,21 +1,16 @@
 /** Drafts over HTTP, on a node of their own: written, followed, resumed, ended. The AI SDK resumes from one as it is. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { DefaultChatTransport, readUIMessageStream, type UIMessage } from 'ai';
-import { call, ClusterProcesses, until, type Answer } from '../support/processes.ts';
+import { call, startCluster, until, type Answer } from '../support/processes.ts';
 import { SseClient, StreamClient, streamUrl } from '../support/stream-client.ts';
 
 const FINAL = { message: { role: 'assistant', parts: [{ type: 'text', text: 'Hello there' }] } };
 
-describe('drafts', () => {
-  let cluster: ClusterProcesses;
-  let url: string;
-  before(async () => {
-    cluster = await ClusterProcesses.start(1, { FASTPACA_MAX_DRAFT_BYTES: '4096', FASTPACA_MAX_DRAFTS: '3' });
-    url = cluster.node(0).url;
-  });
-  after(() => cluster.stop());
+const cluster = await startCluster(1, { FASTPACA_MAX_DRAFT_BYTES: '4096', FASTPACA_MAX_DRAFTS: '3' });
+const url = cluster.node(0).url;
 
+describe('drafts', () => {
   const create = (id: string, settings = {}): Promise<Answer> => call(`${url}/v1/contexts/${id}`, 'PUT', settings);
   const post = (id: string, path: string, body?: unknown, headers = {}): Promise<Answer> => call(`${url}/v1/contexts/${id}/drafts${path}`, 'POST', body, headers);
   const streamOf = (id: string, draft: string, query = ''): string => `${url}/v1/contexts/${id}/drafts/${draft}/stream${query}`;

@@ -1,7 +1,7 @@
 /** Forks over HTTP: the copy appears at once, and survives the death of the node that copies. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { call, startCluster, until } from '../support/processes.ts';
 import type { NodeProcess } from '../support/processes.ts';
 
 const say = (text: string): object => ({ role: 'user', parts: [{ type: 'text', text }] });
@@ -17,8 +17,7 @@ async function log(node: NodeProcess, id: string): Promise<string[]> {
 
 describe('a fork on a cluster', () => {
   test('whose node dies while it copies stays hidden, and the next call completes it', async (t) => {
-    const cluster = await ClusterProcesses.start(3);
-    t.after(() => cluster.stop());
+    const cluster = await startCluster(3, {}, t);
     const [copier, other] = [cluster.node(0), cluster.node(1)];
     await call(url(other, 'long'), 'PUT', {});
     for (let from = 0; from < 8000; from += 1000) {

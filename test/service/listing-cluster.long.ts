@@ -1,16 +1,17 @@
 /** Listings, exports and metrics on nodes that host only some groups. */
 import assert from 'node:assert/strict';
 import { request } from 'node:http';
-import { after, before, describe, test } from 'node:test';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { before, describe, test } from 'node:test';
+import { call, startCluster, until } from '../support/processes.ts';
 
 interface Page {
   contexts: { id: string; status: string; version: number }[];
   next_cursor: string | null;
 }
 
+const cluster = await startCluster(4);
+
 describe('four nodes, three replicas of each group', () => {
-  let cluster: ClusterProcesses;
   const ids = Array.from({ length: 600 }, (_, i) => `list/${i}-é`).sort((a, b) => Buffer.compare(Buffer.from(a), Buffer.from(b)));
   const path = (id: string): string => `/v1/contexts/${encodeURIComponent(id)}`;
 
@@ -34,12 +35,10 @@ describe('four nodes, three replicas of each group', () => {
   };
 
   before(async () => {
-    cluster = await ClusterProcesses.start(4);
     await Promise.all(ids.map(async (id, i) => {
       assert.equal((await call(`${cluster.node(i % 4).url}${path(id)}`, 'PUT', {})).status, 201);
     }));
   });
-  after(() => cluster.stop());
 
   test('every node lists every context, even if each page comes from another node', async () => {
     const { json } = await call(`${cluster.node(0).url}/v1/cluster`);

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
 import { openDatabase } from '../../src/storage/database.ts';
 import { Space, tableRange } from '../../src/storage/disk-format.ts';
-import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
+import { call, startCluster, until, type NodeProcess } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import { ask, assertLarge, DATED, LARGE, TIMES, timesOf } from './stored-samples.ts';
 
@@ -28,8 +28,7 @@ async function contextsWithCosts({ dir }: NodeProcess): Promise<string[]> {
 }
 
 test('a backup has costs, given times and large texts; clear and purge delete costs', async (t) => {
-  const cluster = await ClusterProcesses.start(1);
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(1, {}, t);
   const node = cluster.node(0);
   for (const id of ['chat', 'chat', 'chat', 'cleared', 'purged']) await ask(node, id);
   const chat = chatOf(node);

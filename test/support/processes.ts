@@ -7,7 +7,8 @@ import { createWriteStream } from 'node:fs';
 import { mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after } from 'node:test';
+import { after, type TestContext } from 'node:test';
+import { groupOf } from '../../src/base/constants.ts';
 import { freePort } from './ports.ts';
 import { commandOf, SERVER } from './programs.ts';
 
@@ -213,6 +214,18 @@ export class ClusterProcesses {
     return node;
   }
 
+  /** Waits until a running node leads the group of this context. */
+  async leaderOf(id: string): Promise<NodeProcess> {
+    let leader: NodeProcess | undefined;
+    await until(`a leader of ${id}`, async () => {
+      const running = this.nodes.filter((node) => node.running);
+      const { groups } = JSON.parse((await call(`${running[0]?.url}/v1/cluster`)).text);
+      leader = running.find(({ name }) => name === groups[groupOf(id)].leader);
+      return leader !== undefined;
+    });
+    return leader as NodeProcess;
+  }
+
   /** Another node (not started) that finds the cluster by its seeds; `dir`: its data directory, empty if there is none. */
   async add(name: string, dir = join(this.dir, name)): Promise<NodeProcess> {
     const port = await freePort();
@@ -231,9 +244,9 @@ export class ClusterProcesses {
   }
 }
 
-/** A cluster that runs until the tests of the file have ended. Call it at the top level. */
-export async function startCluster(count: number, env: Record<string, string> = {}): Promise<ClusterProcesses> {
+/** A cluster that runs until `t` has ended. Without `t`, call it at the top level: it then ends with the file. */
+export async function startCluster(count: number, env: Record<string, string> = {}, t?: TestContext): Promise<ClusterProcesses> {
   const cluster = await ClusterProcesses.start(count, env);
-  after(() => cluster.stop());
+  (t ?? { after }).after(() => cluster.stop());
   return cluster;
 }

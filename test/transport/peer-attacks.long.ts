@@ -11,14 +11,13 @@ import { test } from 'node:test';
 import { WebSocket } from 'ws';
 import { encodeDocument } from '../../src/transport/documents.ts';
 import { encodeFrame, FrameKind } from '../../src/transport/link-frames.ts';
-import { call, ClusterProcesses, until } from '../support/processes.ts';
+import { call, ClusterProcesses, startCluster, until } from '../support/processes.ts';
 
 const SECRET = 'the-secret-of-this-cluster';
 
 test('an API key gives no access to peer connections', async (t) => {
   const apiKey = 'the-key-of-a-client';
-  const cluster = await ClusterProcesses.start(1, { FASTPACA_API_KEY: apiKey });
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(1, { FASTPACA_API_KEY: apiKey }, t);
   const node = cluster.node(0);
   const derived = Buffer.from(hkdfSync('sha256', apiKey, '', 'fastpaca peer link', 32)).toString('hex');
   const keys = [derived, apiKey].map((key) => ({ authorization: `Bearer ${key}` }));
@@ -75,8 +74,7 @@ test('a false node at the address of a seed learns no secret and stops no node',
 });
 
 test('300 unauthenticated connections with unfinished bodies are answered at once', async (t) => {
-  const cluster = await ClusterProcesses.start(1, { FASTPACA_CLUSTER_SECRET: SECRET });
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(1, { FASTPACA_CLUSTER_SECRET: SECRET }, t);
   const sockets = await Promise.all(
     Array.from({ length: 300 }, async () => {
       const socket = connect(cluster.node(0).port, '127.0.0.1');

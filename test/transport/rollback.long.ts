@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict';
 import { access, cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, test } from 'node:test';
-import { ClusterProcesses, call, until } from '../support/processes.ts';
+import { before, describe, test } from 'node:test';
+import { call, startCluster, until } from '../support/processes.ts';
 import type { Answer, NodeProcess } from '../support/processes.ts';
 
 const CONTEXTS = Array.from({ length: 12 }, (_, i) => `rollback-${i}`);
@@ -52,18 +52,17 @@ async function assertNeverVotes({ sound, victim, gone }: { sound: NodeProcess; v
   }
 }
 
+const cluster = await startCluster(3, { FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
+
 describe('a rolled-back data directory', () => {
-  let cluster: ClusterProcesses;
   let appended = 0;
   const appendToAll = async (url: string, text: string): Promise<void> => {
     await appendAll(url, text);
     appended++;
   };
   before(async () => {
-    cluster = await ClusterProcesses.start(3, { FASTPACA_REQUEST_TIMEOUT_MS: '2000' });
     for (const id of CONTEXTS) assert.equal((await call(`${cluster.node(0).url}/v1/contexts/${id}`, 'PUT', {})).status, 201);
   });
-  after(() => cluster.stop());
 
   test('copied while its node was stopped, is set aside and never votes', async () => {
     const [sound, gone, victim] = [cluster.node(0), cluster.node(1), cluster.node(2)];

@@ -2,14 +2,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { say, startModel, type Seen } from '../../support/model/index.ts';
-import { call, ClusterProcesses, until } from '../../support/processes.ts';
+import { call, startCluster, until } from '../../support/processes.ts';
 import { textsOf, user } from '../gateway/setup.ts';
 import { assistant, system, telling } from './setup.ts';
 
 test('a cut has the summary after the system prompt, and else only messages of the request', async (t) => {
   const model = await startModel();
-  const cluster = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: model.url });
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(1, { FASTPACA_UPSTREAM_URL: model.url }, t);
   let turns = 0;
   const serve = (seen: Seen): void => {
     model.next.push(serve);

@@ -1,13 +1,13 @@
 /** The upstream `echo`, called by the packages of OpenAI and Anthropic and the AI SDK through a real node. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { createOpenAI } from '@ai-sdk/openai';
 import Anthropic from '@anthropic-ai/sdk';
 import { generateText, streamText } from 'ai';
 import OpenAI from 'openai';
 import { serve } from '../../support/http-server.ts';
-import { call, ClusterProcesses, until } from '../../support/processes.ts';
+import { call, startCluster, until } from '../../support/processes.ts';
 import { user } from '../gateway/setup.ts';
 
 const model = 'gpt-5-mini';
@@ -18,12 +18,11 @@ Last (user): "${QUESTION}"`;
 
 // A proxy could not reach the stand-in. This one refuses every call.
 const proxy = await serve(null, (_request, out) => out.writeHead(403).end());
-const cluster = await ClusterProcesses.start(1, {
+const cluster = await startCluster(1, {
   FASTPACA_UPSTREAM_URL: 'echo',
   NODE_USE_ENV_PROXY: '1',
   HTTP_PROXY: proxy,
 });
-after(() => cluster.stop());
 const root = `${cluster.node(0).url}/v1`;
 const clientAt = (baseURL: string, options = {}) =>
   new OpenAI({ baseURL, apiKey: 'none', maxRetries: 0, ...options });

@@ -9,7 +9,7 @@ import { test, type TestContext } from 'node:test';
 import WebSocket from 'ws';
 import { newDirectory } from '../../storage/stores.ts';
 import { Authority } from '../../support/certificates.ts';
-import { call, ClusterProcesses, until } from '../../support/processes.ts';
+import { call, startCluster, until } from '../../support/processes.ts';
 import { CHAT, listen, startRawUpstream } from './raw-upstream.ts';
 
 const KEY = 'the-key-of-the-store-0123456789';
@@ -43,8 +43,7 @@ const PROXY = { HTTP_PROXY: proxyUrl, HTTPS_PROXY: proxyUrl, NODE_USE_ENV_PROXY:
 
 async function start(t: TestContext, env: Record<string, string>, count = 1) {
   asked.length = 0;
-  const cluster = await ClusterProcesses.start(count, env);
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(count, env, t);
   const node = cluster.node(0);
   const chat = (headers = {}, query = '') =>
     call(`${node.url}/v1/contexts/c/chat/completions${query}`, 'POST', CHAT, headers);

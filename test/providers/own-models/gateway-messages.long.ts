@@ -1,7 +1,7 @@
 /** Programs of the Messages API talk to a real llama-server through the gateway, for ten times its context. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ClusterProcesses, until } from '../../support/processes.ts';
+import { startCluster, until } from '../../support/processes.ts';
 import { PROGRAMS } from './anthropic-programs.ts';
 import { serveModel } from './llama-server.ts';
 import { CONTEXT_TOKENS, MODEL, questions, result, steer } from './long-chat.ts';
@@ -34,8 +34,7 @@ function linesOf({ role, content, parts }: Json): string[] {
 test('programs of the Messages API that change only their URL', async (t) => {
   const server = await serveModel(t, MODEL, CONTEXT_TOKENS);
   const upstream = await steer(t, server);
-  const cluster = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: upstream.url });
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(1, { FASTPACA_UPSTREAM_URL: upstream.url }, t);
   const { url } = cluster.node(0);
   const task = { model: MODEL.name, questions, result };
 

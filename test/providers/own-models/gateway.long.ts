@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { ClusterProcesses, until } from '../../support/processes.ts';
+import { startCluster, until } from '../../support/processes.ts';
 import { ROOT } from '../../support/programs.ts';
 import { tool } from '../../support/tools.ts';
 import { PROGRAMS } from './gateway-programs.ts';
@@ -31,8 +31,7 @@ function linesOf(value: Json, role = ''): string[] {
 test('programs that change only their URL', async (t) => {
   const server = await serveModel(t, MODEL, CONTEXT_TOKENS);
   const upstream = await steer(t, server);
-  const cluster = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: upstream.url });
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(1, { FASTPACA_UPSTREAM_URL: upstream.url }, t);
 
   for (const [i, [name, program]] of Object.entries(PROGRAMS).entries()) {
     await t.test(name, async () => {

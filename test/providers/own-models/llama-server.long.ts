@@ -4,16 +4,15 @@ import { execFile } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { call, ClusterProcesses, until } from '../../support/processes.ts';
+import { call, startCluster, until } from '../../support/processes.ts';
 import { ROOT } from '../../support/programs.ts';
 import { CONTEXT_TOKENS, MODELS, serveModel, SMOLLM, TEXT, THOUGHT } from './llama-server.ts';
 import type { Model } from './llama-server.ts';
 import { FORMATS, post, type Format, type Json } from './server-formats.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 
 const TURNS = 12;
 const COMPACTION_TURN = 11;
@@ -156,8 +155,7 @@ test('after "context too long", one report makes the next window fit', async (t)
 test('a model with a context of 2,048 tokens summarises a conversation of 50,000', async (t) => {
   // Like a small real model, it writes more than it was asked for.
   const server = await serveModel(t, { ...SMOLLM, script: [RESULT.repeat(10)] }, 2048);
-  const own = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: `${server}/v1` });
-  t.after(() => own.stop());
+  const own = await startCluster(1, { FASTPACA_UPSTREAM_URL: `${server}/v1` }, t);
   const [chat, budget] = [`${own.node(0).url}/v1/contexts/long`, 2000];
   await call(chat, 'PUT', { token_budget: budget, policy: { strategy: 'summary' } });
   await post(`${chat}/messages`, { message: say('system', 'You help customers.') });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import OpenAI from 'openai';
-import { call, ClusterProcesses } from '../../support/processes.ts';
+import { call, startCluster } from '../../support/processes.ts';
 import { serveModel, SMOLLM, TEXT } from './llama-server.ts';
 
 const SLOT_TOKENS = 2048;
@@ -17,8 +17,7 @@ const IMAGE = [
 
 test('no refusal costs a user a later turn, or his budget', async (t) => {
   const server = await serveModel(t, SMOLLM, SLOT_TOKENS, ['--parallel', '4', '--kv-unified']);
-  const cluster = await ClusterProcesses.start(1, { FASTPACA_UPSTREAM_URL: `${server}/v1` });
-  t.after(() => cluster.stop());
+  const cluster = await startCluster(1, { FASTPACA_UPSTREAM_URL: `${server}/v1` }, t);
 
   const talk = async (number: number): Promise<void> => {
     const baseURL = `${cluster.node(0).url}/v1/contexts/user-${number}`;

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { AIMessage, ToolMessage } from '@langchain/core/messages';
 import { protocol } from '@openai/agents';
 import { stepCountIs, tool, type UIMessage } from 'ai';
@@ -15,10 +15,9 @@ import { FastpacaSession } from '../../../sdk/src/openai-agents.ts';
 import { saveRest, withNote } from '../../../sdk/src/adapters/oversize.ts';
 import { packRest, unpack } from '../../../sdk/src/adapters/packing.ts';
 import { calls, says, scripted } from '../../chat/scripted-model.ts';
-import { ClusterProcesses, until, PATIENT } from '../../support/processes.ts';
+import { startCluster, until, PATIENT } from '../../support/processes.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 const client = createClient({ baseUrl: cluster.node(0).url, ...PATIENT });
 const words = (mebibytes: number): string => 'word'.padEnd(8).repeat(mebibytes * 131_072);
 const NOTE = /\[Not saved: about \d+ characters, too large to store\.\]/;

@@ -1,6 +1,6 @@
 /** With `recall_tokens`, each adapter gives its model the passages, and none stores or lists them. */
 import assert from 'node:assert/strict';
-import { after, test } from 'node:test';
+import { test } from 'node:test';
 import { HumanMessage } from '@langchain/core/messages';
 import { Agent, Runner, Usage, user, type Model } from '@openai/agents';
 import { isStepCount, jsonSchema, tool } from 'ai';
@@ -10,10 +10,9 @@ import { createClient, type Context } from '../../../sdk/src/index.ts';
 import { FastpacaChatMessageHistory } from '../../../sdk/src/langchain.ts';
 import { FastpacaSession } from '../../../sdk/src/openai-agents.ts';
 import { calls, says, scripted } from '../../chat/scripted-model.ts';
-import { ClusterProcesses } from '../../support/processes.ts';
+import { startCluster } from '../../support/processes.ts';
 
-const cluster = await ClusterProcesses.start(1);
-after(() => cluster.stop());
+const cluster = await startCluster(1);
 const client = createClient({ baseUrl: cluster.node(0).url });
 
 const QUESTION = 'Which locker is mine?';

@@ -1,0 +1,16 @@
+import { after } from 'node:test';
+import { PostgresServer } from './postgres.ts';
+import { startCluster } from './processes.ts';
+
+/** A cluster that archives to its own Postgres, until the file ends. Call it at the top level. */
+export async function startArchivedCluster(count: number, env: Record<string, string>) {
+  const postgres = await PostgresServer.start();
+  const cluster = await startCluster(count, {
+    FASTPACA_ARCHIVER_ENABLED: 'true',
+    DATABASE_URL: postgres.url,
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    ...env,
+  }).catch((error: unknown) => postgres.remove().then(() => Promise.reject(error)));
+  after(() => postgres.remove());
+  return { cluster, postgres };
+}
