@@ -47,8 +47,7 @@ async function linesOf(calls: () => Promise<unknown>) {
 async function restart(signal: NodeJS.Signals, env = {}, meanwhile = () => {}): Promise<void> {
   await node.kill(signal);
   meanwhile();
-  node.start(env);
-  await node.ready();
+  await node.startReady(env);
 }
 
 async function read(): Promise<void> {

@@ -252,13 +252,11 @@ test('without an archive all messages are restored to the disk, and fill a later
   const { code, out, err } = await restoreCommand(folder, { ...node.env, ...off });
   assert.deepEqual([code, err], [0, '']);
   assert.match(out, /are on this disk/);
-  node.start(off);
-  await node.ready();
+  await node.startReady(off);
   await assertRestored(node);
   await node.kill('SIGTERM');
   const DATABASE_URL = await newDatabase('later');
-  node.start({ DATABASE_URL });
-  await node.ready();
+  await node.startReady({ DATABASE_URL });
   await assertArchiveFilled(node, DATABASE_URL);
   await node.kill('SIGKILL');
 });
@@ -300,8 +298,7 @@ test('a restore refuses the old database, and fills an empty one, also after a f
   const { code, out, err } = await restoreCommand(folder, { ...node.env, DATABASE_URL });
   assert.deepEqual([code, err], [0, '']);
   assert.match(out, /are in the new archive/);
-  node.start({ DATABASE_URL });
-  await node.ready();
+  await node.startReady({ DATABASE_URL });
   await assertRestored(node);
   await assertArchiveFilled(node, DATABASE_URL);
   assert.doesNotMatch(await node.log(), /archive_(rejected|incomplete|unusable)/);
@@ -325,8 +322,7 @@ test('a released program refuses a backup with archived messages; its own one ne
   const { out } = await restoreCommand(join(cluster.dir, 'old'), node.env);
   const [owner] = await postgres.query<{ cluster_id: string }>('SELECT * FROM fastpaca_archive');
   await postgres.query(/UPDATE .*/.exec(out)?.[0] ?? '');
-  node.start();
-  await node.ready();
+  await node.startReady();
   assert.deepEqual(await answers(node, quiet), await answers(source, quiet));
   await node.kill('SIGKILL');
   await postgres.query('UPDATE fastpaca_archive SET cluster_id = $1', [owner?.cluster_id]);

@@ -113,9 +113,7 @@ test('a backup counts if the command of --then succeeds, and every node keeps th
   const failed = await run('not-uploaded', 'PASSWORD=secret; exit 7');
   assert.deepEqual([failed.code, failed.err], [1, 'fastpaca: the backup failed: the command of --then exited with 7. The copy before it was complete.\n']);
   assert.equal((await run('never-begun', ' ')).code, 2);
-  await cluster.node(0).kill('SIGKILL');
-  cluster.node(0).start();
-  await cluster.node(0).ready();
+  await cluster.node(0).restart('SIGKILL');
   const recorded = async ({ url }: NodeProcess) => (await (await fetch(`${url}/metrics`)).text()).match(/^fastpaca_backup_\w+ [1-9].*/gm) ?? [];
   await until('all nodes to agree', async () => {
     const all = await Promise.all([0, 1, 2, 3].map((i) => recorded(cluster.node(i))));
@@ -178,8 +176,7 @@ test('the backup becomes a new cluster with equal answers', async () => {
   assert.match(out, /node 'restored' is the only member of the new cluster .*\n.* has every message that was acknowledged before .*\n\ngroups +256 restored, 0 begun empty\ncontexts +25, /);
   assert.ok((/^newest +(.+)/m.exec(out)?.[1] ?? '') > loadedAt && out.includes(startedAt), out);
   assert.match(out, /To use an archive, give all nodes a new, empty database/);
-  restored.start();
-  await restored.ready();
+  await restored.startReady();
   assert.deepEqual(await answersAbout(restored.url, ids), answers);
   await assertReplayed(restored.url);
   assert.ok((await call(`${restored.url}/v1/cluster/jobs`)).text.includes(`"last_success_at":"${startedAt}"`), 'the alert on the age of backups goes on');

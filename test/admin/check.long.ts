@@ -105,8 +105,7 @@ describe('the server\'s command line', () => {
     assert.equal(renamed.code, 1);
     assert.match(renamed.err, /FASTPACA_NODE_NAME is 'node-2', but this data directory belongs to node 'node-1'/);
     // It was only looked at: the node comes back as itself.
-    node.start();
-    await node.ready();
+    await node.startReady();
     await node.kill('SIGTERM');
     const manifest = (await readdir(join(node.dir, 'db'))).find((name) => name.startsWith('MANIFEST-'));
     await writeFile(join(node.dir, 'db', manifest ?? ''), 'garbage');

@@ -97,8 +97,7 @@ test('a restored cluster has the ledger and the copies, and counts no ledger as 
   assert.match(await output('restore monday --trial', {}), /^contexts +1, /m);
   assert.match(await output('restore monday', restored.env), /^contexts +1, /m);
   await output('start --check', restored.env);
-  restored.start();
-  await restored.ready();
+  await restored.startReady();
   assert.deepEqual(await sumsAt(restored.url), saved);
   await assertErasureReachesCopy(restored.url);
 });

@@ -110,8 +110,7 @@ test('the other nodes continue it when its leader has died', async () => {
     cluster.nodes.filter((node) => node !== leader),
     chats,
   );
-  leader.start();
-  await leader.ready();
+  await leader.startReady();
   await assertContinued([leader], chats);
 });
 
@@ -146,8 +145,7 @@ test('a cluster that was restored from a backup, or from a data directory, conti
   await postgres.query('CREATE DATABASE restored');
   node.env['DATABASE_URL'] = postgres.url.replace(/postgres$/, 'restored');
   await fastpaca('restore monday', node.env);
-  node.start();
-  await node.ready();
+  await node.startReady();
   await assertContinued([node], saved);
 
   await node.kill('SIGKILL');
@@ -157,8 +155,7 @@ test('a cluster that was restored from a backup, or from a data directory, conti
     env: {},
   });
   assert.equal(code, 0, err);
-  node.start(off);
-  await node.ready();
+  await node.startReady(off);
   await assertContinued([node], saved);
   await node.kill('SIGKILL');
 });
@@ -184,8 +181,7 @@ for (const [name, erasure] of Object.entries(ERASURES)) {
     const marks = await marksIn(node, groupOf(id));
     assert.ok(marks.length >= 9);
     assert.deepEqual(await marksOnDisk(node, marks), marks);
-    node.start();
-    await node.ready();
+    await node.startReady();
     await erasure(`${node.url}/v1/contexts/${id}`);
     assert.deepEqual(await marksOnDisk(node, marks), []);
   });

@@ -76,8 +76,7 @@ describe('a cluster restored from one directory', () => {
     assert.deepEqual([again.code, again.out], [1, '']);
     assert.match(again.err, /was restored already/);
 
-    survivor.start({ FASTPACA_CLUSTER_SEED: `127.0.0.1:${survivor.port}` });
-    await survivor.ready();
+    await survivor.startReady({ FASTPACA_CLUSTER_SEED: `127.0.0.1:${survivor.port}` });
     await assertHas(survivor, ['one', 'two']);
     await append(survivor, 'three');
 
@@ -107,13 +106,10 @@ describe('a cluster restored from one directory', () => {
     const { code, out } = await restore(stopped);
     assert.equal(code, 0);
     assert.match(out, /node 'node-3' is the only member/);
-    third.start({ FASTPACA_CLUSTER_SEED: `127.0.0.1:${third.port}`, FASTPACA_RAFT_DATA_DIR: stopped });
-    await third.ready();
+    await third.startReady({ FASTPACA_CLUSTER_SEED: `127.0.0.1:${third.port}`, FASTPACA_RAFT_DATA_DIR: stopped });
     await assertHas(third, ['one']);
     await append(third, 'two');
-    await third.kill('SIGTERM');
-    third.start({ FASTPACA_CLUSTER_SEED: `127.0.0.1:${third.port}`, FASTPACA_RAFT_DATA_DIR: stopped });
-    await third.ready();
+    await third.restart('SIGTERM', { FASTPACA_CLUSTER_SEED: `127.0.0.1:${third.port}`, FASTPACA_RAFT_DATA_DIR: stopped });
     await assertHas(third, ['one', 'two']);
   });
 });

@@ -92,9 +92,7 @@ describe('the archive of three nodes', () => {
     await cluster.node(1).ready();
     await Promise.race([writing, at(0.7)]);
     // A clean stop hands its leaderships over in the middle of its flushes.
-    await cluster.node(0).kill('SIGTERM');
-    cluster.node(0).start();
-    await cluster.node(0).ready();
+    await cluster.node(0).restart('SIGTERM');
     await writing;
     await settled();
     await watch.stop();
@@ -190,9 +188,7 @@ describe('the archive of three nodes', () => {
   test('with the archive off, trimmed messages answer 503 and are a gap in a replay', async () => {
     const id = ids[1] ?? '';
     const node = cluster.node(1);
-    await node.kill('SIGTERM');
-    node.start({ FASTPACA_ARCHIVER_ENABLED: 'false' });
-    await node.ready();
+    await node.restart('SIGTERM', { FASTPACA_ARCHIVER_ENABLED: 'false' });
     const cold = await call(`${node.url}${path(id, '/messages')}`);
     assert.deepEqual([cold.status, cold.json['error']], [503, 'archive_unavailable']);
     assert.ok(Number(cold.headers.get('retry-after')) > 60, 'clients of all releases give up');

@@ -16,8 +16,7 @@ export async function deploy(cleanup: AsyncDisposableStack) {
   const urls = cluster.nodes.map(({ url }) => url);
   const ready = new Set<NodeProcess>();
   const start = async (app: NodeProcess): Promise<void> => {
-    app.start({}, MAIN);
-    await app.ready();
+    await app.startReady({}, MAIN);
     ready.add(app);
   };
   const apps = await Promise.all(
@@ -41,8 +40,7 @@ export async function deploy(cleanup: AsyncDisposableStack) {
       throw new Error(`${victim.name} ended by itself: ${await victim.logTail()}`);
     await victim.kill('SIGKILL');
     if (ready.delete(victim)) return start(victim);
-    victim.start();
-    await victim.ready();
+    await victim.startReady();
   }
   return { url: `http://127.0.0.1:${port}`, urls, nodes: cluster.nodes, apps, crash };
 }

@@ -118,8 +118,7 @@ test('a backup of the cluster keeps the tenants apart', async (t) => {
   await output(OPERATOR, 'backup all');
   const restored = await execute('cli/fastpaca.js', ['restore', 'all'], { cwd, env: node.env });
   assert.equal(restored.code, 0, restored.err);
-  node.start();
-  await node.ready();
+  await node.startReady();
   for (const tenant of ['acme', 'globex', undefined]) {
     assert.deepEqual(
       await contentOf(inTenant(tenant, node.url)),
@@ -139,8 +138,7 @@ test('search takes each prefix of a key, and erase-tenant clears the archive', a
   });
   t.after(() => archiving.stop().finally(() => database.close()));
   const node = archiving.node(0);
-  node.start();
-  await node.ready();
+  await node.startReady();
   const at = `--url ${node.url}`;
   for (const id of ['t-1', 'u-1', 'hidden']) {
     const context = inTenant('acme', node.url).context(id);

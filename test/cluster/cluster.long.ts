@@ -57,8 +57,7 @@ describe('three nodes', () => {
     }
     // Let the survivors drop the log that the missing node would need.
     await new Promise((resolve) => setTimeout(resolve, 2500));
-    away.start();
-    await away.ready();
+    await away.startReady();
     for (const id of contexts) {
       const own = await textsOf(away.url, id, '&consistency=stale');
       assert.equal(own.length, 30);
@@ -102,8 +101,7 @@ describe('three nodes', () => {
     // Its vote would be the second of three: without it nothing may commit.
     await cluster.node(1).kill('SIGKILL');
     await until('the survivor to be without a quorum', async () => (await append(cluster.node(0).url, 'any', 'never', 'never')).status === 503);
-    cluster.node(1).start();
-    await cluster.node(1).ready();
+    await cluster.node(1).startReady();
     assert.equal((await append(cluster.node(0).url, 'any', 'two again', 'two-again')).status, 201);
   });
 });
@@ -122,13 +120,10 @@ describe('damage', () => {
     const url = cluster.node(0).url;
     const victim = cluster.node(1);
     // Opening moves what the write-ahead log holds into tables.
-    await victim.kill('SIGTERM');
-    victim.start();
-    await victim.ready();
+    await victim.restart('SIGTERM');
     await victim.kill('SIGTERM');
     await flipByteOfText(victim.dir, /\.ldb$/, 'y'.repeat(200));
-    victim.start();
-    await victim.ready();
+    await victim.startReady();
     await until('the damage to be found', async () => {
       for (const id of contexts) await call(`${victim.url}/v1/contexts/${id}/messages?consistency=stale`);
       return /"type":"damage"/.test(await victim.log());

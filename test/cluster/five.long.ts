@@ -91,8 +91,7 @@ describe('five nodes', () => {
       await appendSurely(stranger, id, `without-${host.name}-${i}`);
       assert.equal(await lastSeq(stranger, id), before + i);
     }
-    host.start();
-    await host.ready();
+    await host.startReady();
     assert.equal(await lastSeq(host, id), before + 20);
   });
 
@@ -143,8 +142,7 @@ describe('five nodes', () => {
     writing = false;
     await Promise.all(writers);
     assert.deepEqual(failures, []);
-    leaving.start();
-    await leaving.ready();
+    await leaving.startReady();
   });
 });
 

@@ -49,8 +49,7 @@ describe('membership', () => {
   async function add(name: string): Promise<void> {
     const fresh = await cluster.add(name);
     nodes.set(name, fresh);
-    fresh.start();
-    await fresh.ready();
+    await fresh.startReady();
   }
 
   /** Waits until nothing moves any more and `holds`, as seen from `from`; then leaders are even among `active`. */

@@ -60,8 +60,7 @@ test('a member with an empty disk shows its progress, and once it is ready anoth
   await third.ready();
   await second.kill('SIGTERM');
   await assertWritable(first);
-  second.start();
-  await second.ready();
+  await second.startReady();
 });
 
 test('a member that the others cannot dial gets ready, and leads again', async () => {

@@ -25,8 +25,7 @@ describe('a later version', () => {
       await until('appends to flow', () => writers.count > before + 50);
       assert.deepEqual(await formats(node), { disk: 1, wire: 1, command: 7 }, 'a member speaks less');
       assert.deepEqual(await node.kill('SIGTERM'), { code: 0, signal: null });
-      node.start(LATER_VERSION, SERVER_SOURCE);
-      await node.ready();
+      await node.startReady(LATER_VERSION, SERVER_SOURCE);
       const after = writers.count;
       await until('appends to flow through both versions', () => writers.count > after + 50);
       assert.ok(cluster.nodes.every((other) => other.running));

@@ -1,6 +1,6 @@
 /** The page of the cluster: what it says of four nodes while they are drained, lead other groups, and are killed. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
+import { after, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { ConsoleBrowser, PHONE } from './setup.ts';
 
@@ -30,14 +30,11 @@ const FINDINGS: readonly (readonly [cluster: object, ...sentences: string[]])[] 
   ],
 ];
 
-describe('the cluster page', () => {
-  let browser: ConsoleBrowser;
-  before(async () => {
-    // A drain needs three other nodes.
-    browser = await ConsoleBrowser.start(4);
-  });
-  after(() => browser?.stop());
+// A drain needs three other nodes.
+const browser = await ConsoleBrowser.start(4);
+after(() => browser.stop());
 
+describe('the cluster page', () => {
   const answer = async (page: Page, action: string): Promise<void> => page.getByRole('dialog').getByRole('button', { name: action }).click();
 
   test('gives a group another leader, drains a node, offers no second drain, and cancels the drain', async () => {

@@ -24,14 +24,11 @@ const PICTURE = { width: 320, height: 180 };
 const model = await startModel();
 const linkTo = (page: Page, id: string) => page.locator(`main a[href="#/conversations/${id}"]`);
 
-describe('conversations', () => {
-  let browser: ConsoleBrowser;
+const browser = await ConsoleBrowser.start(1, { FASTPACA_UPSTREAM_URL: model.url });
+after(() => browser.stop());
 
-  before(async () => {
-    browser = await ConsoleBrowser.start(1, { FASTPACA_UPSTREAM_URL: model.url });
-    await fill(browser);
-  });
-  after(() => browser?.stop());
+describe('conversations', () => {
+  before(() => fill(browser));
 
   test('the console opens on the list, which has titles or questions, is newest first, goes on while it is scrolled, and has filters in the URL', async () => {
     const rows = (page: Page): Promise<string[]> => page.evaluate('[...document.querySelectorAll("td.name code")].map((id) => id.textContent)');

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, describe, test } from 'node:test';
+import { after, describe, test } from 'node:test';
 import type { components } from '../../sdk/src/client/api.ts';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
@@ -10,13 +10,10 @@ import { ConsoleBrowser, KEY } from './setup.ts';
 
 type Story = components['schemas']['ClusterEvents'];
 
-describe('the events of a cluster', () => {
-  let browser: ConsoleBrowser;
-  before(async () => {
-    browser = await ConsoleBrowser.start(3);
-  });
-  after(() => browser?.stop());
+const browser = await ConsoleBrowser.start(3);
+after(() => browser.stop());
 
+describe('the events of a cluster', () => {
   const ask = (i: number, query = '') =>
     call(`${browser.cluster.node(i).url}/v1/cluster/events${query}`, 'GET', undefined, {
       authorization: `Bearer ${KEY}`,

@@ -1,16 +1,13 @@
 /** The frame of all pages, and the question for the key. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
+import { after, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { ConsoleBrowser, KEY } from './setup.ts';
 
-describe('the console', () => {
-  let browser: ConsoleBrowser;
-  before(async () => {
-    browser = await ConsoleBrowser.start(1);
-  });
-  after(() => browser?.stop());
+const browser = await ConsoleBrowser.start(1);
+after(() => browser.stop());
 
+describe('the console', () => {
   test('asks for the key, and again if it is wrong', async () => {
     const enter = async (page: Page, key: string): Promise<void> => {
       await page.getByLabel('Key').fill(key);

@@ -1,6 +1,6 @@
 /** From a conversation to the cut that removed a phrase; texts of messages; the unit of tokens. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test } from 'node:test';
+import { after, describe, test } from 'node:test';
 import { ConsoleBrowser, PHONE } from './setup.ts';
 
 const TURNS = [
@@ -13,11 +13,10 @@ const ARABIC = 'مرحبا، أين طلبي رقم 17؟';
 const TABLE =
   'Prices:\n| Tyre | Price |\n|---|--:|\n| **Studs** \\| <b>wide</b> | £46 |\nThat is all.';
 
-describe('why the model did not know a phrase', () => {
-  let browser: ConsoleBrowser;
-  before(async () => void (browser = await ConsoleBrowser.start(1)));
-  after(() => browser?.stop());
+const browser = await ConsoleBrowser.start(1);
+after(() => browser.stop());
 
+describe('why the model did not know a phrase', () => {
   test('an imported answer has no window', async () => {
     const messages = TURNS[0].map((content, i) => ({ role: i ? 'assistant' : 'user', content }));
     const body = { messages, create: true, imported: {} };

@@ -36,17 +36,17 @@ function turn([question, words, tool, answer]: (typeof TURNS)[number], number: n
 
 const LONG = 5000;
 
+const browser = await ConsoleBrowser.start(1);
+after(() => browser.stop());
+
 describe('the pages of windows and calls', () => {
-  let browser: ConsoleBrowser;
   before(async () => {
-    browser = await ConsoleBrowser.start(1);
     const chat = browser.client.context('support-17', { token_budget: 1700, trigger_ratio: 1, policy: { strategy: 'skip_parts', config: { limit: 400, target_ratio: 0.3 } } });
     await chat.append({ role: 'system', content: SYSTEM });
     for (const [index, one] of TURNS.entries()) for (const message of turn(one, index)) await chat.append(message);
     const long = browser.client.context('long', {});
     for (let first = 0; first < LONG; first += 1000) await long.append(Array.from({ length: 1000 }, (_, i) => ({ role: i % 2 === 0 ? 'user' : 'assistant', content: `Message ${first + i + 1} of a long conversation.` })));
   });
-  after(() => browser?.stop());
 
   const linkOf = (query: string): string => `#/conversations/support-17/window${query}`;
   const figure = (page: Page, name: string) => page.locator('.figures div', { hasText: name });

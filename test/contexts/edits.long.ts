@@ -278,8 +278,7 @@ test('all changes reach every node, every stream and Postgres, while nodes are k
       const node = cluster.node(i % 3);
       await node.kill('SIGKILL');
       await delay(KILL_EVERY_MS / 2);
-      node.start();
-      await node.ready();
+      await node.startReady();
     }
   })();
   let forks = 0;

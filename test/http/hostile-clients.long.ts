@@ -23,8 +23,7 @@ describe('a node limited to 256 open files', () => {
     cluster = await ClusterProcesses.create(1, { FASTPACA_STREAM_MAX_CONNECTIONS: String(STREAMS_MAX) });
     node = cluster.node(0);
     node.openFilesMax = FILES_MAX;
-    node.start();
-    await node.ready();
+    await node.startReady();
     assert.equal((await call(`${node.url}/v1/contexts/c`, 'PUT', { token_budget: 1_000_000 })).status, 201);
   });
   after(async () => {

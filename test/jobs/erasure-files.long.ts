@@ -146,8 +146,7 @@ describe('erasure', () => {
     const ids = Array.from({ length: 12 }, (_, i) => `moved-${i}`);
     for (const id of ids) await converse(id, 2);
     const added = await cluster.add('node-4');
-    added.start();
-    await added.ready();
+    await added.startReady();
     const groups = async (): Promise<{ id: number; replicas: string[] }[]> => (await call(`${added.url}/v1/cluster`)).json['groups'] as never;
     let moved: { id: string; former: NodeProcess } | undefined;
     await until('a replica to have moved', async () => {

@@ -51,8 +51,7 @@ describe('a replica with another state than the others', () => {
     const before = await createdAt(sound);
     assert.equal((await victim.kill('SIGTERM')).code, 0);
     await tamper(victim.dir);
-    victim.start();
-    await victim.ready();
+    await victim.startReady();
     assert.notEqual(await createdAt(victim), before, 'the row passes its checksum and is served');
     await append(sound, 'after');
 

@@ -37,9 +37,7 @@ test('nothing is lost, repeated or refused', async (t) => {
     for (const node of cluster.nodes) {
       const before = appends();
       await until('appends between two restarts', () => appends() > before + APPENDS / 6, 600_000);
-      await node.kill(signal);
-      node.start();
-      await node.ready();
+      await node.restart(signal);
     }
   }
   isOver = true;

@@ -17,9 +17,7 @@ export const sdk = await importClient(app);
 /** Restarts the node for tests in other processes, and in a browser. */
 const restarts = createServer(async (_, response) => {
   const node = cluster.node(0);
-  await node.kill('SIGKILL');
-  node.start();
-  await node.ready();
+  await node.restart('SIGKILL');
   response.writeHead(204, { 'access-control-allow-origin': '*' }).end();
 });
 await new Promise<void>((resolve) => restarts.listen(0, '127.0.0.1', resolve));

@@ -55,8 +55,7 @@ test('a backup has costs, given times and large texts; clear and purge delete co
     const { code, err } = await execute('cli/fastpaca.js', args, options);
     assert.equal(code, 0, err);
   }
-  restored.start();
-  await restored.ready();
+  await restored.startReady();
   assert.deepEqual(await chatOf(restored).costs(), all);
   assert.deepEqual(await timesOf(restored, 'dated'), TIMES);
   await assertLarge(restored, 'large');

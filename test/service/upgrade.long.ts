@@ -5,7 +5,7 @@ import { createClient } from '../../sdk/src/index.ts';
 import { PROGRAM_VERSION } from '../../src/base/constants.ts';
 import { outputOf, run } from '../cli/setup.ts';
 import { assertFeaturesStored, SMALL_MESSAGES, writeFeatures } from '../cluster/newest-features.ts';
-import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
+import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { PREVIOUS_RELEASE, releasedServer } from '../support/released.ts';
 import { assertNothingLost, createContexts, Writers } from '../support/retrying.ts';
 
@@ -18,12 +18,6 @@ const [a, b, c, d] = [cluster.node(0), cluster.node(1), cluster.node(2), cluster
 for (const node of [a, b]) node.start({}, PREVIOUS);
 for (const node of [c, d]) node.start();
 await cluster.ready();
-
-async function restart(node: NodeProcess, main?: string): Promise<void> {
-  await node.kill('SIGTERM');
-  node.start({}, main);
-  await node.ready();
-}
 
 test('an operator tells the nodes apart by their versions, at any node', async () => {
   const expected = ['0.1.0', '0.1.0', PROGRAM_VERSION, PROGRAM_VERSION];
@@ -54,10 +48,10 @@ test('a mixed cluster stores all features, can go back, and loses no write', asy
   await writeFeatures(a.url, 'previous');
   await writeFeatures(c.url, 'current');
 
-  await restart(c, PREVIOUS);
+  await c.restart('SIGTERM', {}, PREVIOUS);
   await assertFeaturesStored(c.url, 'current');
 
-  for (const node of [a, b, c]) await restart(node);
+  for (const node of [a, b, c]) await node.restart('SIGTERM');
   await writers.stop();
   assert.deepEqual(writers.totals().failures, []);
   await assertFeaturesStored(a.url, 'previous');

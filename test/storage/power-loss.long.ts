@@ -143,8 +143,7 @@ async function survive({ node, disk }: Site, writers: readonly Writer[], round: 
   await Promise.all([cutting, ...writing]);
   await node.exited();
   await disk.remount();
-  node.start();
-  await node.ready();
+  await node.startReady();
   for (const writer of writers) await writer.retry(node.url);
   for (const writer of writers) await writer.check(node);
 }
@@ -175,8 +174,7 @@ test('the cut keeps synced data and loses the rest', async (t) => {
 
 test('acknowledged messages survive power loss', async (t) => {
   const site = await createSite(t);
-  site.node.start();
-  await site.node.ready();
+  await site.node.startReady();
   const ids = await createContexts(site.node.url, 'power', CONTEXTS);
   const writers = ids.map((id) => new Writer(id));
   for (const round of ROUNDS) await survive(site, writers, round);

@@ -80,8 +80,7 @@ describe('three nodes, two of them on small disks', () => {
     await until('the leader with room to refuse', () => isReadOnly(a.url, mine));
     await a.kill('SIGKILL');
     await until('another to lead, and to refuse as well', async () => (await ledBy(b, [mine])).length + (await ledBy(c, [mine])).length > 0 && (await isReadOnly(b.url, mine)));
-    a.start();
-    await a.ready();
+    await a.startReady();
     await disk(1).free();
     await disk(2).free();
     await until('appends to be taken', async () => !(await isReadOnly(a.url, mine)));
@@ -122,8 +121,7 @@ describe('a disk that is full during a write', () => {
     const node = cluster.node(0);
     const disk = await SmallDisk.mount(node.dir, 64);
     try {
-      node.start();
-      await node.ready();
+      await node.startReady();
       const [id = ''] = await createContexts(node.url, 'full', 1);
       await disk.fill(2 * MiB);
       const acked: string[] = [];
@@ -140,8 +138,7 @@ describe('a disk that is full during a write', () => {
       assert.ok(code === 1 || code === 2, 'without space it does not start');
       assert.match(await node.logTail(), /No space left on device/);
       await disk.free();
-      node.start();
-      await node.ready();
+      await node.startReady();
       const there = await textsOf(node.url, id);
       assert.deepEqual(there.slice(0, acked.length), acked);
       assert.ok(there.length <= acked.length + 1, 'only the message that was being written may be there besides');

@@ -95,8 +95,7 @@ test('every reader gets every chunk once, and every answer is one message, while
     for (const [i, signal] of [[1, 'SIGKILL'], [2, 'SIGTERM'], [0, 'SIGKILL']] as const) {
       await cluster.node(i).kill(signal);
       await grown();
-      cluster.node(i).start();
-      await cluster.node(i).ready();
+      await cluster.node(i).startReady();
     }
     for (const writer of writers) writer.stop();
     await Promise.all([...writers, ...readers].map(({ running }) => running));

@@ -317,8 +317,7 @@ describe('three nodes', () => {
         await node.kill(i === 1 ? 'SIGTERM' : 'SIGKILL');
         const without = running.appended;
         await until('appends to flow without the node', () => running.appended > without + 300);
-        node.start();
-        await node.ready();
+        await node.startReady();
       }
       const back = running.appended;
       await until('appends to flow with all nodes back', () => running.appended > back + 200);

@@ -112,6 +112,17 @@ export class NodeProcess {
     this.exit = new Promise((resolve) => child.once('close', (code, signal) => log.end(() => resolve({ code, signal }))));
   }
 
+  /** Starts the process and waits until it is ready. */
+  async startReady(extraEnv: Record<string, string> = {}, main = SERVER): Promise<void> {
+    this.start(extraEnv, main);
+    await this.ready();
+  }
+
+  async restart(signal: NodeJS.Signals, extraEnv: Record<string, string> = {}, main = SERVER): Promise<void> {
+    await this.kill(signal);
+    await this.startReady(extraEnv, main);
+  }
+
   /** Sends a signal and waits for the process to be gone. */
   async kill(signal: NodeJS.Signals): Promise<{ code: number | null; signal: NodeJS.Signals | null }> {
     if (this.child === null || this.exit === null) throw new Error(`${this.name} is not running`);

@@ -70,8 +70,7 @@ describe('a rolled-back data directory', () => {
     await victim.kill('SIGTERM');
     const copy = `${victim.dir}.copy`;
     await cp(victim.dir, copy, { recursive: true });
-    victim.start();
-    await victim.ready();
+    await victim.startReady();
     await appendToAll(sound.url, 'forgotten by the copy');
     await victim.kill('SIGTERM');
     const later = `${victim.dir}.later`;
@@ -102,8 +101,7 @@ describe('a rolled-back data directory', () => {
 
     await assertNeverVotes({ sound, victim, gone }, copy);
 
-    gone.start();
-    await gone.ready();
+    await gone.startReady();
     await victim.ready();
     await until('every replica of the node to be replaced', async () => {
       const { groups, moves, coordinator } = (await call(`${victim.url}/v1/cluster`)).json as { groups: { state: string; replicas: string[] }[]; moves: object[]; coordinator: string };

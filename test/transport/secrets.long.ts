@@ -41,9 +41,7 @@ class Rotation {
     };
     const restarted = async (): Promise<void> => {
       try {
-        await node.kill('SIGKILL');
-        node.start({ FASTPACA_CLUSTER_SECRET: secret });
-        await node.ready();
+        await node.restart('SIGKILL', { FASTPACA_CLUSTER_SECRET: secret });
         await until(`node ${i} to be linked with both`, async () => (await metric(node.url, 'fastpaca_peers_up')) === 2);
       } finally {
         isDone = true;
@@ -88,9 +86,7 @@ test('a cluster founded without a secret gets one, and then a new node joins', a
   late.start();
   await until('the new node to say what to do', async () => /no key in common.*set the same FASTPACA_CLUSTER_SECRET on every node/.test((await late.readiness()).text));
   await rotation.pass(SECRET_A);
-  await late.kill('SIGTERM');
-  late.start({ FASTPACA_CLUSTER_SECRET: SECRET_A });
-  await late.ready();
+  await late.restart('SIGTERM', { FASTPACA_CLUSTER_SECRET: SECRET_A });
 });
 
 async function metric(url: string, name: string): Promise<number> {

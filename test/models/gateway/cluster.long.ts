@@ -104,9 +104,7 @@ test('beside a node of the previous release, turns are stored and billed, also a
   const held = nextCall();
   const across = turn(first, [user('Q4')]);
   const seen = await held;
-  await third.kill('SIGTERM');
-  third.start(env);
-  await third.ready();
+  await third.restart('SIGTERM', env);
   say(seen, 'A4');
   assert.match((await across).text, /\[DONE\]/);
   const turns = [0, 1, 2, 3, 4].flatMap((i) => [`Q${i}`, `A${i}`]);
@@ -368,8 +366,7 @@ test('a stopping node lets its answer finish, and stores and bills it', async ()
   assert.deepEqual(await exit, { code: 0, signal: null });
   assert.deepEqual(await stored('stopped'), ['Q', 'Before and after']);
   assert.match((await operator('GET', '/contexts/stopped/costs')).text, /gateway-/);
-  first.start(env);
-  await first.ready();
+  await first.startReady(env);
 });
 
 test('a node that wakes from a freeze stores no question that its program has given up', async () => {
