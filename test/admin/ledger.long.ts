@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
+import { outputOf } from '../cli/setup.ts';
 import { user } from '../models/gateway/setup.ts';
 import { startModel } from '../support/model/index.ts';
 import { call, startCluster, until } from '../support/processes.ts';
@@ -18,12 +19,7 @@ const client = createClient({ baseUrl: url });
 const PASSED = 20;
 
 async function output(line: string, env: Record<string, string> = { FASTPACA_URL: url }) {
-  const { code, out, err } = await execute('cli/fastpaca.js', line.split(' '), {
-    cwd: cluster.dir,
-    env,
-  });
-  assert.equal(code, 0, err);
-  return out;
+  return outputOf(await execute('cli/fastpaca.js', line.split(' '), { cwd: cluster.dir, env }));
 }
 
 async function chat(base: string, messages: readonly object[]): Promise<void> {

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
 import { Storage } from '../../src/storage/index.ts';
+import { outputOf } from '../cli/setup.ts';
 import { storedTexts } from '../models/gateway/setup.ts';
 import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { startModel } from '../support/model/index.ts';
@@ -63,11 +64,7 @@ async function assertContinued(nodes: readonly NodeProcess[], some: readonly Cha
 }
 
 async function fastpaca(line: string, env: Record<string, string>): Promise<void> {
-  const { code, err } = await execute('cli/fastpaca.js', line.split(' '), {
-    cwd: cluster.dir,
-    env,
-  });
-  assert.equal(code, 0, err);
+  outputOf(await execute('cli/fastpaca.js', line.split(' '), { cwd: cluster.dir, env }));
 }
 
 async function erase({ url }: NodeProcess, { user }: Chat): Promise<void> {

@@ -51,9 +51,7 @@ function source(): Backlog {
 }
 
 async function pending(): Promise<PendingContext[]> {
-  const found: PendingContext[] = [];
-  for await (const one of source().pending()) found.push(one);
-  return found;
+  return Array.fromAsync(source().pending());
 }
 
 async function pendingIds(): Promise<string[]> {

@@ -14,7 +14,7 @@ import { until } from '../support/processes.ts';
 import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { PostgresServer } from '../support/postgres.ts';
-import { append, MemoryRows, put, user } from '../support/contexts-fixture.ts';
+import { append, created, user } from '../support/contexts-fixture.ts';
 import { renderMessage } from '../../src/service/index.ts';
 
 const WORD = 'zebrafinch';
@@ -205,8 +205,7 @@ describe('the index of words', () => {
 describe('the words of a message', () => {
   test('are deleted if a flush wrote its erased row first', async (t) => {
     const { owner, reader, write, has } = await openArchive(t);
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     rows.run(append([user()]));
     const row = decodeMessageRow(rows.get('message', 'c', 1) ?? assert.fail()) ?? assert.fail();
     await write(slice('c', WORD, 1));

@@ -10,7 +10,7 @@ import { ArchiveReader } from '../../archiver/reader.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
 import { KeptLog, MemoryBacklog, type NewArchiveMessage } from '../support/memory-archive.ts';
-import { append, MemoryRows, put, user } from '../support/contexts-fixture.ts';
+import { append, created, user } from '../support/contexts-fixture.ts';
 import { openDatabase } from '../support/postgres.ts';
 import { renderMessage } from '../../src/service/index.ts';
 import { openTables, sliceOf } from './tables.ts';
@@ -323,8 +323,7 @@ describe('erasure', () => {
   });
 
   test('of single messages leaves rows without content, as the replicas have them', async () => {
-    const stored = new MemoryRows();
-    stored.run(put());
+    const stored = created();
     stored.run(append([user(), user(), user(), user()]));
     const rowOf = (seq: number): Uint8Array => stored.get('message', 'c', seq) ?? assert.fail();
     const entry = { ...conversation('in-part', [{}, {}, {}, {}]).entry, messages: [1, 2, 3, 4].map((seq) => splitRow(seq, rowOf(seq), renderMessage)) };

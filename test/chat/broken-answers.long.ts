@@ -11,6 +11,7 @@ import { requestIn, RULES } from '../providers/rules/index.ts';
 import { encodeMessage, encodeResponse, frameOf, outputItem } from '../support/model/index.ts';
 import { startCluster } from '../support/processes.ts';
 import type { Json } from './oracle/providers.ts';
+import { question } from './scripted-model.ts';
 
 const cluster = await startCluster(1);
 const client = createClient({ baseUrl: cluster.node(0).url });
@@ -72,12 +73,6 @@ const VENDORS = {
   },
 };
 type Vendor = (typeof VENDORS)[keyof typeof VENDORS];
-
-const question = (id: string): UIMessage<object> => ({
-  id,
-  role: 'user',
-  parts: [{ type: 'text', text: id }],
-});
 
 /** Returns the request. The provider sends `events`, then closes the stream. */
 async function ask(vendor: Vendor, id: string, message: UIMessage, events: readonly Json[] = []) {

@@ -13,7 +13,7 @@ import { Conversation } from './oracle/conversation.ts';
 import type { Providers } from './oracle/providers.ts';
 import { answerRoute, ownRoute, saveRoute } from './oracle/routes.ts';
 import { HIDDEN, PICTURES, TOOLS } from './oracle/tools.ts';
-import { calls, says, scripted } from './scripted-model.ts';
+import { calls, question, says, scripted } from './scripted-model.ts';
 import { objects } from '../providers/rules/json.ts';
 
 const cluster = await startCluster(1);
@@ -104,11 +104,6 @@ test('answer() goes on with a small budget, and with another provider', async ()
   });
 });
 
-const question = (id: string): UIMessage<object> => ({
-  id,
-  role: 'user',
-  parts: [{ type: 'text', text: id }],
-});
 const step = (...parts: object[]) =>
   ({ id: 'a1', role: 'assistant', parts: [{ type: 'step-start' }, ...parts] }) as UIMessage<object>;
 const result = (name: string, output: unknown, toolCallId = name) => ({

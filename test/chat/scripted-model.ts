@@ -1,4 +1,5 @@
 /** A model of the AI SDK that plays one script for each call, and can pause in it. */
+import type { UIMessage } from 'ai';
 import { MockLanguageModelV4 } from 'ai/test';
 
 type Result = Awaited<ReturnType<MockLanguageModelV4['doStream']>>;
@@ -6,6 +7,12 @@ type Result = Awaited<ReturnType<MockLanguageModelV4['doStream']>>;
 export type Script = readonly object[];
 
 export const NEVER = new Promise<void>(() => undefined);
+
+export const question = (id: string): UIMessage<object> => ({
+  id,
+  role: 'user',
+  parts: [{ type: 'text', text: id }],
+});
 
 export const says = (delta: string): Script => [
   { type: 'text-start', id: 't' },

@@ -13,6 +13,7 @@ import { serve } from '../support/http-server.ts';
 import { queryOnce } from '../support/postgres.ts';
 import { call, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
+import { outputOf } from './setup.ts';
 
 const { cluster, postgres: database } = await startArchivedCluster(1, {
   FASTPACA_TAIL_KEEP: '50',
@@ -27,11 +28,7 @@ const LONG = 2500;
 
 const cli = (line: string) =>
   execute('cli/fastpaca.js', line.split(' '), { cwd: cluster.dir, env: { FASTPACA_URL: url } });
-async function output(line: string): Promise<string> {
-  const { code, out, err } = await cli(line);
-  assert.equal(code, 0, err);
-  return out;
-}
+const output = async (line: string) => outputOf(await cli(line));
 async function assertRefused(line: string, reason: RegExp, exitCode = 1): Promise<void> {
   const { code, err } = await cli(line);
   assert.match(err, reason);

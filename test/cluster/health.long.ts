@@ -4,10 +4,8 @@ import { afterEach, describe, it } from 'node:test';
 import { LeaderTransfers } from '../../src/cluster/leader-transfers.ts';
 import { TopologyView } from '../../src/cluster/topology-view.ts';
 import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
-import type { Logger } from '../../src/telemetry/log.ts';
+import { SILENT } from '../storage/stores.ts';
 import { GROUP, Mesh, type MeshNode, until } from '../support/mesh.ts';
-
-const SILENT: Logger = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
 
 describe('readiness', () => {
   let mesh: Mesh;

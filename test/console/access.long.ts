@@ -1,11 +1,11 @@
 /** The console with keys that have only some rights, and with tenants. */
 import assert from 'node:assert/strict';
-import { createHash } from 'node:crypto';
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { createClient } from '../../sdk/src/index.ts';
+import { keyOf, keysJson } from '../access/setup.ts';
 import { newDirectory } from '../storage/stores.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 
@@ -21,7 +21,6 @@ const PIXEL =
 /** Large enough to be stored outside its message. */
 const PHOTO = Buffer.concat([Buffer.from(PIXEL, 'base64'), Buffer.alloc(60_000)]);
 
-const secretOf = (name: string): string => `secret-of-${name}`;
 const linksOf = (page: Page): Promise<string[]> => page.locator('header nav a').allTextContents();
 
 async function click(page: Page, role: 'link' | 'button', name: string): Promise<void> {
@@ -43,12 +42,8 @@ describe('the console with rights', () => {
   const folder = newDirectory();
 
   function writeKeys(without = ''): void {
-    const entries = Object.entries(KEYS).map(([name, grant]) => ({
-      name,
-      key_sha256: createHash('sha256').update(secretOf(name)).digest('hex'),
-      ...grant,
-    }));
-    writeFileSync(join(folder, 'new'), JSON.stringify(entries.filter((e) => e.name !== without)));
+    const entries = Object.entries(KEYS).filter(([name]) => name !== without);
+    writeFileSync(join(folder, 'new'), keysJson(Object.fromEntries(entries)));
     renameSync(join(folder, 'new'), join(folder, 'keys.json'));
   }
 
@@ -57,7 +52,7 @@ describe('the console with rights', () => {
     const faults: string[] = [];
     await browser.inOneView(link, key, async (page) => {
       page.context().on('response', (response) => {
-        const hasKey = response.url().includes('secret-of') || response.url().includes(KEY);
+        const hasKey = response.url().includes('the-key-named') || response.url().includes(KEY);
         if (response.status() === 403 || hasKey) faults.push(response.url());
       });
       await flow(page);
@@ -91,13 +86,13 @@ describe('the console with rights', () => {
       assert.deepEqual(await linksOf(page), ['Conversations', 'Costs', 'API']);
       await page.getByRole('link', { name: 'support acme' }).waitFor();
     };
-    await browser.inAllViews('prefixes', '', flow, secretOf('support'));
+    await browser.inAllViews('prefixes', '', flow, keyOf('support'));
   });
 
   test('searches all that a key covers, also single ids', async () => {
     const covered = { support: ['chat', 't-1', 'u-1'], single: ['chat'] };
     for (const [name, ids] of Object.entries(covered)) {
-      await withKey(secretOf(name), '#/search?q=Who+is+acme?', async (page) => {
+      await withKey(keyOf(name), '#/search?q=Who+is+acme?', async (page) => {
         await page.getByText('The best passages come first.').waitFor();
         assert.deepEqual((await page.locator('.found strong').allTextContents()).toSorted(), ids);
       });
@@ -105,7 +100,7 @@ describe('the console with rights', () => {
   });
 
   test('offers each key only what it may do', async () => {
-    await withKey(secretOf('support'), '#/conversations/chat', async (page) => {
+    await withKey(keyOf('support'), '#/conversations/chat', async (page) => {
       const deletion = page.getByRole('button', { name: 'Delete …' });
       await photoShown(page);
       assert.equal(await deletion.count(), 0);
@@ -118,12 +113,12 @@ describe('the console with rights', () => {
       await page.getByText('This key does not cover the conversation hidden.').waitFor();
 
       await click(page, 'link', 'change the key');
-      await enterKey(page, secretOf('single'));
+      await enterKey(page, keyOf('single'));
       await click(page, 'link', 'chat');
       await deletion.waitFor();
 
       await page.locator('.caller').click();
-      await enterKey(page, secretOf('on-call'));
+      await enterKey(page, keyOf('on-call'));
       await page.getByRole('heading', { name: 'Cluster' }).waitFor();
       assert.deepEqual(await linksOf(page), ['Cluster', 'API']);
     });
@@ -151,7 +146,7 @@ describe('the console with rights', () => {
   });
 
   test('asks a key for any tenant to choose one', async () => {
-    await withKey(secretOf('backend'), '#/conversations', async (page) => {
+    await withKey(keyOf('backend'), '#/conversations', async (page) => {
       await page.getByText('This key acts in any tenant').waitFor();
       await page.locator('.caller').click();
       await page.getByLabel('Tenant').fill('acme');
@@ -162,12 +157,12 @@ describe('the console with rights', () => {
   });
 
   test('asks again when the key is revoked, and returns to the page', async () => {
-    await withKey(secretOf('leaver'), '#/conversations/chat', async (page) => {
+    await withKey(keyOf('leaver'), '#/conversations/chat', async (page) => {
       await page.getByText('chat of acme').waitFor();
       writeKeys('leaver');
       await page.getByText('The key has expired or was revoked').waitFor();
       assert.equal(await page.getByText('chat of acme').count(), 0);
-      await enterKey(page, secretOf('single'));
+      await enterKey(page, keyOf('single'));
       await page.getByText('chat of acme').waitFor();
     });
   });

@@ -18,20 +18,11 @@ import {
   tool,
   user,
 } from '../support/contexts-fixture.ts';
-import { checkSums, erase, fork } from './models/edits.ts';
+import { checkSums, edit, erase, fork } from './models/edits.ts';
 
 const SECRET = 'osprey';
 const quote = (role = 'user') => message(role, [text(SECRET)]);
-const removal = (seq: number, erases = true): Command => ({
-  type: 'edit',
-  context: 'c',
-  seq,
-  idText: new Uint8Array(),
-  message: null,
-  ifVersion: -1,
-  model: '',
-  erase: erases,
-});
+const removal = (seq: number, erase = true): Command => edit(seq, null, { erase });
 
 /** Message 2 is the secret. */
 function chat(): MemoryRows {

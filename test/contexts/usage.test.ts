@@ -156,8 +156,7 @@ function refuse(rows: MemoryRows, inputTokens: number): Outcome {
 
 /** 100 turns. From turn 50 on, messages cost `factor` times their count. Returns how often the provider refused. */
 function changeLanguage(settings: { tokenBudget: number; triggerRatio: number }, { size, factor, tools }: { size: number; factor: number; tools: number }): number {
-  const rows = new MemoryRows();
-  rows.run(put(settings));
+  const rows = created(settings);
   const real = (): number => rows.window().elements.reduce((sum, { seq, tokens }) => sum + 4 + tokens * (seq > 100 ? factor : 1), tools);
   let refusals = 0;
   for (let turn = 0; turn < 100; turn++) {

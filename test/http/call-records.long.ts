@@ -1,15 +1,14 @@
 /** The records of calls that the store made, and of calls without a context, over a real store. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SignJWT } from 'jose';
 import { groupOf } from '../../src/base/constants.ts';
 import { parsePrices } from '../../src/config/prices-file.ts';
 import { CALL_FORMAT, encodeCommand, type Usage } from '../../src/contexts/index.ts';
 import { createClient } from '../../sdk/src/index.ts';
+import { jwt, SECRET } from '../access/setup.ts';
 import { madeCall, REFUSED } from '../models/calls/made-call.ts';
 import { clock, play, startApi } from './tables.ts';
 
-const SECRET = 'a-secret-of-the-tests-of-records-that-is-long';
 const KEY = 'the-key-of-the-operator';
 /** 1,000 tokens of `one` cost a dollar. */
 const prices = parsePrices({ one: { input_mtok: 1000, output_mtok: 0 } });
@@ -82,10 +81,7 @@ test('pages list each call once, and end early in a long run of refused calls', 
 
 test('only a caller with all contexts of its tenant gets the calls without one', async () => {
   const as = async (claims: object, rows: string): Promise<void> => {
-    const token = await new SignJWT({ sub: 'u', scope: 'read write', contexts: ['*'], ...claims })
-      .setProtectedHeader({ alg: 'HS256' })
-      .setExpirationTime('1h')
-      .sign(Buffer.from(SECRET));
+    const token = await jwt({ sub: 'u', scope: 'read write', contexts: ['*'], ...claims });
     await play(app, 'gone', rows, { authorization: `Bearer ${token}` });
   };
   await node.store.addToLedger('acme', { report: paid('a'), atMs: clock.now, tag: 7 });

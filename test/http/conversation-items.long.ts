@@ -51,9 +51,7 @@ describe('items of the Conversations API', () => {
     (await api.create({ items: items as never })).id;
 
   async function list(id: string): Promise<OpenAI.Conversations.ConversationItem[]> {
-    const items = [];
-    for await (const item of api.items.list(id, { order: 'asc', limit: 3 })) items.push(item);
-    return items;
+    return Array.fromAsync(api.items.list(id, { order: 'asc', limit: 3 }));
   }
 
   async function assertKept(id: string, items: readonly { readonly id?: string }[]): Promise<void> {

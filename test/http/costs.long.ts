@@ -1,10 +1,9 @@
 /** GET /v1/costs over a real store: which calls count, and who sees them. */
 import { test } from 'node:test';
-import { SignJWT } from 'jose';
 import { parsePrices } from '../../src/config/prices-file.ts';
+import { jwt, SECRET } from '../access/setup.ts';
 import { HI, play, startApi, talk } from './tables.ts';
 
-const SECRET = 'a-secret-of-the-tests-of-costs-that-is-long';
 const KEY = 'the-key-of-the-operator';
 const dollar = { input_mtok: 1000, output_mtok: 0 };
 const two = { ...dollar, input_mtok: 2000, cache_write_1h_mtok: 4000 };
@@ -195,10 +194,7 @@ table(
 
 test('a caller gets the sum of its own contexts and tenant', async () => {
   const as = async (claims: object, rows: string): Promise<void> => {
-    const token = await new SignJWT({ sub: 'u', scope: 'read write', contexts: ['*'], ...claims })
-      .setProtectedHeader({ alg: 'HS256' })
-      .setExpirationTime('1h')
-      .sign(Buffer.from(SECRET));
+    const token = await jwt({ sub: 'u', scope: 'read write', contexts: ['*'], ...claims });
     await play(app, 'own', rows, { authorization: `Bearer ${token}` });
   };
   const fill = (id: string): string =>

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import fc from 'fast-check';
+import { seeded } from '../property/texts.ts';
 import '../support/seed.ts';
-import { Tiktoken, getEncodingNameForModel } from 'js-tiktoken/lite';
-import type { TiktokenBPE } from 'js-tiktoken/lite';
+import { getEncodingNameForModel } from 'js-tiktoken/lite';
 import cl100k from 'js-tiktoken/ranks/cl100k_base';
 import gpt2 from 'js-tiktoken/ranks/gpt2';
 import o200k from 'js-tiktoken/ranks/o200k_base';
@@ -14,33 +14,10 @@ import { buildRankTable, rankIn } from '../../src/ingest/tokenizer/tokens-table.
 import { SLICE_BYTES } from '../../src/ingest/tokenizer/tokens.ts';
 import { BYTE_BIAS, HASH_FACTOR } from '../../src/ingest/tokenizer/tokens-table.ts';
 import { encodingOf, isKnownModel, KNOWN_MODELS } from '../../src/ingest/tokenizer/models.ts';
+import { pairOf, type Pair } from './token-pairs.ts';
 
-interface Pair {
-  readonly name: string;
-  readonly ours: Encoding;
-  readonly reference: (text: string) => number;
-}
-
-function pair(name: string, ranks: TiktokenBPE, cacheEntries: number): Pair {
-  const reference = new Tiktoken(ranks);
-  return {
-    name,
-    ours: new Encoding(ranks.pat_str, buildRankTable(ranks.bpe_ranks), cacheEntries),
-    reference: (text) => reference.encode(text, [], []).length,
-  };
-}
-
-const O200K = pair('o200k_base', o200k, 64);
-const PAIRS: readonly Pair[] = [O200K, pair('cl100k_base', cl100k, 64), pair('gpt2', gpt2, 1), pair('p50k_edit', p50kEdit, 4096)];
-
-/** A small generator with a fixed seed: the same texts in every run. */
-function seeded(seed: number): (below: number) => number {
-  let state = seed;
-  return (below) => {
-    state = (Math.imul(state, 1664525) + 1013904223) >>> 0;
-    return Math.floor((state / 2 ** 32) * below);
-  };
-}
+const O200K = pairOf('o200k_base', o200k, 64);
+const PAIRS: readonly Pair[] = [O200K, pairOf('cl100k_base', cl100k, 64), pairOf('gpt2', gpt2, 1), pairOf('p50k_edit', p50kEdit, 4096)];
 
 const TEXTS: readonly string[] = [
   '', ' ', '\n', 'a', 'Hello, world!', "I'm sure they'LL've done it, won't they?", 'HTTPServer parseJSON CamelCase snake_case SCREAMING_CASE',

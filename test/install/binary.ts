@@ -5,11 +5,10 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
 import lock from '../../package-lock.json' with { type: 'json' };
+import { newFolder } from '../sdk/package.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
 import { commandOf } from '../support/programs.ts';
@@ -17,12 +16,6 @@ import { tool } from '../support/tools.ts';
 
 const [binary] = commandOf('cli/fastpaca.js');
 const bwrap = tool('bwrap');
-
-function newFolder(): string {
-  const folder = mkdtempSync(join(tmpdir(), 'fastpaca binary '));
-  process.once('exit', () => rmSync(folder, { recursive: true, force: true }));
-  return folder;
-}
 
 test('its SBOM and its licences name Node, LevelDB and each library in its locked version', () => {
   const print = (option: string) => execFileSync(binary, [option], { encoding: 'utf8' });
@@ -42,7 +35,7 @@ test('its SBOM and its licences name Node, LevelDB and each library in its locke
 });
 
 test('it serves without Node, HOME and /tmp, on a read-only root', async (t) => {
-  const [data, port] = [newFolder(), await freePort()];
+  const [data, port] = [newFolder('fastpaca binary '), await freePort()];
   const libraries = execFileSync('ldd', [binary], { encoding: 'utf8' }).match(/\/\S+/g) ?? [];
   const args = [
     ...libraries.map((path) => ['--ro-bind', path, path]),
@@ -64,7 +57,7 @@ test('it serves without Node, HOME and /tmp, on a read-only root', async (t) => 
 });
 
 test('without /proc it loads LevelDB from TMPDIR, and leaves nothing', () => {
-  const folder = newFolder();
+  const folder = newFolder('fastpaca binary ');
   const check = (bind: string) => {
     const mounts = ['--ro-bind', '/', '/', '--tmpfs', '/proc', bind, folder, folder];
     const env = { PATH: process.env['PATH'], TMPDIR: folder };

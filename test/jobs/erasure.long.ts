@@ -11,6 +11,7 @@ import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeComman
 import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
 import { madeCall } from '../models/calls/made-call.ts';
+import { SILENT } from '../storage/stores.ts';
 import { Mesh, until } from '../support/mesh.ts';
 import type { MeshNode } from '../support/mesh.ts';
 
@@ -18,7 +19,6 @@ type ErasureArchive = Exclude<ConstructorParameters<typeof Erasure>[0]['archive'
 
 const GROUP = groupOf('c');
 const SECRET = 'heron-on-the-seventh-pier';
-const QUIET = { info: () => undefined, warn: () => undefined, error: () => undefined, debug: () => undefined };
 
 const DOWN = { ok: false, code: 'archive_unavailable', message: 'down', retryAfterSeconds: 1 } as const;
 const outcome = (isDone: boolean) => (isDone ? ({ ok: true, value: 0 } as const) : DOWN);
@@ -37,7 +37,7 @@ describe('erasure', () => {
   function equip(node: MeshNode, archive: ErasureArchive | null = null): void {
     const nodeOf = (group: number, replica: number): string | undefined => mesh.topology.groups[group]?.replicas.find(({ id }) => id === replica)?.node;
     const { host, storage, router, network, name } = node;
-    const erasure = new Erasure({ self: name, host, storage, router, network, nodeOf, mayHaveHosted: () => [], archive, logger: QUIET, retryMs: 20 });
+    const erasure = new Erasure({ self: name, host, storage, router, network, nodeOf, mayHaveHosted: () => [], archive, logger: SILENT, retryMs: 20 });
     erasures.set(name, erasure);
   }
 
@@ -283,7 +283,7 @@ describe('many purges at once', () => {
           return traces.map(({ group }) => group);
         },
       },
-      logger: QUIET,
+      logger: SILENT,
     });
     // More than one batch.
     const groups = Array.from({ length: 20 }, (_, i) => i + 1);

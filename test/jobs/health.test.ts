@@ -9,14 +9,14 @@ import { Job, reasonOf, type JobReport } from '../../src/base/job.ts';
 import { backupJob } from '../../src/cluster/backup-records.ts';
 import { CompactionWebhook, Erasure, Expiry } from '../../src/jobs/index.ts';
 import { Scrubber } from '../../src/storage/scrubber.ts';
+import { SILENT } from '../storage/stores.ts';
 
 const MINUTE = 60_000;
 const ignore = (): undefined => undefined;
-const QUIET = { debug: ignore, info: ignore, warn: ignore, error: ignore };
 
 test('a job is behind after five minutes of backlog, and fails until it works again', (t) => {
   t.mock.timers.enable({ apis: ['Date'] });
-  const job = new Job('archive', QUIET);
+  const job = new Job('archive', SILENT);
   const after = (minutes: number): string => {
     t.mock.timers.tick(minutes * MINUTE);
     return job.report().state;
@@ -60,7 +60,7 @@ test('backups are off without a record, and behind after 26 hours', () => {
 });
 
 test('errors hold no URL and no text of users', () => {
-  const job = new Job('webhook', QUIET);
+  const job = new Job('webhook', SILENT);
   job.failed('cannot reach https://a:secret@example.com/hook?key=secret today');
   assert.equal(job.report().error?.reason, 'cannot reach (a URL) today');
   const ofPostgres = (code: string) => Object.assign(new Error('the value "secret"'), { code });
@@ -73,7 +73,7 @@ test('errors hold no URL and no text of users', () => {
 });
 
 test('work that is asked for while it runs, runs once more', async () => {
-  const job = new Job('erasure', QUIET);
+  const job = new Job('erasure', SILENT);
   let runs = 0;
   const work = async (): Promise<void> => {
     if (++runs === 1) for (let i = 0; i < 3; i++) job.start(work);
@@ -100,7 +100,7 @@ function broken(t: TestContext) {
     assert.equal(health().state, state);
   };
   return {
-    logger: { ...QUIET, warn: ({ type }: { type: string }) => void logged.add(type) },
+    logger: { ...SILENT, warn: ({ type }: { type: string }) => void logged.add(type) },
     nothing: (): never[] => {
       if (isBroken) throw new Error('EIO');
       return [];

@@ -1,6 +1,7 @@
 /** Compaction webhook of three nodes: every context is reported, even if nodes are killed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { text as readText } from 'node:stream/consumers';
 import { serve } from '../support/http-server.ts';
 import { call, startCluster, until } from '../support/processes.ts';
 
@@ -11,8 +12,7 @@ test('every context that needs compaction is reported although a node is killed'
   const figures = new Set<string>();
   let isTaking = false;
   const origin = await serve(t, async (request, response) => {
-    let body = '';
-    for await (const chunk of request) body += String(chunk);
+    const body = await readText(request);
     const { context_id: id, version, used_tokens: used, token_budget: budget } = JSON.parse(body);
     figures.add(`${version} ${used} ${budget}`);
     if (isTaking) told.add(id);

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
 import { test, type TestContext } from 'node:test';
+import { text as readText } from 'node:stream/consumers';
 import { storedId } from '../../src/contexts/index.ts';
 import { CompactionWebhook, type WebhookOptions } from '../../src/jobs/webhook.ts';
+import { SILENT } from '../storage/stores.ts';
 import { serve } from '../support/http-server.ts';
 import { until } from '../support/mesh.ts';
-
-const QUIET = { debug: () => undefined, info: () => undefined, warn: () => undefined, error: () => undefined };
 
 interface Told {
   readonly body: string;
@@ -19,8 +19,7 @@ interface Told {
 async function sink(t: TestContext, status: (told: Told, nth: number) => number | Promise<number>, options: Partial<WebhookOptions> = {}) {
   const told: Told[] = [];
   const origin = await serve(t, async (request, response) => {
-    let body = '';
-    for await (const chunk of request) body += String(chunk);
+    const body = await readText(request);
     const one = { body, signature: String(request.headers['x-fastpaca-signature']), context: String(JSON.parse(body).context_id) };
     const answer = request.method === 'POST' ? await status(one, told.push(one)) : 405;
     if (answer === 0) response.destroy();
@@ -34,7 +33,7 @@ async function sink(t: TestContext, status: (told: Told, nth: number) => number 
     rows: { contexts: async () => [], get: () => undefined },
     leads: () => true,
     counters: { sent: counter('sent'), failed: counter('failed'), dropped: counter('dropped') },
-    logger: QUIET,
+    logger: SILENT,
     now: Date.now,
     random: () => 0.5,
     ...options,

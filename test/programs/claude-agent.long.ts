@@ -6,7 +6,7 @@ import { startBothWays, type Run } from './both-ways.ts';
 import { launchClaude, readFile, SESSION_HEADER, steady, TITLE } from './claude-agent.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request, Script } from './model.ts';
-import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
+import { assertBill, testBothWays } from './verdicts.ts';
 import { lastTextOf } from './requests.ts';
 
 const SUBTASK = 'Check the prices of f20.py.';
@@ -53,12 +53,7 @@ const runs = await runBothWays({
   script,
 });
 
-test('the agent finishes its task both ways', () => {
-  assertFinished(runs.direct, DONE);
-  assertFinished(runs.through, DONE);
-});
-
-test('the model gets the same calls both ways', (t) => assertSameCalls(t, runs));
+testBothWays(runs, DONE);
 
 test('the model gets the same query, version and betas both ways', () => {
   const headsOf = ({ calls }: Run) =>

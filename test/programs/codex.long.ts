@@ -6,7 +6,7 @@ import { startBothWays } from './both-ways.ts';
 import { launchCodex, readFile, steady, TASK } from './codex.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request, Script } from './model.ts';
-import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
+import { assertBill, testBothWays } from './verdicts.ts';
 import { itemsOf, lastTextOf, textOf } from './requests.ts';
 
 const SUBTASK = 'Check the prices of f20.py.';
@@ -57,12 +57,7 @@ const runs = await runBothWays({
   script,
 });
 
-test('Codex finishes its task both ways', () => {
-  assertFinished(runs.direct, DONE);
-  assertFinished(runs.through, DONE);
-});
-
-test('the model gets the same calls both ways', (t) => assertSameCalls(t, runs));
+testBothWays(runs, DONE);
 
 test('the bill has what the model reported', () => assertBill(runs));
 

@@ -6,7 +6,7 @@ import { tool } from '../support/tools.ts';
 import { startBothWays } from './both-ways.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request } from './model.ts';
-import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
+import { assertBill, testBothWays } from './verdicts.ts';
 import { itemsOf, lastTextOf, textOf } from './requests.ts';
 import type { Launch } from './workspace.ts';
 
@@ -41,12 +41,7 @@ function answer(request: Request): string {
 const runBothWays = await startBothWays();
 const runs = await runBothWays({ app: 'handbook', launch, script: () => ({ answer }) });
 
-test('the application finishes both ways', () => {
-  assertFinished(runs.direct, DONE);
-  assertFinished(runs.through, DONE);
-});
-
-test('the model gets the same calls both ways', (t) => assertSameCalls(t, runs));
+testBothWays(runs, DONE);
 
 test('the bill has what the model reported', () => assertBill(runs));
 

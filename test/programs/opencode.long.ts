@@ -7,7 +7,7 @@ import { installed, TOOLS } from '../support/tools.ts';
 import { startBothWays } from './both-ways.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request, Script } from './model.ts';
-import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
+import { assertBill, testBothWays } from './verdicts.ts';
 import { itemsOf, lastTextOf, textOf } from './requests.ts';
 import { sourceFiles, type Launch } from './workspace.ts';
 
@@ -89,12 +89,7 @@ function script(): Script {
 const runBothWays = await startBothWays();
 const runs = await runBothWays({ app: 'opencode', launch, script });
 
-test('opencode finishes its task both ways', () => {
-  assertFinished(runs.direct, DONE);
-  assertFinished(runs.through, DONE);
-});
-
-test('the model gets the same calls both ways', (t) => assertSameCalls(t, runs));
+testBothWays(runs, DONE);
 
 test('the bill has what the model reported', () => assertBill(runs));
 

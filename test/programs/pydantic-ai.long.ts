@@ -7,7 +7,7 @@ import { tool } from '../support/tools.ts';
 import { startBothWays } from './both-ways.ts';
 import { assertContexts } from './contexts.ts';
 import type { Request } from './model.ts';
-import { assertBill, assertFinished, assertSameCalls } from './verdicts.ts';
+import { assertBill, testBothWays } from './verdicts.ts';
 import { itemsOf, lastTextOf, textOf } from './requests.ts';
 import type { Launch } from './workspace.ts';
 
@@ -53,12 +53,7 @@ const apis = {
 
 for (const [api, runs] of Object.entries(apis)) {
   describe(api, () => {
-    test('the application finishes both ways', () => {
-      assertFinished(runs.direct, DONE);
-      assertFinished(runs.through, DONE);
-    });
-
-    test('the model gets the same calls both ways', (t) => assertSameCalls(t, runs));
+    testBothWays(runs, DONE);
 
     test('the bill has what the model reported', () => assertBill(runs));
 

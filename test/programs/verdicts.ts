@@ -1,6 +1,6 @@
 /** Assertions that hold for every program at the URL of an application. */
 import assert from 'node:assert/strict';
-import type { TestContext } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import type { Run, Runs } from './both-ways.ts';
 import type { Call } from './model.ts';
 
@@ -27,7 +27,7 @@ function requestsOf({ calls }: Run): string[] {
   return ordered.map((call) => call.steady);
 }
 
-export function assertSameCalls(t: TestContext, { direct, through }: Runs): void {
+function assertSameCalls(t: TestContext, { direct, through }: Runs): void {
   t.diagnostic(`directly: ${JSON.stringify(totalOf(direct.calls))}`);
   t.diagnostic(`through the store: ${JSON.stringify(totalOf(through.calls))}`);
   const expected = requestsOf(direct);
@@ -46,4 +46,13 @@ export async function assertBill(
 ): Promise<void> {
   const { total } = await store.costs({ metadata: { app, ...metadata } });
   assert.partialDeepStrictEqual(total, { ...totalOf(through.calls), unmeasured_calls: 0 });
+}
+
+export function testBothWays(runs: Runs, lastWords: string): void {
+  test('the program finishes both ways', () => {
+    assertFinished(runs.direct, lastWords);
+    assertFinished(runs.through, lastWords);
+  });
+
+  test('the model gets the same calls both ways', (t) => assertSameCalls(t, runs));
 }

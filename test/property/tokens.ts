@@ -7,31 +7,16 @@
  * are equal.
  */
 import { parseArgs } from 'node:util';
-import { Tiktoken } from 'js-tiktoken/lite';
 import type { TiktokenBPE } from 'js-tiktoken/lite';
 import cl100k from 'js-tiktoken/ranks/cl100k_base';
 import gpt2 from 'js-tiktoken/ranks/gpt2';
 import o200k from 'js-tiktoken/ranks/o200k_base';
 import p50kEdit from 'js-tiktoken/ranks/p50k_edit';
-import { Encoding } from '../../src/ingest/tokenizer/tokens.ts';
-import { buildRankTable } from '../../src/ingest/tokenizer/tokens-table.ts';
+import { pairOf, type Pair } from '../ingest/token-pairs.ts';
 import { TEXT_KINDS, mixedText, seeded, textOf } from './texts.ts';
 
-interface Pair {
-  readonly name: string;
-  readonly ours: Encoding;
-  readonly reference: (text: string) => number;
-}
-
 /** r50k_base is gpt2, and p50k_base is p50k_edit, as far as plain text goes. A small cache, so that it turns over. */
-const PAIRS: readonly Pair[] = Object.entries<TiktokenBPE>({ o200k_base: o200k, cl100k_base: cl100k, p50k_edit: p50kEdit, gpt2 }).map(([name, ranks]) => {
-  const reference = new Tiktoken(ranks);
-  return {
-    name,
-    ours: new Encoding(ranks.pat_str, buildRankTable(ranks.bpe_ranks), 500),
-    reference: (text) => reference.encode(text, [], []).length,
-  };
-});
+const PAIRS: readonly Pair[] = Object.entries<TiktokenBPE>({ o200k_base: o200k, cl100k_base: cl100k, p50k_edit: p50kEdit, gpt2 }).map(([name, ranks]) => pairOf(name, ranks, 500));
 
 const { values } = parseArgs({ options: { cases: { type: 'string', default: '100000' }, seconds: { type: 'string', default: '60' }, seed: { type: 'string' } } });
 const cases = Number(values.cases);

@@ -4,11 +4,10 @@ import { it } from 'node:test';
 import { createAnthropic } from '@ai-sdk/anthropic';
 import { generateText } from 'ai';
 import type { Provider } from '../../src/providers/index.ts';
-import { put } from '../support/contexts-fixture.ts';
 import { RULES } from './rules/index.ts';
 import type { Fields } from './rules/json.ts';
 import { assertOnlyMarksDiffer } from './simulation/marks.ts';
-import { Store, type Message } from './simulation/store.ts';
+import { Store, stored, type Message } from './simulation/store.ts';
 
 const SHORT = { type: 'ephemeral' };
 const LONG = { type: 'ephemeral', ttl: '1h' };
@@ -21,8 +20,7 @@ const call = (id: string): Fields => ({ type: 'tool_use', id, name: 'find', inpu
 const result = (id: string): Fields => ({ type: 'tool_result', tool_use_id: id, content: 'ok' });
 
 function storeOf(messages: readonly Message[], model = ''): Store {
-  const store = new Store();
-  store.run(put({ model }));
+  const store = stored([], { model });
   if (messages.length > 0) store.append(...messages);
   return store;
 }

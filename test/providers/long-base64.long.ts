@@ -6,16 +6,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
 import { pieceAnswer } from '../../src/service/summary-piece.ts';
-import { append, created, message, policy, put, user } from '../support/contexts-fixture.ts';
-import { Store } from './simulation/store.ts';
+import { append, created, message, policy, user } from '../support/contexts-fixture.ts';
+import { stored } from './simulation/store.ts';
 
 setFlagsFromString('--no-regexp-optimization');
 const data = `iVBORw0KGgoAAAANSUhEUgAAAAEAAAAB${'A'.repeat(6_000_000)}`;
 const image = { type: 'image', source: { type: 'base64', media_type: 'image/png', data } };
 
 test('a node that has run for long renders a large image that its message holds itself', () => {
-  const chat = new Store();
-  chat.run(put({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) }));
+  const chat = stored([], { tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) });
   chat.append({ role: 'user', parts: [image] });
   for (const provider of ['openai', 'anthropic'] as const)
     assert.ok(chat.text({ provider }).includes(data), provider);

@@ -4,9 +4,8 @@ import { describe, it } from 'node:test';
 import { textsOf } from '../../src/base/parts/message-texts.ts';
 import { PROVIDERS, type Provider } from '../../src/providers/index.ts';
 import { policy, put } from '../support/contexts-fixture.ts';
-import { RULES } from './rules/index.ts';
 import type { Fields } from './rules/json.ts';
-import { Store, type Message } from './simulation/store.ts';
+import { sent, Store, stored, type Message } from './simulation/store.ts';
 
 const PNG = 'iVBORw0KGgoAAAANSUhEUg==';
 const PDF = 'JVBERi0xLjQKJcfsj6IK';
@@ -15,19 +14,6 @@ const by =
   (...parts: Fields[]): Message => ({ role, parts });
 const [system, user, model, assistant] = [by('system'), by('user'), by('model'), by('assistant')];
 const GO = user({ text: 'Go' });
-
-function stored(messages: readonly Message[], settings: Parameters<typeof put>[0] = {}): Store {
-  const store = new Store();
-  store.run(put(settings));
-  for (const message of messages) store.append(message);
-  return store;
-}
-
-/** The messages for one provider, once all have accepted theirs. */
-function sent(provider: Provider, store: Store): readonly Fields[] {
-  for (const each of PROVIDERS) RULES[each](store.request(each));
-  return store.request(provider).messages;
-}
 
 const asBedrock = (messages: readonly Message[]): object[] =>
   messages.map(({ role, parts }) => ({ role, content: parts }));

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { modelMessageSchema } from 'ai';
-import { MemoryRows, append, message, policy, put, textOf } from '../support/contexts-fixture.ts';
+import { created, MemoryRows, append, message, policy, put, textOf } from '../support/contexts-fixture.ts';
 import type { Part } from '../support/contexts-fixture.ts';
 import { anyHistory, properTurn } from './histories.ts';
 import { RULES, membersOf, requestOf } from './rules/index.ts';
@@ -14,7 +14,6 @@ import { PROVIDERS, ProviderWindow, renderFor } from '../../src/providers/provid
 import type { Provider } from '../../src/providers/provider-formats.ts';
 import type { WindowElement } from '../../src/providers/turns.ts';
 import type { Rendering } from '../../src/providers/conversation.ts';
-
 
 function assertValid(elements: readonly WindowElement[]): void {
   for (const provider of PROVIDERS) {
@@ -126,8 +125,7 @@ describe('windows that grow', () => {
     let shown = 0;
     fc.assert(
       fc.property(anyHistory, fc.constantFrom(...PROVIDERS), fc.array(fc.integer({ min: 1, max: 3 }), { minLength: 10 }), (history, provider, steps) => {
-        const rows = new MemoryRows();
-        rows.run(put({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) }));
+        const rows = created({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) });
         for (const command of history) if (command.type === 'append') rows.run(command);
         const { elements } = rows.window(null, true);
         let window = new ProviderWindow(provider);
@@ -176,8 +174,7 @@ describe('windows of real conversations', () => {
     it(`${strategy}: valid after every message, whole and within a budget`, () => {
       for (const line of readFileSync(file, 'utf8').trim().split('\n')) {
         const conversation: { messages: { role: string; parts: Part[] }[] } = JSON.parse(line);
-        const rows = new MemoryRows();
-        rows.run(put({ tokenBudget: 2500, policy: policy({ strategy, limit: 40, skipKinds: ['tool', 'reasoning'] }) }));
+        const rows = created({ tokenBudget: 2500, policy: policy({ strategy, limit: 40, skipKinds: ['tool', 'reasoning'] }) });
         for (const { role, parts } of conversation.messages) {
           rows.run(append([message(role, parts, { each: 100 })]));
           assertValid(rows.window(null, true).elements);

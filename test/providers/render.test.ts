@@ -1,7 +1,7 @@
 /** Requests that stored messages are rendered to, for each provider. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MemoryRows, append, compact, message, policy, put } from '../support/contexts-fixture.ts';
+import { created, MemoryRows, append, compact, message, policy } from '../support/contexts-fixture.ts';
 import type { Part } from '../support/contexts-fixture.ts';
 import { LAYOUTS, pairOf } from './histories.ts';
 import { membersOf, requestOf } from './rules/index.ts';
@@ -14,8 +14,7 @@ const said = (text: string): Part => ({ type: 'text', text });
 const asked: Stored = ['user', said('hi')];
 
 function windowOf(stored: readonly Stored[]): MemoryRows {
-  const rows = new MemoryRows();
-  rows.run(put({ tokenBudget: 1_000_000 }));
+  const rows = created({ tokenBudget: 1_000_000 });
   rows.run({ type: 'attach', context: 'c', sha: 'a'.repeat(64), bytes: 1, piece: 0, content: Uint8Array.of(0) });
   for (const [role, ...parts] of stored) rows.run(append([message(role, parts)]));
   return rows;
@@ -112,8 +111,7 @@ describe('every layout', () => {
 
 describe('calls and results', () => {
   it('inputs and outputs keep the digits and the key order that were sent', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 1_000_000 }));
+    const rows = created({ tokenBudget: 1_000_000 });
     // JSON.stringify would not write these digits, so the fixture's text is edited behind its back.
     const one = message('assistant', [{ type: 'tool_call', toolCallId: 'a', name: 'f', input: { z: 'NUMBER', a: 1 } }]);
     const two = message('tool', [{ type: 'tool_result', toolCallId: 'a', output: { z: 'NUMBER', a: 1 } }]);
@@ -375,8 +373,7 @@ describe('turns', () => {
   });
 
   it('what skip_parts took out of the window is not rendered', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 100, triggerRatio: 1, policy: policy({ strategy: 'skip_parts', targetRatio: 1, skipKinds: ['tool', 'reasoning'] }) }));
+    const rows = created({ tokenBudget: 100, triggerRatio: 1, policy: policy({ strategy: 'skip_parts', targetRatio: 1, skipKinds: ['tool', 'reasoning'] }) });
     rows.run(append([message('user', [said('hi')]), message('assistant', [said('looking'), toolCall('a'), { type: 'reasoning', text: 'hm' }]), message('tool', [toolResult('a')])]));
     rows.run(append([message('user', [said('and?')], { each: 70 })]));
     assert.equal(rows.shown(), '1,2[0],4');

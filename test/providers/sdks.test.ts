@@ -4,12 +4,11 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { MemoryRows, append, message, policy, put, text, user } from '../support/contexts-fixture.ts';
+import { created, MemoryRows, append, message, policy, text, user } from '../support/contexts-fixture.ts';
 import type { Part } from '../support/contexts-fixture.ts';
 import { RULES, requestOf } from './rules/index.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import { PROVIDERS, renderFor } from '../../src/providers/provider-formats.ts';
-
 
 type Pair = readonly [call: Part, result: Part, ...more: Part[]];
 
@@ -94,8 +93,7 @@ const SDKS: Readonly<Record<string, readonly Pair[]>> = {
 
 /** A conversation in which the pair's parts are messages of their own, with other messages around and between them. */
 function stored(pair: Pair, limit = 400): MemoryRows {
-  const rows = new MemoryRows();
-  rows.run(put({ tokenBudget: 100_000, policy: policy({ limit }) }));
+  const rows = created({ tokenBudget: 100_000, policy: policy({ limit }) });
   const [call, ...answers] = pair;
   rows.run(append([user(), message('assistant', [call])]));
   for (const answer of answers) rows.run(append([message('assistant', [text('one moment')]), message('tool', [answer])]));
@@ -147,8 +145,7 @@ for (const [sdk, pairs] of Object.entries(SDKS)) {
 
 describe('Google Gemini without ids', () => {
   it('parallel calls of one function get their results in order', () => {
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     const calls = ['Paris', 'Rome'].map((city): Part => ({ type: 'functionCall', functionCall: { name: 'weather', args: { city } } }));
     const results = ['rain', 'sun'].map((sky): Part => ({ type: 'functionResponse', functionResponse: { name: 'weather', response: { sky } } }));
     rows.run(append([user(), message('model', calls), message('user', results)]));

@@ -5,7 +5,7 @@ import type { WindowQuery } from '../../src/service/queries.ts';
 import { fork } from '../contexts/models/edits.ts';
 import { append, compact, MemoryRows, policy, put } from '../support/contexts-fixture.ts';
 import type { Fields } from './rules/json.ts';
-import { newMessage, Store, type Message } from './simulation/store.ts';
+import { newMessage, Store, stored, type Message } from './simulation/store.ts';
 
 const text = (said: string): Fields => ({ type: 'text', text: said });
 const thinking = (n: number): Fields => ({ type: 'thinking', thinking: '', signature: `sig-${n}` });
@@ -23,8 +23,7 @@ function talk(store: Store, ...turns: number[]): Store {
 }
 
 function chat(settings: Parameters<typeof put>[0] = {}): Store {
-  const store = new Store();
-  store.run(put(settings));
+  const store = stored([], settings);
   return talk(store, 1, 2, 3);
 }
 
@@ -129,8 +128,7 @@ describe('thinking', () => {
   });
 
   it('stays in a window over its budget until that begins elsewhere', () => {
-    const store = new Store();
-    store.run(put({ tokenBudget: 80, policy: policy({ strategy: 'manual' }) }));
+    const store = stored([], { tokenBudget: 80, policy: policy({ strategy: 'manual' }) });
     store.append({ role: 'user', parts: Array.from({ length: 9 }, () => text('Long')) });
     assert.deepEqual(kept(talk(store, 1, 2)), [1, 2]);
     assert.deepEqual(kept(store, { full: true }), []);
@@ -171,14 +169,11 @@ describe('thinking', () => {
   });
 
   it('leaves behind a part of its own message that skip_parts took out', () => {
-    const store = new Store();
-    store.run(
-      put({
-        tokenBudget: 60,
-        triggerRatio: 1,
-        policy: policy({ strategy: 'skip_parts', targetRatio: 1, skipKinds: ['server', 'web'] }),
-      }),
-    );
+    const store = stored([], {
+      tokenBudget: 60,
+      triggerRatio: 1,
+      policy: policy({ strategy: 'skip_parts', targetRatio: 1, skipKinds: ['server', 'web'] }),
+    });
     const search = [
       { type: 'server_tool_use', id: 'srvtoolu_1', name: 'web_search', input: {} },
       { type: 'web_search_tool_result', tool_use_id: 'srvtoolu_1', content: [] },

@@ -2,10 +2,8 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { PROVIDERS, type Provider } from '../../src/providers/index.ts';
-import { put } from '../support/contexts-fixture.ts';
-import { RULES } from './rules/index.ts';
 import { objects, type Fields } from './rules/json.ts';
-import { Store, type Message } from './simulation/store.ts';
+import { sent, Store, stored as storeOf, type Message } from './simulation/store.ts';
 
 const text = (said: string): Fields => ({ type: 'text', text: said });
 const user = (...parts: Fields[]): Message => ({
@@ -14,18 +12,7 @@ const user = (...parts: Fields[]): Message => ({
 });
 const assistant = (...parts: Fields[]): Message => ({ role: 'assistant', parts });
 
-function stored(...messages: Message[]): Store {
-  const store = new Store();
-  store.run(put());
-  for (const message of messages) store.append(message);
-  return store;
-}
-
-/** The messages for one provider, once all have accepted theirs. */
-function sent(provider: Provider, store: Store): readonly Fields[] {
-  for (const each of PROVIDERS) RULES[each](store.request(each));
-  return store.request(provider).messages;
-}
+const stored = (...messages: Message[]): Store => storeOf(messages);
 
 const contents = (provider: Provider, ...messages: Message[]): unknown[] =>
   sent(provider, stored(...messages)).map(({ content, parts }) => content ?? parts);

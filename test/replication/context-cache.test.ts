@@ -8,7 +8,7 @@ import { groupOf } from '../../src/base/constants.ts';
 import { COMMAND_FORMAT, encodeCommand, setStamp, type Command, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
 import { ContextCache, PackedContexts } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';
-import { MemoryRows, append, call, compact, message, policy, put, result, text, user } from '../support/contexts-fixture.ts';
+import { created, MemoryRows, append, call, compact, message, policy, put, result, text, user } from '../support/contexts-fixture.ts';
 
 const CONTEXTS = ['a', 'b', 'c', 'd', ...Array.from({ length: 36 }, (_, i) => `e${i}`)];
 
@@ -135,8 +135,7 @@ it('looks up no new call id or idempotency key, also after an eviction', async (
 });
 
 it('takes memory for the evicted contexts that it has, not for all that would fit', () => {
-  const rows = new MemoryRows();
-  rows.run(put());
+  const rows = created();
   const context = { header: rows.header('c') ?? assert.fail(), config: rows.config('c') ?? assert.fail() };
   const packed = new PackedContexts(1024 * 1024 * 1024);
   const before = process.memoryUsage.rss();

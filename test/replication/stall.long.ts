@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
 import { buildFaultyDisk, type FaultyDisk } from '../support/faulty-disk.ts';
 import { History } from '../support/history.ts';
@@ -14,8 +15,6 @@ async function isReplaced(url: string, node: NodeProcess): Promise<boolean> {
   const groups = (await call(`${url}/v1/cluster`)).json['groups'] as { leader: string | null }[];
   return groups.every(({ leader }) => leader !== null && leader !== node.name);
 }
-
-const pause = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms));
 
 describe('a stalled node', () => {
   let cluster: ClusterProcesses;
@@ -36,7 +35,7 @@ describe('a stalled node', () => {
       const before = history.acknowledged(victim.url);
       process.kill(victim.pid, 'SIGSTOP');
       try {
-        const resumes = pause(ms);
+        const resumes = delay(ms);
         // Written elsewhere while the stopped node still takes itself for the leader; its answers come when it goes on.
         const waiting = contexts.map((id) => history.read(victim.url, id));
         if (ms > 2000) await until('others to lead in its stead', () => isReplaced(other.url, victim));

@@ -5,7 +5,7 @@ import { createChatStore } from '../../sdk/src/ai-sdk.ts';
 import { createClient } from '../../sdk/src/index.ts';
 import { PROVIDERS } from '../../src/providers/index.ts';
 import { says, scripted } from '../chat/scripted-model.ts';
-import { noise, startCluster } from '../support/processes.ts';
+import { call, noise, startCluster } from '../support/processes.ts';
 import { unmarked } from '../providers/simulation/marks.ts';
 import { user } from './cases.ts';
 
@@ -50,11 +50,8 @@ test('marked blocks keep their digits and their files', async () => {
     { role: 'user', parts: [{ type: 'image', image: `data:image/png;base64,${data}` }] },
     { role: 'assistant', parts: [tool] },
   ];
-  await fetch(`${url}/v1/contexts/exact/messages`, {
-    method: 'POST',
-    headers: { 'content-type': 'application/json' },
-    body: JSON.stringify({ create: true, messages }).replace('"VALUE"', value),
-  });
+  const body = JSON.stringify({ create: true, messages }).replace('"VALUE"', value);
+  await call(`${url}/v1/contexts/exact/messages`, 'POST', body);
   assert.ok((await textOf('exact', 'for=ai-sdk&cache=5m')).includes(`${value}},"providerOptions"`));
   for (const provider of PROVIDERS) {
     for (const attachments of ['inline', 'links']) {

@@ -11,8 +11,8 @@ const run = promisify(execFile);
 const ROOT = join(import.meta.dirname, '../..');
 
 /** The folder is removed when this process ends. */
-function newFolder(): string {
-  const dir = mkdtempSync(join(tmpdir(), 'fastpaca-sdk-'));
+export function newFolder(prefix = 'fastpaca-sdk-'): string {
+  const dir = mkdtempSync(join(tmpdir(), prefix));
   process.once('exit', () => rmSync(dir, { recursive: true, force: true }));
   return dir;
 }

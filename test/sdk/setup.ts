@@ -1,7 +1,6 @@
 /** One node and one packed client for all tests of this folder, as both take seconds to start. */
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { freePort } from '../support/ports.ts';
+import { freePort, listen } from '../support/ports.ts';
 import { call, ClusterProcesses } from '../support/processes.ts';
 import { given, type Place } from './cases.ts';
 import { importClient, packClient } from './package.ts';
@@ -20,10 +19,9 @@ const restarts = createServer(async (_, response) => {
   await node.restart('SIGKILL');
   response.writeHead(204, { 'access-control-allow-origin': '*' }).end();
 });
-await new Promise<void>((resolve) => restarts.listen(0, '127.0.0.1', resolve));
-restarts.unref();
+const restartPort = await listen(restarts.unref());
 
-const place: Omit<Place, 'run'> = { url, key: KEY, closed: `http://127.0.0.1:${await freePort()}`, restart: `http://127.0.0.1:${(restarts.address() as AddressInfo).port}` };
+const place: Omit<Place, 'run'> = { url, key: KEY, closed: `http://127.0.0.1:${await freePort()}`, restart: `http://127.0.0.1:${restartPort}` };
 export const placeOf = (run: string): Place => ({ run, ...place });
 export const { client } = given(sdk, placeOf('node'));
 

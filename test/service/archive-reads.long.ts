@@ -14,7 +14,7 @@ import { readThrough } from '../../src/service/reads.ts';
 import type { MessagesQuery, ReadVerb } from '../../src/service/queries.ts';
 import { read } from '../../src/service/replica-reads.ts';
 import { LogReplay } from '../../src/streams/replay.ts';
-import { MemoryRows, append, compact, message, policy, put, text, user } from '../support/contexts-fixture.ts';
+import { created, MemoryRows, append, compact, message, policy, put, text, user } from '../support/contexts-fixture.ts';
 import { edit, edits, rewind, runRestoring } from '../contexts/models/edits.ts';
 import { anyMessage, commands } from '../contexts/models/windows.ts';
 import { renderMessage } from '../../src/service/index.ts';
@@ -317,8 +317,7 @@ describe('a message in the archive', () => {
   it('comes back as the row it was, byte for byte', () => {
     fc.assert(
       fc.property(fc.array(anyMessage, { minLength: 1, maxLength: 8 }), (messages) => {
-        const rows = new MemoryRows();
-        rows.run(put());
+        const rows = created();
         rows.run(append(messages));
         for (let seq = 1; seq <= messages.length; seq++) {
           const stored = rows.get('message', 'c', seq) ?? assert.fail();
@@ -330,8 +329,7 @@ describe('a message in the archive', () => {
   });
 
   it('is refused where the body is not the one that belongs to the head', () => {
-    const rows = new MemoryRows();
-    rows.run(put());
+    const rows = created();
     rows.run(append([message('user', [text('one')]), message('user', [text('longer than one')])]));
     const [one, two] = [1, 2].map((seq) => archived(seq, rows.get('message', 'c', seq) ?? assert.fail()));
     assert.ok(one !== undefined && two !== undefined);

@@ -8,7 +8,7 @@ import { messageExporter } from '../../src/service/export.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
 import { decodeSlice, read } from '../../src/service/replica-reads.ts';
 import type { SliceQuery } from '../../src/service/queries.ts';
-import { append as appending, MemoryRows, put } from '../support/contexts-fixture.ts';
+import { append as appending, created, MemoryRows } from '../support/contexts-fixture.ts';
 import type { Consistency } from '../../src/service/queries.ts';
 
 const WHOLE = { fromSeq: 1, toSeq: null, afterVersion: null };
@@ -18,8 +18,7 @@ function message(parts: string, metadata = '{}'): NewMessage {
 }
 
 function contextOf(count: number, parts = '[]'): MemoryRows {
-  const rows = new MemoryRows();
-  rows.run(put());
+  const rows = created();
   append(rows, count, parts);
   return rows;
 }
@@ -41,8 +40,7 @@ function exporter(rows: () => MemoryRows, isHere = true): { exporter: ReturnType
 }
 
 async function seqs(slices: AsyncIterable<Buffer>): Promise<number[]> {
-  const chunks: Buffer[] = [];
-  for await (const slice of slices) chunks.push(slice);
+  const chunks = await Array.fromAsync(slices);
   const text = Buffer.concat(chunks).toString();
   assert.ok(text === '' || text.endsWith('\n'));
   return text.split('\n').slice(0, -1).map((line) => (JSON.parse(line) as { seq: number }).seq);
@@ -98,8 +96,7 @@ test('a replica that is behind refuses to go on, instead of ending early', async
 });
 
 test('line breaks between tokens become spaces; those inside strings are escapes already', () => {
-  const rows = new MemoryRows();
-  rows.run(put());
+  const rows = created();
   rows.run(appending([message('[\r\n {"type":"text",\n"text":"a\\nb"}\n]', '{\n"k" : 1.50}')]));
   const { lines } = decodeSlice(read(rows, 'c', { verb: 'slice', query: { ...WHOLE, lastSeq: null } }, { fetched: new ColdPages(), cache: new RenderCache() }).body);
   const text = lines.toString();

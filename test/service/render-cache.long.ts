@@ -8,7 +8,7 @@ import { ContextCache } from '../../src/replication/context-cache.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
 import type { ReadVerb } from '../../src/service/queries.ts';
 import { read } from '../../src/service/replica-reads.ts';
-import { MemoryRows, append, policy, put, user } from '../support/contexts-fixture.ts';
+import { created, MemoryRows, append, policy, put, user } from '../support/contexts-fixture.ts';
 import { anyEdit, anyErasure } from '../contexts/models/edits.ts';
 import { CachingRows, commands } from '../contexts/models/windows.ts';
 import { GROUP, Mesh } from '../support/mesh.ts';
@@ -199,8 +199,7 @@ describe('rendered messages', () => {
   });
 
   it('a window is not cached for a provider if much of it must be rendered for each read', () => {
-    const rows = new MemoryRows();
-    rows.run(put({ tokenBudget: 1_000_000_000, policy: policy({ strategy: 'manual' }) }));
+    const rows = created({ tokenBudget: 1_000_000_000, policy: policy({ strategy: 'manual' }) });
     const cachedAfter = (bytes: number): boolean => {
       rows.run(append([large(bytes)]));
       const view = windowNow(rows, 'c') ?? assert.fail('there is a window');

@@ -3,18 +3,16 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, get } from 'node:http';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import type { TestContext } from 'node:test';
 import { WebSocket, WebSocketServer } from 'ws';
 import { CLIENT_HEARTBEAT, PEER_HEARTBEAT, SocketSink, SSE_PING_MS, SseSink } from '../../src/streams/sinks.ts';
+import { listen } from '../support/ports.ts';
 
-async function listen(t: TestContext, server: Server): Promise<number> {
-  server.listen(0, '127.0.0.1');
-  await once(server, 'listening');
+async function portOf(t: TestContext, server: Server): Promise<number> {
   t.after(() => server.close());
-  return (server.address() as AddressInfo).port;
+  return listen(server);
 }
 
 /** A sink and the client at its other end. */
@@ -31,7 +29,7 @@ async function connected(t: TestContext, kind: 'client' | 'peer'): Promise<{ sin
       }),
     );
   });
-  const client = new WebSocket(`ws://127.0.0.1:${await listen(t, server)}`);
+  const client = new WebSocket(`ws://127.0.0.1:${await portOf(t, server)}`);
   t.after(() => client.terminate());
   await once(client, 'open');
   return { sink: await made, client, over };
@@ -88,7 +86,7 @@ test('a reader of events gets comments, and is cut off once it takes nothing for
     made.push(sink);
     responses.push(response);
   });
-  const port = await listen(t, server);
+  const port = await portOf(t, server);
   const [response] = (await once(get({ port, host: '127.0.0.1', agent: false }), 'response')) as [IncomingMessage];
   t.after(() => response.destroy());
   const [sink] = made;

@@ -11,19 +11,13 @@ import { edit, rewind } from '../contexts/models/edits.ts';
 import { reborn, stepOf } from '../contexts/models/restores.ts';
 import { seededRandom } from '../raft/sim/clock.ts';
 import { append, compact, finishDraft, MemoryRows, message, put, text, TOMBSTONE } from '../support/contexts-fixture.ts';
-
-interface Frame {
-  readonly type: string;
-  readonly version: number;
-  readonly expected?: number;
-  readonly actual?: number;
-}
+import type { StreamFrame } from '../support/stream-client.ts';
 
 /** A connection that takes bytes as fast as the test lets it. */
 class RecordingSink implements Sink {
   readonly encoding = 'peer';
   readonly written: Buffer[] = [];
-  readonly frames: Frame[] = [];
+  readonly frames: StreamFrame[] = [];
   bufferedBytes = 0;
   mostBufferedBytes = 0;
   /** Whether what is written stays in the buffer. */
@@ -42,7 +36,7 @@ class RecordingSink implements Sink {
     this.mostBufferedBytes = Math.max(this.mostBufferedBytes, this.bufferedBytes);
     for (const payload of webSocketPayloads(bytes)) {
       const json = decodePeerFrame(payload)?.json.toString() ?? '';
-      this.frames.push(json === '[DONE]' ? { type: 'done', version: 0 } : (JSON.parse(json) as Frame));
+      this.frames.push(json === '[DONE]' ? { type: 'done', version: 0 } : (JSON.parse(json) as StreamFrame));
     }
   }
 
@@ -360,7 +354,7 @@ test('edits are the same frames live and in a replay, and links stand for files'
   for (const command of [edit(1, message('user', [{ type: 'image', image: `AQEB\u0001${sha}` }])), edit(2, null), rewind(1)]) world.run(command);
   const [replayed, bare] = [world.open(0), world.open(0, false)];
   await settled(world, [live, replayed, bare]);
-  const changes = ({ frames }: RecordingSink): Frame[] => frames.filter(({ type }) => type !== 'context');
+  const changes = ({ frames }: RecordingSink): StreamFrame[] => frames.filter(({ type }) => type !== 'context');
   const rest = [{ type: 'message_removed', version: 5, seq: 2 }, { type: 'rewound', version: 6, to_seq: 1 }];
   const parts = [{ type: 'image', image: `/v1/contexts/c/attachments/${sha}?base64` }];
   assert.partialDeepStrictEqual(changes(live).slice(3), [{ type: 'message_replaced', version: 4, seq: 1, message: { parts } }, ...rest]);

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { request } from 'node:http';
 import type { IncomingMessage } from 'node:http';
 import { WebSocket } from 'ws';
+import { json } from 'node:stream/consumers';
 import { until } from './processes.ts';
 
 export interface StreamFrame {
@@ -91,9 +92,7 @@ export async function refusal(url: string, headers: Record<string, string> = {})
   });
   const answered = once(sent, 'response').then(async ([response]) => {
     const message = response as IncomingMessage;
-    const chunks: Buffer[] = [];
-    for await (const chunk of message) chunks.push(chunk as Buffer);
-    return { status: message.statusCode ?? 0, headers: message.headers, json: JSON.parse(Buffer.concat(chunks).toString()) as Record<string, unknown> };
+    return { status: message.statusCode ?? 0, headers: message.headers, json: (await json(message)) as Record<string, unknown> };
   });
   accepted.catch(() => undefined);
   return Promise.race([answered, accepted]);

@@ -1,6 +1,7 @@
 /** Cluster secrets are set and replaced node by node without losing the quorum. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { PeerCaller } from '../support/peers.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 
@@ -36,7 +37,7 @@ class Rotation {
     const client = async (): Promise<void> => {
       for (let n = 0; !isDone; n++) {
         await this.append((i + 1 + (n % 2)) % 3, `while node ${i} restarts with ${secret}`);
-        await pause();
+        await delay(APPEND_PAUSE_MS);
       }
     };
     const restarted = async (): Promise<void> => {
@@ -58,7 +59,7 @@ class Rotation {
       const { status, text } = await call(`${this.cluster.node(via).url}/v1/contexts/c/messages`, 'POST', body, { 'idempotency-key': `k${this.appended}` });
       if (status === 201) break;
       assert.ok(status === 503 && performance.now() < deadline, `${what}, through node ${via}: ${status} ${text}`);
-      await pause();
+      await delay(APPEND_PAUSE_MS);
     }
     this.appended++;
   }
@@ -92,8 +93,4 @@ test('a cluster founded without a secret gets one, and then a new node joins', a
 async function metric(url: string, name: string): Promise<number> {
   const { text } = await call(`${url}/metrics`);
   return Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(text)?.[1]);
-}
-
-function pause(): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, APPEND_PAUSE_MS));
 }

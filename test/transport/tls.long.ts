@@ -17,16 +17,10 @@ import { Authority, replace } from '../support/certificates.ts';
 import type { Pair } from '../support/certificates.ts';
 import { PeerCaller } from '../support/peers.ts';
 import { freePort } from '../support/ports.ts';
-import { NodeProcess, noise, until } from '../support/processes.ts';
+import { NodeProcess, noise, type Answer, until } from '../support/processes.ts';
 
 const NODES = 4;
 const SECRET = 'the-secret-of-the-cluster';
-
-interface Answer {
-  readonly status: number;
-  readonly text: string;
-  readonly json: Record<string, unknown>;
-}
 
 const directory = newDirectory();
 let authority: Authority;
@@ -71,7 +65,7 @@ function nodeAt(i: number): NodeProcess {
 }
 
 /** One HTTPS call on a connection of its own; rejects when there is no answer. */
-async function call(node: NodeProcess, path: string, method = 'GET', body?: unknown, options: AgentOptions & { headers?: Record<string, string> } = {}): Promise<Answer> {
+async function call(node: NodeProcess, path: string, method = 'GET', body?: unknown, options: AgentOptions & { headers?: Record<string, string> } = {}): Promise<Omit<Answer, 'headers'>> {
   const { headers = {}, ...tls } = { ...trust, ...options };
   const outgoing = request({ host: '127.0.0.1', port: node.port, path, method, agent: false, headers: { ...(body === undefined ? {} : { 'content-type': 'application/json' }), ...headers }, ...tls });
   outgoing.end(body === undefined ? undefined : JSON.stringify(body));

@@ -9,6 +9,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { TLSSocket } from 'node:tls';
+import { text as readText } from 'node:stream/consumers';
 import type { TlsConfig } from '../../src/config/config.ts';
 import { NodeTls, nameProblem, TlsError } from '../../src/transport/tls.ts';
 import { Authority, replace } from '../support/certificates.ts';
@@ -131,8 +132,7 @@ async function ask(port: number, audience: Audience, options: AgentOptions): Pro
   const [response]: IncomingMessage[] = await once(call, 'response');
   assert.ok(response !== undefined && response.socket instanceof TLSSocket);
   const serial = response.socket.getPeerX509Certificate()?.serialNumber ?? '';
-  let text = '';
-  for await (const chunk of response) text += String(chunk);
+  const text = await readText(response);
   return { text, serial };
 }
 

@@ -2,12 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import OpenAI from 'openai';
-import { json, say, type Seen } from '../../support/model/index.ts';
-import { call, until } from '../../support/processes.ts';
+import { json } from '../../support/model/index.ts';
+import { call } from '../../support/processes.ts';
 import { textsOf, user } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
-const { model, url, get, post, ask, last, contextsOf } = await startApps();
+const { model, url, get, post, ask, last, contextsOf, hold } = await startApps();
 const textsIn = async (app: string) => (await contextsOf(app)).map(({ texts }) => texts);
 const RETRY = { 'x-stainless-retry-count': '1' };
 
@@ -16,23 +16,6 @@ async function chat(app: string, turns: number, headers = {}): Promise<Message[]
   for (let n = 1; n <= turns; n++)
     history = await ask(app, [...history, user(`Q${n}`)], telling(`A${n}`), headers);
   return history;
-}
-
-/** Starts a call whose model waits. `end` lets it answer. */
-async function hold(app: string, messages: readonly Message[], headers = {}) {
-  const arrived = Promise.withResolvers<Seen>();
-  model.next.push(arrived.resolve);
-  const answer = post(app, { messages }, headers);
-  const seen = await arrived.promise;
-  const question = messages.at(-1)?.content;
-  await until('the question is stored', async () =>
-    (await textsIn(app)).some((texts) => texts.at(-1) === question),
-  );
-  const end = (text: string) => {
-    say(seen, text);
-    return answer;
-  };
-  return { answer, end };
 }
 
 test('the model gets the body byte for byte, and the context has the application, user and session', async () => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { chatMessage, encodeChat, json, say, send, type Seen } from '../../support/model/index.ts';
-import { textsOf, user } from '../gateway/setup.ts';
+import { textsOf, tooLong, user } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
 const { model, post, last } = await startApps();
@@ -42,15 +42,7 @@ function play(
 }
 
 const stating = (size: number) => (seen: Seen, sent: number) =>
-  json(
-    seen,
-    {
-      error: {
-        message: `The maximum context length is ${size} tokens. Your messages resulted in ${sent} tokens.`,
-      },
-    },
-    400,
-  );
+  json(seen, { error: { message: tooLong(size, sent) } }, 400);
 const wordless = (seen: Seen) => json(seen, { error: { code: 'context_length_exceeded' } }, 400);
 
 for (const [name, size, refuse, questionWords] of [

@@ -1,12 +1,11 @@
 /** Rarer ways in which a call at an application's URL finds its conversation. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { say, type Seen } from '../../support/model/index.ts';
-import { until } from '../../support/processes.ts';
+import { say } from '../../support/model/index.ts';
 import { textsOf, user } from '../gateway/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
-const { model, url, get, post, ask, contextsOf } = await startApps();
+const { model, url, get, ask, contextsOf, hold } = await startApps();
 const textsIn = async (app: string) => (await contextsOf(app)).map(({ texts }) => texts);
 const RETRY = { 'x-stainless-retry-count': '1' };
 const KEY = { 'idempotency-key': 'k' };
@@ -15,21 +14,6 @@ async function chat(app: string, turns: number, history: Message[] = []): Promis
   for (let n = 1; n <= turns; n++)
     history = await ask(app, [...history, user(`Q${n}`)], telling(`A${n}`));
   return history;
-}
-
-/** Starts a call whose model waits. The result lets it answer, and resolves to its status. */
-async function hold(app: string, messages: readonly Message[], headers = {}) {
-  const arrived = Promise.withResolvers<Seen>();
-  model.next.push(arrived.resolve);
-  const answer = post(app, { messages }, headers);
-  const seen = await arrived.promise;
-  await until('the question is stored', async () =>
-    (await textsIn(app)).some((texts) => texts.at(-1) === messages.at(-1)?.content),
-  );
-  return async (text: string) => {
-    say(seen, text);
-    return (await answer).status;
-  };
 }
 
 /** For each answer of the longest conversation, whether its model got the stored window. */
@@ -49,9 +33,9 @@ test('only the retry of the same request takes the place of a call under way', a
     ['other', 'R3', RETRY],
   ] as const) {
     const history = await chat(app, 2);
-    const end = await hold(app, [...history, user('Q3')]);
+    const { end } = await hold(app, [...history, user('Q3')]);
     const second = await ask(app, [...history, user(question)], 'B', headers);
-    assert.equal(await end('A'), 200);
+    assert.equal((await end('A')).status, 200);
     assert.deepEqual((await textsIn(app)).toSorted(), [
       [...textsOf(history), 'Q3', 'A'],
       textsOf(second),
@@ -70,9 +54,9 @@ test("a retry without a key does not get another short chat's answer", async () 
 });
 
 test('the retry of a first question with a key takes the place of its first attempt', async () => {
-  const end = await hold('first', [user('Q')], KEY);
+  const { end } = await hold('first', [user('Q')], KEY);
   await ask('first', [user('Q')], 'A', KEY);
-  assert.equal(await end('Late'), 409);
+  assert.equal((await end('Late')).status, 409);
   assert.deepEqual(await textsIn('first'), [['Q', 'A']]);
 });
 

@@ -1,6 +1,6 @@
 /** A store with a stand-in model, and programs that call it at the URL of an application. */
 import { say, type Seen } from '../../support/model/index.ts';
-import { call } from '../../support/processes.ts';
+import { call, until } from '../../support/processes.ts';
 import { startGateway } from '../gateway/setup.ts';
 
 export interface Message {
@@ -18,7 +18,7 @@ export async function startApps(options: Parameters<typeof startGateway>[0] = {}
   const { model, url, get, stored } = gateway;
   const post = (app: string, body: object, headers = {}) =>
     call(`${url}/v1/apps/${app}/chat/completions`, 'POST', { model: 'gpt-4o', ...body }, headers);
-  return {
+  const apps = {
     ...gateway,
     post,
     last: () => model.seen.at(-1) as Seen,
@@ -50,5 +50,22 @@ export async function startApps(options: Parameters<typeof startGateway>[0] = {}
       }));
       return (await Promise.all(read)).toSorted((a, b) => b.texts.length - a.texts.length);
     },
+    /** Starts a call whose model waits. `end` lets it answer. */
+    async hold(app: string, messages: readonly Message[], headers = {}) {
+      const arrived = Promise.withResolvers<Seen>();
+      model.next.push(arrived.resolve);
+      const answer = post(app, { messages }, headers);
+      const seen = await arrived.promise;
+      const question = messages.at(-1)?.content;
+      await until('the question is stored', async () =>
+        (await apps.contextsOf(app)).some(({ texts }) => texts.at(-1) === question),
+      );
+      const end = (text: string) => {
+        say(seen, text);
+        return answer;
+      };
+      return { answer, end };
+    },
   };
+  return apps;
 }

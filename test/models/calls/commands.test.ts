@@ -18,6 +18,7 @@ import {
   type Usage,
 } from '../../../src/contexts/index.ts';
 import { screen } from '../../../src/replication/screen.ts';
+import { edit } from '../../contexts/models/edits.ts';
 import {
   append,
   assistant,
@@ -36,24 +37,15 @@ import {
   usage as usageOf,
   user,
 } from '../../support/contexts-fixture.ts';
+import { plainCall } from './made-call.ts';
 
 const NOW = 1_700_000_000_000;
 const NO_BYTES = new Uint8Array();
 const KEY = { key: 'k', digest: Uint8Array.of(1) };
 const CHUNKS = [{ offset: 0, lines: Buffer.from('1\n2') }];
 
-function report(id: string, inputTokens = 0): Usage {
-  const billing = { id, provider: '', tier: '', isNewest: false, isAside: false, passes: [] };
-  const details = {
-    calibrate: false,
-    step: 0,
-    model: 'm',
-    cacheWriteTokens: 0,
-    refused: false,
-    billing,
-  };
-  return { version: 1, inputTokens, outputTokens: 0, cachedTokens: 0, toolTokens: 0, details };
-}
+const report = (id: string, inputTokens = 0): Usage =>
+  plainCall({ id, inputTokens, version: 1, model: 'm' });
 
 function begin(call: string, turn: Partial<TurnChanges> | null): CommandOf<'call_begin'> {
   const plain = {
@@ -102,16 +94,7 @@ function end(
   };
 }
 
-const erase = (seq: number): Command => ({
-  type: 'edit',
-  context: 'c',
-  seq,
-  idText: NO_BYTES,
-  message: null,
-  ifVersion: -1,
-  model: '',
-  erase: true,
-});
+const erase = (seq: number): Command => edit(seq, null, { erase: true });
 const expire = (draft: string): Command => ({
   type: 'draft_end',
   context: 'c',

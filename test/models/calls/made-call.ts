@@ -27,7 +27,11 @@ interface Made {
 
 /** The report of a call that a node made. */
 export function madeCall(made: Made): Usage {
-  const { id, model = 'gpt-4o', version = 0, inputTokens = 0, atMs, result } = made;
+  return withResult(plainCall(made), { ...COMPLETED, ...made.result });
+}
+
+export function plainCall(made: Made): Usage {
+  const { id, model = 'gpt-4o', version = 0, inputTokens = 0, atMs } = made;
   const billing = { id, provider: '', tier: '', isNewest: false, isAside: false, passes: [] };
   const details = {
     calibrate: false,
@@ -39,5 +43,5 @@ export function madeCall(made: Made): Usage {
     billing,
   };
   const counts = { inputTokens, outputTokens: 0, cachedTokens: 0, toolTokens: 0 };
-  return withResult({ version, ...counts, details }, { ...COMPLETED, ...result });
+  return { version, ...counts, details };
 }

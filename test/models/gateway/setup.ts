@@ -60,3 +60,6 @@ export async function startGateway({
     get: async (path: string) => (await call(`${url}/v1/contexts/${path}`)).json,
   };
 }
+
+export const tooLong = (size: number, sent: number): string =>
+  `The maximum context length is ${size} tokens. Your messages resulted in ${sent} tokens.`;

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { startGateway, textsOf, user } from './setup.ts';
+import { startGateway, textsOf, tooLong, user } from './setup.ts';
 
 const { model, url, get } = await startGateway();
 const ROOT_KEY = 'a-key-of-thirty-two-characters-or-more';
@@ -42,12 +42,7 @@ const takes =
     const sent = tokensOf(seen.body['messages']);
     return sent <= size ? answer(seen) : json(seen, { error: { message: message(sent) } }, status);
   };
-const stating = (size: number) =>
-  takes(
-    size,
-    (sent) =>
-      `The maximum context length is ${size} tokens. Your messages resulted in ${sent} tokens.`,
-  );
+const stating = (size: number) => takes(size, (sent) => tooLong(size, sent));
 const silent = (size: number) => takes(size, () => 'The input exceeds the context window.');
 
 for (const [name, script] of [

@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { DIALECTS, dialectOf } from '../../../src/base/dialects.ts';
 import { PROVIDERS, ProviderWindow, renderFor } from '../../../src/providers/provider-formats.ts';
 import { HI, startApi } from '../../http/tables.ts';
-import { MemoryRows, policy, put } from '../../support/contexts-fixture.ts';
+import { created, policy } from '../../support/contexts-fixture.ts';
 import { anyHistory } from '../histories.ts';
 
 const { app, table } = await startApi();
@@ -274,8 +274,7 @@ it('a growing window has the bytes of one that is rendered at once, in every dia
     fc.constantFrom(...DIALECTS),
     (history, format, name) => {
       const dialect = dialectOf('', name);
-      const rows = new MemoryRows();
-      rows.run(put({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) }));
+      const rows = created({ tokenBudget: 1_000_000, policy: policy({ strategy: 'manual' }) });
       for (const command of history) if (command.type === 'append') rows.run(command);
       const { elements } = rows.window(null, true);
       const window = new ProviderWindow(format, dialect);

@@ -1,10 +1,10 @@
 /** Programs of the Messages API talk to a real llama-server through the gateway, for ten times its context. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startCluster, until } from '../../support/processes.ts';
+import { startCluster } from '../../support/processes.ts';
 import { PROGRAMS } from './anthropic-programs.ts';
 import { serveModel } from './llama-server.ts';
-import { CONTEXT_TOKENS, MODEL, questions, result, steer } from './long-chat.ts';
+import { assertLongChat, CONTEXT_TOKENS, MODEL, questions, result, steer } from './long-chat.ts';
 import { post, type Json } from './server-formats.ts';
 
 // The AI SDK warns of each thinking block without a signature, and llama-server signs none.
@@ -39,23 +39,10 @@ test('programs of the Messages API that change only their URL', async (t) => {
   const task = { model: MODEL.name, questions, result };
 
   async function assertStored(id: string, conversation: Json): Promise<void> {
-    const { statuses } = upstream;
     const lines = conversation.flatMap(linesOf);
-    // A question, a text with two calls, their results, and a text.
-    assert.equal(lines.length, 7 * questions.length);
     const { messages } = await post(`${url}/v1/contexts/${id}/messages?limit=1000`);
     assert.deepEqual(messages.flatMap(linesOf), lines);
-    const { tokens } = await post(`${server}/tokenize`, { content: lines.join('\n') });
-    assert.ok(tokens.length >= 10 * CONTEXT_TOKENS, `${tokens.length} tokens`);
-
-    const refusals = statuses.filter((status) => status !== 200).length;
-    assert.equal(statuses.length - refusals, 2 * questions.length);
-    assert.ok(refusals <= 2, `${refusals} refusals`);
-    await until('the bill has each call', async () => {
-      const { calls } = await post(`${url}/v1/contexts/${id}/costs?limit=1000`);
-      const measured = calls.filter((one: Json) => one.input_tokens > 0 && one.output_tokens > 0);
-      return measured.length === 2 * questions.length;
-    });
+    await assertLongChat(`${url}/v1/contexts/${id}`, lines, upstream);
   }
 
   t.beforeEach(() => upstream.statuses.splice(0));

@@ -5,12 +5,12 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { startCluster, until } from '../../support/processes.ts';
+import { startCluster } from '../../support/processes.ts';
 import { ROOT } from '../../support/programs.ts';
 import { tool } from '../../support/tools.ts';
 import { PROGRAMS } from './gateway-programs.ts';
 import { serveModel, TEXT } from './llama-server.ts';
-import { CONTEXT_TOKENS, MODEL, questions, result, steer } from './long-chat.ts';
+import { assertLongChat, CONTEXT_TOKENS, MODEL, questions, result, steer } from './long-chat.ts';
 import { post, type Json } from './server-formats.ts';
 
 /** The texts, calls and results of a conversation in any layout, without prompt and reasoning. */
@@ -38,20 +38,8 @@ test('programs that change only their URL', async (t) => {
       const baseURL = `${cluster.node(0).url}/v1/contexts/chat-${i}`;
       upstream.statuses.length = 0;
       const lines = linesOf(await program({ baseURL, model: MODEL.name, questions, result }));
-      // A question, a text with two calls, their results, and a text.
-      assert.equal(lines.length, 7 * questions.length);
       assert.deepEqual(linesOf((await post(`${baseURL}/messages?limit=1000`)).messages), lines);
-      const { tokens } = await post(`${server}/tokenize`, { content: lines.join('\n') });
-      assert.ok(tokens.length >= 10 * CONTEXT_TOKENS, `${tokens.length} tokens`);
-
-      const refusals = upstream.statuses.filter((status) => status !== 200).length;
-      assert.equal(upstream.statuses.length - refusals, 2 * questions.length);
-      assert.ok(refusals <= 2, `${refusals} refusals`);
-      await until('the bill has each call', async () => {
-        const { calls } = await post(`${baseURL}/costs?limit=1000`);
-        const measured = calls.filter((one: Json) => one.input_tokens > 0 && one.output_tokens > 0);
-        return measured.length === 2 * questions.length;
-      });
+      await assertLongChat(baseURL, lines, upstream);
     });
   }
 

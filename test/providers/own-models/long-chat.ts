@@ -4,8 +4,9 @@ import { request } from 'node:http';
 import { text as bodyOf } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
 import { serve } from '../../support/http-server.ts';
+import { until } from '../../support/processes.ts';
 import { MODELS } from './llama-server.ts';
-import type { Json } from './server-formats.ts';
+import { post, type Json } from './server-formats.ts';
 
 export const CONTEXT_TOKENS = 1024;
 export const MODEL = MODELS.find(({ name }) => name.startsWith('Qwen')) ?? assert.fail();
@@ -37,5 +38,25 @@ export async function steer(t: TestContext, server: string) {
       answer.pipe(out.writeHead(answer.statusCode ?? 0, answer.headers));
     }).end(method === 'POST' ? JSON.stringify(body) : undefined);
   });
-  return { url: `${proxy}/v1`, statuses };
+  return { url: `${proxy}/v1`, server, statuses };
+}
+
+type Upstream = Awaited<ReturnType<typeof steer>>;
+
+/** The chat outgrew the model, few calls were refused, and the context at `url` bills the rest. */
+export async function assertLongChat(url: string, lines: string[], upstream: Upstream) {
+  const { server, statuses } = upstream;
+  // A question, a text with two calls, their results, and a text.
+  assert.equal(lines.length, 7 * questions.length);
+  const { tokens } = await post(`${server}/tokenize`, { content: lines.join('\n') });
+  assert.ok(tokens.length >= 10 * CONTEXT_TOKENS, `${tokens.length} tokens`);
+
+  const refusals = statuses.filter((status) => status !== 200).length;
+  assert.equal(statuses.length - refusals, 2 * questions.length);
+  assert.ok(refusals <= 2, `${refusals} refusals`);
+  await until('the bill has each call', async () => {
+    const { calls } = await post(`${url}/costs?limit=1000`);
+    const measured = calls.filter((one: Json) => one.input_tokens > 0 && one.output_tokens > 0);
+    return measured.length === 2 * questions.length;
+  });
 }

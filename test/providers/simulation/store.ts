@@ -7,12 +7,13 @@ import {
   type Command,
   type NewMessage,
 } from '../../../src/contexts/index.ts';
-import type { Provider } from '../../../src/providers/index.ts';
+import { PROVIDERS, type Provider } from '../../../src/providers/index.ts';
 import type { ReadVerb, WindowQuery } from '../../../src/service/queries.ts';
 import { RenderCache } from '../../../src/service/render-cache.ts';
 import { read } from '../../../src/service/replica-reads.ts';
-import { append, MemoryRows, message, type Part } from '../../support/contexts-fixture.ts';
-import { requestIn } from '../rules/index.ts';
+import { edit } from '../../contexts/models/edits.ts';
+import { append, MemoryRows, message, put, type Part } from '../../support/contexts-fixture.ts';
+import { requestIn, RULES } from '../rules/index.ts';
 import type { Fields, Request } from '../rules/json.ts';
 
 export interface Message {
@@ -85,16 +86,7 @@ export class Store {
   /** Null removes the message. */
   edit(seq: number, content: Message | null): void {
     const replacement = content === null ? null : this.#counted(content);
-    this.run({
-      type: 'edit',
-      context: 'c',
-      seq,
-      idText: new Uint8Array(),
-      message: replacement,
-      ifVersion: -1,
-      model: '',
-      erase: false,
-    });
+    this.run(edit(seq, replacement));
   }
 
   rewind(toSeq: number): void {
@@ -145,4 +137,20 @@ export class Store {
   #read(verb: ReadVerb): Buffer {
     return read(this.rows, 'c', verb, { fetched: new ColdPages(), cache: this.#cache }).body;
   }
+}
+
+export function stored(
+  messages: readonly Message[],
+  settings: Parameters<typeof put>[0] = {},
+): Store {
+  const store = new Store();
+  store.run(put(settings));
+  for (const message of messages) store.append(message);
+  return store;
+}
+
+/** The messages for one provider, once all have accepted theirs. */
+export function sent(provider: Provider, store: Store): readonly Fields[] {
+  for (const each of PROVIDERS) RULES[each](store.request(each));
+  return store.request(provider).messages;
 }
