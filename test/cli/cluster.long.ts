@@ -8,20 +8,11 @@ import { promisify } from 'node:util';
 import { newDirectory } from '../storage/stores.ts';
 import { serve } from '../support/http-server.ts';
 import { freePort } from '../support/ports.ts';
-import { call, startCluster, until } from '../support/processes.ts';
+import { call, startCluster, type ClusterView, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';
 import type { Ended } from '../support/programs.ts';
 
 const KEY = 'the-key-of-clients';
-
-interface ClusterNode {
-  readonly id: string;
-  readonly state: string;
-}
-interface ClusterStatus {
-  readonly nodes: readonly ClusterNode[];
-  readonly groups: readonly { readonly id: number; readonly leader: string | null; readonly replicas: readonly string[] }[];
-}
 
 const cli = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> => execute('cli/fastpaca.js', args, { cwd: directory, env });
 const server = (args: readonly string[], env: Record<string, string> = {}): Promise<Ended> => execute('src/main.ts', args, { cwd: directory, env });
@@ -103,8 +94,8 @@ describe('fastpaca cluster', () => {
   test('transfer, drain, undrain and remove change a real cluster, and print refusals', async (t) => {
     const four = await startCluster(4, { FASTPACA_API_KEY: KEY }, t);
     const env = { FASTPACA_URL: four.node(0).url, FASTPACA_API_KEY: KEY };
-    const seen = async (): Promise<ClusterStatus> => JSON.parse((await cli(['cluster', 'status', '--json'], env)).out);
-    const nodeNamed = async (id: string): Promise<ClusterNode> => (await seen()).nodes.find((known) => known.id === id) ?? assert.fail(id);
+    const seen = async (): Promise<ClusterView> => JSON.parse((await cli(['cluster', 'status', '--json'], env)).out);
+    const nodeNamed = async (id: string): Promise<ClusterView['nodes'][number]> => (await seen()).nodes.find((known) => known.id === id) ?? assert.fail(id);
 
     const group = (await seen()).groups.find(({ leader, replicas }) => leader !== null && leader !== 'node-4' && replicas.includes('node-4')) ?? assert.fail('no such group');
     assert.deepEqual(await cli(['cluster', 'transfer', String(group.id), 'node-4'], env), { code: 0, out: `Group ${group.id} is being handed to node node-4.\n`, err: '' });

@@ -2,14 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
-import { type Answer, call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
-
-interface Group {
-  readonly id: number;
-  readonly leader: string | null;
-  readonly replicas: readonly string[];
-  readonly state: string;
-}
+import { type ClusterView, type Answer, call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
 
 const append = (url: string, id: string, text: string): Promise<Answer> =>
   call(`${url}/v1/contexts/${id}/messages`, 'POST', { message: { role: 'user', parts: [{ type: 'text', text }] } }, { 'idempotency-key': text });
@@ -21,7 +14,7 @@ describe('five nodes', () => {
   });
   after(() => cluster.stop());
 
-  const groupsOf = async (node: NodeProcess): Promise<Group[]> => (await call(`${node.url}/v1/cluster`)).json['groups'] as Group[];
+  const groupsOf = async (node: NodeProcess): Promise<ClusterView['groups']> => (await call(`${node.url}/v1/cluster`)).json['groups'] as ClusterView['groups'];
   /** Retries as documented: what is not known to be applied is sent again under its key. */
   const appendSurely = async (node: NodeProcess, id: string, text: string): Promise<void> => {
     await until(`${text} to be taken by ${node.name}`, async () => {

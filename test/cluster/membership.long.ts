@@ -7,19 +7,11 @@ import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
+import { call, ClusterProcesses, type ClusterView, type NodeProcess, until } from '../support/processes.ts';
 import { assertNothingLost, createContexts, Writers } from '../support/retrying.ts';
 
 const DEAD_AFTER_MS = 1500;
 const SETTLE_MS = 120_000;
-
-interface View {
-  readonly nodes: readonly { readonly id: string; readonly state: string; readonly groups: number; readonly leaders: number }[];
-  readonly groups: readonly { readonly id: number; readonly leader: string | null; readonly replicas: readonly string[] }[];
-  readonly moves: readonly object[];
-  readonly damaged: readonly object[];
-  readonly waiting: readonly string[];
-}
 
 describe('membership', () => {
   let cluster: ClusterProcesses;
@@ -27,8 +19,8 @@ describe('membership', () => {
   /** All nodes by name, running or not. */
   const nodes = new Map<string, NodeProcess>();
   const node = (name: string): NodeProcess => nodes.get(name) ?? assert.fail(name);
-  const view = async (name: string): Promise<View> => (await call(`${node(name).url}/v1/cluster`)).json as unknown as View;
-  const stateOf = (seen: View, name: string): View['nodes'][number] => seen.nodes.find(({ id }) => id === name) ?? assert.fail(`${name} is not in the table`);
+  const view = async (name: string): Promise<ClusterView> => (await call(`${node(name).url}/v1/cluster`)).json as unknown as ClusterView;
+  const stateOf = (seen: ClusterView, name: string): ClusterView['nodes'][number] => seen.nodes.find(({ id }) => id === name) ?? assert.fail(`${name} is not in the table`);
 
   before(async () => {
     cluster = await ClusterProcesses.start(3, { FASTPACA_CLUSTER_SECRET: 'the-secret-of-the-test', FASTPACA_NODE_DEAD_AFTER_MS: String(DEAD_AFTER_MS), FASTPACA_REQUEST_TIMEOUT_MS: '3000' });
@@ -53,7 +45,7 @@ describe('membership', () => {
   }
 
   /** Waits until nothing moves any more and `holds`, as seen from `from`; then leaders are even among `active`. */
-  async function settled(what: string, from: string, active: readonly string[], holds: (seen: View) => boolean): Promise<View> {
+  async function settled(what: string, from: string, active: readonly string[], holds: (seen: ClusterView) => boolean): Promise<ClusterView> {
     let seen = await view(from);
     await until(what, async () => {
       seen = await view(from);

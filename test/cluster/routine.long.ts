@@ -5,7 +5,13 @@ import { rm } from 'node:fs/promises';
 import { connect, createServer } from 'node:net';
 import { after, test } from 'node:test';
 import { listen } from '../support/ports.ts';
-import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
+import {
+  call,
+  ClusterProcesses,
+  type ClusterView,
+  until,
+  type NodeProcess,
+} from '../support/processes.ts';
 
 const cluster = await ClusterProcesses.create(3, { FASTPACA_CLUSTER_SECRET: 'secret-of-the-test' });
 const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)];
@@ -26,15 +32,9 @@ for (const node of cluster.nodes) {
 }
 await cluster.ready();
 
-interface Member {
-  readonly id: string;
-  readonly leaders: number;
-  readonly reason: string | null;
-}
-
-async function memberOf(node: NodeProcess): Promise<Member | undefined> {
+async function memberOf(node: NodeProcess) {
   const { json } = await call(`${first.url}/v1/cluster`);
-  return (json['nodes'] as Member[]).find(({ id }) => id === node.name);
+  return (json['nodes'] as ClusterView['nodes']).find(({ id }) => id === node.name);
 }
 
 /** Appends to 40 new contexts, without retries. */

@@ -23,6 +23,15 @@ export interface Answer {
   readonly json: Record<string, unknown>;
 }
 
+/** The fields of GET /v1/cluster that tests read. */
+export interface ClusterView {
+  readonly nodes: readonly { id: string; state: string; groups: number; leaders: number; reason: string | null }[];
+  readonly groups: readonly { id: number; state: string; leader: string | null; replicas: readonly string[] }[];
+  readonly moves: readonly object[];
+  readonly damaged: readonly object[];
+  readonly waiting: readonly string[];
+}
+
 /** One HTTP call with a JSON body; never throws for a status. */
 export async function call(url: string, method = 'GET', body?: unknown, headers: Record<string, string> = {}): Promise<Answer> {
   const init: RequestInit = { method, headers: { ...headers } };
