@@ -34,8 +34,6 @@ const purged = idIn(ERASED, 'late-purge');
 /** Alone in its group and never edited: an edit brings messages back to the disk for a minute. */
 const steady = idIn(13, 'steady');
 
-let source: NodeProcess;
-let folder = '';
 /** Contexts that do not change after the backup. */
 let quiet: string[] = [];
 let expected: Record<string, string> = {};
@@ -114,9 +112,9 @@ const fastpaca = (args: string[], env: Record<string, string> = {}, cwd = cluste
   execute('cli/fastpaca.js', args, { cwd, env });
 
 const { cluster, postgres } = await startArchivedCluster(1, { FASTPACA_TAIL_KEEP: '2' });
+const source = cluster.node(0);
+const folder = join(cluster.dir, 'backup');
 before(async () => {
-  source = cluster.node(0);
-  folder = join(cluster.dir, 'backup');
   quiet = [...(await createKinds(source.url)), 'long', erased, purged];
   await send('PUT', 'long', SHORT);
   await send('POST', 'long/messages', {

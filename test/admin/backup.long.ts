@@ -4,32 +4,24 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cp, mkdir, readdir, readFile, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
+import { test } from 'node:test';
 import { backup } from '../../cli/src/backup.ts';
 import { restoreCommand } from '../../src/admin/index.ts';
 import { groupOf } from '../../src/base/constants.ts';
 import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';
-import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
+import { call, startCluster, type NodeProcess, until } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
 import { createContexts, textsOf, Writers } from '../support/retrying.ts';
 
-let cluster: ClusterProcesses;
-let restored: NodeProcess;
-let folder = '';
 let startedAt = '';
 let loadedAt = '';
 /** Texts of the contexts under load, as acknowledged before the backup began. */
 let acknowledged = new Map<string, string[]>();
-let ids: readonly string[] = [];
-let answers: Awaited<ReturnType<typeof answersAbout>> = {};
-before(async () => {
-  cluster = await ClusterProcesses.start(4, { FASTPACA_CLUSTER_SECRET: 'secret-of-the-backup-test' });
-  restored = await cluster.add('restored');
-  folder = join(cluster.dir, 'backup');
-  ids = await createKinds(cluster.node(0).url);
-  answers = await answersAbout(cluster.node(0).url, ids);
-});
-after(() => cluster.stop());
+const cluster = await startCluster(4, { FASTPACA_CLUSTER_SECRET: 'secret-of-the-backup-test' });
+const restored = await cluster.add('restored');
+const folder = join(cluster.dir, 'backup');
+const ids = await createKinds(cluster.node(0).url);
+const answers = await answersAbout(cluster.node(0).url, ids);
 
 async function assertRefused(from: string, reason: RegExp): Promise<void> {
   const { code, out, err } = await restoreCommand(from, restored.env);

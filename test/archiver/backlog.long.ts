@@ -9,13 +9,11 @@ import { encodeCommand, type ArchiveAck, type Reply } from '../../src/contexts/i
 import { ApiError } from '../../src/base/errors.ts';
 import { policyText } from '../../src/service/render.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
-import { Mesh, type MeshNode } from '../support/mesh.ts';
+import { Mesh } from '../support/mesh.ts';
 import { renderMessage } from '../../src/service/index.ts';
 
 const ALL = { fromSeq: 1, afterVersion: 0, countMax: 10_000, bytesMax: 64 * 1024 * 1024 };
 const TAIL_KEEP = 5;
-let mesh: Mesh;
-let node: MeshNode;
 let trimmed = 0;
 /** Commands proposed, by group. */
 const proposed: number[] = [];
@@ -78,10 +76,8 @@ const trimmedSeq = (id: string): number => node.machine.rowsOf(id).header(id)?.t
 const small = { tokenBudget: 1000, policy: { strategy: 'last_n', limit: 3, skipKinds: [], targetRatio: 0.5, pin: true } } as const;
 const byGroup = (a: string, b: string): number => groupOf(a) - groupOf(b) || Buffer.compare(Buffer.from(a), Buffer.from(b));
 
-before(async () => {
-  mesh = await Mesh.start(1, { groups: Array.from({ length: 256 }, (_, group) => group) });
-  node = mesh.node('node-1');
-});
+const mesh = await Mesh.start(1, { groups: Array.from({ length: 256 }, (_, group) => group) });
+let node = mesh.node('node-1');
 after(() => mesh.close());
 
 describe('the contexts of the groups led here', () => {

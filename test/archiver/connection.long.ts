@@ -2,23 +2,15 @@
 import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, before, test } from 'node:test';
+import { after, test } from 'node:test';
 import { Connector } from '../../archiver/connection.ts';
 import { connectionWarnings, parseDatabase } from '../../archiver/index.ts';
 import { PostgresTls } from '../../archiver/tls.ts';
 import { loadConfig } from '../../src/config/config.ts';
-import {
-  PASSWORD,
-  startTlsPostgres,
-  transportOf,
-  type TlsPostgres,
-} from '../support/postgres-tls.ts';
+import { PASSWORD, startTlsPostgres, transportOf } from '../support/postgres-tls.ts';
 
-let postgres: TlsPostgres;
-before(async () => {
-  postgres = await startTlsPostgres();
-});
-after(() => postgres?.remove());
+const postgres = await startTlsPostgres();
+after(() => postgres.remove());
 
 const connector = (query: string): Connector =>
   new Connector({ postgresUrl: postgres.url(query) }, { role: 'reader', statementMs: 4000 });

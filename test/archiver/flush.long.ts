@@ -1,6 +1,6 @@
 /** The flush loop against a real Postgres that stops, crashes, is slow and comes back. */
 import assert from 'node:assert/strict';
-import { after, afterEach, before, beforeEach, describe, test } from 'node:test';
+import { after, afterEach, beforeEach, describe, test } from 'node:test';
 import pg from 'pg';
 import { openArchive, type Archive } from '../../archiver/index.ts';
 import type { ArchiveOptions } from '../../archiver/options.ts';
@@ -11,16 +11,13 @@ import { CountingMetrics, KeptLog, MemoryBacklog } from '../support/memory-archi
 import { PostgresServer } from '../support/postgres.ts';
 import { until as untilOrLog } from '../support/processes.ts';
 
-let server: PostgresServer;
 let source: MemoryBacklog;
 let metrics: CountingMetrics;
 let log: KeptLog;
 let archive: Archive | null = null;
 
-before(async () => {
-  server = await PostgresServer.start();
-});
-after(() => server?.remove());
+const server = await PostgresServer.start();
+after(() => server.remove());
 
 beforeEach(() => {
   source = new MemoryBacklog();

@@ -1,6 +1,6 @@
 /** Copies of erased content in Postgres: its statistics, the table of words and its index. */
 import assert from 'node:assert/strict';
-import { after, before, describe, test, type TestContext } from 'node:test';
+import { after, describe, test, type TestContext } from 'node:test';
 import pg from 'pg';
 import { splitRow } from '../../archiver/archived-rows.ts';
 import { IndexCleaner } from '../../archiver/index-cleaner.ts';
@@ -27,17 +27,14 @@ SELECT relname, relfilenode, relacl::text, reloptions, pg_get_viewdef(c.oid) AS 
   (SELECT array_agg((pg_get_triggerdef(oid), tgenabled)::text ORDER BY tgname) FROM pg_trigger WHERE tgrelid = c.oid) AS triggers
 FROM pg_class c WHERE relnamespace = 'public'::regnamespace ORDER BY relname`;
 
-let server: PostgresServer;
 let databases = 0;
 
-before(async () => {
-  server = await PostgresServer.start({
-    bin: process.env['POSTGRES_BIN'],
-    settings: ['autovacuum=off', 'fsync=off'],
-  });
-  await server.query('CREATE ROLE owner LOGIN');
+const server = await PostgresServer.start({
+  bin: process.env['POSTGRES_BIN'],
+  settings: ['autovacuum=off', 'fsync=off'],
 });
-after(() => server?.remove());
+after(() => server.remove());
+await server.query('CREATE ROLE owner LOGIN');
 
 function slice(context: string, word: string, count: number) {
   const source = new MemoryBacklog();

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { before, describe, test } from 'node:test';
+import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { newDirectory } from '../storage/stores.ts';
 import { serve } from '../support/http-server.ts';
@@ -20,11 +20,8 @@ const server = (args: readonly string[], env: Record<string, string> = {}): Prom
 const directory = newDirectory();
 const cluster = await startCluster(1, { FASTPACA_API_KEY: `${KEY},an-older-key-of-clients` });
 const node = cluster.node(0);
-let reached: Record<string, string> = {};
 
-before(async () => {
-  reached = { FASTPACA_URL: node.url, FASTPACA_API_KEY: `${KEY},an-older-key-of-clients` };
-});
+const reached = { FASTPACA_URL: node.url, FASTPACA_API_KEY: `${KEY},an-older-key-of-clients` };
 
 describe('fastpaca cluster', () => {
   test('status prints a table, or the answer of the node with --json', async () => {

@@ -1,13 +1,8 @@
 import assert from 'node:assert/strict';
-import { after, before, test } from 'node:test';
+import { after, test } from 'node:test';
 import { appFor, startApp } from '../support/http-double.ts';
 
-type Started = Awaited<ReturnType<typeof startApp>>;
-let started: Started;
-
-before(async () => {
-  started = await startApp({ FASTPACA_MAX_BODY_BYTES: '8192', FASTPACA_MAX_MESSAGE_BYTES: '4096', FASTPACA_MAX_DEPTH: '16' });
-});
+const started = await startApp({ FASTPACA_MAX_BODY_BYTES: '8192', FASTPACA_MAX_MESSAGE_BYTES: '4096', FASTPACA_MAX_DEPTH: '16' });
 after(() => started.app.close());
 
 type Method = 'GET' | 'PUT' | 'POST' | 'PATCH' | 'DELETE' | 'HEAD';

@@ -1,6 +1,6 @@
 /** The OpenAPI document is well-formed, complete, and says what the code accepts. */
 import assert from 'node:assert/strict';
-import { before, test } from 'node:test';
+import { test } from 'node:test';
 import fastify from 'fastify';
 import fc from 'fast-check';
 import '../support/seed.ts';
@@ -26,15 +26,10 @@ interface Document {
   security: Record<string, string[]>[];
 }
 
-let document: Document;
-let operations: { path: string; method: string; operation: Operation }[];
-
-before(async () => {
-  const { app } = await startApp();
-  document = (await app.inject('/openapi.json')).json();
-  await app.close();
-  operations = Object.entries(document.paths).flatMap(([path, calls]) => Object.entries(calls).map(([method, operation]) => ({ path, method, operation })));
-});
+const { app } = await startApp();
+const document: Document = (await app.inject('/openapi.json')).json();
+await app.close();
+const operations = Object.entries(document.paths).flatMap(([path, calls]) => Object.entries(calls).map(([method, operation]) => ({ path, method, operation })));
 
 test('the document is OpenAPI 3 with every route and unique operation ids', () => {
   assert.match(document.openapi, /^3\.1\.\d$/);
