@@ -580,7 +580,10 @@ export class Raft {
 
   #becomeLeader(): void {
     invariant(this.#role === 'candidate' && this.#vote === this.id, 'I1', this.#vote, this.id);
+    const electors = this.#members.all.filter((member) => member.vote === Vote.granted);
     this.#resetTo('leader', this.id);
+    // Votes count for the first quorum check: over slow links, no answer to an append arrives before it.
+    for (const member of electors) member.active = true;
     const self = this.#members.get(this.id);
     if (self !== undefined) {
       self.becomeReplicate();
