@@ -57,7 +57,8 @@ export class FormatGate {
     return [
       `waiting for ${older.join(', ')} to run this version`,
       `The cluster uses command format ${view.table.formats.command}, and a rolling upgrade needs ${SERVED_FORMAT_MIN}`,
-      'Either stop all nodes and start them with this version, or first upgrade all nodes to the previous release (docs/upgrade.md)',
+      'Either stop all nodes and start them with this version, or first upgrade all nodes to the previous release, which docs/upgrade.md names',
+      'If they are stopped already, start them with this version',
       "If a member is lost, start a node with the cluster's secret, the member's name and an empty data directory",
     ].join('. ');
   }

@@ -18,7 +18,7 @@ test('the format of the previous release is served, and confirmed for each reque
     },
   };
   const view = { table: { formats } as Topology };
-  const gate = new FormatGate({ self: 'a', view, router, isSettled: () => true });
+  const gate = new FormatGate({ storeId: 'a', view, router, isSettled: () => true });
   const deadline = performance.now() + 60_000;
   assert.ok(gate.isOpen && COMMAND_FORMAT > SERVED_FORMAT_MIN);
   assert.equal(await gate.commandFormat(deadline), SERVED_FORMAT_MIN);

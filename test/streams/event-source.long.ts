@@ -27,11 +27,9 @@ test('an EventSource gets an empty stream in place of 503 and 429, and other cli
     );
     assert.match(await ask(path, CLIENT), /^503 application\/json/);
     assert.match(await ask(path, { ...EVENT_SOURCE, 'user-agent': 'node' }), /^503 /);
-    assert.match(await ask(`${path}?wrong=1`, EVENT_SOURCE), /^400 /);
+    assert.match(await ask(path, { ...EVENT_SOURCE, 'fastpaca-tenant': 'no name' }), /^400 /);
   }
-  await until('the rate limit', async () =>
-    (await ask('/stream?wrong=1', CLIENT)).startsWith('429'),
-  );
+  await until('the rate limit', async () => (await ask('/stream', CLIENT)).startsWith('429'));
   assert.match(
     await ask('/stream', EVENT_SOURCE),
     /^200 text\/event-stream : \{"error":"rate_limited"/,

@@ -9,7 +9,7 @@ export interface Formats {
 }
 
 export function waitForFormat(api: FastifyInstance, formats: Formats, timeoutMs: number): void {
-  api.addHook('onRequest', ({ call }, _reply, done) => {
+  api.addHook('preHandler', ({ call }, _reply, done) => {
     if (formats.isOpen || !needsData(call)) return done();
     Promise.resolve(formats.commandFormat(performance.now() + timeoutMs)).then(() => done(), done);
   });
