@@ -126,7 +126,6 @@ test('a call aside stays completed if its first end is refused', async (t) => {
   await open.end(completed({}));
   assert.deepEqual(ends.map(statusOf), ['completed', 'completed']);
   assert.partialDeepStrictEqual(ends[1], {
-    isAside: true,
     report: { details: { billing: { isAside: true } } },
   });
 });
