@@ -14,6 +14,11 @@ interface Readers<T> {
   readonly there: (node: string, groups: Groups, timeoutMs: number) => Promise<T>;
 }
 
+interface HostedRead {
+  readonly groups: Groups;
+  readonly deadline: number | null;
+}
+
 const ALL_GROUPS: Groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
 
 /** Results that together cover the groups: one of this node, and one of each node that hosts others. */
@@ -75,7 +80,7 @@ function isUnavailable(error: unknown): boolean {
  */
 export async function readHostedGroups<T>(
   router: GroupRouter,
-  { groups, deadline }: { readonly groups: Groups; readonly deadline: number | null },
+  { groups, deadline }: HostedRead,
   read: () => Promise<T>,
 ): Promise<T> {
   const assertHosted = (): void => {
@@ -101,6 +106,24 @@ export async function readHostedGroups<T>(
     // Its rows could not be read any more.
     assertHosted();
     throw error;
+  }
+}
+
+/**
+ * As `readHostedGroups`, once `turn` has come: a result of `FairQueue.enter`. The barriers run while
+ * the read waits, or each read in the queue would add its round trips to those behind it.
+ */
+export async function readInTurn<T>(
+  router: GroupRouter,
+  { turn, ...hosted }: HostedRead & { readonly turn: Promise<() => void> },
+  read: () => Promise<T>,
+): Promise<T> {
+  // A full queue has refused already, and such a read must start no barrier.
+  await Promise.race([turn, Promise.resolve()]);
+  try {
+    return await readHostedGroups(router, hosted, () => turn.then(read));
+  } finally {
+    void turn.then((leave) => leave());
   }
 }
 

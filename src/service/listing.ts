@@ -7,7 +7,7 @@ import { decoded } from '../base/codec.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/constants.ts';
-import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
+import { readAllGroups, readInTurn, type GroupRouter } from './all-groups.ts';
 import { findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';
 import { withTextsAndLinks } from './attachments.ts';
@@ -103,7 +103,8 @@ export class Listing {
       const { positions, ...found } = await (isRecent ? recent.find(groups, query) : findContexts(rows, groups, query));
       return { ...found, ...(await this.rendered(positions, found.through, query)) };
     };
-    return this.queue.run(() => query.client, () => readHostedGroups(router, { groups, deadline: query.consistency === 'linearizable' ? deadline : null }, read));
+    const turn = this.queue.enter(() => query.client);
+    return readInTurn(router, { groups, turn, deadline: query.consistency === 'linearizable' ? deadline : null }, read);
   }
 
   private async rendered(positions: readonly Position[], through: Position | null, query: PageQuery): Promise<Omit<Page, 'sorted'>> {

@@ -51,6 +51,11 @@ test('every kind of call succeeds at every node, at its first attempt', async ()
   assert.deepEqual(failures, []);
 });
 
+test('twenty listings of one client succeed at once', async () => {
+  const listings = Array.from({ length: 20 }, () => askAt(cluster.node(0))('GET', '/contexts'));
+  for (const { status, text } of await Promise.all(listings)) assert.equal(status, 200, text);
+});
+
 test('a stream at every node gets a new message', async (t) => {
   const ask = askAt(cluster.node(0));
   await ask('PUT', '/contexts/followed', {});

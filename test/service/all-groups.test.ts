@@ -1,8 +1,10 @@
 /** Reads of groups that other nodes host: slow, silent and failing hosts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ApiError } from '../../src/base/errors.ts';
-import { readGroups } from '../../src/service/all-groups.ts';
+import { FairQueue } from '../../src/base/fair-queue.ts';
+import { readGroups, readInTurn } from '../../src/service/all-groups.ts';
 
 const silent = (): Promise<string> => new Promise(() => {});
 const down = (): Promise<string> => Promise.reject(new ApiError('raft_unavailable', 'down'));
@@ -36,4 +38,20 @@ test('a silent host and one that is down leave time for the next', async () => {
 
 test('without any answer, the error names the group', async () => {
   await assert.rejects(read({ a: down, b: down }), /Raft group 1 cannot be read/);
+});
+
+test('waiting reads confirm their groups at once, a refused one never, and all leave the queue', async () => {
+  const bounds = { running: 1, runningPerClient: 1, waiting: 2, waitingPerClient: 2 };
+  const queue = new FairQueue({ what: 'reads', ...bounds });
+  const barriers: ((isHosted: boolean) => void)[] = [];
+  const barrier = () => new Promise<boolean>((resolve) => barriers.push(resolve));
+  const router = { hosts: () => true, hostsOf: () => [], barrier };
+  const reads = ['a', 'b', 'c', 'd'].map((name) => {
+    const hosted = { groups: [0], deadline: 0, turn: queue.enter(() => '') };
+    return readInTurn(router, hosted, async () => name).catch(({ code }: ApiError) => code);
+  });
+  await nextTurn();
+  assert.equal(barriers.length, 3);
+  for (const [i, end] of barriers.entries()) end(i !== 1);
+  assert.deepEqual(await Promise.all(reads), ['a', 'raft_unavailable', 'c', 'overloaded']);
 });

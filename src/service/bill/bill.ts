@@ -15,7 +15,7 @@ import {
 } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
-import { readAllGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
+import { readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
 import { renderResult, withPrices, type UnpricedCall } from '../costs.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency, TimeRange } from '../queries.ts';
@@ -158,13 +158,11 @@ export class Bill {
   #partHere(query: PartQuery, deadline: number): Promise<Part> {
     const { router, timeoutMs } = this.#options;
     const { groups, consistency, client } = query;
-    const read = (): Promise<Part> => {
-      const barrierEnd = consistency === 'stale' ? null : performance.now() + timeoutMs;
-      return readHostedGroups(router, { groups, deadline: barrierEnd }, () =>
-        this.#sumGroups(query, deadline),
-      );
-    };
-    return this.#queue.run(() => client, read);
+    const barrierEnd = consistency === 'stale' ? null : performance.now() + timeoutMs;
+    const turn = this.#queue.enter(() => client);
+    return readInTurn(router, { groups, turn, deadline: barrierEnd }, () =>
+      this.#sumGroups(query, deadline),
+    );
   }
 
   async #sumGroups(query: PartQuery, deadline: number): Promise<Part> {
