@@ -16,6 +16,12 @@ call() {
   curl --silent --fail --max-time 30 --noproxy '*' --header 'content-type: application/json' "$@"
 }
 
+# npx ends before the server, which still writes to the home folder.
+stop_server() {
+  kill -- "-$server" 2> /dev/null || return 0
+  while kill -0 -- "-$server" 2> /dev/null; do sleep 0.1; done
+}
+
 tenths() {
   echo $((${EPOCHREALTIME/./} / 100000))
 }
@@ -69,7 +75,7 @@ set -m
 "${fastpaca[@]}" start --host 127.0.0.1 --port "$port" < /dev/null > log 2>&1 &
 server=$!
 set +m
-trap 'kill -- "-$server" 2> /dev/null && wait "$server" || true' EXIT
+trap stop_server EXIT
 until call "$url/health/ready" > /dev/null; do
   kill -0 "$server" 2> /dev/null || fail "the server ended: $(< log)"
   sleep 0.1
