@@ -3,11 +3,11 @@
  * what is archived. Keeps nothing, so a restart or a new leader continues from the same rows.
  */
 import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
-import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, encodeCommand, FLOOR_FORMAT, isEdit, lacksCalls, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type MessageRow, type Policy, type Rows } from '../src/contexts/records/index.ts';
+import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, encodeCommand, FLOOR_FORMAT, isEdit, lacksCalls, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type ForkOrigin, type MessageRow, type ModelCall, type Policy, type Rows } from '../src/contexts/records/index.ts';
 import { decoded } from '../src/base/codec.ts';
 import { gaps, withRange, type SeqRanges } from '../src/base/seq-ranges.ts';
 import { splitRow, type ArchiveMessage } from './archived-rows.ts';
-import { unarchivedCalls, type CallSlice } from './model-calls.ts';
+import { callsFrom, unarchivedCalls, type CallSlice, type PricedCall } from './model-calls.ts';
 
 const PAGE = 500;
 /** Message rows read in one turn of the event loop. */
@@ -35,6 +35,12 @@ export interface ArchiveNode {
   /** Data groups with a replica on this node. */
   readonly groups: () => readonly number[];
   readonly leads: (group: number) => boolean;
+  readonly hosts: (group: number) => boolean;
+  /** True once the replica here has applied all that was committed before the call. Never rejects. */
+  readonly catchUp: (group: number) => Promise<boolean>;
+  /** Whether every member writes facts, and none can go back to a release that does not. */
+  readonly isUpgraded: () => boolean;
+  readonly prices: () => Promise<{ usdOf(model: string, call: ModelCall): number | null }>;
   /** Commits a command in a group led here; true once it is applied here. Never rejects. */
   readonly propose: (group: number, command: Uint8Array) => Promise<boolean>;
   /** A message and a policy as the API returns them. */
@@ -55,8 +61,8 @@ export interface PendingContext {
   readonly windowTokens: number;
 }
 
-/** Columns of the table `contexts`. */
-export interface ArchiveContext extends Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'createdAt' | 'updatedAt' | 'restored'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText'> {
+/** Columns of the table `contexts`, and what the facts depend on. */
+export interface ArchiveContext extends ForkOrigin, Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'clearedVersion' | 'updatedAt' | 'restored'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText'> {
   readonly status: ContextStatus;
   readonly policyText: string;
   readonly windowTokens: number;
@@ -79,7 +85,7 @@ export interface ContextSlice {
   readonly removed: readonly RemovedRange[];
   readonly compactions: readonly CompactionRecord[];
   /** Only in the first slice of a flush. */
-  readonly calls?: CallSlice | undefined;
+  readonly calls?: CallSlice<PricedCall> | undefined;
   /** Start of the next slice; null where this one reaches the state's end. */
   readonly next: SliceStart | null;
 }
@@ -152,11 +158,11 @@ export class Backlog {
 
   /** Unarchived messages and changes from `bounds` on, with the context's state; null if it was purged or is led elsewhere. */
   async read(context: string, { fromSeq, afterVersion, countMax, bytesMax }: SliceBounds): Promise<ContextSlice | null> {
-    const { rowsOf, groupOf, leads, renderPolicy } = this.node;
+    const { rowsOf, groupOf, leads } = this.node;
     const rows = rowsOf(context);
     const header = rows.header(context);
-    const config = rows.config(context);
-    if (!isVisible(header) || config === undefined || !leads(groupOf(context))) return null;
+    const current = this.stateOf(context);
+    if (header === undefined || current === undefined || !leads(groupOf(context))) return null;
     const calls = fromSeq === 1 && afterVersion === 0 ? unarchivedCalls(rows, context) : undefined;
     const compactions = await this.compactions(context, header);
     let seq = Math.max(fromSeq, header.archivedSeq + 1);
@@ -169,9 +175,56 @@ export class Backlog {
     }
     // An incomplete list of compactions only covers the state as of its last one.
     const compacted = compactions.length < COMPACTIONS_MAX ? header.version : (compactions.at(-1)?.version ?? header.version);
-    const state = { ...header, ...config, status: header.status, version: Math.min(compacted, upto), policyText: renderPolicy(config.policy), windowTokens: header.window.tokens };
+    const state = { ...current, version: Math.min(compacted, upto) };
     const next = reader.isFull && (upto < header.version || seq <= header.lastSeq) ? { fromSeq: seq, afterVersion: upto } : null;
-    return { context, state, messages: reader.messages.sort((a, b) => a.seq - b.seq), removed, compactions, calls, next };
+    return { context, state, messages: reader.messages.sort((a, b) => a.seq - b.seq), removed, compactions, calls: calls && (await this.priced(calls)), next };
+  }
+
+  /** Undefined if readers do not find the context. */
+  stateOf(context: string): ArchiveContext | undefined {
+    const rows = this.node.rowsOf(context);
+    const header = rows.header(context);
+    const config = rows.config(context);
+    if (!isVisible(header) || config === undefined) return undefined;
+    return { ...header, ...config, status: header.status, policyText: this.node.renderPolicy(config.policy), windowTokens: header.window.tokens };
+  }
+
+  /** Slices with the state and every call of a context, archived or not, and no messages. */
+  async *allCalls(context: string): AsyncGenerator<ContextSlice, void, void> {
+    for (let key = 0, end = 1; key < end; ) {
+      const state = this.stateOf(context);
+      if (state === undefined) return;
+      const rows = this.node.rowsOf(context);
+      const calls = callsFrom(rows, context, key);
+      key = calls.ack.upto;
+      end = rows.header(context)?.costKeys?.end ?? 0;
+      yield { context, state, messages: [], removed: [], compactions: [], calls: await this.priced(calls), next: null };
+    }
+  }
+
+  /**
+   * Tells whether this node is to add the missing facts of a context, and has all that was archived of it before this call. That is
+   * its leader's work, and during an upgrade any replica's, because a leader of the previous release would not do it.
+   */
+  fillShare(): (context: string) => Promise<boolean> {
+    const { groupOf, leads, hosts, catchUp, isUpgraded } = this.node;
+    const caughtUp = new Map<number, Promise<boolean>>();
+    return async (context) => {
+      const group = groupOf(context);
+      if (isUpgraded() ? !leads(group) : !hosts(group)) return false;
+      const isCurrent = caughtUp.get(group) ?? catchUp(group);
+      caughtUp.set(group, isCurrent);
+      return isCurrent;
+    };
+  }
+
+  isUpgraded(): boolean {
+    return this.node.isUpgraded();
+  }
+
+  private async priced({ rows, ack }: CallSlice): Promise<CallSlice<PricedCall>> {
+    const prices = await this.node.prices();
+    return { rows: rows.map((call) => ({ ...call, usd: prices.usdOf(call.model, call) })), ack };
   }
 
   /** Proposes marks and trims what they allow. A context whose command fails stays pending, as does one with messages left to trim. */

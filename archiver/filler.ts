@@ -15,7 +15,7 @@ import { writeBatch } from './writer.ts';
 const STATEMENT_MS = 300_000;
 const UNFINISHED = 'of an unfinished restore, ';
 const SILENT = { info: () => undefined, warn: () => undefined, error: () => undefined };
-const EMPTY = `TRUNCATE fastpaca_archive, contexts, messages, message_words, fastpaca_unindexed`;
+const EMPTY = `TRUNCATE fastpaca_archive, contexts, messages, message_words, fastpaca_unindexed CASCADE`;
 const ASSIGN = `UPDATE fastpaca_archive SET cluster_id = $1 WHERE cluster_id = $2
 RETURNING set_config('synchronous_commit', 'on', true)`;
 

@@ -9,6 +9,7 @@ import { Job } from '../src/base/job.ts';
 import { pause } from '../src/base/pause.ts';
 import { plainId, tenantOf } from '../src/contexts/records/index.ts';
 import { Connector } from './connection.ts';
+import { Backfill } from './facts/backfill.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ContextSlice, PendingContext, SliceStart } from './backlog.ts';
 import { prepareArchive } from './migrations.ts';
@@ -53,6 +54,9 @@ export class FlushLoop {
   private readonly flushed: () => string | null;
   private readonly breaker: Breaker;
   private readonly connector: Connector;
+  private readonly backfill: Backfill;
+  /** Why the last steps of the backfill failed, or null. */
+  private backfillFailure: string | null = null;
   private readonly cancel = new AbortController();
   private client: pg.Client | null = null;
   private batchRows: number;
@@ -74,6 +78,7 @@ export class FlushLoop {
     this.job = new Job('archive', options.log);
     this.options = options;
     this.flushed = flushed;
+    this.backfill = new Backfill(options);
     this.connector = new Connector(options.config, { role: 'writer', statementMs: STATEMENT_MS });
     this.batchRows = options.config.batchSize;
     this.breaker = new Breaker({ stepMs: RETRY_MS, stepMsMax: RETRY_MS_MAX, random: options.random, now: () => performance.now() });
@@ -117,7 +122,7 @@ export class FlushLoop {
       } catch (error) {
         this.fail(error);
       }
-      await this.pause();
+      if (!(await this.fill())) await this.pause();
     }
   }
 
@@ -154,15 +159,34 @@ export class FlushLoop {
     } finally {
       await Promise.allSettled([next, acked]);
     }
-    const failure = this.flushed();
+    const failure = this.flushed() ?? this.backfillFailure;
     if (this.rejections > 0) this.job.failed('Postgres rejects some contexts, which the log names (archive_rejected)');
     else if (failure !== null) this.job.failed(failure);
     else this.job.succeeded();
   }
 
-  private async watched(work: () => Promise<unknown>): Promise<void> {
+  /** Adds missing facts in place of the pause. True if the next flush came due before their end. */
+  private async fill(): Promise<boolean> {
+    const { client, options: { config, log } } = this;
+    if (client === null || this.job.isClosed) return false;
+    const dueAt = performance.now() + config.flushIntervalMs;
+    this.backfillFailure = null;
+    try {
+      while (await this.watched(() => this.backfill.step(client))) {
+        if (this.job.isClosed || this.isBatchDue || performance.now() >= dueAt) return true;
+      }
+    } catch (error) {
+      this.disconnect();
+      if (this.job.isClosed) return false;
+      this.backfillFailure = `the archive cannot be upgraded: ${publicText(error)}`;
+      log.warn({ type: 'archive_upgrade_failed', reason: errorText(error) }, 'rows of an earlier release could not be filled in, will retry');
+    }
+    return false;
+  }
+
+  private async watched<T>(work: () => Promise<T>): Promise<T> {
     const timer = setInterval(() => this.job.failed(`Postgres has not answered for ${SILENCE_MS / 1000} s or more`), SILENCE_MS);
-    await work().finally(() => clearInterval(timer));
+    return work().finally(() => clearInterval(timer));
   }
 
   private async *batches(): AsyncGenerator<Batch, void, void> {

@@ -4,10 +4,12 @@
  * nodes of the previous version keep writing during a rolling upgrade.
  */
 import type { Client } from 'pg';
+import { FACTS_SCHEMA } from './facts/schema.ts';
+import { LABELLED_VIEWS, SWITCH_VIEWS } from './facts/views.ts';
 import { CALL_CHARGES, CALL_SOURCES, CALLS_SCHEMA } from './model-calls.ts';
 import { ArchiveSetupError } from './postgres.ts';
-import { LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
-import { TOOL_VIEWS, VIEWS } from './views.ts';
+import { COMPRESSED_WORDS, LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
+import { VIEWS } from './views.ts';
 
 /** Arbitrary number that no other program is likely to lock. */
 const LOCK_KEY = 7_310_579_205_118_464;
@@ -93,10 +95,12 @@ const INCARNATION = `
 ALTER TABLE contexts ADD incarnation bigint NOT NULL DEFAULT 0;
 COMMENT ON COLUMN contexts.incarnation IS 'Time of the last purge or restore of this id, in milliseconds. Older writes are refused'`;
 
-/** The index + 1 is the schema version. Version 3 changed only the tool views. */
-export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, `${TOOL_VIEWS};${CALL_SOURCES}`, CALL_CHARGES];
+/** The index + 1 is the schema version. Views that SWITCH_VIEWS creates are left out; version 3 changed only those. */
+export const MIGRATIONS: readonly string[] = [`${TABLES};${REMOVE};${SEARCH_SCHEMA};${VIEWS}`, LISTED_TEXTS, '', CALLS_SCHEMA, INCARNATION, CALL_SOURCES, CALL_CHARGES, `${FACTS_SCHEMA};${LABELLED_VIEWS};${COMPRESSED_WORDS}`];
 
 export const SCHEMA_VERSION = MIGRATIONS.length;
+/** The schema at which a rolling upgrade begins. Its views serve until facts/backfill.ts switches them. */
+const ROLLING_SCHEMA = 7;
 
 /**
  * Migrates the schema, or checks its version, and claims the archive for the cluster. An advisory lock serializes nodes
@@ -123,10 +127,12 @@ export async function prepareArchive(client: Client, options: { readonly migrate
 
 async function migrate(client: Client): Promise<void> {
   await client.query('CREATE TABLE IF NOT EXISTS fastpaca_migrations (version integer PRIMARY KEY, applied_at timestamptz NOT NULL DEFAULT now())');
-  for (let version = await schemaVersion(client); version < SCHEMA_VERSION; version++) {
+  const found = await schemaVersion(client);
+  for (let version = found; version < SCHEMA_VERSION; version++) {
     await client.query(MIGRATIONS[version] ?? '');
     await client.query('INSERT INTO fastpaca_migrations (version) VALUES ($1)', [version + 1]);
   }
+  if (found < ROLLING_SCHEMA) await client.query(SWITCH_VIEWS);
 }
 
 async function checkVersion(client: Client): Promise<void> {

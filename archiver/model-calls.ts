@@ -1,44 +1,24 @@
-/** Model calls in the archive: their table and view, and the calls that it lacks of a context. */
+/** Model calls in the archive: `fastpaca_calls` has all, and `model_calls` those that bills count. */
+import type { Pool } from 'pg';
 import {
   chargeOf,
   CostRows,
   hourTokensOf,
-  isMeasured,
+  isUnmeasured,
   isRefused,
   lacksCalls,
+  NANOS_PER_USD,
+  renderResult,
+  resultOf,
   unarchivedCallKey,
   type ArchiveAck,
   type ModelCall,
   type Rows,
 } from '../src/contexts/records/index.ts';
-import { columnsOf, textOfLiteral } from './parameters.ts';
+import { fromExcluded, storableText } from './parameters.ts';
 
 /** Calls of one context in a flush. They are read in one turn, because a late report moves them. */
 const CALLS_MAX = 1000;
-
-/** Anthropic, Gemini, Bedrock and Pydantic AI put tool results into messages of the user. */
-const isQuestion = (table: string): string => `${table}.role IN ('user', 'human')
-    AND ${table}.parts @? '$[*] ? (@.type == "tool_result" || exists(@.functionResponse) || exists(@.toolResult)
-      || @.part_kind == "tool-return" || @.part_kind == "retry-prompt")' IS NOT TRUE`;
-
-/**
- * The view joins by equal keys only, so that it stays fast over the views of a tenant. `late` is a
- * question that was saved after its call, together with the answer.
- */
-const callsView = (model: string, more: string): string => `VIEW model_call_messages AS
-SELECT k.context_id, k.version, k.ordinal, k.step, k.called_at, (k.called_at AT TIME ZONE 'UTC')::date AS day,
-  ${model}, k.input_tokens, k.cached_tokens, k.cache_write_tokens, k.output_tokens,
-  c.metadata, q.seq AS question_seq, q.parts AS question, a.seq AS answer_seq, a.parts AS answer${more}
-FROM model_calls k
-JOIN contexts c ON c.id = k.context_id
-LEFT JOIN (
-  SELECT context_id, seq, max(seq) FILTER (WHERE ${isQuestion('messages')}) OVER (PARTITION BY context_id ORDER BY seq) AS question_seq
-  FROM messages) AS asked ON asked.context_id = k.context_id AND asked.seq = k.last_seq
-LEFT JOIN messages late ON late.context_id = k.context_id AND late.seq = k.last_seq + 1
-  AND asked.question_seq IS DISTINCT FROM k.last_seq AND ${isQuestion('late')}
-LEFT JOIN messages q ON q.context_id = k.context_id AND q.seq = coalesce(late.seq, asked.question_seq)
-LEFT JOIN messages a ON a.context_id = k.context_id AND a.seq = coalesce(late.seq, k.last_seq) + 1
-  AND a.role IN ('assistant', 'model', 'ai', 'bot')`;
 
 export const CALLS_SCHEMA = `
 CREATE TABLE model_calls (
@@ -60,41 +40,41 @@ CREATE INDEX model_calls_called ON model_calls USING brin (called_at);
 COMMENT ON TABLE model_calls IS 'Calls of models, as reported with usage';
 COMMENT ON COLUMN model_calls.ordinal IS 'Position among the reports of its version, from 1';
 COMMENT ON COLUMN model_calls.last_seq IS 'The newest message at that version';
-COMMENT ON COLUMN model_calls.model IS 'Of the report, else of the context at that version';
-
-CREATE ${callsView('coalesce(k.model, c.model) AS model', '')};
-COMMENT ON VIEW model_call_messages IS 'Each call with its question and the first message of its answer, removed or not'`;
-
-const SOURCES = ', k.call_id, k.provider, k.service_tier, k.cache_write_1h_tokens, k.unmeasured';
+COMMENT ON COLUMN model_calls.model IS 'Of the report, else of the context at that version'`;
 
 export const CALL_SOURCES = `
 ALTER TABLE model_calls ADD call_id text, ADD provider text, ADD service_tier text,
   ADD cache_write_1h_tokens bigint, ADD unmeasured boolean NOT NULL DEFAULT false;
 COMMENT ON COLUMN model_calls.cache_write_1h_tokens IS 'Among cache_write_tokens. Null if the report does not say';
-COMMENT ON COLUMN model_calls.unmeasured IS 'The size of the call is unknown, and its counts are 0';
-CREATE OR REPLACE ${callsView('k.model', SOURCES)}`;
+COMMENT ON COLUMN model_calls.unmeasured IS 'The size of the call is unknown, and its counts are 0'`;
 
 export const CALL_CHARGES = `
 ALTER TABLE model_calls ADD charged_usd numeric;
-COMMENT ON COLUMN model_calls.charged_usd IS 'As the upstream of the gateway said. Null if it did not';
-CREATE OR REPLACE ${callsView('k.model', `${SOURCES}, k.charged_usd`)}`;
+COMMENT ON COLUMN model_calls.charged_usd IS 'As the upstream of the gateway said. Null if it did not'`;
 
 /** The columns that a later report with the same id replaces. */
 const REPORTED =
   'model, step, input_tokens, cached_tokens, cache_write_tokens, output_tokens, call_id, provider, service_tier, cache_write_1h_tokens, unmeasured, charged_usd';
+const WITH_RESULT = `${REPORTED}, usd, refused, status, error, first_token_ms, duration_ms`;
+const PLACE = 'context_id, version, ordinal, called_at, last_seq';
 
-/** Part of the writer's statement, whose `touched` has the contexts that are not purged. */
-export const INSERT_CALLS = `
-  INSERT INTO model_calls AS old (context_id, version, ordinal, called_at, last_seq, ${REPORTED})
-  SELECT k.context_id, k.version, k.ordinal, to_timestamp(k.stamp_ms / 1000.0), k.last_seq,
-    k.model, k.step, k.input, k.cached, k.written, k.output, k.call_id, k.provider, k.tier, nullif(k.hour, -1), k.measured = 0,
-    trim_scale(nullif(k.nanos, -1) * 0.000000001)
-  FROM unnest($38::text[], $39::text[], $40::int8[], $41::int8[], $42::int8[], $43::int8[], $44::int8[], $45::int8[], $46::int8[], $47::int8[], $48::int8[],
-      $49::text[], $50::text[], $51::text[], $52::int8[], $53::int8[], $54::int8[])
-    AS k(context_id, model, version, ordinal, stamp_ms, last_seq, step, input, cached, written, output, call_id, provider, tier, hour, measured, nanos)
-  JOIN touched ON touched.id = k.context_id
-  ON CONFLICT (context_id, version, ordinal) DO UPDATE SET (${REPORTED}) = (${REPORTED.replaceAll(/\w+/g, 'excluded.$&')})
-  WHERE excluded.input_tokens + excluded.output_tokens > old.input_tokens + old.output_tokens`;
+/**
+ * Parts of the writer's statement, whose `touched` has the contexts that are not purged. A later
+ * report has more tokens, or else the times of a call that ended without them.
+ */
+export const insertCalls = (calls: string): string => `
+reported AS (
+  SELECT k.* FROM json_populate_recordset(NULL::fastpaca_calls, ${calls}) AS k JOIN touched ON touched.id = k.context_id
+), recorded AS (
+  INSERT INTO fastpaca_calls AS old (${PLACE}, ${WITH_RESULT}) SELECT ${PLACE}, ${WITH_RESULT} FROM reported
+  ON CONFLICT (context_id, version, ordinal) DO UPDATE SET ${fromExcluded(WITH_RESULT)}
+  WHERE (excluded.input_tokens + excluded.output_tokens, excluded.duration_ms IS NOT NULL)
+    > (old.input_tokens + old.output_tokens, old.duration_ms IS NOT NULL)
+), billed AS (
+  INSERT INTO model_calls AS old (${PLACE}, ${REPORTED}) SELECT ${PLACE}, ${REPORTED} FROM reported WHERE NOT refused
+  ON CONFLICT (context_id, version, ordinal) DO UPDATE SET ${fromExcluded(REPORTED)}
+  WHERE excluded.input_tokens + excluded.output_tokens > old.input_tokens + old.output_tokens
+)`;
 
 interface ArchiveCall extends ModelCall {
   readonly context: string;
@@ -103,8 +83,13 @@ interface ArchiveCall extends ModelCall {
   readonly ordinal: number;
 }
 
-export interface CallSlice {
-  readonly rows: readonly ArchiveCall[];
+export interface PricedCall extends ArchiveCall {
+  /** null: unknown. */
+  readonly usd: number | null;
+}
+
+export interface CallSlice<Call = ArchiveCall> {
+  readonly rows: readonly Call[];
   readonly ack: NonNullable<ArchiveAck['calls']>;
 }
 
@@ -112,8 +97,13 @@ export interface CallSlice {
 export function unarchivedCalls(rows: Rows, context: string): CallSlice | undefined {
   const header = rows.header(context);
   if (header === undefined || !lacksCalls(header)) return undefined;
+  return callsFrom(rows, context, unarchivedCallKey(header));
+}
+
+/** The first calls from a key on. */
+export function callsFrom(rows: Rows, context: string, fromKey: number): CallSlice {
   const stored = new CostRows(rows, context);
-  const from = unarchivedCallKey(header);
+  const from = Math.max(fromKey, stored.first);
   const upto = Math.min(stored.end, from + CALLS_MAX);
   const calls: ArchiveCall[] = [];
   for (let key = from; key < upto; key++) {
@@ -126,33 +116,52 @@ export function unarchivedCalls(rows: Rows, context: string): CallSlice | undefi
     const before = last === undefined ? key - stored.keyOf(version) : inVersion;
     calls.push({ ...call, context, model: stored.modelOf(call), ordinal: before + 1 });
   }
-  return { rows: calls, ack: { upto, end: stored.end + (header.callMarks?.corrected ?? 0) } };
+  return {
+    rows: calls,
+    ack: { upto, end: stored.end + (rows.header(context)?.callMarks?.corrected ?? 0) },
+  };
 }
 
-/** Parameters of INSERT_CALLS. Refused calls are left out, so that no sum in SQL counts them. */
-export function callColumns(calls: readonly ArchiveCall[]): Buffer[] {
-  const { texts, integers } = columnsOf(calls.filter(({ usage }) => !isRefused(usage)));
-  return [
-    texts(({ context }) => Buffer.from(context)),
-    texts(({ model }) => nameOf(model)),
-    integers(({ usage }) => usage.version),
-    integers(({ ordinal }) => ordinal),
-    integers(({ stampMs }) => stampMs),
-    integers(({ lastSeq }) => lastSeq),
-    integers(({ usage }) => usage.details?.step ?? 0),
-    integers(({ usage }) => usage.inputTokens),
-    integers(({ usage }) => usage.cachedTokens),
-    integers(({ usage }) => usage.details?.cacheWriteTokens ?? 0),
-    integers(({ usage }) => usage.outputTokens),
-    texts(({ usage }) => nameOf(usage.details?.billing?.id)),
-    texts(({ usage }) => nameOf(usage.details?.billing?.provider)),
-    texts(({ usage }) => nameOf(usage.details?.billing?.tier)),
-    integers(({ usage }) => hourTokensOf(usage) ?? -1),
-    integers(({ usage }) => Number(isMeasured(usage))),
-    integers(({ usage }) => chargeOf(usage) ?? -1),
-  ];
+/** A row of `fastpaca_calls`. */
+export function callRow(call: PricedCall): object {
+  const { usage } = call;
+  const { step = 0, cacheWriteTokens = 0, billing } = usage.details ?? {};
+  const charge = chargeOf(usage);
+  const result = resultOf(usage);
+  const shown = result && renderResult(result);
+  return {
+    context_id: call.context,
+    version: usage.version,
+    ordinal: call.ordinal,
+    called_at: new Date(call.stampMs),
+    last_seq: call.lastSeq,
+    step,
+    model: storableText(call.model),
+    input_tokens: usage.inputTokens,
+    cached_tokens: usage.cachedTokens,
+    cache_write_tokens: cacheWriteTokens,
+    cache_write_1h_tokens: hourTokensOf(usage),
+    output_tokens: usage.outputTokens,
+    call_id: storableText(billing?.id),
+    provider: storableText(billing?.provider),
+    service_tier: storableText(billing?.tier),
+    unmeasured: isUnmeasured(usage),
+    refused: isRefused(usage),
+    charged_usd: charge === undefined ? null : charge / NANOS_PER_USD,
+    usd: call.usd,
+    ...shown,
+    error: shown?.error && { ...shown.error, code: storableText(result?.error?.code) },
+  };
 }
 
-function nameOf(name = ''): Uint8Array | null {
-  return name === '' ? null : textOfLiteral(Buffer.from(JSON.stringify(name)));
+/** Deletes the calls from before a context was cleared at `version`, unless it was restored since. */
+export async function eraseCallsBefore(
+  client: Pick<Pool, 'query'>,
+  { context, version, incarnation }: { context: string; version: number; incarnation: number },
+): Promise<void> {
+  for (const table of ['model_calls', 'fastpaca_calls']) {
+    const erase = `DELETE FROM ${table} WHERE context_id = $1 AND version < $2
+      AND NOT EXISTS (SELECT FROM contexts WHERE id = $1 AND incarnation > $3)`;
+    await client.query(erase, [context, version, incarnation]);
+  }
 }

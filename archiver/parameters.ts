@@ -64,3 +64,13 @@ export function textOfLiteral(literal: Uint8Array): Uint8Array | null {
   if (!literal.includes(0x5c)) return literal.subarray(1, -1);
   return isJsonbText(literal) ? Buffer.from(String(JSON.parse(new TextDecoder().decode(literal)))) : null;
 }
+
+/** A name as `text` can hold it; null for an empty one. */
+export function storableText(text = ''): string | null {
+  return text === '' ? null : text.toWellFormed().replaceAll('\0', '\ufffd');
+}
+
+/** For DO UPDATE SET: gives a list of columns the values that were to be inserted. */
+export function fromExcluded(columns: string): string {
+  return `(${columns}) = (${columns.replaceAll(/\w+/g, 'excluded.$&')})`;
+}

@@ -8,6 +8,7 @@ import { decodeMessageHead, erasedRow, type MessageRow } from '../src/contexts/r
 import { splitRow, type ArchivedMessage } from './archived-rows.ts';
 import { Connector } from './connection.ts';
 import { IndexCleaner } from './index-cleaner.ts';
+import { eraseCallsBefore } from './model-calls.ts';
 import type { ArchiveOptions } from './options.ts';
 import { bytesArray, int8Array } from './parameters.ts';
 import { ArchiveSetupError, Breaker, errorText } from './postgres.ts';
@@ -156,7 +157,7 @@ export class ArchiveReader {
   eraseCalls(context: string, version: number, incarnation = 0): Promise<ArchiveRead<unknown>> {
     return this.attempt(async () => {
       await this.checkOwner?.(this.pool);
-      await this.pool.query(`DELETE FROM model_calls WHERE context_id = $1 AND version < $2 AND ${isNotRestoredAfter('$3')}`, [context, version, incarnation]);
+      await eraseCallsBefore(this.pool, { context, version, incarnation });
     });
   }
 

@@ -72,6 +72,14 @@ CREATE OR REPLACE FUNCTION fastpaca_texts(parts jsonb) RETURNS text LANGUAGE sql
     SELECT jsonb_path_query(parts, '$[*] ? (exists(@.part_kind) && @.content.type() == "array").content[*] ? (@.type() == "string")')
   ) AS texts(value) $$`;
 
+/** The default method, pglz, is the better one for messages, but stores words uncompressed. Some builds of Postgres lack lz4. */
+export const COMPRESSED_WORDS = `
+DO $$
+BEGIN
+  ALTER TABLE message_words ALTER words SET COMPRESSION lz4;
+EXCEPTION WHEN feature_not_supported THEN NULL;
+END $$`;
+
 /** Messages in one row of `fastpaca_unindexed`, at most. */
 const RANGE_MESSAGES = 256;
 /** Part of the statement of a flush; `inserted` are its messages. */

@@ -9,7 +9,10 @@
 import type { Client } from 'pg';
 import type { ArchiveMessage } from './archived-rows.ts';
 import type { ContextSlice, RemovedRange } from './backlog.ts';
-import { callColumns, INSERT_CALLS } from './model-calls.ts';
+import { insertLabels, labelRow } from './facts/labels.ts';
+import { factColumns, insertTools, messageFacts } from './facts/messages.ts';
+import { WRITES_FACTS } from './facts/schema.ts';
+import { callRow, insertCalls } from './model-calls.ts';
 import { bytesArray, columnsOf, int8Array, isJsonbText, textOfLiteral } from './parameters.ts';
 import { errorText, isDataError } from './postgres.ts';
 import { LIST_UNINDEXED } from './search.ts';
@@ -29,7 +32,7 @@ const STATE_COLUMNS = ['status', 'version', 'config_revision', 'last_seq', 'toke
 const IS_NEWER = '(excluded.incarnation, excluded.version, excluded.config_revision) >= (c.incarnation, c.version, c.config_revision)';
 
 /** Columns of `messages` that an edit or a removal changes. */
-const CONTENT_COLUMNS = ['edited_at', 'edited_at_version', 'replaced_at_version', 'token_count', 'role', 'id', 'parts', 'metadata', 'body', 'row_head'] as const;
+const CONTENT_COLUMNS = ['edited_at', 'edited_at_version', 'replaced_at_version', 'token_count', 'role', 'id', 'parts', 'metadata', 'body', 'row_head', 'is_copy'] as const;
 /** Acknowledged messages are trimmed, so they must be on Postgres's disk. */
 const DURABLE = `CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable`;
 
@@ -38,8 +41,9 @@ WITH touched AS (
   INSERT INTO contexts AS c (id, ${STATE_COLUMNS.join(', ')}, tombstoned_at)
   SELECT id, status, version, config_revision, last_seq, token_budget, trigger_ratio, policy::jsonb, model, metadata::jsonb, window_tokens,
     to_timestamp(created_ms / 1000.0), to_timestamp(updated_ms / 1000.0), incarnation, CASE status WHEN 'tombstoned' THEN to_timestamp(updated_ms / 1000.0) END
-  FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[], $5::int8[], $6::int8[], $7::float8[], $8::text[], $9::text[], $10::text[], $11::int8[], $12::int8[], $13::int8[], $55::int8[])
+  FROM unnest($1::text[], $2::text[], $3::int8[], $4::int8[], $5::int8[], $6::int8[], $7::float8[], $8::text[], $9::text[], $10::text[], $11::int8[], $12::int8[], $13::int8[], $42::int8[])
     AS s(id, status, version, config_revision, last_seq, token_budget, trigger_ratio, policy, model, metadata, window_tokens, created_ms, updated_ms, incarnation)
+  WHERE set_config('${WRITES_FACTS}', 'on', true) = 'on'
   ON CONFLICT (id) DO UPDATE SET
     ${STATE_COLUMNS.map((column) => `${column} = CASE WHEN ${IS_NEWER} THEN excluded.${column} ELSE c.${column} END`).join(',\n    ')},
     tombstoned_at = CASE WHEN ${IS_NEWER} THEN excluded.tombstoned_at ELSE c.tombstoned_at END
@@ -55,16 +59,17 @@ WITH touched AS (
 ), inserted AS (
   INSERT INTO messages AS old (context_id, seq, version, inserted_at, ${CONTENT_COLUMNS.join(', ')})
   SELECT m.context_id, m.seq, m.version, to_timestamp(m.stamp_ms / 1000.0), to_timestamp(nullif(m.edited_ms, 0) / 1000.0), nullif(m.edited_version, 0), nullif(m.removed_version, 0),
-    m.token_count, m.role, m.id, m.parts::jsonb, m.metadata::jsonb, m.body, m.row_head
-  FROM unnest($24::text[], $25::int8[], $26::int8[], $27::bytea[], $28::int8[], $29::text[], $30::int8[], $31::int8[], $32::int8[], $33::int8[], $34::text[], $35::text[], $36::text[], $37::bytea[])
-    AS m(context_id, seq, edited_version, body, stamp_ms, role, version, edited_ms, removed_version, token_count, id, parts, metadata, row_head)
+    m.token_count, m.role, m.id, m.parts::jsonb, m.metadata::jsonb, m.body, m.row_head, m.copied = 1
+  FROM unnest($24::text[], $25::int8[], $26::int8[], $27::bytea[], $28::int8[], $29::text[], $30::int8[], $31::int8[], $32::int8[], $33::int8[], $34::text[], $35::text[], $36::text[], $37::bytea[], $38::int8[])
+    AS m(context_id, seq, edited_version, body, stamp_ms, role, version, edited_ms, removed_version, token_count, id, parts, metadata, row_head, copied)
   JOIN touched ON touched.id = m.context_id
   ON CONFLICT (context_id, seq) DO UPDATE SET ${CONTENT_COLUMNS.map((column) => `${column} = excluded.${column}`).join(', ')}
   -- A removed message has its final content. A late flush must not take back an edit or a removal.
   WHERE old.replaced_at_version IS NULL AND (excluded.replaced_at_version IS NOT NULL OR excluded.edited_at_version > coalesce(old.edited_at_version, 0))
-  RETURNING context_id, seq, octet_length(body) AS bytes
-), called AS (${INSERT_CALLS}
-), listed AS (${LIST_UNINDEXED}
+  RETURNING context_id, seq, inserted_at, replaced_at_version, is_copy, octet_length(body) AS bytes
+), tools AS (${insertTools('$39', 'inserted')}
+), labelled AS (${insertLabels('$40')}
+), ${insertCalls('$41')}, listed AS (${LIST_UNINDEXED}
 )
 SELECT (SELECT count(*) FROM touched)::int AS contexts, (SELECT count(*) FROM inserted)::int AS rows, (SELECT coalesce(sum(bytes), 0) FROM inserted)::float8 AS bytes,
   ${DURABLE}`;
@@ -171,9 +176,11 @@ function split(slices: readonly ContextSlice[]): [ContextSlice[], ContextSlice[]
 
 async function insert(client: Client, slices: readonly ContextSlice[], json: Json, result: BatchResult): Promise<void> {
   const messages = messageColumns(slices, json.messages);
-  const calls = callColumns(slices.flatMap((slice) => slice.calls?.rows ?? []));
+  const facts = await messageFacts(slices.flatMap(({ context, state, messages: own }) => own.map(({ seq, body, rowHead }) => ({ context, seq, body, rowHead, origin: state }))));
+  const labels = JSON.stringify(slices.map(labelRow));
+  const calls = JSON.stringify(slices.flatMap((slice) => slice.calls?.rows ?? []).map(callRow));
   const incarnations = int8Array(slices.map(({ state }) => state.restored?.incarnation ?? 0));
-  const { rows } = await client.query<{ contexts: number; rows: number; bytes: number }>(INSERT, [...contextColumns(slices, json.contexts), ...compactionColumns(slices), ...messages.columns, ...calls, incarnations]);
+  const { rows } = await client.query<{ contexts: number; rows: number; bytes: number }>(INSERT, [...contextColumns(slices, json.contexts), ...compactionColumns(slices), ...messages.columns, ...factColumns(facts), labels, calls, incarnations]);
   const [done] = rows;
   if (done === undefined) throw new Error('the insert returned no row');
   result.rowsInserted += done.rows;

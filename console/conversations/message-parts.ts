@@ -6,6 +6,7 @@ import { isObject, type JsonObject as Fields } from '../../src/base/json.ts';
 import { isStartNote, parseExactly, textsOf } from '../../src/base/parts/message-texts.ts';
 import { asTyped } from '../../src/base/parts/native-parts.ts';
 import { FILE_BLOCK, isPydanticFile, isPydanticPart } from '../../src/base/parts/part-types.ts';
+import { isFailedResult } from '../../src/base/parts/tool-errors.ts';
 import { classifyPart, INPUT_FIELDS, NESTING, OUTPUT_FIELDS, pairType, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
 
 export interface FileBlock {
@@ -117,8 +118,7 @@ function pydanticBlocks(kind: string, part: Fields, id: string): readonly Block[
   const items = [content].flat();
   if (typeof part['tool_name'] !== 'string') return content === null ? [{ type: 'json', value: part }] : items.flatMap(pydanticContent);
   const hasFile = items.some(isPydanticFile);
-  const isError = kind === 'retry-prompt' || (part['outcome'] ?? 'success') !== 'success';
-  return [{ type: 'result', id, blocks: hasFile ? items.flatMap(pydanticContent) : blocksOfValue(content), isError }];
+  return [{ type: 'result', id, blocks: hasFile ? items.flatMap(pydanticContent) : blocksOfValue(content), isError: isFailedResult(part) }];
 }
 
 function pydanticContent(item: unknown): readonly Block[] {
@@ -143,11 +143,10 @@ function resultOf(fields: Fields, id: string): ResultBlock {
   const output = name === undefined ? '' : fields[name];
   // The AI SDK says what the value is.
   const typed = isObject(output) && typeof output['type'] === 'string' && ('value' in output || output['type'] === 'execution-denied') ? output : null;
-  const isError = fields['is_error'] === true || fields['isError'] === true || fields['status'] === 'error' || fields['type'] === 'tool-error' || /^error/.test(name ?? '') || /^(error|execution-denied)/.test(String(typed?.['type'] ?? ''));
   // Gemini has the files beside the response.
   const files = 'functionResponse' in fields && Array.isArray(fields['parts']) ? blocksOf(fields['parts'].filter(isObject)) : [];
   const blocks = 'toolResult' in fields && Array.isArray(output) && output.every(isObject) ? output.flatMap((one) => ('json' in one ? [{ type: 'json', value: one['json'] } as const] : blocksOf([one]))) : blocksOfValue(typed === null ? output : (typed['value'] ?? typed['reason']));
-  return { type: 'result', id, blocks: [...blocks, ...files], isError };
+  return { type: 'result', id, blocks: [...blocks, ...files], isError: isFailedResult(fields) };
 }
 
 /** A text, a list of parts, or any other JSON. */

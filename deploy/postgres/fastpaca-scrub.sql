@@ -75,7 +75,8 @@ BEGIN
 END $$;
 
 -- A plain VACUUM leaves bytes in the free space of pages, and words in the index.
-VACUUM FULL contexts, compactions, messages, message_words, model_calls;
+VACUUM FULL contexts, compactions, messages, message_words, model_calls, context_labels,
+  fastpaca_calls, fastpaca_tools;
 
 \if :owns_database
   VACUUM FULL pg_statistic, pg_statistic_ext_data;

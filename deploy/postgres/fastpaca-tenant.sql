@@ -19,9 +19,11 @@ DECLARE
   tenant constant text := current_setting('fastpaca.tenant');
   target constant text := current_setting('fastpaca.schema');
   label constant text := 'Fastpaca archive of the tenant ' || tenant;
-  -- Each view comes after those that it reads.
-  views constant text[] := ARRAY['current_messages', 'usage_daily', 'conversations', 'tool_parts',
-    'tool_calls', 'tool_call_stats', 'model_call_messages'];
+  with_stored_ids constant text[] := ARRAY['contexts', 'messages', 'compactions', 'message_words',
+    'model_calls', 'context_labels', 'fastpaca_tools', 'usage_daily', 'tool_parts', 'tool_calls'];
+  with_tenants constant text[] := ARRAY['calls', 'transcripts'];
+  -- These are defined again, on the others. Each comes after those that it reads.
+  views constant text[] := ARRAY['current_messages', 'conversations', 'tool_call_stats', 'model_call_messages'];
   archive regnamespace;
   archive_owner name;
   existing oid;
@@ -65,7 +67,7 @@ BEGIN
 
   -- Stored ids are U+001F, the tenant, U+001F and the id, so a tenant is a range of each primary
   -- key. The barrier keeps a reader's conditions and functions from the rows outside it.
-  FOREACH relation IN ARRAY ARRAY['contexts', 'messages', 'compactions', 'message_words', 'model_calls'] LOOP
+  FOREACH relation IN ARRAY with_stored_ids LOOP
     id_column := CASE relation WHEN 'contexts' THEN 'id' ELSE 'context_id' END;
     SELECT string_agg(
       format(CASE attname WHEN id_column THEN 'split_part(%1$I, chr(31), -1) AS %1$I' ELSE '%I' END, attname),
@@ -76,6 +78,12 @@ BEGIN
       target, relation, columns, archive,
       CASE tenant WHEN '-' THEN format('%I >= chr(32)', id_column)
       ELSE format('%1$I >= chr(31) || %2$L || chr(31) AND %1$I < chr(31) || %2$L || chr(32)', id_column, tenant) END);
+  END LOOP;
+
+  FOREACH relation IN ARRAY with_tenants LOOP
+    EXECUTE format('CREATE OR REPLACE VIEW %I.%I WITH (security_barrier) AS SELECT * FROM %s.%2$I WHERE %4$s',
+      target, relation, archive,
+      CASE tenant WHEN '-' THEN 'tenant IS NULL AND context_id IS NOT NULL' ELSE format('tenant = %L', tenant) END);
   END LOOP;
 
   -- Text functions for searches. They read no table.
@@ -97,6 +105,7 @@ BEGIN
         JOIN pg_depend d ON d.classid = 'pg_rewrite'::regclass AND d.objid = r.oid
         JOIN pg_class c ON d.refclassid = 'pg_class'::regclass AND c.oid = d.refobjid
       WHERE r.ev_class = relation::regclass AND c.relnamespace <> quote_ident(target)::regnamespace
+        AND c.relname <> 'fastpaca_filled'
     ) THEN
       RAISE 'the view % reads a table or view that this file does not know', relation
         USING HINT = 'Use the file of the version that your nodes run.';

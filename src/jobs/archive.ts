@@ -2,17 +2,24 @@
 import { Backlog, openArchive, type Archive } from '../../archiver/index.ts';
 import type { ClusterNode, NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
-import { policyText, renderMessage } from '../service/index.ts';
+import type { OwnPrices } from '../config/prices-file.ts';
+import { FACTS_FORMAT } from '../contexts/index.ts';
+import { policyText, Prices, renderMessage } from '../service/index.ts';
 
 /** null where no archive is configured; nothing of Postgres is loaded then. */
-export async function openNodeArchive({ config, storage, metrics, logger }: NodeParts, { host, machine, router }: ClusterNode): Promise<Archive | null> {
+export async function openNodeArchive({ config, storage, metrics, logger, prices }: NodeParts & { readonly prices: OwnPrices }, { host, machine, router }: ClusterNode): Promise<Archive | null> {
   if (config.archiver === null) return null;
+  let loaded: Promise<Prices> | undefined;
   const backlog = new Backlog({
     storage,
     groupOf,
     rowsOf: (context) => machine.rowsOf(context),
     groups: () => host.groups().filter((group) => group !== TOPOLOGY_GROUP),
     leads: (group) => host.isLeader(group),
+    hosts: (group) => router.hosts(group),
+    catchUp: (group) => router.barrier(group).catch(() => false),
+    isUpgraded: () => router.hasFormat(FACTS_FORMAT),
+    prices: () => (loaded ??= Prices.load(prices)),
     propose: (group, command) => router.proposeLed(group, command),
     renderMessage,
     renderPolicy: policyText,

@@ -5,19 +5,17 @@
 import {
   CostRows,
   hourTokensOf,
-  isMeasured,
-  isRefused,
+  isUnmeasured,
   listCosts,
   MISS_CAUSES,
+  renderResult,
   resultOf,
   type CallCost,
-  type CallResult,
   type CostPosition,
   type CostsQuery,
   type CostSum,
   type ModelCall,
   type Rows,
-  type Usage,
 } from '../contexts/index.ts';
 import { invalid } from '../base/validation.ts';
 import { timestamp } from './render.ts';
@@ -92,20 +90,6 @@ function renderCall({ call: { usage, stampMs }, miss }: CallCost): object {
     service_tier: usage.details?.billing?.tier || undefined,
     unmeasured: isUnmeasured(usage) || undefined,
     ...(result && renderResult(result)),
-  };
-}
-
-/** The size of a refused call is known: it has none. */
-function isUnmeasured(usage: Usage): boolean {
-  return !isMeasured(usage) && !isRefused(usage);
-}
-
-export function renderResult({ status, error, firstTokenMs, durationMs }: CallResult): object {
-  return {
-    status,
-    ...(error !== null && { error: { status: error.status || null, code: error.code || null } }),
-    first_token_ms: firstTokenMs === -1 ? null : firstTokenMs,
-    duration_ms: durationMs === -1 ? null : durationMs,
   };
 }
 

@@ -22,7 +22,7 @@ export type ExportApi = ReturnType<typeof messageExporter>;
 export { withTextsAndLinks } from './attachments.ts';
 export { Bill } from './bill/bill.ts';
 export { readCharge } from './bill/charges.ts';
-export { loadPricePackage } from './bill/prices.ts';
+export { loadPricePackage, Prices } from './bill/prices.ts';
 export { readReport, reportReader, USAGE_BODY, type ReportReader } from './bill/report.ts';
 export { isTurnDraft, TURN_PREFIX } from './calls/attention.ts';
 export type { Beginning, BeginOutcome, Begun, CallKey, CallName, ChunkWrite, Ending, TurnWrite } from './calls/call-writes.ts';

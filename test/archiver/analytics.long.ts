@@ -1,18 +1,16 @@
 /**
- * The views and every query of docs/archive.md, over real conversations: the project's sample, and the file that
+ * The views, over real conversations: the project's sample, and the file that
  * FASTPACA_CONVERSATIONS names when it is set. The tool views are held to the server's own rules.
  */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
-import { ArchiveSearch } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { classifyPart } from '../../src/base/parts/tool-parts.ts';
-import { COMMAND_FORMAT, PartRole, RoleKind, type PartInfo } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, encodeMessageRow, PartRole, RoleKind, type PartInfo } from '../../src/contexts/index.ts';
 import { CallTracker } from '../../src/contexts/records/tool-calls.ts';
-import { until } from '../support/processes.ts';
-import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
+import { MemoryBacklog } from '../support/memory-archive.ts';
 import PYDANTIC from '../ingest/pydantic-parts.json' with { type: 'json' };
 import { openTables, sliceOf } from './tables.ts';
 import { seededRandom } from '../raft/sim/clock.ts';
@@ -40,20 +38,20 @@ before(async () => {
       add(id, messages, metadata);
     }
   }
-  source.compact('bike-shop-1', { stampMs: 1_770_000_000_000, fromSeq: 1, toSeq: 5, replacementCount: 1, countBefore: 9, countAfter: 5, tokensBefore: 200, tokensAfter: 80 });
   await archive();
-  const search = new ArchiveSearch({ config: { postgresUrl: database.url }, log: new KeptLog(), random: () => 0.5 });
-  search.index();
-  await until('messages to be indexed', async () => (await database.query('SELECT FROM fastpaca_unindexed')).length === 0);
-  await search.close();
 });
 
 /** A second passes between the messages of a conversation. */
 function add(id: string, messages: readonly Said[], metadata: unknown = {}): void {
   source.create(id, { metadataText: Buffer.from(JSON.stringify(metadata)) });
   said.set(id, messages);
+  const tracker = new CallTracker(null, { context: id, format: COMMAND_FORMAT });
+  const none = Buffer.of();
   for (const [i, message] of messages.entries()) {
-    source.append(id, { role: message.role, partsText: JSON.stringify(message.parts), metadataText: JSON.stringify(message.metadata ?? {}), tokens: 10 + i, stampMs: STARTED + i * 1000 });
+    const paired = pairedOf(message);
+    const stored = { version: i + 1, stampMs: 0, links: tracker.add(paired, i + 1), windowTokens: 0, windowCount: 0 };
+    const rowHead = encodeMessageRow({ ...paired, roleText: none, idText: none, partsText: none, metadataText: none, tokens: 0, tokensGiven: false }, stored);
+    source.append(id, { rowHead, role: message.role, partsText: JSON.stringify(message.parts), metadataText: JSON.stringify(message.metadata ?? {}), tokens: 10 + i, stampMs: STARTED + i * 1000 });
   }
 }
 
@@ -63,16 +61,21 @@ async function archive(): Promise<void> {
   assert.equal(result.rejected.size, 0);
 }
 
+function pairedOf(message: Said): { roleKind: RoleKind; parts: PartInfo[] } {
+  const parts = message.parts.map((part) => ({ ...classifyPart(part, message), start: 0, end: 0, kind: String(part['type']), tokens: 0 }));
+  return { roleKind: RoleKind[message.role === 'user' ? 'user' : 'other'], parts };
+}
+
 /** Calls by the server's rules: where each stands and where its first result is. */
 function callsOf(messages: readonly Said[]): { seq: number; ordinal: number; callId: string; resultSeq: number | null }[] {
   const tracker = new CallTracker(null, { context: 'c', format: COMMAND_FORMAT });
   const calls: { seq: number; ordinal: number; callId: string; resultSeq: number | null }[] = [];
-  for (const [i, { role: speaker, parts }] of messages.entries()) {
-    const infos: PartInfo[] = parts.map((part) => ({ ...classifyPart(part, { role: speaker, parts }), start: 0, end: 0, kind: String(part['type']), tokens: 0 }));
-    for (const [at, { role, callId }] of infos.entries()) {
+  for (const [i, message] of messages.entries()) {
+    const paired = pairedOf(message);
+    for (const [at, { role, callId }] of paired.parts.entries()) {
       if (role === PartRole.call || role === PartRole.both) calls.push({ seq: i + 1, ordinal: at + 1, callId, resultSeq: role === PartRole.both ? i + 1 : null });
     }
-    for (const { target, targetPart } of tracker.add({ roleKind: RoleKind[speaker === 'user' ? 'user' : 'other'], parts: infos }, i + 1)) {
+    for (const { target, targetPart } of tracker.add(paired, i + 1)) {
       const call = calls.find(({ seq, ordinal }) => seq === target && ordinal === targetPart + 1);
       if (call !== undefined && call.resultSeq === null) call.resultSeq = i + 1;
     }
@@ -83,27 +86,6 @@ function callsOf(messages: readonly Said[]): { seq: number; ordinal: number; cal
 async function callsInView(id: string): Promise<unknown[]> {
   return database.query('SELECT seq::int AS seq, ordinal::int AS ordinal, call_id AS "callId", result_seq::int AS "resultSeq" FROM tool_calls WHERE context_id = $1 ORDER BY seq, ordinal', [id]);
 }
-
-describe('docs/archive.md', () => {
-  const text = readFileSync(join(root, 'docs/archive.md'), 'utf8');
-  const examples = readFileSync(join(root, 'examples/archive.sql'), 'utf8').matchAll(/\n\n-- (.+)\n([^;]+);/g);
-  const queries = [...text.matchAll(/([^\n]+)\n\n```sql\n([\s\S]*?)```/g), ...examples].map(([, question = '', sql = '']) => ({ question, sql }));
-  assert.ok(queries.length >= 18);
-  /** Asked of what the sample does not have. */
-  const mayBeEmpty = /never got a result|jsonb refused them|failed most recently/;
-  for (const { question, sql } of queries) {
-    test(question, async () => {
-      const rows = await database.query(sql);
-      assert.ok(rows.length > 0 || mayBeEmpty.test(question), 'no rows');
-      assert.ok(rows.length === 0 || Object.values(rows[0] ?? {}).some((value) => value !== null), 'nothing but NULL');
-    });
-  }
-  test('every view and table of the schema is described', async () => {
-    const names = await database.query<{ name: string }>(`SELECT relname AS name FROM pg_class WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'v') AND relname NOT LIKE 'fastpaca%'`);
-    assert.ok(names.length > 0);
-    for (const { name } of names) assert.ok(text.includes(`| \`${name}\` |`), `${name} is not described`);
-  });
-});
 
 describe('sums', () => {
   test('messages and tokens by role are those of the conversations', async () => {
@@ -196,8 +178,10 @@ describe('tools', () => {
     ...[
       { isError: true }, { state: 'output-error' }, { state: 'output-denied' }, { errorText: '' }, { status: 'error' }, { error: 'gone' }, { content: ' ERROR 5' },
       { output: { type: 'error-json' } }, { output: { type: 'execution-denied' } }, { output: { isError: true } },
+      { output: ' {"error":"gone"}' }, { content: [{ type: 'text', text: '{"error":{"code":5}}' }] }, { output: { type: 'json', value: { error: 'gone' } } }, { content: [{ json: { error: 'gone' } }] },
+      { output: 'An error occurred while running the tool. Please try again.' },
     ].map((mark) => ['find', FIND, { type: 'tool_result', id: '1', ...mark }, true] as const),
-    ...[{ error: false }, { error: '' }, { output: 'no error' }].map((mark) => ['find', FIND, { type: 'tool_result', id: '1', ...mark }, false] as const),
+    ...[{ error: false }, { error: '' }, { output: 'no error' }, { output: '{"error":null}' }, { output: { error: 0 } }, { output: { error: [] } }, { output: '{"level":"error"}' }, { output: [{ line: 1, text: 'error 5' }] }].map((mark) => ['find', FIND, { type: 'tool_result', id: '1', ...mark }, false] as const),
     ['find', { type: 'tool-call', toolCallId: '1', toolName: 'find' }, { type: 'tool-error', toolCallId: '1' }, true],
     ['find', { toolUse: { toolUseId: '1', name: 'find' } }, { toolResult: { toolUseId: '1', content: [], status: 'error' } }, true],
     ['find', { functionCall: { name: 'find' } }, { functionResponse: { name: 'find', response: { error: 'x' } } }, true],
@@ -214,22 +198,6 @@ describe('tools', () => {
     for (const [i, [name, call, result, isError]] of layouts.entries()) {
       const rows = await database.query('SELECT name, result_seq::int AS result, is_error, extract(epoch FROM latency)::int AS latency FROM tool_calls WHERE context_id = $1', [`layout-${i}`]);
       assert.deepEqual(rows, [{ name, result: result === null ? 1 : 2, is_error: isError, latency: result === null ? null : 1 }], JSON.stringify(call));
-    }
-  });
-
-  test('each kind of part is to the view what it is to the server, ids missing and odd ones included', async () => {
-    const types = ['text', 'reasoning', 'image', 'function', 'custom', 'function_call', 'function_call_output', 'custom_tool_call', 'custom_tool_call_output', 'computer_call', 'computer_call_output', 'local_shell_call', 'local_shell_call_output', 'shell_call', 'shell_call_output', 'apply_patch_call', 'apply_patch_call_output', 'mcp_approval_request', 'mcp_approval_response', 'tool_use', 'server_tool_use', 'mcp_tool_use', 'tool_call', 'tool_result', 'tool-call', 'tool-result', 'tool-error', 'tool-approval-request', 'tool-approval-response', 'web_fetch_tool_result', 'mcp_tool_result', '_tool_result', 'xtool_result', 'tool-x', 'tool-', 'toolx', 'dynamic-tool', 'tool-x_tool_result', 'clock_call', 'clock_call_output', 'function_call_result', 'program', 'mcp_call', 'web_search_call', 'invalid_tool_call', 'server_tool_call', 'server_tool_result', 'tool-return', 'builtin-tool-call', 'builtin-tool-return', 'function.call', 'function.result', 'google_search_call', 'functionCall', 'functionResponse', 'toolUse', 'toolResult', 'tool-x_call', 'hosted_tool_call'];
-    const fields: readonly Part[] = [{}, { id: 'i' }, { call_id: 'c' }, { toolCallId: 't' }, { tool_call_id: 'u' }, { tool_use_id: 'v' }, { approvalId: 'a' }, { approval_request_id: 'r' }, { id: '', call_id: 'c', tool_call_id: 'u' }, { id: 5, toolCallId: null, tool_call_id: 'u' }, { id: 'i', call_id: 'c', toolCallId: 't', tool_call_id: 'u', tool_use_id: 'v' }, { toolCallId: 't', output: null }, { toolCallId: 't', state: 'output-error' }, { toolCallId: 't', state: 5, errorText: '' }, { toolCallId: 't', state: 'input-available' }, { callId: 'd' }, { toolUseId: 'w' }, { name: 'mcp_approval_request', id: 'i' }, { name: 'mcp_approval_response', providerData: { approval_request_id: 'p' } }, { functionCall: { id: 'g', name: 'n' }, functionResponse: { name: 'n' }, toolUse: { toolUseId: 'b' }, toolResult: { toolUseId: 'b' } }, { functionCall: 'no object', toolUse: null }, { id: '' }, { call_id: '' }, { call_id: null }, { toolCallId: '' }, { tool_call_id: '' }, { toolUse: { toolUseId: '' } }, { function: { arguments: '{}' } }, { function: { parameters: {} } }];
-    const typeless = [...Object.values(PYDANTIC), { functionCall: { name: 'n' } }, { functionResponse: { name: 'n' } }, { toolUse: { toolUseId: 'b' } }, { toolResult: { toolUseId: 'b' } }];
-    const parts = [...types.flatMap((type) => fields.map((more) => ({ type, ...more }))), ...typeless];
-    add('kinds', [{ role: 'assistant', parts }]);
-    await archive();
-    const names = ['none', 'call', 'result', 'both'];
-    const rows = await database.query<{ ordinal: number; kind: string; call_id: string }>(`SELECT ordinal::int AS ordinal, kind, call_id FROM tool_parts WHERE context_id = 'kinds'`);
-    const found = new Map(rows.map(({ ordinal, kind, call_id: callId }) => [ordinal, { kind, callId }]));
-    for (const [i, part] of parts.entries()) {
-      const { role, callId } = classifyPart(part);
-      assert.deepEqual(found.get(i + 1) ?? { kind: 'none', callId: '' }, { kind: names[role], callId }, JSON.stringify(part));
     }
   });
 

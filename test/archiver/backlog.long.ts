@@ -9,6 +9,7 @@ import { encodeCommand, type ArchiveAck, type Reply } from '../../src/contexts/i
 import { ApiError } from '../../src/base/errors.ts';
 import { policyText } from '../../src/service/render.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
+import { UPGRADED_NODE } from '../support/memory-archive.ts';
 import { Mesh } from '../support/mesh.ts';
 import { renderMessage } from '../../src/service/index.ts';
 
@@ -32,6 +33,7 @@ function source(): Backlog {
       rows: (...args) => node.storage.rows(...args),
       stats: () => ({ level0Files: level0Files?.() ?? 0 }),
     },
+    ...UPGRADED_NODE,
     groupOf,
     rowsOf: (context) => node.machine.rowsOf(context),
     groups: () => node.host.groups(),

@@ -8,7 +8,7 @@ import { groupOf } from '../../src/base/constants.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { policyText } from '../../src/service/render.ts';
-import { CountingMetrics, KeptLog } from '../support/memory-archive.ts';
+import { CountingMetrics, KeptLog, UPGRADED_NODE } from '../support/memory-archive.ts';
 import { openDatabase, type TestDatabase } from '../support/postgres.ts';
 import { Mesh, until, type MeshNode } from '../support/mesh.ts';
 import { renderMessage } from '../../src/service/index.ts';
@@ -28,6 +28,7 @@ before(async () => {
   database = await openDatabase();
   const backlog = new Backlog({
     storage: { listed: (...args) => node.storage.listed(...args), contexts: (...args) => node.storage.contexts(...args), rows: (...args) => node.storage.rows(...args), stats: () => ({ level0Files: 0 }) },
+    ...UPGRADED_NODE,
     groupOf,
     rowsOf: (context) => node.machine.rowsOf(context),
     groups: () => node.host.groups(),

@@ -1,12 +1,14 @@
-/** An archive that the released version wrote gives the same results after its migration. */
+/** An archive that a release wrote gives the same results after its migration. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import type { Client } from 'pg';
+import { Backfill } from '../../archiver/facts/backfill.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { until } from '../support/processes.ts';
-import { checkOutRelease } from '../support/released.ts';
+import { checkOutRelease, PREVIOUS_RELEASE, RELEASES } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { type TestDatabase } from '../support/postgres.ts';
 import { openTables, sliceOf } from './tables.ts';
@@ -16,6 +18,7 @@ type Archiver = typeof import('../../archiver/migrations.ts') &
   typeof import('../../archiver/writer.ts');
 
 const OPTIONS = { migrate: true, clusterId: 'c' };
+const INCOMPLETE = /this view is incomplete/;
 const RELATIONS = [
   'contexts',
   'messages',
@@ -45,7 +48,7 @@ function sampleBatch(prefix: string): Parameters<Archiver['writeBatch']>[1] {
 }
 
 /** All rows of the tables and views, and the answer of a search. */
-async function resultsOf(database: TestDatabase, Search: typeof ArchiveSearch) {
+async function resultsOf(database: TestDatabase, client: Client, Search: typeof ArchiveSearch) {
   const config = { postgresUrl: database.url };
   const search = new Search({ config, log: new KeptLog(), random: () => 0.5 });
   try {
@@ -59,38 +62,113 @@ async function resultsOf(database: TestDatabase, Search: typeof ArchiveSearch) {
       after: null,
       limit: 100,
     });
-    // Without the one column that was added since.
-    const rowsOf = (name: string) =>
-      database.query(`SELECT to_jsonb(r) - 'incarnation' FROM ${name} r ORDER BY 1`);
-    return { found, rows: await Promise.all(RELATIONS.map(rowsOf)) };
+    // Without the columns that were added since.
+    const rows = [];
+    for (const name of RELATIONS) {
+      const sql = `SELECT to_jsonb(r) - 'incarnation' - 'is_copy' FROM ${name} r ORDER BY 1`;
+      rows.push((await client.query(sql)).rows);
+    }
+    return { found, rows };
   } finally {
     await search.close();
   }
 }
 
-test('an archive of schema 1 is migrated with the same results', async () => {
-  const dir = checkOutRelease(['archiver', 'src', 'raft']);
+async function archiverOf(release: string): Promise<Archiver> {
+  const dir = checkOutRelease(['archiver', 'src', 'raft'], release);
   const modules = ['migrations', 'search', 'writer'].map(
     (name) => import(`${dir}/archiver/${name}.ts`),
   );
-  const released: Archiver = Object.assign({}, ...(await Promise.all(modules)));
+  return Object.assign({}, ...(await Promise.all(modules)));
+}
+
+/** The node restarts after every two steps, and `check` runs before each start. */
+async function fill(client: Client, { migrateOnBoot = true, check = async () => {} } = {}) {
+  const options = { backlog: new MemoryBacklog(), log: new KeptLog(), config: { migrateOnBoot } };
+  const left = `SELECT FROM fastpaca_backfill WHERE listed_upto IS NOT NULL OR EXISTS (TABLE fastpaca_unfilled)`;
+  let rounds = 0;
+  for (; (await client.query(left)).rows.length > 0; rounds++) {
+    await check();
+    const backfill = new Backfill(options);
+    if (await backfill.step(client)) await backfill.step(client);
+  }
+  await new Backfill(options).step(client);
+  return { rounds, log: options.log };
+}
+
+for (const release of Object.values(RELEASES)) {
+  test(`the archive of ${release} is migrated with the same results`, async () => {
+    const released = await archiverOf(release);
+    const { database, client } = await openTables('c', released.prepareArchive);
+    await client.query('CREATE VIEW ours AS SELECT count(*)::int FROM tool_calls');
+    // The released views take minutes to compile.
+    await client.query('SET jit = off');
+    await released.writeBatch(client, sampleBatch(''));
+    const before = await resultsOf(database, client, released.ArchiveSearch);
+    const [{ count }] = (await client.query('TABLE ours')).rows;
+    assert.ok(before.rows.every((rows) => rows.length > 0));
+    assert.match(JSON.stringify(before.found), /wobbling/);
+
+    await prepareArchive(client, OPTIONS);
+    const schema = await database.query('SELECT max(version) FROM fastpaca_migrations');
+    assert.deepEqual(schema, [{ max: SCHEMA_VERSION }]);
+    if (release === PREVIOUS_RELEASE)
+      assert.deepEqual(await resultsOf(database, client, ArchiveSearch), before);
+    else await assert.rejects(client.query('TABLE ours'), INCOMPLETE);
+    await fill(client);
+    assert.deepEqual(await resultsOf(database, client, ArchiveSearch), before);
+    assert.deepEqual(await database.query('SELECT * FROM model_call_messages'), []);
+
+    await released.prepareArchive(client, OPTIONS);
+    assert.equal((await released.writeBatch(client, sampleBatch('later-'))).rejected.size, 0);
+    await fill(client);
+    assert.deepEqual(await database.query('TABLE ours'), [{ count: 2 * count }]);
+  });
+}
+
+test('a large archive is filled in steps, by nodes that do not own it, and no view shows a part', async () => {
+  const released = await archiverOf(PREVIOUS_RELEASE);
   const { database, client } = await openTables('c', released.prepareArchive);
-  const schema = () => database.query('SELECT max(version) FROM fastpaca_migrations');
-
-  await released.writeBatch(client, sampleBatch(''));
-  const before = await resultsOf(database, released.ArchiveSearch);
-  assert.deepEqual(await schema(), [{ max: 1 }]);
-  assert.ok(before.rows.every((rows) => rows.length > 0));
-  assert.match(JSON.stringify(before.found), /wobbling/);
-
+  const source = new MemoryBacklog();
+  const partsText = '[{"type":"tool_call","id":"a","name":"find"}]';
+  for (let i = 0; i < 2100; i++) source.create(`c${i}`);
+  for (let i = 0; i < 8100; i++) source.append(`c${i < 2100 ? i : 0}`, { partsText });
+  const slices = [...source.contexts.keys()].map((context) => sliceOf(source, context));
+  await released.writeBatch(client, slices.slice(0, -1));
+  // A role that every Postgres has stands for that of the nodes.
+  const [{ schema }] = (await client.query('SELECT current_schema() AS schema')).rows;
+  await client.query(
+    `GRANT USAGE ON SCHEMA ${schema} TO pg_monitor; GRANT ALL ON ALL TABLES IN SCHEMA ${schema} TO pg_monitor`,
+  );
   await prepareArchive(client, OPTIONS);
-  assert.deepEqual(await schema(), [{ max: SCHEMA_VERSION }]);
-  assert.deepEqual(await resultsOf(database, ArchiveSearch), before);
+  await client.query('SET ROLE pg_monitor');
+  await released.writeBatch(client, slices.slice(-1));
 
-  assert.deepEqual(await database.query('SELECT * FROM model_call_messages'), []);
+  const check = async () => {
+    for (const view of ['calls', 'transcripts'])
+      await assert.rejects(database.query(`SELECT count(*) FROM ${view}`), INCOMPLETE);
+  };
+  const { rounds, log } = await fill(client, { migrateOnBoot: false, check });
+  assert.ok(rounds > 4);
+  assert.ok(log.has('archive_views_outdated'));
+  await client.query('RESET ROLE');
+  assert.ok((await fill(client)).log.has('archive_upgraded'));
+  assert.deepEqual(await database.query('SELECT calls::int FROM tool_call_stats'), [
+    { calls: 8100 },
+  ]);
+});
 
-  // During a rolling upgrade, released nodes go on starting and writing.
-  await released.prepareArchive(client, OPTIONS);
-  assert.equal((await released.writeBatch(client, sampleBatch('later-'))).rejected.size, 0);
-  assert.match(JSON.stringify((await resultsOf(database, ArchiveSearch)).found), /later-/);
+test('a message that is erased while the backfill reads it gets no facts', async (t) => {
+  const released = await archiverOf(PREVIOUS_RELEASE);
+  const { database, client } = await openTables();
+  await released.writeBatch(client, sampleBatch(''));
+  const query = client.query.bind(client);
+  t.mock.method(client, 'query', async (sql: string, values: unknown[]) => {
+    const result = await query(sql, values);
+    if (result.fields?.some(({ name }) => name === 'body'))
+      await database.query(`UPDATE messages SET row_head = 'erased'`);
+    return result;
+  });
+  await fill(client);
+  assert.deepEqual(await database.query('TABLE fastpaca_tools'), []);
 });

@@ -1,4 +1,4 @@
-/** Calls that the upstream refused stay out of the archive, and hold up none of the others. */
+/** Calls that the upstream refused stay out of `model_calls`, and hold up none of the others. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { user } from '../models/gateway/setup.ts';

@@ -23,7 +23,7 @@ describe('a later version', () => {
     for (const [i, node] of cluster.nodes.entries()) {
       const before = writers.count;
       await until('appends to flow', () => writers.count > before + 50);
-      assert.deepEqual(await formats(node), { disk: 1, wire: 1, command: 7 }, 'a member speaks less');
+      assert.deepEqual(await formats(node), { disk: 1, wire: 1, command: 8 }, 'a member speaks less');
       assert.deepEqual(await node.kill('SIGTERM'), { code: 0, signal: null });
       await node.startReady(LATER_VERSION, SERVER_SOURCE);
       const after = writers.count;
@@ -34,7 +34,7 @@ describe('a later version', () => {
       assert.doesNotMatch(await node.log(), /malformed frame/);
     }
     for (const node of cluster.nodes) {
-      await until('the formats to be raised', async () => JSON.stringify(await formats(node)) === JSON.stringify({ disk: 1, wire: 2, command: 8 }));
+      await until('the formats to be raised', async () => JSON.stringify(await formats(node)) === JSON.stringify({ disk: 1, wire: 2, command: 9 }));
     }
     const raised = writers.count;
     await until('appends to flow in the new format', () => writers.count > raised + 100);

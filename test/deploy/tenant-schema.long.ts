@@ -6,7 +6,8 @@ import { dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import pg from 'pg';
-import { TOOL_VIEWS } from '../../archiver/views.ts';
+import { SWITCH_VIEWS } from '../../archiver/facts/views.ts';
+import { QUESTIONS } from '../archiver/questions.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { ROOT } from '../support/programs.ts';
@@ -75,8 +76,11 @@ test('tenants with equal ids in one archive', async (t) => {
 
   await t.test('each reads its own messages after they were trimmed', async () => {
     for (const tenant of TENANTS) {
-      await api(tenant, `/contexts/${ID}`, 'PUT', { policy: { strategy: 'manual' } });
+      const metadata = { session_id: 's-42' };
+      await api(tenant, `/contexts/${ID}`, 'PUT', { policy: { strategy: 'manual' }, metadata });
       await api(tenant, `/contexts/${ID}/messages`, 'POST', { messages: conversation(tenant) });
+      const report = { model: `model of ${tenant}`, usage: { input_tokens: 90, output_tokens: 9 } };
+      await api(tenant, `/contexts/${ID}/usage`, 'POST', report);
       const replacement = [{ role: 'user', content: 'summary' }];
       const compacted = await api(tenant, `/contexts/${ID}/compact`, 'POST', { replacement });
       assert.equal(compacted.status, 200, compacted.text);
@@ -107,9 +111,9 @@ test('tenants with equal ids in one archive', async (t) => {
       await postgres.query(COLUMNS, ['acme']),
       await postgres.query(COLUMNS, ['public']),
     );
-    for (const [, sql = ''] of PAGE.matchAll(/```sql\n(.*?)```/gs)) await asAnalyst(sql);
-    const { rows } = await asAnalyst(readFileSync(join(ROOT, 'examples/archive.sql'), 'utf8'));
-    assert.ok(rows.includes('words of acme'), 'the transcript finds the plain id');
+    const { rows } = await asAnalyst(QUESTIONS.map(({ sql }) => sql).join('\n'));
+    assert.ok(rows.includes('words of acme'), 'the transcript');
+    assert.ok(rows.includes('model of acme'), 'the dollars');
     assert.doesNotMatch(JSON.stringify(rows), /of acme-2|of -|\\u001f/);
   });
 
@@ -148,7 +152,7 @@ test('tenants with equal ids in one archive', async (t) => {
   });
 
   await t.test('migrations pass, and another run adds their columns and keeps grants', async () => {
-    await postgres.query(`ALTER TABLE messages ADD COLUMN later text; ${TOOL_VIEWS};
+    await postgres.query(`ALTER TABLE messages ADD COLUMN later text; ${SWITCH_VIEWS};
       CREATE OR REPLACE VIEW current_messages AS
         SELECT * FROM messages WHERE replaced_at_version IS NULL`);
     await create('acme', 'acme');
@@ -165,8 +169,10 @@ test('tenants with equal ids in one archive', async (t) => {
     await assert.rejects(create('acme', 'postgres'), /would hide the archive/);
     const elsewhere = ['--command', 'SET search_path = acme', '--file', FILE];
     await assert.rejects(psql('--set=tenant=a', '--set=schema=new', ...elsewhere), /no archive/);
-    await postgres.query('ALTER VIEW tool_parts RENAME TO later; CREATE VIEW tool_parts AS SELECT');
-    await assert.rejects(create('acme', 'new'), /tool_calls reads a table or view/);
+    await postgres.query(
+      'ALTER VIEW tool_calls RENAME TO later; CREATE VIEW tool_calls AS TABLE later',
+    );
+    await assert.rejects(create('acme', 'new'), /tool_call_stats reads a table or view/);
     assert.deepEqual(await column(`SELECT to_regnamespace('new')`), [null]);
   });
 
@@ -175,7 +181,15 @@ test('tenants with equal ids in one archive', async (t) => {
       'the erasure',
       async () => (await api('-', '/tenants/acme', 'DELETE')).status === 204,
     );
-    for (const name of ['messages', 'message_words', 'compactions', 'conversations']) {
+    for (const name of [
+      'messages',
+      'message_words',
+      'compactions',
+      'conversations',
+      'calls',
+      'context_labels',
+      'tool_parts',
+    ]) {
       assert.deepEqual((await asAnalyst(`SELECT 1 FROM ${name}`)).rows, [], name);
     }
     const { rows } = await asAnalyst('SELECT id, status, metadata FROM contexts');

@@ -27,9 +27,10 @@ export interface NewArchiveMessage {
   readonly idText?: string;
   readonly tokens?: number;
   readonly stampMs?: number;
+  readonly rowHead?: Uint8Array;
 }
 
-export class MemoryBacklog implements Pick<Backlog, 'pending' | 'read' | 'ack'> {
+export class MemoryBacklog implements Pick<Backlog, keyof ArchiveOptions['backlog']> {
   readonly contexts = new Map<string, Stored>();
   /** Of marks proposed, this share is lost, as when leadership moves: nothing is applied and nothing is known. */
   loseAcks: () => boolean = () => false;
@@ -43,7 +44,7 @@ export class MemoryBacklog implements Pick<Backlog, 'pending' | 'read' | 'ack'> 
 
   create(context: string, over: Partial<ArchiveContext> = {}): void {
     const state: ArchiveContext = {
-      status: 'active', version: 0, configRevision: 1, lastSeq: 0, tokenBudget: 8000, triggerRatio: 0.7,
+      status: 'active', version: 0, configRevision: 1, lastSeq: 0, clearedVersion: 0, forkedFrom: null, tokenBudget: 8000, triggerRatio: 0.7,
       policyText: '{"strategy":"last_n","config":{"limit":400}}', model: '', metadataText: bytes('{}'), windowTokens: 0, createdAt: 1_770_000_000_000, updatedAt: 1_770_000_000_000, ...over,
     };
     this.contexts.set(context, { state, messages: [], compactions: [], archivedSeq: 0, archivedVersion: 0, archivedRevision: 0 });
@@ -59,7 +60,7 @@ export class MemoryBacklog implements Pick<Backlog, 'pending' | 'read' | 'ack'> 
     const metadataText = message.metadataText ?? '{}';
     const tokens = message.tokens ?? 7;
     const body = `{"seq":${seq},"version":${version},"role":${roleText},"parts":${partsText},"token_count":${tokens},"metadata":${metadataText},"inserted_at":"${new Date(stampMs).toISOString()}"}`;
-    const archived = { seq, version, stampMs, tokens, editedVersion: 0, editedMs: 0, removedVersion: 0, roleText: bytes(roleText), idText: bytes(message.idText ?? ''), partsText: bytes(partsText), metadataText: bytes(metadataText), body: bytes(body), rowHead: bytes(`head of ${seq}`) };
+    const archived = { seq, version, stampMs, tokens, editedVersion: 0, editedMs: 0, removedVersion: 0, roleText: bytes(roleText), idText: bytes(message.idText ?? ''), partsText: bytes(partsText), metadataText: bytes(metadataText), body: bytes(body), rowHead: message.rowHead ?? bytes(`head of ${seq}`) };
     stored.messages.push(archived);
     stored.state = { ...stored.state, version, lastSeq: seq, updatedAt: stampMs, windowTokens: stored.state.windowTokens + tokens };
     return archived;
@@ -118,6 +119,18 @@ export class MemoryBacklog implements Pick<Backlog, 'pending' | 'read' | 'ack'> 
     return { context, state: stored.state, messages, removed: [], compactions: stored.compactions.filter(({ version }) => version > stored.archivedVersion), next };
   }
 
+  fillShare = () => async (context: string) => !this.elsewhere.has(context);
+  isUpgraded = (): boolean => true;
+
+  stateOf(context: string): ArchiveContext | undefined {
+    return this.contexts.get(context)?.state;
+  }
+
+  async *allCalls(context: string): AsyncGenerator<ContextSlice, void, void> {
+    const state = this.stateOf(context);
+    if (state !== undefined) yield { context, state, messages: [], removed: [], compactions: [], next: null };
+  }
+
   async ack(acks: readonly ArchiveAck[]): Promise<void> {
     await Promise.resolve();
     for (const { context, upto, version, configRevision } of acks) {
@@ -133,6 +146,9 @@ export class MemoryBacklog implements Pick<Backlog, 'pending' | 'read' | 'ack'> 
 function isConfirmed({ state, archivedSeq, archivedVersion, archivedRevision }: Stored): boolean {
   return archivedSeq === state.lastSeq && archivedVersion === state.version && archivedRevision === state.configRevision;
 }
+
+/** For the Backlog of a node whose archive no earlier release has written. */
+export const UPGRADED_NODE = { hosts: () => true, catchUp: async () => true, isUpgraded: () => true, prices: async () => ({ usdOf: () => null }) };
 
 /** Counts what the archiver reports. */
 export class CountingMetrics implements Record<keyof ArchiveOptions['metrics'], unknown> {

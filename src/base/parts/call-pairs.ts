@@ -4,8 +4,7 @@
  * ends at a result or at a message of the user. A further result with the id of an answered call
  * joins that call.
  *
- * Apply uses `answeredCall`, so a change needs a new command format. archiver/views.ts has the
- * rule in SQL, and a test holds the two together.
+ * Apply uses `answeredCall`, so a change needs a new command format.
  */
 import { STORED_ROLES } from '../roles.ts';
 import { NO_ID } from './tool-parts.ts';

@@ -1,6 +1,6 @@
 /**
  * Recognises tool calls and results in every layout: type, id, name, input and output. Appends,
- * windows, the archive's views, the command line and the console all use this table.
+ * windows, the archive, the command line and the console all use this table.
  */
 import { isObject, type JsonObject } from '../json.ts';
 import { TOOL_MEMBERS } from './native-parts.ts';
@@ -21,7 +21,7 @@ export const NO_ID = 'call';
 /** Longest call id that is stored as it is, in UTF-16 units. */
 const CALL_ID_UNITS_MAX = 200;
 
-export interface PairRule {
+interface PairRule {
   readonly role: PartRole;
   /** Fields that may hold the id, `a.b` for one inside `a`. The first non-empty string counts. */
   readonly ids: readonly string[];
@@ -40,7 +40,7 @@ const REFERENCES = ['tool_use_id', 'toolUseId', 'tool_call_id', 'toolCallId', 'c
 const ANY_ID = [...new Set(['toolCallId', 'tool_call_id', ...REFERENCES, 'id'])];
 const APPROVED = ['approval_request_id', 'providerData.approval_request_id'];
 
-/** Rules by part type. A change needs a migration that replaces the archive's views. */
+/** Rules by part type. */
 export const PAIR_RULES: ReadonlyMap<string, PairRule> = new Map([
   // OpenAI chat, Mistral, Cohere, LiteLLM: entries of `tool_calls` sent as parts.
   ['function', { ...call('id'), mark: 'function.arguments' }],
@@ -89,14 +89,14 @@ export const PAIR_RULES: ReadonlyMap<string, PairRule> = new Map([
 ]);
 
 /** Rules by suffix: Responses items, and the server tools of Anthropic, LangChain and Google. */
-export const SUFFIX_RULES: readonly (readonly [end: string, rule: PairRule])[] = [
+const SUFFIX_RULES: readonly (readonly [end: string, rule: PairRule])[] = [
   // Without a call_id it carries its own result (`web_search_call`).
   ['_call', call('call_id', 'callId')],
   ['_output', result(...REFERENCES)],
   ['_result', result(...REFERENCES)],
 ];
 /** Rule for any other type: a part of a chat tool message, which names its call. */
-export const CHAT_RESULT: PairRule = result('tool_call_id', 'toolCallId');
+const CHAT_RESULT: PairRule = result('tool_call_id', 'toolCallId');
 
 // Apply reads the next three lists, so a change of them needs a new command format.
 /** Part types whose fields are in a member named like the type. */

@@ -34,6 +34,8 @@ export interface ForkQuery {
   readonly fromSeq: number;
   /** JSON text that replaces the source's metadata; null keeps them. */
   readonly metadata: Uint8Array | null;
+  /** The plan has `copiedSeq`. Needs FACTS_FORMAT. */
+  readonly isCounted?: boolean;
 }
 
 export interface ForkSource {
@@ -64,7 +66,8 @@ export function copyCommand(source: ForkSource, query: ForkQuery, mark = ({ row 
   if (seq > header.lastSeq) return { ok: false, code: 'message_not_found', lastSeq: header.lastSeq };
   // Removed messages are left out: a message's seq in the copy is its rank among the current ones.
   const current = new Removals(rows, id).current(1, seq + 1, version);
-  const plan = query.version === null ? planOf(source, { seq, current, metadata: query.metadata }) : null;
+  const counted = query.isCounted === true && { copiedSeq: countOf(current) };
+  const plan = query.version === null ? { ...planOf(source, { seq, current, metadata: query.metadata }), ...counted } : null;
   const messages: Uint8Array[] = [];
   let bytes = 0;
   let windowsOf: ReturnType<typeof windowsOfCopy> | undefined;

@@ -61,10 +61,10 @@ function copied({ forkedFrom, lastSeq, status }: ContextHeader): Outcome {
   return forkedFrom === null ? refuse('context_exists') : answer({ ok: true, type: 'copy', forkedFrom, lastSeq, complete: status !== 'copying' });
 }
 
-function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments, rules, importedSeq, summary }: ForkPlan, stampMs: number): ContextHeader {
+function plannedHeader({ forkedFrom, window, leadingSeq, calibration, fixedTokens, mayHaveAttachments, rules, importedSeq, summary, copiedSeq }: ForkPlan, stampMs: number): ContextHeader {
   const imported = importedSeq === undefined ? {} : { imported: { seq: importedSeq, stampMs } };
   const waiting = summary !== undefined && { summary: { isBehind: false, next: summary && { end: summary.end, isReady: true } } };
-  return { ...newHeader(stampMs), ...imported, ...waiting, status: 'copying', forkedFrom, window: { ...window, tokens: 0, count: 0 }, leadingSeq, calibration, fixedTokens, mayHaveAttachments, ...(rules === undefined ? {} : { rules }) };
+  return { ...newHeader(stampMs), ...imported, ...waiting, ...(copiedSeq !== undefined && { copiedSeq }), status: 'copying', forkedFrom, window: { ...window, tokens: 0, count: 0 }, leadingSeq, calibration, fixedTokens, mayHaveAttachments, ...(rules === undefined ? {} : { rules }) };
 }
 
 /** Rows of the settings and of the replacement; null if the plan is invalid. */

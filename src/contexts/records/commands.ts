@@ -56,7 +56,9 @@ const BASE_PLAN = record({
   mayHaveAttachments: BOOL,
 });
 /** `importedSeq`: the last copied message that an import added. Needs FLOOR_FORMAT. `summary`: enters the window with the last message, and is null if the source has none at present; needs LIFE_FORMAT. */
-const FORK_PLAN = withOptional(withOptional(withOptional(BASE_PLAN, 'rules', RULES), 'importedSeq', UINT, 1), 'summary', nullable(record({ end: POSITION, message: NEW_MESSAGE })), 2);
+const LIFE_PLAN = withOptional(withOptional(withOptional(BASE_PLAN, 'rules', RULES), 'importedSeq', UINT, 1), 'summary', nullable(record({ end: POSITION, message: NEW_MESSAGE })), 2);
+/** `copiedSeq`: the last message of the copy. Needs FACTS_FORMAT. */
+const FORK_PLAN = withOptional(LIFE_PLAN, 'copiedSeq', UINT, 3);
 export interface ForkPlan extends ValueOf<typeof FORK_PLAN> {}
 
 /** `digest`: 16 bytes over the request body. */
@@ -255,7 +257,7 @@ const TYPES = Object.keys(COMMANDS);
 const CODECS: readonly Codec<object>[] = Object.values(COMMANDS);
 
 /** The formats of commands that this version writes and reads. */
-export const COMMAND_FORMAT = 7;
+export const COMMAND_FORMAT = 8;
 const COMMAND_FORMAT_MIN = 1;
 /** Type of a compressed command (src/ingest/ingest.ts), which is unpacked before it is decoded. */
 export const PACKED_COMMAND = 255;

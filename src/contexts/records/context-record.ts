@@ -168,6 +168,8 @@ export interface Restoring extends ValueOf<typeof RESTORING> {}
 export const LIFE_FORMAT = 6;
 /** The command format that brings calls of a model (calls.ts) and the ledger (ledger.ts). */
 export const CALL_FORMAT = 7;
+/** The command format from which a fork counts its copied messages, and every member writes the archive's facts. */
+export const FACTS_FORMAT = 8;
 
 const RESTORED = record({
   /** A time after all earlier purges of the id, and not after the next. It fences late work on what the id held before. */
@@ -179,12 +181,14 @@ const RESTORED = record({
 /** The latest append of an import: its last message, and its stamp. From FLOOR_FORMAT on. */
 const IMPORTED = record({ seq: UINT, stampMs: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly copiedSeq?: number }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
   // The purge was of an unfinished restore, whose calls were in no sum. Needs CALL_FORMAT.
-  return withOptional(withTimes, 'wasUnfinished', BOOL, 8);
+  const withPurge = withOptional(withTimes, 'wasUnfinished', BOOL, 8);
+  // The last message that a fork has from its source. Needs FACTS_FORMAT.
+  return withOptional(withPurge, 'copiedSeq', UINT, 9);
 }
 
 const BASE_CALL_MARKS = record({

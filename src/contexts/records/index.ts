@@ -16,6 +16,7 @@ export * from './budget.ts';
 export { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX } from './claims.ts';
 export * from './commands.ts';
 export * from './context-record.ts';
+export * from './copy-marks.ts';
 export * from './draft-rows.ts';
 export * from './message.ts';
 export type { ContextEvent, DraftEnd, Outcome, Reply } from './outcome.ts';

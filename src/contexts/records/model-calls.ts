@@ -13,6 +13,9 @@ import type { ContextHeader } from './context-record.ts';
 import type { Rows } from './tables.ts';
 import { revisionAt } from './window-history.ts';
 
+/** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
+export const NANOS_PER_USD = 1e9;
+
 /** Rows store positions in this list: append only. */
 export const MISS_CAUSES = ['first', 'expired', 'compact', 'cut', 'edit'] as const;
 export type MissCause = (typeof MISS_CAUSES)[number];
@@ -85,6 +88,21 @@ export function withResult(usage: Usage, result: CallResult): Usage {
 /** A call that the upstream did not take has a row, and is in no sum. */
 export function isRefused(usage: Usage): boolean {
   return resultOf(usage)?.isRefused === true;
+}
+
+/** The size of a refused call is known: it has none. */
+export function isUnmeasured(usage: Usage): boolean {
+  return !isMeasured(usage) && !isRefused(usage);
+}
+
+/** As the API and the archive show it. */
+export function renderResult({ status, error, firstTokenMs, durationMs }: CallResult) {
+  return {
+    status,
+    ...(error !== null && { error: { status: error.status || null, code: error.code || null } }),
+    first_token_ms: firstTokenMs === -1 ? null : firstTokenMs,
+    duration_ms: durationMs === -1 ? null : durationMs,
+  };
 }
 
 /** Whether the call's counts tell of the application's prompt, and so of its cache. */

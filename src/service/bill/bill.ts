@@ -7,8 +7,8 @@ import { DAY_MS } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import {
   indexedFields,
-  isMeasured,
-  isRefused,
+  NANOS_PER_USD,
+  renderResult,
   ledgerName,
   plainId,
   resultOf,
@@ -16,13 +16,13 @@ import {
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
-import { renderResult, withPrices, type UnpricedCall } from '../costs.ts';
+import { withPrices } from '../costs.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency, TimeRange } from '../queries.ts';
 import { GroupCalls } from './group-calls.ts';
 import type { CallFilter, GroupCallsOptions, Report, Run } from './group-calls.ts';
 import { LedgerSums, type LedgerQuery, type LedgerRows } from './ledger-sums.ts';
-import { NANOS_PER_USD, Prices } from './prices.ts';
+import { Prices } from './prices.ts';
 import {
   addTo,
   noCalls,
@@ -140,7 +140,7 @@ export class Bill {
   /** Prices the calls in the answer to a CostsQuery with `isPriced`. */
   async priced(body: Buffer): Promise<Buffer> {
     const prices = await this.#loadPrices();
-    return withPrices(body, (call) => usdOf(prices, call));
+    return withPrices(body, ({ model, call }) => prices.usdOf(model, call));
   }
 
   #loadPrices(): Promise<Prices> {
@@ -198,12 +198,6 @@ export class Bill {
 
 function ledgerQuery(tenant: string, { since, until }: TimeRange): LedgerQuery {
   return { name: ledgerName(tenant), since, until };
-}
-
-function usdOf(prices: Prices, { call, model }: UnpricedCall): number | null {
-  if (isRefused(call.usage)) return 0;
-  const nanos = isMeasured(call.usage) ? prices.nanosOf(model, call) : null;
-  return nanos === null ? null : nanos / NANOS_PER_USD;
 }
 
 function keyReader(

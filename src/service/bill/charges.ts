@@ -1,6 +1,6 @@
 /** Reader of the amount that an upstream says it has charged for a call. */
 import { isObject, type JsonObject } from '../../base/json.ts';
-import { NANOS_PER_USD } from './prices.ts';
+import { NANOS_PER_USD } from '../../contexts/index.ts';
 
 /** xAI's unit. */
 const TICKS_PER_USD = 1e10;

@@ -7,7 +7,15 @@ import type { ConditionalPrice, ModelInfo, PriceVariant } from '@pydantic/genai-
 import { LruCache } from '../../base/lru-cache.ts';
 import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import type { OwnPrices, Rate, Rates } from '../../config/prices-file.ts';
-import { chargeOf, type ModelCall, type Pass, type Usage } from '../../contexts/index.ts';
+import {
+  chargeOf,
+  isMeasured,
+  isRefused,
+  NANOS_PER_USD,
+  type ModelCall,
+  type Pass,
+  type Usage,
+} from '../../contexts/index.ts';
 import { providerId, type PricePackage, type Units } from './read-usage.ts';
 
 const MODELS_MAX = 10_000;
@@ -19,8 +27,6 @@ const PROTOCOLS: readonly string[] = ['openai', 'anthropic'];
 /** Servers that run on the user's own machines. The maker's price does not apply. */
 const LOCAL = /^(?:ollama|llama[-_]?cpp|lm[-_]?studio|(?:hosted_)?vllm)/;
 const TOKEN_RATE = /^(?:(?:input|output|cache_read|cache_write(?:_1h)?)_mtok|requests_kcount)$/;
-/** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
-export const NANOS_PER_USD = 1e9;
 
 interface Period {
   readonly covers: (ms: number) => boolean;
@@ -71,6 +77,13 @@ export class Prices {
     const ratesIn = (periods: readonly Period[]) => periods.find(({ covers }) => covers(ms))?.rates;
     const [own, listed, ofTier] = [ratesIn(list.own), ratesIn(list.listed), ratesIn(list.ofTier)];
     return own ?? (ofTier === undefined ? listed : { ...listed, ...ofTier }) ?? null;
+  }
+
+  /** The cost of one call, as the API and the archive show it; null if it is unknown. */
+  usdOf(model: string, call: PricedCall): number | null {
+    if (isRefused(call.usage)) return 0;
+    const nanos = isMeasured(call.usage) ? this.nanosOf(model, call) : null;
+    return nanos === null ? null : nanos / NANOS_PER_USD;
   }
 
   /** Billionths of a dollar for `count` such calls; null if the price is unknown. */

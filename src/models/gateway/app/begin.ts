@@ -21,9 +21,10 @@ import { receiptOf } from '../receipt.ts';
 import type { SentMessage } from '../spelling.ts';
 import { EMPTY_LOG, StoredConversation } from '../stored-conversation.ts';
 import { keyOf, TurnStart, type OpenTurn, type OwnHistory, type Replay } from '../turn-start.ts';
+import { markAnswered, markStored } from './copied.ts';
 import { answerSameQuestion, ownerOf, twinsOf, type Anchor, type Candidate } from './evidence.ts';
 import { planAfter, planOpening, type AppPlan } from './plan.ts';
-import { marksIn, Trail } from './trail.ts';
+import { besideMark, marksIn, Trail } from './trail.ts';
 
 /** The conversations of one scope are in every eighth group, so that a search asks only those. */
 const GROUP_STRIDE = 8;
@@ -59,6 +60,8 @@ export class AppStart {
   readonly #messages: readonly SentMessage[];
   readonly #trail: Trail;
   readonly #firstGroup: number;
+  /** The stored answers of the request, once they were looked for. */
+  #hits: readonly MarkHit[] = [];
 
   /** Throws ApiError invalid_request. */
   constructor(parts: GatewayParts, call: AppCall, running: Running) {
@@ -81,7 +84,9 @@ export class AppStart {
     const appended = await this.#append(twinsOf(newest, known));
     if (appended !== null) return appended;
 
-    const hits = await this.#find(steps.flatMap(marksIn), 'linearizable');
+    const marks = [...steps.flatMap(marksIn), ...steps.map(besideMark)];
+    const hits = await this.#find(marks, 'linearizable');
+    this.#hits = hits;
     const owner = await this.#ownerAmong(hits);
     const twins = twinsOf(newest, hits).filter(({ context }) => context !== owner?.context);
     const inTwin = await this.#append(twins);
@@ -175,10 +180,16 @@ export class AppStart {
     return null;
   }
 
-  #planIn({ log, anchor }: Found) {
+  /** The request's messages, as this conversation would store them. Null: a new one. */
+  #messagesFor(context: string | null): readonly SentMessage[] {
+    const elsewhere = this.#hits.filter((hit) => hit.context !== context);
+    return markAnswered(this.#messages, this.#trail.steps, elsewhere);
+  }
+
+  #planIn({ context, log, anchor }: Found) {
     const mayWrite = this.#call.rights.includes('write');
     return planAfter(log, {
-      messages: this.#messages,
+      messages: this.#messagesFor(context),
       seq: anchor.seq,
       end: anchor.step.end,
       mayWrite,
@@ -246,8 +257,8 @@ export class AppStart {
   }
 
   /** Stores the whole request in a conversation of its own. */
-  async #open(): Promise<Begun> {
-    const begun = await this.#create(this.#messages, this.#call.app.metadata);
+  async #open(messages = this.#messagesFor(null)): Promise<Begun> {
+    const begun = await this.#create(messages, this.#call.app.metadata);
     if (begun.kind !== 'turn') return begun;
     const own = {
       isExact: true,
@@ -262,10 +273,14 @@ export class AppStart {
    * grow with the square, so only its own exchange is stored. The next request brings that back.
    */
   async #openBeside(found: Found): Promise<Begun> {
-    if (this.#messages.length <= COPIED_MAX) return this.#open();
-    const metadata = { ...this.#call.app.metadata, continues: plainId(found.context) };
-    const begun = await this.#create(this.#messages.slice(this.#trail.steps[0]?.end), metadata);
-    return begun.kind === 'turn' ? { ...begun, own: this.#ownHistory(found, false) } : begun;
+    const { context, log, anchor } = found;
+    const request = { messages: this.#messagesFor(context), seq: anchor.seq, end: anchor.step.end };
+    const messages = markStored(log, request);
+    if (messages.length <= COPIED_MAX) return this.#open(messages);
+    const metadata = { ...this.#call.app.metadata, continues: plainId(context) };
+    const begun = await this.#create(messages.slice(this.#trail.steps[0]?.end), metadata);
+    if (begun.kind !== 'turn') return begun;
+    return { ...begun, own: this.#ownHistory(found, false), marksOf: markingBeside(this.#trail) };
   }
 
   async #create(messages: readonly SentMessage[], metadata: App['metadata']): Promise<Begun> {
@@ -318,4 +333,8 @@ function marking(trail: Trail, hasHistory: boolean): NonNullable<OpenTurn['marks
     const marks = trail.answeredBy(answer);
     return { marks: marksIn(marks), chain: hasHistory ? marks.chain : undefined };
   };
+}
+
+function markingBeside(trail: Trail): NonNullable<OpenTurn['marksOf']> {
+  return (answer) => ({ marks: [besideMark(trail.answeredBy(answer))] });
 }

@@ -16,12 +16,11 @@ import { withSpelling, type SentMessage } from '../spelling.ts';
 /** More steps are work that a rewind should not hide. */
 const STEPS_MAX = 4;
 
-interface AppRequest {
+export interface AnchoredRequest {
   readonly messages: readonly SentMessage[];
   /** The anchor's last message in the log, and the index of the message after it in the request. */
   readonly seq: number;
   readonly end: number;
-  readonly mayWrite: boolean;
 }
 
 export interface AppPlan extends WritePlan {
@@ -39,20 +38,12 @@ export function planOpening(messages: readonly SentMessage[]): AppPlan {
 /** `log` has all messages from the anchor on. */
 export function planAfter(
   log: LogEnd,
-  request: AppRequest,
+  request: AnchoredRequest & { readonly mayWrite: boolean },
 ): AppPlan | Extract<Plan, { kind: 'branch' }> {
-  const later = log.messages.filter(({ seq }) => seq > request.seq);
-  const sent = request.messages.slice(request.end);
-  const storedItems = itemsOf(later);
-  const sentItems = itemsOf(sent);
-  const { kept, known } = overlapFrom(storedItems, sentItems, 0);
-  const keptCount = (storedItems[kept - 1]?.owner ?? -1) + 1;
-  const keptSeq = later[keptCount - 1]?.seq ?? request.seq;
-  const removed = later.slice(keptCount);
+  const { keptSeq, removed, added } = overlapAfter(log, request);
   if (removed.length > 0 && (!request.mayWrite || !isOneExchange(removed))) {
     return { kind: 'branch', atSeq: keptSeq };
   }
-  const added = sent.slice((sentItems[known - 1]?.owner ?? -1) + 1);
   const prompt = promptOf(request.messages);
   const edits = promptEdits(log.prompt, prompt);
   // A longer prompt would move all other messages.
@@ -68,6 +59,20 @@ export function planAfter(
     wholeCount: null,
     hasPrompt: prompt.length <= log.prompt.length && (mayEdit || edits.length === 0),
   };
+}
+
+/** The last message that log and request share, and those that only the one or the other has. */
+export function overlapAfter(log: LogEnd, request: AnchoredRequest) {
+  const later = log.messages.filter(({ seq }) => seq > request.seq);
+  const sent = request.messages.slice(request.end);
+  const storedItems = itemsOf(later);
+  const sentItems = itemsOf(sent);
+  const { kept, known } = overlapFrom(storedItems, sentItems, 0);
+  const keptCount = (storedItems[kept - 1]?.owner ?? -1) + 1;
+  const keptSeq = later[keptCount - 1]?.seq ?? request.seq;
+  const removed = later.slice(keptCount);
+  const added = sent.slice((sentItems[known - 1]?.owner ?? -1) + 1);
+  return { keptSeq, removed, added };
 }
 
 /** One question with its answer, which may take a few steps with tools. */

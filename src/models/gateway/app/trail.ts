@@ -141,6 +141,11 @@ export function marksIn({ exact, said, asked }: Marks): string[] {
   return [exact, said, asked].filter((mark) => mark !== null);
 }
 
+/** The only mark of an exchange that is stored without its history. No request goes on there. */
+export function besideMark({ exact }: Marks): string {
+  return `+${exact}`;
+}
+
 /** Reasoning has no keys, because programs drop it. */
 function runsOf(messages: readonly ItemMessage[], from: number): Run[] {
   const runs: Run[] = [];

@@ -1,0 +1,159 @@
+/**
+ * Adds the facts of what earlier releases have archived, or still archive during an upgrade. The
+ * flush loop calls `step` in its pauses. All progress is in Postgres, and each step may be repeated.
+ *
+ *   1. list the contexts from before the migration in `fastpaca_unfilled`
+ *   2. fill those ranges of the list whose contexts this node has
+ *   3. switch the released views, once the list is empty and no earlier release can return
+ *
+ * Messages are read from the archive, since they may be trimmed. Calls and labels come from the node.
+ */
+import { setImmediate } from 'node:timers/promises';
+import type { Client } from 'pg';
+import type { ContextSlice } from '../backlog.ts';
+import type { ArchiveOptions } from '../options.ts';
+import { isBlocked } from '../postgres.ts';
+import { eraseCallsBefore } from '../model-calls.ts';
+import { writeBatch } from '../writer.ts';
+import { fillMessages, type UnfilledRange } from './fill-messages.ts';
+import { SWITCH_VIEWS } from './views.ts';
+
+const LISTED_CONTEXTS = 2000;
+const RANGE_MESSAGES = 256;
+/** Bounds of a step. */
+const STEP = { ranges: 1000, messages: 5000 };
+/** Calls in one statement, after which no further context joins it. */
+const BATCH_CALLS = 5000;
+
+const PROGRESS = `
+SELECT listed_upto IS NOT NULL AS "isListing", has_old_views AS "hasOldViews",
+  (SELECT max(id)::float8 FROM fastpaca_unfilled) AS "lastId"
+FROM fastpaca_backfill`;
+
+interface Progress {
+  readonly isListing: boolean;
+  readonly hasOldViews: boolean;
+  readonly lastId: number | null;
+}
+
+const LIST = `
+WITH page AS (
+  SELECT id, status, last_seq FROM contexts
+  WHERE id > (SELECT listed_upto FROM fastpaca_backfill FOR UPDATE) ORDER BY id LIMIT ${LISTED_CONTEXTS}
+), listed AS (
+  INSERT INTO fastpaca_unfilled (context_id, from_seq, to_seq, due_at)
+  SELECT id, seq, least(seq + ${RANGE_MESSAGES - 1}, last_seq), '-infinity'
+  FROM page, generate_series(0, last_seq, ${RANGE_MESSAGES}) AS seq WHERE status <> 'purged'
+)
+UPDATE fastpaca_backfill SET listed_upto = (SELECT max(id) FROM page)`;
+
+const NEXT_RANGES = `
+SELECT id::float8, context_id AS context, from_seq::float8 AS "fromSeq", to_seq::float8 AS "toSeq" FROM (
+  SELECT *, sum(to_seq - from_seq) OVER (ORDER BY id) AS messages
+  FROM fastpaca_unfilled WHERE id > $1 AND id <= $2 ORDER BY id LIMIT ${STEP.ranges}) AS page
+WHERE messages <= ${STEP.messages} ORDER BY page.id`;
+
+const UNLIST = 'DELETE FROM fastpaca_unfilled WHERE id = ANY($1::int8[])';
+
+/** One pass over the list, as far as it reached when the pass began. */
+interface Pass {
+  afterId: number;
+  readonly lastId: number;
+  readonly fills: (context: string) => Promise<boolean>;
+}
+
+type BackfillOptions = Pick<ArchiveOptions, 'backlog' | 'log'> & {
+  readonly config: Pick<ArchiveOptions['config'], 'migrateOnBoot'>;
+};
+
+export class Backfill {
+  readonly #options: BackfillOptions;
+  #pass: Pass | null = null;
+  #hasWarned = false;
+
+  constructor(options: BackfillOptions) {
+    this.#options = options;
+  }
+
+  /** False if this node has nothing more to do for now. Throws errors of Postgres. */
+  async step(client: Client): Promise<boolean> {
+    if (this.#pass !== null) return this.#fillNext(client, this.#pass);
+    const [progress] = (await client.query<Progress>(PROGRESS)).rows;
+    if (progress === undefined) return false;
+    const { isListing, hasOldViews, lastId } = progress;
+    if (isListing) {
+      await client.query(LIST);
+      return true;
+    }
+    if (lastId !== null) {
+      this.#pass = { afterId: 0, lastId, fills: this.#options.backlog.fillShare() };
+      return true;
+    }
+    if (hasOldViews && this.#options.backlog.isUpgraded()) await this.#switchViews(client);
+    return false;
+  }
+
+  async #fillNext(client: Client, pass: Pass): Promise<boolean> {
+    const { backlog } = this.#options;
+    const bounds = [pass.afterId, pass.lastId];
+    const { rows } = await client.query<UnfilledRange & { id: number }>(NEXT_RANGES, bounds);
+    // Before the work, so that ranges that fail hold up no others.
+    pass.afterId = rows.at(-1)?.id ?? pass.lastId;
+    if (pass.afterId === pass.lastId) this.#pass = null;
+    const isOwn = await Promise.all(rows.map(({ context }) => pass.fills(context)));
+    const ranges = rows.filter((_, i) => isOwn[i]);
+    if (ranges.length > 0) {
+      const contexts = ranges.filter(({ fromSeq }) => fromSeq === 0).map(({ context }) => context);
+      await this.#fillContexts(client, new Set(contexts));
+      await fillMessages(client, ranges, (context) => backlog.stateOf(context));
+      // A replica that has moved away meanwhile has shown no calls.
+      const isStillOwn = await Promise.all(ranges.map(({ context }) => pass.fills(context)));
+      await client.query(UNLIST, [ranges.filter((_, i) => isStillOwn[i]).map(({ id }) => id)]);
+    }
+    return this.#pass !== null;
+  }
+
+  /** Flushes the labels and calls again. */
+  async #fillContexts(client: Client, contexts: ReadonlySet<string>): Promise<void> {
+    const { backlog } = this.#options;
+    const batch: ContextSlice[] = [];
+    let calls = 0;
+    const flush = async (): Promise<void> => {
+      calls = 0;
+      if (batch.length > 0) await writeBatch(client, batch.splice(0));
+    };
+    for (const context of contexts) {
+      await setImmediate();
+      for await (const slice of backlog.allCalls(context)) {
+        // A batch has one slice of a context.
+        if (batch.at(-1)?.context === context || calls >= BATCH_CALLS) await flush();
+        batch.push(slice);
+        calls += slice.calls?.rows.length ?? 0;
+      }
+    }
+    await flush();
+    // An earlier release that clears a context deletes only from `model_calls`.
+    for (const context of contexts) {
+      const { clearedVersion: version = 0, restored } = backlog.stateOf(context) ?? {};
+      const incarnation = restored?.incarnation ?? 0;
+      if (version > 0) await eraseCallsBefore(client, { context, version, incarnation });
+    }
+  }
+
+  async #switchViews(client: Client): Promise<void> {
+    const { config, log } = this.#options;
+    if (!config.migrateOnBoot) {
+      const advice = 'the archive has its former views; start one node with MIGRATE_ON_BOOT=true';
+      if (!this.#hasWarned) log.warn({ type: 'archive_views_outdated' }, advice);
+      this.#hasWarned = true;
+      return;
+    }
+    try {
+      await client.query(SWITCH_VIEWS);
+      log.info({ type: 'archive_upgraded' }, 'archive is upgraded, its views are the new ones');
+    } catch (error) {
+      // A query is using one of them. The next step tries again.
+      if (!isBlocked(error)) throw error;
+    }
+  }
+}

@@ -1,0 +1,119 @@
+/** Facts of a message: whether it is a copy, and its tool calls and results. */
+import { textOf } from '../../src/base/codec.ts';
+import { asObject, listIn, parseOr, type JsonObject } from '../../src/base/json.ts';
+import { isFailedResult } from '../../src/base/parts/tool-errors.ts';
+import {
+  classifyPart,
+  isUiTool,
+  PAIR_RULES,
+  pairType,
+  PartRole,
+  toolNameOf,
+} from '../../src/base/parts/tool-parts.ts';
+import { TimeSlices } from '../../src/base/time-slices.ts';
+import {
+  COPY_MARK,
+  decodeMessageHead,
+  isForkedMessage,
+  rowLinks,
+  type ForkOrigin,
+  type Link,
+} from '../../src/contexts/records/index.ts';
+import type { ArchivedMessage } from '../archived-rows.ts';
+import { int8Array, storableText } from '../parameters.ts';
+
+const SLICE_MS = 2;
+const KINDS = { [PartRole.call]: 'call', [PartRole.result]: 'result', [PartRole.both]: 'both' };
+
+export interface SourceMessage extends Omit<ArchivedMessage, 'version'> {
+  readonly context: string;
+  /** Undefined if the nodes do not have the context. */
+  readonly origin: ForkOrigin | undefined;
+}
+
+/** Columns of `fastpaca_tools`. */
+interface ToolRow {
+  readonly ordinal: number;
+  readonly kind: string;
+  readonly type: string | null;
+  readonly call_id: string | null;
+  readonly name: string | null;
+  readonly is_error: boolean;
+  /** Its message has several calls with this id. Only then does `call_ordinal` count, which an edit can outdate. */
+  readonly shares_id: boolean;
+  /**
+   * The call that apply has paired this result with. Null if it found none in the log, as after a
+   * compaction that repeats the call, or in a layout that its release did not know. The id then decides.
+   */
+  readonly call_seq: number | null;
+  readonly call_ordinal: number | null;
+}
+
+const TOOL_COLUMNS =
+  'context_id, seq, ordinal, kind, type, call_id, name, is_error, shares_id, call_seq, call_ordinal';
+
+/** Inserts the `tools` of those messages that the relation `messages` has, and that it has locked. */
+export const insertTools = (tools: string, messages: string): string => `
+  INSERT INTO fastpaca_tools (${TOOL_COLUMNS}, inserted_at, is_current, is_copy)
+  SELECT ${TOOL_COLUMNS}, m.inserted_at, m.replaced_at_version IS NULL, m.is_copy
+  FROM json_populate_recordset(NULL::fastpaca_tools, ${tools}) AS t JOIN ${messages} m USING (context_id, seq)
+  ON CONFLICT DO NOTHING`;
+
+interface MessageFacts<Message = SourceMessage> {
+  readonly message: Message;
+  readonly isCopy: boolean;
+  readonly tools: readonly ToolRow[];
+}
+
+export async function messageFacts<Message extends SourceMessage>(
+  messages: readonly Message[],
+): Promise<MessageFacts<Message>[]> {
+  const slices = new TimeSlices(SLICE_MS);
+  const facts: MessageFacts<Message>[] = [];
+  for (const message of messages) {
+    if (slices.isOver) await slices.next();
+    const { seq, origin } = message;
+    const body = asObject(parseOr(textOf(message.body), null));
+    const head = decodeMessageHead(message.rowHead);
+    const isForked = origin !== undefined && head !== null && isForkedMessage(origin, seq, head);
+    const isCopy = isForked || asObject(body['metadata'])[COPY_MARK] === true;
+    facts.push({ message, isCopy, tools: toolRows(body, head === null ? [] : rowLinks(head)) });
+  }
+  return facts;
+}
+
+/** Parameters of a statement. `copied` has 1 or 0 for each message. */
+export function factColumns(facts: readonly MessageFacts[]): [copied: Buffer, tools: string] {
+  const rows = facts.flatMap(({ message: { context, seq }, tools }) =>
+    tools.map((tool) => ({ context_id: context, seq, ...tool })),
+  );
+  return [int8Array(facts.map(({ isCopy }) => Number(isCopy))), JSON.stringify(rows)];
+}
+
+function toolRows({ role: speaker, parts }: JsonObject, links: readonly Link[]): ToolRow[] {
+  const message = { role: speaker, parts: listIn(parts).map(asObject) };
+  const found = message.parts.map((part) => ({ part, ...classifyPart(part, message) }));
+  if (found.every(({ role }) => role === PartRole.none)) return [];
+  const calls = found.filter(({ role }) => role === PartRole.call);
+  const callsById = Map.groupBy(calls, ({ callId }) => callId);
+  const linksToLog = new Map(links.filter(({ target }) => target > 0).map((to) => [to.part, to]));
+  return found.flatMap(({ part, role, callId }, index) => {
+    if (role === PartRole.none) return [];
+    const given = pairType(part);
+    const type = typeof given === 'string' ? given : '';
+    // A type such as `tool-result` only looks like that of a tool named "result".
+    const namingType = isUiTool(type) && PAIR_RULES.has(type) ? '' : type;
+    const link = linksToLog.get(index);
+    return {
+      ordinal: index + 1,
+      kind: KINDS[role],
+      type: storableText(type),
+      call_id: storableText(callId),
+      name: storableText(toolNameOf(namingType, part)),
+      is_error: role !== PartRole.call && isFailedResult(part),
+      shares_id: (callsById.get(callId)?.length ?? 0) > 1,
+      call_seq: link === undefined ? null : link.target,
+      call_ordinal: link === undefined ? null : link.targetPart + 1,
+    };
+  });
+}
