@@ -35,6 +35,8 @@ const IS_NEWER = '(excluded.incarnation, excluded.version, excluded.config_revis
 const CONTENT_COLUMNS = ['edited_at', 'edited_at_version', 'replaced_at_version', 'token_count', 'role', 'id', 'parts', 'metadata', 'body', 'row_head', 'is_copy'] as const;
 /** Acknowledged messages are trimmed, so they must be on Postgres's disk. */
 const DURABLE = `CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable`;
+/** For the checks of foreign keys. A connection keeps their plans, and one made for a small table would scan it for each row. */
+const BY_INDEX = `set_config('enable_seqscan', 'off', true)`;
 
 const INSERT = `
 WITH touched AS (
@@ -72,7 +74,7 @@ WITH touched AS (
 ), ${insertCalls('$41')}, listed AS (${LIST_UNINDEXED}
 )
 SELECT (SELECT count(*) FROM touched)::int AS contexts, (SELECT count(*) FROM inserted)::int AS rows, (SELECT coalesce(sum(bytes), 0) FROM inserted)::float8 AS bytes,
-  ${DURABLE}`;
+  ${DURABLE}, ${BY_INDEX}`;
 
 /**
  * Compares rows that were there already with those sent. A row with a later edit is right. So is one that only one side has erased

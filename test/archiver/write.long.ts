@@ -357,3 +357,18 @@ describe('erasure', () => {
     assert.deepEqual(await database.query(`SELECT seq FROM messages WHERE context_id = 'race'`), []);
   });
 });
+
+test('a batch scans no table for each row, although the archive was analysed while it was small', async () => {
+  const { client: own } = await openTables();
+  const partsText = '[{"type":"tool_call","id":"a","name":"find"}]';
+  const batch = (prefix: string, length: number) => Array.from({ length }, (_, i) => conversation(prefix + i, [{ partsText }]).entry);
+  await writeBatch(own, batch('first', 2));
+  await own.query('ANALYZE contexts, messages');
+  // Postgres keeps the plan of a foreign key's check from its sixth run on.
+  await writeBatch(own, batch('few', 10));
+  await own.query('BEGIN');
+  await writeBatch(own, batch('many', 500));
+  const { rows } = await own.query('SELECT relname, seq_tup_read FROM pg_stat_xact_user_tables WHERE seq_tup_read > 500');
+  await own.query('COMMIT');
+  assert.deepEqual(rows, []);
+});
