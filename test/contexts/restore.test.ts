@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import type { Command, ContextHeader } from '../../src/contexts/index.ts';
+import { FACTS_FORMAT, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import {
   append,
   codeOf,
@@ -176,4 +176,14 @@ test('an erasure that was under way at the backup goes on', () => {
   const rows = new MemoryRows();
   assert.equal(rows.run(stepOf(saved)).events.at(-1)?.type, 'erasing');
   assert.deepEqual(rows.get('purging', 'c', ''), saved.get('purging', 'c', ''));
+});
+
+test('a header that the previous release cannot read is refused until all nodes are upgraded', () => {
+  const saved = lively();
+  const step = stepOf(saved, {}, { ...saved.head, copiedSeq: 2 });
+  const rows = new MemoryRows();
+  rows.format = FACTS_FORMAT - 1;
+  assert.equal(statusOf(rows, step), 'invalid_command');
+  rows.format = FACTS_FORMAT;
+  assert.equal(statusOf(rows, step), 'restored');
 });

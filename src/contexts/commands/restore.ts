@@ -12,6 +12,7 @@ import {
   decodeHeader,
   DEFAULT_CONFIG,
   encodeConfig,
+  FACTS_FORMAT,
   isVisible,
   lastMessageAt,
   LIFE_FORMAT,
@@ -164,6 +165,8 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
   const saved = last && decodeHeader(last.header);
   const config = last && decodeConfig(last.config);
   if (last === null || saved === null || config === null) return refuse('invalid_command');
+  // Replicas of the previous release cannot decode such a header, and refuse it.
+  if (saved.copiedSeq !== undefined && format < FACTS_FORMAT) return refuse('invalid_command');
   const isListed = !saved.erasing || decodeErasures(last.erasures) !== null;
   const isValid = isListed && validConfig(config) && validHeader(saved);
   if (!isValid || !isWhole(rows, context, saved, received)) return refuse('invalid_command');
