@@ -106,8 +106,10 @@ export class Backfill {
       const contexts = ranges.filter(({ fromSeq }) => fromSeq === 0).map(({ context }) => context);
       await this.#fillContexts(client, new Set(contexts));
       await fillMessages(client, ranges, (context) => backlog.stateOf(context));
-      // A replica that has moved away meanwhile has shown no calls.
-      const isStillOwn = await Promise.all(ranges.map(({ context }) => pass.fills(context)));
+      // Meanwhile a context may have been cleared, or its replica may have moved away.
+      const stillFills = backlog.fillShare();
+      const isStillOwn = await Promise.all(ranges.map(({ context }) => stillFills(context)));
+      await this.#eraseCleared(client, new Set(contexts));
       await client.query(UNLIST, [ranges.filter((_, i) => isStillOwn[i]).map(({ id }) => id)]);
     }
     return this.#pass !== null;
@@ -132,9 +134,13 @@ export class Backfill {
       }
     }
     await flush();
-    // An earlier release that clears a context deletes only from `model_calls`.
+  }
+
+  /** An earlier release that clears a context deletes only from `model_calls`. */
+  async #eraseCleared(client: Client, contexts: ReadonlySet<string>): Promise<void> {
     for (const context of contexts) {
-      const { clearedVersion: version = 0, restored } = backlog.stateOf(context) ?? {};
+      const { clearedVersion: version = 0, restored } =
+        this.#options.backlog.stateOf(context) ?? {};
       const incarnation = restored?.incarnation ?? 0;
       if (version > 0) await eraseCallsBefore(client, { context, version, incarnation });
     }

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import type { Client } from 'pg';
+import pg, { type Client } from 'pg';
 import { Backfill } from '../../archiver/facts/backfill.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
@@ -152,6 +152,11 @@ test('a large archive is filled in steps, by nodes that do not own it, and no vi
   assert.ok(rounds > 4);
   assert.ok(log.has('archive_views_outdated'));
   await client.query('RESET ROLE');
+  const analyst = new pg.Client(database.url);
+  await analyst.connect();
+  await analyst.query('BEGIN; SELECT FROM usage_daily LIMIT 0');
+  const blocked = await fill(client).finally(() => analyst.end());
+  assert.deepEqual(blocked.log.lines, [], 'the switch yields to a query');
   assert.ok((await fill(client)).log.has('archive_upgraded'));
   assert.deepEqual(await database.query('SELECT calls::int FROM tool_call_stats'), [
     { calls: 8100 },
