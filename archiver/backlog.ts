@@ -3,7 +3,7 @@
  * what is archived. Keeps nothing, so a restart or a new leader continues from the same rows.
  */
 import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
-import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, encodeCommand, FLOOR_FORMAT, isEdit, lacksCalls, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type ForkOrigin, type MessageRow, type ModelCall, type Policy, type Rows } from '../src/contexts/records/index.ts';
+import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, encodeCommand, FLOOR_FORMAT, isCold, isEdit, lacksCalls, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type ForkOrigin, type MessageRow, type ModelCall, type Policy, type Rows } from '../src/contexts/records/index.ts';
 import { decoded } from '../src/base/codec.ts';
 import { gaps, withRange, type SeqRanges } from '../src/base/seq-ranges.ts';
 import { splitRow, type ArchiveMessage } from './archived-rows.ts';
@@ -35,6 +35,7 @@ export interface ArchiveNode {
   /** Data groups with a replica on this node. */
   readonly groups: () => readonly number[];
   readonly leads: (group: number) => boolean;
+  readonly newestImage: (group: number) => number;
   readonly hosts: (group: number) => boolean;
   /** True once the replica here has applied all that was committed before the call. Never rejects. */
   readonly catchUp: (group: number) => Promise<boolean>;
@@ -62,7 +63,7 @@ export interface PendingContext {
 }
 
 /** Columns of the table `contexts`, and what the facts depend on. */
-export interface ArchiveContext extends ForkOrigin, Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'clearedVersion' | 'updatedAt' | 'restored'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText'> {
+export interface ArchiveContext extends ForkOrigin, Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'clearedVersion' | 'cold' | 'updatedAt' | 'restored'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText'> {
   readonly status: ContextStatus;
   readonly policyText: string;
   readonly windowTokens: number;
@@ -193,8 +194,9 @@ export class Backlog {
   async *allCalls(context: string): AsyncGenerator<ContextSlice, void, void> {
     for (let key = 0, end = 1; key < end; ) {
       const state = this.stateOf(context);
-      if (state === undefined) return;
       const rows = this.node.rowsOf(context);
+      // It had its facts before it became cold.
+      if (state === undefined || isCold(rows.header(context))) return;
       const calls = callsFrom(rows, context, key);
       key = calls.ack.upto;
       end = rows.header(context)?.costKeys?.end ?? 0;
@@ -216,6 +218,12 @@ export class Backlog {
       caughtUp.set(group, isCurrent);
       return isCurrent;
     };
+  }
+
+  /** By group, for those with a sound replica here. */
+  newestImages(): Map<number, number> {
+    const { groups, hosts, newestImage } = this.node;
+    return new Map(groups().filter(hosts).map((group) => [group, newestImage(group)]));
   }
 
   isUpgraded(): boolean {

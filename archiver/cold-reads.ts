@@ -1,11 +1,14 @@
 /**
- * Reads below hot storage. A read is synchronous: where it needs a message that only the archive has, it throws ColdMiss;
+ * Reads below hot storage. A read is synchronous: where it needs a message or a cold context's row that only the archive has, it throws ColdMiss;
  * the caller fetches the messages and repeats the read. Messages that were edited since they were fetched are fetched again.
  */
-import { PERMANENT_SECONDS } from '../src/base/errors.ts';
+import { ApiError, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { within } from '../src/base/pause.ts';
-import { decodeMessageHead, isNewest, isTrimmed, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/records/index.ts';
+import { decodeMessageHead, hasLeft, isNewest, isTrimmed, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/records/index.ts';
 import { joinRow, type ArchivedMessage } from './archived-rows.ts';
+import { FetchedImage } from './images/fetched.ts';
+import type { ImageName } from './images/image.ts';
+import type { ImageMark, ImagePart, PageRange } from './images/queries.ts';
 import type { ArchiveRead, ArchiveReader, ArchiveUnavailable, RangeQuery } from './reader.ts';
 
 /** Bounds of one fetch for a window. */
@@ -17,6 +20,7 @@ const READ_BYTES_MAX = 64 * 1024 * 1024;
 
 export type ColdNeed =
   | { readonly what: 'messages'; readonly from: number; readonly to: number; readonly bytesMax: number }
+  | ({ readonly what: 'image' } & ImageName & PageRange)
   /** The first message up to `to` with a version above `version`. */
   | { readonly what: 'seqAfter'; readonly version: number; readonly to: number };
 
@@ -44,6 +48,7 @@ export interface ColdSource {
 
 /** Archived messages fetched for one read. */
 export class ColdPages implements ColdSource {
+  readonly image: FetchedImage;
   private readonly messages = new Map<number, ArchivedMessage>();
   private readonly seqsAfter = new Map<number, number>();
   /** Messages that begin a new page because the one before was full. */
@@ -51,6 +56,23 @@ export class ColdPages implements ColdSource {
   private bytes = 0;
   private blockMessages = BLOCK_MESSAGES_MIN;
   private lastMiss = 0;
+
+  constructor(image = new FetchedImage()) {
+    this.image = image;
+  }
+
+  /** The rows of a context as if it were hot. `get` throws ColdMiss. */
+  over(stored: Rows): Rows {
+    const get: Rows['get'] = (table, context, key) => {
+      const header = stored.header(context);
+      if (!hasLeft(header, table)) return stored.get(table, context, key);
+      const { image, digest } = header.cold;
+      const found = this.image.find(digest, { table, key });
+      if ('value' in found) return found.value;
+      throw new ColdMiss({ what: 'image', context, image, digest, ...found });
+    };
+    return { header: (context) => stored.header(context), config: (context) => stored.config(context), get };
+  }
 
   get isFull(): boolean {
     return this.bytes > READ_BYTES_MAX;
@@ -136,6 +158,11 @@ function editVersion({ rowHead }: ArchivedMessage): number {
   return decodeMessageHead(rowHead)?.edit?.version ?? 0;
 }
 
+/** After a failed fetch: false if the context was purged, or has returned from that image. */
+export function isStillNeeded(rows: Rows, context: string, need: ColdNeed): boolean {
+  return need.what === 'image' ? rows.header(context)?.cold?.image === need.image : rows.config(context) !== undefined;
+}
+
 /** Why a fetch failed; code and message are meant for clients. */
 export interface ColdFailure {
   readonly code: 'archive_unavailable' | 'payload_too_large';
@@ -145,9 +172,9 @@ export interface ColdFailure {
 
 /** Fetches what reads miss. Without an archive (null) every fetch fails. */
 export class ColdReads {
-  private readonly reader: Pick<ArchiveReader, 'readRange' | 'firstSeqAfter'> | null;
+  private readonly reader: Pick<ArchiveReader, 'readRange' | 'firstSeqAfter' | 'readImage' | 'findMarks'> | null;
 
-  constructor(reader: Pick<ArchiveReader, 'readRange' | 'firstSeqAfter'> | null) {
+  constructor(reader: Pick<ArchiveReader, 'readRange' | 'firstSeqAfter' | 'readImage' | 'findMarks'> | null) {
     this.reader = reader;
   }
 
@@ -158,6 +185,11 @@ export class ColdReads {
   /** Adds what `need` names to `pages`, within `timeoutMs`; null on success. */
   async fetch(context: string, need: ColdNeed, pages: ColdPages, timeoutMs: number): Promise<ColdFailure | null> {
     if (this.reader === null) return OFF;
+    if (need.what === 'image') {
+      const part = await this.image(need, need, timeoutMs);
+      if (part.ok) pages.image.add(need.digest, need.from, part.value);
+      return part.ok ? null : part;
+    }
     if (pages.isFull) {
       return { code: 'payload_too_large', message: `This answer needs more than ${READ_BYTES_MAX} bytes from the archive. Request fewer tokens (budget_tokens) or a later version.`, retryAfterSeconds: 0 };
     }
@@ -169,6 +201,31 @@ export class ColdReads {
     const page = await this.page(context, need, timeoutMs);
     if (page.ok) pages.add(need.from, need.to, page.value);
     return page.ok ? null : page;
+  }
+
+  /** Runs a short read that needs no trimmed message, on rows that may be cold. Throws ApiError archive_unavailable. */
+  async withImage<T>(stored: Rows, read: (rows: Rows) => T, deadline: number): Promise<T> {
+    const fetched = new ColdPages();
+    for (;;) {
+      try {
+        return read(fetched.over(stored));
+      } catch (error) {
+        if (!(error instanceof ColdMiss) || error.need.what !== 'image') throw error;
+        const { context } = error.need;
+        const failure = await this.fetch(context, error.need, fetched, deadline - performance.now());
+        if (failure !== null && isStillNeeded(stored, context, error.need)) throw new ApiError(failure.code, failure.message, {}, failure.retryAfterSeconds);
+      }
+    }
+  }
+
+  image(name: ImageName, range: PageRange, timeoutMs: number): Promise<ArchiveRead<ImagePart>> {
+    return this.reader === null ? Promise.resolve(OFF) : within(timeoutMs, this.reader.readImage(name, range), TIMEOUT);
+  }
+
+  /** Answers of cold contexts. None if the archive does not answer in time. */
+  async marks(marks: readonly string[], timeoutMs: number): Promise<readonly ImageMark[]> {
+    const found = this.reader === null ? OFF : await within(timeoutMs, this.reader.findMarks(marks), TIMEOUT);
+    return found.ok ? found.value : [];
   }
 
   /** Messages from `from` on without gaps: up to `to`, or fewer but at least one where they exceed `bytesMax`. */

@@ -12,6 +12,7 @@ import { Connector } from './connection.ts';
 import { Backfill } from './facts/backfill.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ContextSlice, PendingContext, SliceStart } from './backlog.ts';
+import { checkNewestImages } from './images/losses.ts';
 import { prepareArchive } from './migrations.ts';
 import { ArchiveSetupError, Breaker, errorText, isTimeout, publicText } from './postgres.ts';
 import { checkSearchPath } from './setup-checks.ts';
@@ -295,6 +296,7 @@ export class FlushLoop {
     if (searchPath !== undefined) await checkSearchPath(client, searchPath, log);
     // Checked on each new connection, because Postgres may have been set up again.
     await prepareArchive(client, { migrate: config.migrateOnBoot, clusterId });
+    await checkNewestImages(client, this.options.backlog.newestImages());
     this.statisticsDueAt = 0;
     const { rows } = await client.query<{ name: string }>(`SELECT name FROM pg_settings WHERE name IN ('fsync', 'full_page_writes') AND setting = 'off'`);
     for (const { name } of rows) log.warn({ type: 'archive_not_durable', setting: name }, `Postgres of the archive runs with ${name}=off: a crash loses messages that are trimmed here`);

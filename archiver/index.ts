@@ -4,6 +4,7 @@
  */
 import type { ArchiveFiller } from './filler.ts';
 import type { FlushLoop } from './flush-loop.ts';
+import type { ImageStore } from './images/store.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ArchiveReader } from './reader.ts';
 import type { ArchiveSearch } from './search.ts';
@@ -13,10 +14,12 @@ export { Backlog } from './backlog.ts';
 export type { ContextSlice } from './backlog.ts';
 export { joinRow, splitRow } from './archived-rows.ts';
 export type { ArchivedMessage } from './archived-rows.ts';
-export { ColdMiss, ColdPages, ColdReads, TieredRows } from './cold-reads.ts';
+export { ColdMiss, ColdPages, ColdReads, isStillNeeded, TieredRows } from './cold-reads.ts';
 export type { ColdNeed, ColdSource } from './cold-reads.ts';
+export type { ImageKey, ImageName, ImageRow } from './images/image.ts';
+export type { NewImage } from './images/writer.ts';
 export { parseDatabase, postgresVariables } from './database-url.ts';
-export { ArchiveSetupError, errorText } from './postgres.ts';
+export { ArchiveSetupError, errorText, publicText } from './postgres.ts';
 export type { SearchHit, SearchQuery } from './search.ts';
 export { connectionWarnings, type ArchiveFiller, type ArchiveOptions };
 
@@ -25,22 +28,26 @@ export interface Archive {
   readonly reader: ArchiveReader;
   readonly search: ArchiveSearch;
   readonly flushes: FlushLoop;
+  readonly images: ImageStore;
   /** Stops the flush within seconds, then the reads. */
   close(): Promise<void>;
 }
 
 export async function openArchive(options: ArchiveOptions): Promise<Archive> {
-  const [{ FlushLoop }, { ArchiveReader }, { ArchiveSearch }] = await Promise.all([import('./flush-loop.ts'), import('./reader.ts'), import('./search.ts')]);
+  const [{ FlushLoop }, { ArchiveReader }, { ArchiveSearch }, { ImageStore }] = await Promise.all([import('./flush-loop.ts'), import('./reader.ts'), import('./search.ts'), import('./images/store.ts')]);
   for (const { type, message } of connectionWarnings(options.config)) options.log.warn({ type }, message);
   const checkOwner = ownerCheck(() => flushes.clusterId);
   const search = new ArchiveSearch(options, checkOwner);
   const flushes: FlushLoop = new FlushLoop(options, () => search.index());
   const reader = new ArchiveReader(options, checkOwner);
+  const images = new ImageStore(options, checkOwner);
   return {
+    images,
     reader,
     search,
     flushes,
     close: async () => {
+      images.close();
       await flushes.close();
       await Promise.all([reader.close(), search.close()]);
     },

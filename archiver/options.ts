@@ -15,7 +15,7 @@ export interface ArchiveOptions {
     readonly batchSize: number;
     readonly migrateOnBoot: boolean;
   };
-  readonly backlog: Pick<Backlog, 'pending' | 'read' | 'ack' | 'stateOf' | 'allCalls' | 'fillShare' | 'isUpgraded'>;
+  readonly backlog: Pick<Backlog, 'pending' | 'read' | 'ack' | 'stateOf' | 'allCalls' | 'fillShare' | 'isUpgraded' | 'newestImages'>;
   readonly metrics: Gauges<'pendingRows' | 'pendingContexts'> &
     Counters<'attempted' | 'inserted' | 'bytesAttempted' | 'bytesInserted' | 'jsonRefused'> &
     ContextGauges<'lag' | 'tailSize' | 'llmTokenCount'> & { readonly flushDuration: { observe(milliseconds: number): void } };

@@ -6,6 +6,11 @@ import { reasonOf } from '../src/base/job.ts';
 /** The archive cannot be used until an operator changes something. The message is one line for the log. */
 export class ArchiveSetupError extends Error {}
 
+/** A column for statements whose rows then leave the nodes, and so must be on Postgres's disk. */
+export const DURABLE = `CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable`;
+/** For the checks of foreign keys. A connection keeps their plans, and one made for a small table would scan it for each row. */
+export const BY_INDEX = `set_config('enable_seqscan', 'off', true)`;
+
 /** SQLSTATE, or '' for errors that did not come from the server. */
 function sqlState(error: unknown): string {
   if (!(error instanceof Error) || !('code' in error) || typeof error.code !== 'string') return '';

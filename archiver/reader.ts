@@ -7,6 +7,8 @@ import { ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { decodeMessageHead, erasedRow, type MessageRow } from '../src/contexts/records/index.ts';
 import { splitRow, type ArchivedMessage } from './archived-rows.ts';
 import { Connector } from './connection.ts';
+import type { ImageName } from './images/image.ts';
+import { eraseImagesUpto, erasePurgedImages, findImageMarks, readImage, type ImageMark, type ImagePart, type PageRange } from './images/queries.ts';
 import { IndexCleaner } from './index-cleaner.ts';
 import { eraseCallsBefore } from './model-calls.ts';
 import type { ArchiveOptions } from './options.ts';
@@ -111,6 +113,27 @@ export class ArchiveReader {
     });
   }
 
+  /** Pages of a cold context, checked against its digest. */
+  async readImage(name: ImageName, range: PageRange): Promise<ArchiveRead<ImagePart>> {
+    const read = await this.attempt(() => readImage(this.pool, name, range));
+    if (!read.ok) return read;
+    if (read.value !== null) return { ok: true, value: read.value };
+    if (!(await this.isPurged(name.context))) this.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the image of a cold context is missing from the archive, or damaged');
+    return unavailable('This conversation is cold, and the archive lacks it or has other bytes. A retry does not help. Correct DATABASE_URL, or recover Postgres to a later point.', PERMANENT_SECONDS);
+  }
+
+  findMarks(marks: readonly string[]): Promise<ArchiveRead<readonly ImageMark[]>> {
+    return this.attempt(() => findImageMarks(this.pool, marks));
+  }
+
+  /** Deletes the images up to this one, and refuses late writes of them. May be repeated. */
+  eraseImages(context: string, image: number): Promise<ArchiveRead<unknown>> {
+    return this.attempt(async () => {
+      await this.checkOwner?.(this.pool);
+      await eraseImagesUpto(this.pool, context, image);
+    });
+  }
+
   /**
    * Deletes the content of a context and keeps its id reserved, so that a late flush restores nothing. May be repeated.
    * Spares a context that was restored after `purgedAt`. The value is the number of deleted messages.
@@ -120,6 +143,7 @@ export class ArchiveReader {
       await this.checkOwner?.(this.pool);
       await this.pool.query(MARK_PURGED, [context, purgedAt]);
       await this.pool.query(`DELETE FROM compactions WHERE context_id = $1 AND EXISTS (${IS_PURGED})`, [context]);
+      await erasePurgedImages(this.pool, context, purgedAt);
       let erased = 0;
       for (let from = 0; ; ) {
         const { rows } = await this.pool.query<{ upto: number | null }>(NEXT_DELETE, [context, from]);

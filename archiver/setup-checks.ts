@@ -61,7 +61,7 @@ function firstSchema(searchPath: string): string {
 }
 
 /** Throws unless this cluster has claimed the archive; ArchiveSetupError if another one has. */
-export type OwnerCheck = (pool: Pool) => Promise<void>;
+export type OwnerCheck = (pool: Pick<Pool, 'query'>) => Promise<void>;
 
 /** A node that does not know its cluster yet owns no archive. */
 export function ownerCheck(clusterId: () => string | null): OwnerCheck {

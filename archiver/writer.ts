@@ -14,7 +14,7 @@ import { factColumns, insertTools, messageFacts } from './facts/messages.ts';
 import { WRITES_FACTS } from './facts/schema.ts';
 import { callRow, insertCalls } from './model-calls.ts';
 import { bytesArray, columnsOf, int8Array, isJsonbText, textOfLiteral } from './parameters.ts';
-import { errorText, isDataError } from './postgres.ts';
+import { BY_INDEX, DURABLE, errorText, isDataError } from './postgres.ts';
 import { LIST_UNINDEXED } from './search.ts';
 
 export interface BatchResult {
@@ -33,10 +33,6 @@ const IS_NEWER = '(excluded.incarnation, excluded.version, excluded.config_revis
 
 /** Columns of `messages` that an edit or a removal changes. */
 const CONTENT_COLUMNS = ['edited_at', 'edited_at_version', 'replaced_at_version', 'token_count', 'role', 'id', 'parts', 'metadata', 'body', 'row_head', 'is_copy'] as const;
-/** Acknowledged messages are trimmed, so they must be on Postgres's disk. */
-const DURABLE = `CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable`;
-/** For the checks of foreign keys. A connection keeps their plans, and one made for a small table would scan it for each row. */
-const BY_INDEX = `set_config('enable_seqscan', 'off', true)`;
 
 const INSERT = `
 WITH touched AS (

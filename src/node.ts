@@ -12,7 +12,8 @@ import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { Bill, ContextService, Listing, LongReads, messageExporter, Recall, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
-import { CompactionWebhook, Erasure, Expiry, openNodeArchive } from './jobs/index.ts';
+import { GROUP_COUNT } from './base/constants.ts';
+import { CompactionWebhook, Cooling, Erasure, Expiry, openNodeArchive, scanIdle } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
 import type { Config } from './config/config.ts';
@@ -124,7 +125,7 @@ export class Node {
 
   private async stopAll(): Promise<void> {
     const { app, cluster } = this;
-    const { streams, connections, ingest, longReads, backups, webhook, summaries, gateway, erasure, expiry, archive, authenticator, audit } = this.services;
+    const { streams, connections, ingest, longReads, backups, webhook, summaries, gateway, erasure, expiry, cooling, archive, authenticator, audit } = this.services;
     const { storage, tls, traces } = this.base;
     // Clients reconnect to other nodes while this node transfers its leaderships.
     const streamsClosed = streams.close();
@@ -152,7 +153,7 @@ export class Node {
     await streamsClosed;
     await cluster.closeMembership();
     await webhook?.close();
-    await Promise.all([erasure.close(), expiry.close()]);
+    await Promise.all([erasure.close(), expiry.close(), cooling?.close()]);
     await backups.close();
     await cluster.closeLinks();
     connections.destroyAll();
@@ -219,7 +220,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const recent = new RecentContexts(storage);
   const bill = new Bill({ rows: storage, router, network, appliedIndex, prices, timeoutMs });
-  const listing = new Listing({ rows: storage, recent, bill, router, network, timeoutMs });
+  const listing = new Listing({ rows: storage, recent, bill, cold, router, network, timeoutMs });
   const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), isArchiveUnusable: () => archive?.flushes.isUnusable === true, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const recall = new Recall({ scanner: store.scanner, listing, ingest });
@@ -256,8 +257,10 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archive?.reader ?? null, logger });
   const expiry = new Expiry({ host, storage, router, logger, now });
+  const coolingGroups = (): number[] => (config.coldAfterMs === null ? [] : host.groups().filter((group) => group < GROUP_COUNT && leads(group)));
+  const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: scanIdle(storage), groups: coolingGroups, idleMs: config.coldAfterMs ?? 3_600_000, now, logger });
   const { summaries = null, gateway = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) }) ?? {};
-  const jobs = () => [archive?.flushes.job.report() ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
+  const jobs = () => [archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
   machine.subscribe({
     draftRenewed: (context, draft) => expiry.renewDraft(context, draft),
@@ -293,12 +296,13 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     },
     joined: (clusterId) => {
       expiry.open();
+      cooling?.open();
       archive?.flushes.start(clusterId);
     },
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, checkUpstream, erasure, expiry };
+  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, checkUpstream, erasure, expiry, cooling };
 }
 
 type OpenModels = (parts: Models.Parts) => ReturnType<typeof Models.openModels>;

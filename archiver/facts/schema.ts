@@ -168,7 +168,7 @@ CREATE VIEW fastpaca_filled AS SELECT fastpaca_assert_filled(
   AND NOT EXISTS (SELECT FROM fastpaca_unfilled WHERE due_at < now())) AS is_filled`;
 
 /** Nodes that do not own the archive go on writing, and the triggers run with their rights. */
-const GRANTS = `
+export const grantToWriters = (tables: string): string => `
 DO $$
 DECLARE
   writer text;
@@ -178,9 +178,12 @@ BEGIN
     FROM pg_class, aclexplode(coalesce(relacl, acldefault('r', relowner)))
     WHERE oid = 'messages'::regclass AND privilege_type = 'INSERT'
   LOOP
-    EXECUTE 'GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON fastpaca_tools, fastpaca_calls, context_labels,
-      fastpaca_backfill, fastpaca_unfilled, fastpaca_filled TO ' || writer;
+    EXECUTE 'GRANT SELECT, INSERT, UPDATE, DELETE, TRUNCATE ON ${tables} TO ' || writer;
   END LOOP;
 END $$`;
+
+const GRANTS = grantToWriters(
+  'fastpaca_tools, fastpaca_calls, context_labels, fastpaca_backfill, fastpaca_unfilled, fastpaca_filled',
+);
 
 export const FACTS_SCHEMA = [LOCKS, COPIES, TOOLS, LABELS, CALLS, BACKFILL, GRANTS].join(';');

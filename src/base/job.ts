@@ -113,6 +113,13 @@ export class Job {
     return { name: this.#name, state: this.#state(Date.now()), succeededAt, error, backlog };
   }
 
+  /** Also failing while a job that is part of this one fails. */
+  reportWith(part: Job | undefined): JobReport {
+    const own = this.report();
+    const { state, error } = part?.report() ?? own;
+    return state === 'failing' ? { ...own, state, error } : own;
+  }
+
   #state(now: number): JobReport['state'] {
     if (this.#isFailing && now - (this.#error?.at ?? 0) < FAILING_MS) return 'failing';
     return this.#backlog > 0 && now - this.#currentAt > this.#behindMs ? 'behind' : 'ok';

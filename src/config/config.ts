@@ -91,6 +91,7 @@ export const VARIABLES = {
   FASTPACA_ALLOWED_HOSTS: { defaultText: '', meaning: 'Comma-separated host names at which a node without an API key is served. .example.com includes subdomains, * is any name. Unset: IP addresses and names that nobody can register, such as localhost.' },
   OTEL_EXPORTER_OTLP_ENDPOINT: { defaultText: '', meaning: 'Base URL of an OpenTelemetry collector (OTLP over HTTP). Unset: no traces.', isSecret: true },
   FASTPACA_TAIL_KEEP: { defaultText: '1000', meaning: 'Archived messages that also stay on the nodes, per context.' },
+  FASTPACA_COLD_AFTER_MS: { defaultText: '', meaning: 'Time without a write after which only the archive has a conversation. At least 1000; 0: never. Unset: after an hour, and only while a disk has less than a quarter free.' },
   FASTPACA_NODE_DEAD_AFTER_MS: { defaultText: '600000', meaning: 'Time after which an unreachable node is replaced, if other nodes can take its groups.' },
   FASTPACA_LOG_KEEP_BYTES: { defaultText: String(4 * MiB), meaning: 'Raft log that a group keeps for replicas that are down, in bytes. It keeps more for a replica that is catching up, up to 1 GiB per node.' },
   FASTPACA_DISK_SOFT_FREE_BYTES: { defaultText: String(512 * MiB), meaning: 'Free disk space below which appends are refused.' },
@@ -182,6 +183,8 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     traces: readTraceSettings(env, otlpEndpoint(from)),
     streamConnectionsMax: from.integer('FASTPACA_STREAM_MAX_CONNECTIONS', 0, 1_000_000),
     tailKeep: from.integer('FASTPACA_TAIL_KEEP', 1, 10_000_000),
+    /** null: only while a disk is short of room. 0: never. */
+    coldAfterMs: coldAfterMs(from),
     nodeDeadAfterMs: from.integer('FASTPACA_NODE_DEAD_AFTER_MS', 1000),
     logKeepBytes: from.integer('FASTPACA_LOG_KEEP_BYTES', 64 * 1024),
     diskSoftFreeBytes,
@@ -567,4 +570,11 @@ function editDistance(a: string, b: string): number {
 function quote(value: string): string {
   const text = value.replace(/[^,\s]*@/g, '…@');
   return JSON.stringify(text.length <= 60 ? text : `${text.slice(0, 60)}…`);
+}
+
+function coldAfterMs(from: Reader): number | null {
+  if (from.given('FASTPACA_COLD_AFTER_MS') === null) return null;
+  const ms = from.integer('FASTPACA_COLD_AFTER_MS', 0);
+  if (ms > 0 && ms < 1000) throw from.bad('FASTPACA_COLD_AFTER_MS', '0 for never, or at least 1000');
+  return ms;
 }

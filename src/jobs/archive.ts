@@ -3,7 +3,7 @@ import { Backlog, openArchive, type Archive } from '../../archiver/index.ts';
 import type { ClusterNode, NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
-import { FACTS_FORMAT } from '../contexts/index.ts';
+import { FACTS_FORMAT, newestImage } from '../contexts/index.ts';
 import { policyText, Prices, renderMessage } from '../service/index.ts';
 
 /** null where no archive is configured; nothing of Postgres is loaded then. */
@@ -16,6 +16,7 @@ export async function openNodeArchive({ config, storage, metrics, logger, prices
     rowsOf: (context) => machine.rowsOf(context),
     groups: () => host.groups().filter((group) => group !== TOPOLOGY_GROUP),
     leads: (group) => host.isLeader(group),
+    newestImage: (group) => newestImage(machine.rows(group)),
     hosts: (group) => router.hosts(group),
     catchUp: (group) => router.barrier(group).catch(() => false),
     isUpgraded: () => router.hasFormat(FACTS_FORMAT),

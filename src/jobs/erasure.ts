@@ -43,7 +43,7 @@ export interface ErasureOptions {
   /** Nodes whose disks may have traces of former replicas. */
   readonly mayHaveHosted: (group: GroupId) => readonly NodeId[];
   /** null where no archive is configured. */
-  readonly archive: Pick<Archive['reader'], 'erase' | 'eraseMessages' | 'eraseCalls' | 'cleanIndex'> | null;
+  readonly archive: Pick<Archive['reader'], 'erase' | 'eraseMessages' | 'eraseCalls' | 'eraseImages' | 'cleanIndex'> | null;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
   /** For tests. */
   readonly retryMs?: number;
@@ -102,8 +102,7 @@ export class Erasure {
 
   /** Of the groups led here, and of the cleaning of this node's files. */
   health(): JobReport {
-    const { state, error } = this.cleaner.job.report();
-    return { ...this.job.report(), ...(state === 'failing' ? { state, error } : {}) };
+    return this.job.reportWith(this.cleaner.job);
   }
 
   /** This node became leader of the group, or applied a purge in it. */
@@ -269,6 +268,8 @@ export class Erasure {
         continue;
       }
       if (ranges === undefined && !(await archive.erase(context, incarnation)).ok) return false;
+      // No former image has a higher number, and every later one has.
+      if (header.warmedAt !== undefined && !(await archive.eraseImages(context, header.warmedAt)).ok) return false;
       let isDone = true;
       for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {
         if (sinceVersion === 0 && header.costKeys !== undefined && !(await archive.eraseCalls(context, version, incarnation)).ok) return false;

@@ -1,7 +1,9 @@
 /**
- * Background work of group leaders: archive flush, expiry, erasure and the webhook. Does not import http or streams.
+ * Background work of group leaders: archive flush, cooling, expiry, erasure and the webhook. Does not import http or streams.
  */
 export { openNodeArchive } from './archive.ts';
+export { Cooling } from './cooling.ts';
+export { scanIdle } from './idle-contexts.ts';
 export { Erasure } from './erasure.ts';
 export { Expiry } from './expiry.ts';
 export { CompactionWebhook } from './webhook.ts';

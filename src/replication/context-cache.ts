@@ -3,7 +3,7 @@
  * what the rows say, so any entry can be evicted at any time; a compact copy of its header and settings stays.
  */
 import { LruCache } from '../base/lru-cache.ts';
-import { type ContextConfig, type ContextHeader, decodeConfig, decodeHeader, encodeConfig, encodeHeader, MessageHeads, MessageIds, type Outcome, type RowKey } from '../contexts/index.ts';
+import { type ContextConfig, type ContextHeader, decodeConfig, decodeHeader, encodeConfig, encodeHeader, isCold, MessageHeads, MessageIds, type Outcome, type RowKey } from '../contexts/index.ts';
 import { isFiltered, KeyFilter } from './key-filter.ts';
 
 /** A slot holds the lengths of id, header and settings, a byte each, then the three. Longer ones are not cached. */
@@ -188,6 +188,10 @@ export class ContextCache extends LruCache<CachedContext> {
     if (header === null) {
       entry.heads?.dropAfter(entry.header?.lastSeq ?? 0);
       if (writes.some(({ table, value }) => table === 'header' && value === null)) this.delete(context);
+      return;
+    }
+    if (isCold(header) || isCold(entry.header)) {
+      this.keep(context, Object.assign(entry, new CachedContext(), { header }));
       return;
     }
     if (header.status === 'purged' || header.restoring !== undefined) Object.assign(entry, new CachedContext());

@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import type { StateMachine } from '../../raft/ports.ts';
 import type { Entry, GroupId } from '../../raft/types.ts';
-import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, isTrimmed, replacementKey, summaryPlace, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { COMMAND_FORMAT, apply, decodeCommand, decodeConfig, decodeHeader, formatOf, hasLeft, IMAGE_TABLES, isTrimmed, replacementKey, summaryPlace, stampOf, isVisible, type Command, type ContextConfig, type ContextEvent, type ContextHeader, type MessageHeads, type MessageIds, type ModelCall, type Reply, type RowKey, type Rows, type Table } from '../contexts/index.ts';
 import { commandBytes, unpackCommand } from '../ingest/index.ts';
 import { DamageError, type Storage } from '../storage/index.ts';
 import { ContextCache } from './context-cache.ts';
@@ -88,11 +88,20 @@ class GroupRows implements Rows {
   }
 
   get(table: Table, context: string, key: RowKey): Uint8Array | undefined {
+    const row = this.find(table, context, key);
+    if (row !== undefined || !IMAGE_TABLES.includes(table)) return row;
+    if (hasLeft(this.header(context), table)) throw new Error(`the table ${table} of a cold context was read without its image`);
+    if (this.mustExist(table, context, key)) throw this.missing(table, context, key);
+    return undefined;
+  }
+
+  private find(table: Table, context: string, key: RowKey): Uint8Array | undefined {
     if (isFiltered(table)) return this.filteredRow(table, context, key);
     if (table === 'mark' && this.marks.lacks(this.group, key)) return undefined;
     if (table === 'keyedRing') return this.ringRow(context, key);
     const row = this.storage.get(this.group, table, context, key);
-    if (row === undefined && this.mustExist(table, context, key)) throw this.missing(table, context, key);
+    // Only a context that has this row asks for it.
+    if (row === undefined && table === 'packedCalls') throw this.missing(table, context, key);
     return row;
   }
 

@@ -32,6 +32,9 @@ const WITH_CONTENT = new Set<string | undefined>([
   'call_begin',
   'call_end',
   'restore_messages',
+  'cool',
+  'cool_sweep',
+  'thaw',
 ] satisfies Command['type'][]);
 
 /** The reply to a command that may have erased content and would write nothing; else null. */

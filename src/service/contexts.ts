@@ -26,6 +26,7 @@ import type { CompactionsQuery, Consistency, ExplainQuery, Freshness, MessagesQu
 import { accepted, contextNotFound, notApplied, replyError } from './reply-errors.ts';
 import { proposeRestoring } from './restored-messages.ts';
 import { Summaries } from './summaries.ts';
+import { Thaws } from './thaws.ts';
 import { TypedReads } from './typed-reads.ts';
 import { cacheTtlOf, windowRequest, type WindowRequest, type Written } from './write-window.ts';
 
@@ -78,6 +79,7 @@ export class ContextService {
   readonly typed: TypedReads;
   readonly attention: Attention;
   readonly marks: Marks;
+  readonly thaws: Thaws;
   private readonly calls: AtomicCalls;
   private readonly options: ContextServiceOptions;
   private readonly groupQueues = new Map<number, FairQueue>();
@@ -97,6 +99,7 @@ export class ContextService {
     });
     this.typed = new TypedReads(this.reads, this.attachments);
     this.attention = new Attention(options.network);
+    this.thaws = new Thaws(options);
     this.marks = new Marks(options);
     this.calls = new AtomicCalls({
       draftBytesMax: options.drafts.bytesMax,
@@ -482,7 +485,7 @@ export class ContextService {
     const propose = (bytes: Uint8Array): Promise<Reply> => router.propose(groupOf(id), bytes, urgency, deadline) as Promise<Reply>;
     const restore = async (messages: Omit<CommandOf<'restore_messages'>, 'type' | 'context'>): Promise<Reply> =>
       propose(await this.encode({ type: 'restore_messages', context: id, ...messages }, deadline));
-    return proposeRestoring(id, () => propose(command), { cold, deadline, restore });
+    return proposeRestoring(id, () => propose(command), { cold, deadline, restore, thaw: (needed) => this.thaws.thaw(id, needed, { urgency, deadline }) });
   }
 }
 

@@ -12,7 +12,7 @@ import type { Tenants } from './tenants.ts';
 
 export type DraftApi = Pick<DraftService, 'open' | 'add' | 'finish' | 'stop' | 'remove' | 'list'>;
 export type AttachmentApi = Pick<Attachments, 'piece' | 'content' | 'render' | 'renderTail'>;
-export type StoreApi = Omit<ContextService, 'reads' | 'scanner' | 'slice' | 'drafts' | 'typed' | 'attention' | 'marks' | 'atomicCalls' | 'addToLedger' | 'draftBytesMax' | 'attachments' | 'summaries'> & { readonly summaries: Pick<Summaries, 'exchange'>; readonly drafts: DraftApi; readonly attachments: AttachmentApi };
+export type StoreApi = Omit<ContextService, 'reads' | 'scanner' | 'slice' | 'drafts' | 'typed' | 'thaws' | 'attention' | 'marks' | 'atomicCalls' | 'addToLedger' | 'draftBytesMax' | 'attachments' | 'summaries'> & { readonly summaries: Pick<Summaries, 'exchange'>; readonly drafts: DraftApi; readonly attachments: AttachmentApi };
 export type ListingApi = Pick<Listing, 'page'>;
 export type BillApi = Pick<Bill, 'page' | 'priced'>;
 export type RecallApi = Pick<Recall, 'recall' | 'read'>;
@@ -50,3 +50,4 @@ export { contextNotFound } from './reply-errors.ts';
 export type { ContextInfo, OpenDraft, Reading, StoredMessage, WindowFields, WindowFormat, WindowParts } from './typed-reads.ts';
 export { assertCompatible, cacheTtlOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
 export type { Written } from './write-window.ts';
+export type { Thaws } from './thaws.ts';

@@ -2,6 +2,7 @@
  * GET /v1/contexts: pages of contexts over all groups, wherever their replicas are. A page continues after the last position of
  * the one before, so nothing that stays in its place is skipped or repeated. Groups are not read at one moment.
  */
+import { ColdReads } from '../../archiver/index.ts';
 import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextHeader, type Rows } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
@@ -34,6 +35,8 @@ export interface ListingOptions {
   readonly recent: Pick<RecentContexts, 'find'>;
   /** Without it, previews have no calls. */
   readonly bill?: Pick<Bill, 'ofContext'>;
+  /** Default: no archive. */
+  readonly cold?: Pick<ColdReads, 'withImage'>;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly timeoutMs: number;
@@ -65,6 +68,7 @@ interface EncodedPage extends Pick<Page, 'through' | 'sorted'> {
 
 export class Listing {
   private readonly options: ListingOptions;
+  private readonly cold: Pick<ColdReads, 'withImage'>;
   private readonly requests: PeerRequests<PageRequest, EncodedPage>;
   private readonly queue = new FairQueue({
     what: 'listings',
@@ -76,6 +80,7 @@ export class Listing {
 
   constructor(options: ListingOptions) {
     this.options = options;
+    this.cold = options.cold ?? new ColdReads(null);
     this.requests = new PeerRequests(options.network, RequestKind.list, async ({ groups, ...query }, timeoutMs) => encodePage(await this.pageHere(groups, query, performance.now() + timeoutMs)));
   }
 
@@ -113,7 +118,8 @@ export class Listing {
     for (const [i, position] of positions.entries()) {
       if (i % RENDER_ROWS === RENDER_ROWS - 1) await new Promise<void>((resolve) => setImmediate(resolve));
       const calls = query.preview ? await this.options.bill?.ofContext(position.id) : undefined;
-      const json = this.render(position.id, query, calls);
+      const deadline = performance.now() + this.options.timeoutMs;
+      const json = await this.cold.withImage(this.rowsOf(position.id), (rows) => this.render(rows, position.id, query, calls), deadline);
       if (json === null) continue;
       bytes += json.length;
       if (bytes > PAGE_BYTES_MAX && contexts.length > 0) return { contexts, through: contexts.at(-1)?.position ?? null };
@@ -122,17 +128,20 @@ export class Listing {
     return { contexts, through };
   }
 
+  /** Past the cache, which a listing would fill with contexts that nobody uses. */
+  private rowsOf(id: string): Rows {
+    const get: Rows['get'] = (table, owner, key) => this.options.rows.get(groupOf(id), table, owner, key);
+    const read = <T>(row: Uint8Array | undefined, decode: (row: Uint8Array) => T | null): T | undefined => row && decoded(decode(row));
+    return { get, header: () => read(get('header', id, ''), decodeHeader), config: () => read(get('config', id, ''), decodeConfig) };
+  }
+
   /** Null if the context has changed and no longer matches. */
-  private render(id: string, { status, lastMessage, preview }: PageQuery, calls: object | undefined): Buffer | null {
-    const group = groupOf(id);
-    const headerRow = this.options.rows.get(group, 'header', id, '');
-    const configRow = this.options.rows.get(group, 'config', id, '');
-    if (headerRow === undefined || configRow === undefined) return null;
-    const header = decoded(decodeHeader(headerRow));
-    const config = decoded(decodeConfig(configRow));
+  private render(rows: Rows, id: string, { status, lastMessage, preview }: PageQuery, calls: object | undefined): Buffer | null {
+    const header = rows.header(id);
+    const config = rows.config(id);
+    if (header === undefined || config === undefined) return null;
     if (status !== null && header.status !== status) return null;
     const context = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
-    const rows: Rows = { header: () => header, config: () => config, get: (table, owner, key) => this.options.rows.get(group, table, owner, key) };
     if (preview) return withField(context, 'preview', Buffer.from(JSON.stringify({ ...previewOf(rows, id, header.lastSeq), calls })));
     return lastMessage ? withField(context, 'last_message', this.newestMessage(rows, id, header)) : context;
   }

@@ -3,7 +3,7 @@
  * long reads on a worker thread. What a read answers is in replica-reads.ts.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ColdMiss, ColdPages, type ColdReads } from '../../archiver/index.ts';
+import { ColdMiss, ColdPages, isStillNeeded, type ColdReads } from '../../archiver/index.ts';
 import { isVisible, type Rows } from '../contexts/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { Ingest } from '../ingest/index.ts';
@@ -158,7 +158,8 @@ interface ReadAccess {
 }
 
 /** Runs a read, with messages from the archive; null if the rows may no longer be read here. Throws what `read` throws, and ApiError archive_unavailable. */
-export async function readThrough(rows: Rows, id: string, verb: ReadVerb, { cache, cold, catchUp, isHere, deadline, long, fetched = new ColdPages() }: ReadAccess): Promise<ReadResult | null> {
+export async function readThrough(stored: Rows, id: string, verb: ReadVerb, { cache, cold, catchUp, isHere, deadline, long, fetched = new ColdPages() }: ReadAccess): Promise<ReadResult | null> {
+  const rows = fetched.over(stored);
   let isLong = false;
   let missed = '';
   let refetches = 0;
@@ -190,10 +191,11 @@ export async function readThrough(rows: Rows, id: string, verb: ReadVerb, { cach
       // Archived messages cost too, and are not metered.
       isLong ||= verb.verb === 'messages' && verb.query.asItems === true;
       const failure = await cold.fetch(id, error.need, fetched, deadline - performance.now());
-      if (failure === null) await catchUp?.();
+      // An image never changes.
+      if (failure === null && error.need.what !== 'image') await catchUp?.();
       if (!isHere()) return null;
       // If the context was purged meanwhile, the next round answers context_not_found.
-      if (failure !== null && rows.config(id) !== undefined) throw new ApiError(failure.code, failure.message, {}, failure.retryAfterSeconds);
+      if (failure !== null && isStillNeeded(rows, id, error.need)) throw new ApiError(failure.code, failure.message, {}, failure.retryAfterSeconds);
     }
   }
 }

@@ -60,6 +60,7 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
       return messageNotFound(reply.lastSeq);
     case 'message_full':
       return new ApiError('payload_too_large', `With this metadata the message would exceed ${reply.bytesMax} bytes, the limit of FASTPACA_MAX_MESSAGE_BYTES. Nothing was applied.`, { path: 'metadata' });
+    case 'image_needed':
     case 'rows_needed':
       return new ApiError('archive_unavailable', 'This change needs messages that only the archive has, and they could not be restored in time. Nothing was applied. Retry.', { outcome: 'not_applied' });
     case 'claim_held': {

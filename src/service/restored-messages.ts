@@ -24,6 +24,8 @@ interface RestoreOptions {
   /** In the time of performance.now(). */
   readonly deadline: number;
   readonly restore: (restored: Restored) => Promise<Reply>;
+  /** Brings all rows of a cold context back. */
+  readonly thaw: (needed: Extract<Reply, { readonly code: 'image_needed' }>) => Promise<void>;
 }
 
 /** Runs `propose`, again after each restore. Throws ApiError; the change is then not applied. */
@@ -31,8 +33,10 @@ export async function proposeRestoring(id: string, propose: () => Promise<Reply>
   const { deadline } = options;
   for (let attempt = 1; ; attempt++) {
     const reply = await propose();
-    if (reply.ok || reply.code !== 'rows_needed' || attempt === ATTEMPTS || performance.now() > deadline) return reply;
-    if (reply.isOptional === true) await restoreOrPostpone(id, reply, options);
+    if (reply.ok || attempt === ATTEMPTS || performance.now() > deadline) return reply;
+    if (reply.code === 'image_needed') await options.thaw(reply);
+    else if (reply.code !== 'rows_needed') return reply;
+    else if (reply.isOptional === true) await restoreOrPostpone(id, reply, options);
     else await restoreAll(id, reply, options);
   }
 }

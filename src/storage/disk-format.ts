@@ -128,6 +128,8 @@ const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean 
   ledger: { code: 27, isNumeric: true },
   marked: { code: 28, isNumeric: true },
   mark: { code: 29, isNumeric: false },
+  packedCalls: { code: 30, isNumeric: false },
+  newestImage: { code: 31, isNumeric: false },
 };
 
 export const TABLES: readonly Table[] = Object.keys(TABLE).filter((name): name is Table => name in TABLE);

@@ -1,6 +1,6 @@
 /** Range reads of state rows: a consistent view of LevelDB merged with the write buffer. */
 import { firstWhere } from '../base/binary-search.ts';
-import type { RowKey, Table } from '../contexts/index.ts';
+import type { RowKey, StoredRow, Table } from '../contexts/index.ts';
 import type { Database } from './database.ts';
 import { afterContext, DamageError, hasNumericKeys, isIntact, isRowIntact, readContext, readU64, stateKey, stripChecksum, tableRange } from './disk-format.ts';
 import type { GroupStore } from './group-store.ts';
@@ -51,6 +51,8 @@ interface StoredRows<K> {
 }
 
 const READ_AHEAD_BYTES = 1024 * 1024;
+/** A row may have a megabyte. */
+const ALL_ROWS_PAGE = 48;
 const NO_VALUE = new Uint8Array(0);
 /** Keys come as strings, which cost far less than buffers. Bounds go as bytes. */
 const TEXT_KEYS = { name: 'text-keys', format: 'utf8', encode: (bound: unknown) => bound as string, decode: (key: string) => key } as const;
@@ -113,7 +115,28 @@ export async function scanKeys(db: Database, group: GroupStore, range: { table: 
   // No key lies between a key and the same key with a zero byte appended.
   const gte = after === null ? start : Buffer.concat([stateKey(group.id, slot, { table, context, key: after }), Uint8Array.of(0)]);
   const pairs = await scan(db, group, { table, context, gte, lt: afterContext(group.id, slot, table, context), limit }, null);
-  return pairs.map(([key]) => (hasNumericKeys(table) ? readU64(key, start.length) : Buffer.from(key.subarray(start.length)).toString('utf8')));
+  return pairs.map(([key]) => rowKeyOf(table, key, start.length));
+}
+
+/** Every row of one context in these tables, by table and key. Throws rather than miss one. */
+export async function* scanAllRows(db: Database, group: GroupStore, { context, tables }: { context: string; tables: readonly Table[] }, onDamage: OnDamage): AsyncGenerator<StoredRow> {
+  const { slot } = group.record;
+  const rangeOf = (table: Table) => ({ table, context, gte: stateKey(group.id, slot, { table, context, key: '' }), lt: afterContext(group.id, slot, table, context), limit: ALL_ROWS_PAGE });
+  for (const range of tables.map(rangeOf)) {
+    const { table, gte: start } = range;
+    for (let gte = start; ; ) {
+      const pairs = await scan(db, group, { ...range, gte }, onDamage);
+      if (!group.isOpen || group.record.slot !== slot) throw new Error(`the replica of group ${group.id} was replaced while its rows were read`);
+      for (const [key, value] of pairs) yield { table, context, key: rowKeyOf(table, key, start.length), value };
+      const last = pairs[ALL_ROWS_PAGE - 1];
+      if (last === undefined) break;
+      gte = Buffer.concat([last[0], Uint8Array.of(0)]);
+    }
+  }
+}
+
+function rowKeyOf(table: Table, key: Uint8Array, at: number): RowKey {
+  return hasNumericKeys(table) ? readU64(key, at) : Buffer.from(key.subarray(at)).toString('utf8');
 }
 
 /** Rows in key order. `onDamage` null: keys only. Throws DamageError after calling `onDamage`. */

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { GroupWrite, HostStorage } from '../../raft/ports.ts';
 import type { ConfState, GroupId, LogReader, ReplicaId } from '../../raft/types.ts';
-import type { RowKey, Table, Write } from '../contexts/index.ts';
+import type { RowKey, StoredRow, Table, Write } from '../contexts/index.ts';
 import { openDatabase, readSync, sizeOf } from './database.ts';
 import type { Database } from './database.ts';
 import { addChecksum, DamageError, groupKey, isRowIntact, NODE_KEY, Space, stateKeyBytesMax, stripChecksum, writeStateKey } from './disk-format.ts';
@@ -21,7 +21,7 @@ import { GroupLog } from './group-log.ts';
 import { FlushQueue, GroupStore, RowEncoder } from './group-store.ts';
 import type { GroupChange, StateMark } from './group-store.ts';
 import { StoredFacts } from './node-facts.ts';
-import { scanContexts, scanKeys, scanListed, scanRows, scanTerm } from './row-scans.ts';
+import { scanAllRows, scanContexts, scanKeys, scanListed, scanRows, scanTerm } from './row-scans.ts';
 import type { ContextRow, IdRange, ListTable, StateRow } from './row-scans.ts';
 import type { JobLog, JobReport } from '../base/job.ts';
 import { Scrubber } from './scrubber.ts';
@@ -331,6 +331,11 @@ export class Storage implements HostStorage {
   /** At most `limit` rows of one context with keys in [gte, lt), in key order. */
   rows(group: GroupId, table: Table, context: string, range: { gte?: number; lt?: number; limit: number }): Promise<StateRow[]> {
     return scanRows(this.db, this.group(group), { table, context, ...range }, (reason) => this.reportDamage(group, reason));
+  }
+
+  /** Every row of one context in these tables, by table and key. */
+  allRows(group: GroupId, context: string, tables: readonly Table[]): AsyncGenerator<StoredRow> {
+    return scanAllRows(this.db, this.soundGroup(group), { context, tables }, (reason) => this.reportDamage(group, reason));
   }
 
   /** Contexts that have a header. */

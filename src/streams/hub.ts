@@ -7,8 +7,8 @@
  * storage. If more than BEHIND_BYTES_MAX of changes accumulate and BEHIND_MS_MAX pass, it is closed with 1013.
  */
 import type { Shares } from '../access/index.ts';
-import { hadVersion, listDrafts, messageAt, tenantOf, type ContextEvent, type Rows } from '../contexts/index.ts';
-import type { ColdReads } from '../../archiver/index.ts';
+import { listDrafts, messageAt, tenantOf, type ContextEvent, type Rows } from '../contexts/index.ts';
+import { isStillNeeded, type ColdReads } from '../../archiver/index.ts';
 import { DraftFeed } from './draft-feed.ts';
 import { renderMessage } from '../service/index.ts';
 import { Batch, compactionFrame, contextFrame, messageFrame, removedFrame, rewoundFrame, versionFrame, type Frame } from './frames.ts';
@@ -177,7 +177,8 @@ export class StreamHub {
     // A client that resumes may hold the beginning of drafts that have ended since.
     const ended = withDrafts && cursor !== null ? (this.attempt(context, (rows) => listDrafts(rows, context).ended) ?? []) : [];
     const feeds = new Map(ended.map((id) => [id, new DraftFeed(id, { offset: Infinity, isOwnStream: false })]));
-    const isVoid = cursor !== null && this.attempt(context, (rows) => hadVersion(rows, context, cursor)) !== true;
+    // The replay finds a cursor that only an earlier life had.
+    const isVoid = cursor !== null && cursor > version;
     const stream = this.add({ context, group, sink }, { withMessages, cursor: isVoid ? version : (cursor ?? version), state: 'filling', feeds: withDrafts ? feeds : null });
     this.readDrafts(stream);
     if (isVoid) this.send(stream, new Batch([versionFrame('reset', version)]));
@@ -419,7 +420,7 @@ export class StreamHub {
     if (failure === null && !(await this.source.barrier(group).catch(() => false))) return this.end(stream, CloseCode.restart, 'this replica cannot reach its leader');
     stream.miss = null;
     // If the context was purged meanwhile, filling ends the stream.
-    const exists = failure !== null && this.attempt(context, (rows) => rows.config(context)) !== undefined;
+    const exists = failure !== null && miss !== null && this.attempt(context, (rows) => isStillNeeded(rows, context, miss.need)) === true;
     if (exists) this.end(stream, CloseCode.later, 'the next changes are in the archive, which cannot be reached');
     else this.fill(stream);
   }

@@ -3,7 +3,7 @@
  * compaction or a change of status, so a missing version is noticed. Synchronous, so a chunk matches the header it was read with. For messages
  * that only the archive has, it returns the state `cold`, and continues once they are fetched.
  */
-import { decodeCompaction, editAt, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
+import { decodeCompaction, editAt, hadVersion, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { ColdMiss, ColdPages, joinRow, TieredRows, type ArchivedMessage, type ColdNeed } from '../../archiver/index.ts';
 import { messageRow, renderMessage } from '../service/index.ts';
@@ -30,7 +30,8 @@ export interface Chunk {
 }
 
 export class LogReplay {
-  private readonly rows: Rows;
+  private readonly stored: Rows;
+  private rows: Rows;
   private readonly context: string;
   private readonly withMessages: boolean;
   /** Without an archive, trimmed messages are a gap. */
@@ -47,7 +48,8 @@ export class LogReplay {
 
   /** Starts after version `cursor`, which is not above the context's version. */
   constructor(rows: Rows, options: { readonly context: string; readonly cursor: number; readonly withMessages: boolean; readonly hasArchive: boolean }) {
-    this.rows = rows;
+    this.stored = rows;
+    this.rows = this.fetched.over(rows);
     this.context = options.context;
     this.version = options.cursor;
     this.withMessages = options.withMessages;
@@ -61,8 +63,13 @@ export class LogReplay {
     } catch (error) {
       if (!(error instanceof ColdMiss)) throw error;
       // An edited message is fetched in addition to the next ones. For the next ones, the previous result has been read completely.
-      if (error.need.what === 'seqAfter' || error.need.from === this.nextSeq) this.fetched = new ColdPages();
-      this.misses = this.version === this.missedAt ? this.misses + 1 : 1;
+      const { need } = error;
+      const isRepeated = this.version === this.missedAt;
+      const isRead = need.what === 'image' ? !isRepeated : need.what === 'seqAfter' || need.from === this.nextSeq;
+      // One version may need pages of an image and messages.
+      if (isRead) this.fetched = new ColdPages(need.what === 'image' ? undefined : this.fetched.image);
+      this.rows = this.fetched.over(this.stored);
+      this.misses = (isRepeated ? this.misses : 0) + (need.what === 'image' ? 0 : 1);
       this.missedAt = this.version;
       return { frames, state: 'cold', miss: { need: error.need, fetched: this.fetched } };
     }
@@ -77,6 +84,10 @@ export class LogReplay {
       return 'ended';
     }
     if (header === undefined || config === undefined) return 'gone';
+    if (this.nextSeq === 0 && !hadVersion(this.rows, this.context, this.version)) {
+      frames.push(versionFrame('reset', header.version));
+      this.version = header.version;
+    }
     if (this.nextSeq === 0) this.nextSeq = this.version === 0 ? 1 : this.firstSeqAfter(this.version, header);
     let bytes = 0;
     const tombstone = header.status === 'tombstoned' ? header.version : 0;
@@ -105,12 +116,13 @@ export class LogReplay {
     const cold = this.hasArchive && isTrimmed(header, seq) ? this.cold(seq, Math.min(header.trimmedSeq, seq + limits.rows - 1), limits.bytes) : null;
     const message = isHere ? messageAt(this.rows, this.context, seq, version) : null;
     if ((cold ?? message)?.version === version) {
+      const then = this.withMessages && cold !== null && header.editedVersion > version ? this.archivedAt(cold, version) : message;
+      const at = { rows: this.rows, context: this.context, seq, version };
+      // Before the position moves, because it may throw.
+      const frame = this.withMessages ? messageFrame('message', at, then === null && cold !== null ? cold.body : renderMessage(seq, then as MessageRow)) : null;
       this.nextSeq++;
       this.version = version;
-      if (!this.withMessages) return null;
-      const then = cold !== null && header.editedVersion > version ? this.archivedAt(cold, version) : message;
-      const at = { rows: this.rows, context: this.context, seq, version };
-      return messageFrame('message', at, then === null && cold !== null ? cold.body : renderMessage(seq, then as MessageRow));
+      return frame;
     }
     const record = decodeCompaction(this.rows.get('compaction', this.context, version));
     const change = record === null ? this.editOf(version, header, limits) : compactionFrame(version, record.fromSeq, record.toSeq);

@@ -310,7 +310,7 @@ describe('a slice', () => {
   it('is restored for a change that needs at most 32,768 trimmed messages', async () => {
     for (const [count, code] of [[32_768, 'archive_unavailable'], [32_769, 'payload_too_large']] as const) {
       const propose = async (): Promise<Reply> => ({ ok: false, code: 'rows_needed', ranges: [1, 1 + count], erasedVersion: 0, incarnation: 0 });
-      await assert.rejects(proposeRestoring('c', propose, { cold: new ColdReads(null), deadline: Infinity, restore: () => assert.fail() }), { code });
+      await assert.rejects(proposeRestoring('c', propose, { cold: new ColdReads(null), deadline: Infinity, thaw: () => assert.fail(), restore: () => assert.fail() }), { code });
     }
   });
 

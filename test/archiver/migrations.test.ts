@@ -15,7 +15,8 @@ test('a change of the schema needs a new migration', () => {
       'a06abc6e',
       '51ae850e',
       'fdb94cd4',
-      '9bc783d1',
+      '83b30402',
+      '532d7115',
       '78315e0b',
     ],
   );

@@ -19,7 +19,7 @@ import { edit, edits, rewind, runRestoring } from '../contexts/models/edits.ts';
 import { anyMessage, commands } from '../contexts/models/windows.ts';
 import { renderMessage } from '../../src/service/index.ts';
 
-type Reader = Pick<ArchiveReader, 'readRange' | 'firstSeqAfter'>;
+type Reader = Pick<ArchiveReader, 'readRange' | 'firstSeqAfter' | 'readImage' | 'findMarks'>;
 
 function archived(seq: number, row: Uint8Array): ArchiveMessage {
   return splitRow(seq, row, renderMessage);
@@ -27,6 +27,8 @@ function archived(seq: number, row: Uint8Array): ArchiveMessage {
 
 /** The archive as it would be if all of `whole` were in it; trims `trimmed` a bit further at each fetch. */
 class MemoryArchive implements Reader {
+  readImage = () => assert.fail();
+  findMarks = () => assert.fail();
   fetches = 0;
   /** How far the next fetch trims, while it is under way. */
   trimAt: () => void = () => undefined;
@@ -210,7 +212,7 @@ describe('a read across the seam', () => {
     pair.run(put({ policy: policy({ limit: 2 }) }));
     talk(pair, 20);
     pair.trim(5);
-    const silent: Reader = { readRange: () => new Promise(() => undefined), firstSeqAfter: () => new Promise(() => undefined) };
+    const silent: Reader = { readImage: () => assert.fail(), findMarks: () => assert.fail(), readRange: () => new Promise(() => undefined), firstSeqAfter: () => new Promise(() => undefined) };
     await assert.rejects(readThrough(pair.trimmed, 'c', { verb: 'tail', offset: 0, limit: 20 }, { cache: new RenderCache(), cold: new ColdReads(silent), isHere: () => true, deadline: performance.now() + 50 }), (error) => error instanceof ApiError && error.code === 'archive_unavailable');
   });
 });

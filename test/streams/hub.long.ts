@@ -415,14 +415,14 @@ async function replayTrimmed(world: World): Promise<RecordingSink> {
 
 test('a replay that needs an archive that is down closes with 1013', async (t) => {
   const down = async () => ({ ok: false, code: 'archive_unavailable', message: 'down', retryAfterSeconds: 1 }) as const;
-  const world = new World(t, new ColdReads({ readRange: down, firstSeqAfter: down }));
+  const world = new World(t, new ColdReads({ readImage: () => assert.fail(), findMarks: () => assert.fail(), readRange: down, firstSeqAfter: down }));
   const sink = await replayTrimmed(world);
   assert.deepEqual([sink.closed, sink.frames], [1013, []]);
 });
 
 test('a replay sends nothing from the archive before its replica has caught up', async (t) => {
   const found = async () => ({ ok: true, value: [] }) as never;
-  const world = new World(t, new ColdReads({ readRange: found, firstSeqAfter: found }));
+  const world = new World(t, new ColdReads({ readImage: () => assert.fail(), findMarks: () => assert.fail(), readRange: found, firstSeqAfter: found }));
   world.barrier = () => Promise.reject(new Error('no leader'));
   const sink = await replayTrimmed(world);
   assert.deepEqual([sink.closed, sink.frames], [1012, []]);

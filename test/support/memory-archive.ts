@@ -120,6 +120,7 @@ export class MemoryBacklog implements Pick<Backlog, keyof ArchiveOptions['backlo
   }
 
   fillShare = () => async (context: string) => !this.elsewhere.has(context);
+  newestImages = () => new Map<number, number>();
   isUpgraded = (): boolean => true;
 
   stateOf(context: string): ArchiveContext | undefined {
@@ -148,7 +149,7 @@ function isConfirmed({ state, archivedSeq, archivedVersion, archivedRevision }: 
 }
 
 /** For the Backlog of a node whose archive no earlier release has written. */
-export const UPGRADED_NODE = { hosts: () => true, catchUp: async () => true, isUpgraded: () => true, prices: async () => ({ usdOf: () => null }) };
+export const UPGRADED_NODE = { newestImage: () => 0, hosts: () => true, catchUp: async () => true, isUpgraded: () => true, prices: async () => ({ usdOf: () => null }) };
 
 /** Counts what the archiver reports. */
 export class CountingMetrics implements Record<keyof ArchiveOptions['metrics'], unknown> {

@@ -6,11 +6,13 @@ import { append, edit, patchMessage } from './append.ts';
 import { ackArchived, isPending } from '../records/archive-marks.ts';
 import { attach, referenceWrites } from '../records/attachments.ts';
 import { beginCall, endCall } from './calls.ts';
+import { applyCooling, endingCopy, isCoolingCommand, refusalOfCold, type CoolingCommand } from './cooling.ts';
 import { mayHaveEffects, withEffects } from './effects.ts';
 import { addToLedger } from '../records/ledger.ts';
 import { Transaction, type StepCommand } from './transaction.ts';
 import { listAside } from '../records/draft-rows.ts';
 import { heldByOther, newClaim } from '../records/claims.ts';
+import { isCold } from '../records/cold.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';
@@ -44,6 +46,14 @@ const CONTEXT_UNITS_MAX = 256;
 export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
+  if (isCoolingCommand(command)) return applyCooling(stored, validStamp(stampMs), command);
+  const before = stored.header(context);
+  if (before?.cold === undefined) return applyToRows(stored, stampMs, command, format);
+  return refusalOfCold(before, command) ?? endingCopy(applyToRows(stored, stampMs, command, format), context, { before, stampMs: validStamp(stampMs) });
+}
+
+function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand>, format: number): Outcome {
+  const { context } = command;
   const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, CALL_FORMAT) });
   if (command.type === 'call_begin') return beginCall(begin(), command);
   if (command.type === 'call_end') return endCall(begin(), command);
@@ -61,7 +71,7 @@ function applyStep(stored: Rows, stampMs: number, command: StepCommand, format: 
   const before = stored.header(context);
   if (command.incarnation !== undefined && command.incarnation !== (before === undefined ? 0 : incarnationOf(before))) return refuse('context_purged');
   // An ack is for many contexts, and changes none of their windows.
-  const isUpgrade = format >= FLOOR_FORMAT && command.type !== 'ack_archived' && isVisible(before) && before.rules === undefined;
+  const isUpgrade = format >= FLOOR_FORMAT && command.type !== 'ack_archived' && isVisible(before) && before.rules === undefined && !isCold(before);
   const header = isUpgrade ? { ...before, rules: firstRules(stored, context, before) } : before;
   const rows = isUpgrade ? withHeader(stored, context, header) : stored;
   const decided = decideInLife(rows, Math.max(validStamp(stampMs), header === undefined ? 0 : writtenAt(header)), command, { header, format });

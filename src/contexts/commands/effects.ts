@@ -9,12 +9,14 @@
  */
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { unmarkWrites } from '../records/answer-marks.ts';
+import { hasLeft } from '../records/cold.ts';
 import { removalOf, type CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT } from '../records/context-record.ts';
 import { copiesOf } from '../records/copies.ts';
 import { listAside, listDrafts, readDraft } from '../records/draft-rows.ts';
 import { ledgerWrites } from '../records/ledger.ts';
-import { CALL_ROW, CostRows } from '../records/model-calls.ts';
+import { CALL_ROW } from '../records/model-calls.ts';
+import { billedCalls } from '../records/packed-calls.ts';
 import { answer, type Outcome, type Reply } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
 import type { RowKey, Write } from '../records/tables.ts';
@@ -128,12 +130,16 @@ function deletedCosts({ stored, context, header }: Transaction, { writes }: Outc
 
 function moveToLedger(tx: Transaction, keys: readonly RowKey[]): void {
   const { stored, context } = tx;
-  const costs = new CostRows(stored, context);
+  const costs = billedCalls(stored, context);
+  const isPacked = hasLeft(stored.header(context), 'cost');
   const calls = keys.flatMap((key) => {
-    const call = CALL_ROW.decode(stored.get('cost', context, key))?.call;
+    const call = (
+      isPacked ? costs.at(Number(key)) : CALL_ROW.decode(stored.get('cost', context, key))
+    )?.call;
     // The row of the sums is no call.
     return call === undefined ? [] : { ...call, contextModel: costs.modelOf(call) };
   });
   const deletions = keys.map((key): Write => ({ table: 'cost', context, key, value: null }));
+  if (isPacked) deletions.push({ table: 'packedCalls', context, key: '', value: null });
   tx.add({ writes: [...deletions, ...ledgerWrites(tx.rows, context, calls)] });
 }

@@ -165,10 +165,8 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
   const saved = last && decodeHeader(last.header);
   const config = last && decodeConfig(last.config);
   if (last === null || saved === null || config === null) return refuse('invalid_command');
-  // Replicas of the previous release cannot decode such a header, and refuse it.
-  if (saved.copiedSeq !== undefined && format < FACTS_FORMAT) return refuse('invalid_command');
   const isListed = !saved.erasing || decodeErasures(last.erasures) !== null;
-  const isValid = isListed && validConfig(config) && validHeader(saved);
+  const isValid = isListed && validConfig(config) && validHeader(saved, format);
   if (!isValid || !isWhole(rows, context, saved, received)) return refuse('invalid_command');
   const expires = config.ttlSeconds > 0;
   const isDueSoon = expiresAt(saved, config) < stampMs + GRACE_MS;
@@ -197,9 +195,12 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
   return { ...progress('restored'), events, writes, header, config };
 }
 
-function validHeader(header: ContextHeader): boolean {
+function validHeader(header: ContextHeader, format: number): boolean {
+  // Replicas of the previous release cannot decode such a header, and refuse it.
+  if ((header.copiedSeq ?? header.warmedAt) !== undefined && format < FACTS_FORMAT) return false;
   const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;
-  if (!isVisible(header) || header.restoring !== undefined) return false;
+  if (!isVisible(header) || header.restoring !== undefined || header.cold !== undefined)
+    return false;
   if (Math.max(createdAt, updatedAt) > STAMP_MAX || calibration < 1) return false;
   if (lastSeq > version || leadingSeq > lastSeq || window.firstSeq > lastSeq + 1) return false;
   return window.replacementCount <= MESSAGES_MAX;

@@ -81,7 +81,25 @@ export function unmarkWrites(rows: Rows, context: string): Write[] {
   ];
 }
 
-function countOf(rows: Rows, context: string): number {
+/** The marks that a context keeps, the oldest answer first. */
+export function markedAnswers(
+  rows: Pick<Rows, 'get'>,
+  context: string,
+): Pick<MarkHit, 'mark' | 'seq'>[] {
+  const length = Math.min(countOf(rows, context), 1 + RING_ANSWERS);
+  return Array.from({ length }, (_, i) => MARKED_ROW.decode(rows.get('marked', context, keyOf(i))))
+    .flatMap((answer) => answer?.marks.map((mark) => ({ mark, seq: answer.seq })) ?? [])
+    .toSorted((a, b) => a.seq - b.seq);
+}
+
+/** Puts the marks of a context that returns from the archive into the table `mark` again. */
+export function indexedMarkWrites(rows: Pick<Rows, 'get'>, context: string): Write[] {
+  const index = new IndexChange(rows);
+  for (const { mark, seq } of markedAnswers(rows, context)) index.add(mark, { context, seq });
+  return index.writes();
+}
+
+function countOf(rows: Pick<Rows, 'get'>, context: string): number {
   return COUNT_ROW.decode(rows.get('marked', context, COUNT_KEY)) ?? 0;
 }
 
@@ -90,16 +108,16 @@ function keyOf(earlier: number): number {
   return earlier === 0 ? FIRST_KEY : FIRST_KEY + 1 + ((earlier - 1) % RING_ANSWERS);
 }
 
-function answersOf(rows: Rows, mark: string): readonly Answer[] {
+function answersOf(rows: Pick<Rows, 'get'>, mark: string): readonly Answer[] {
   return MARK_ROW.decode(rows.get('mark', '', mark)) ?? [];
 }
 
 /** Changes of the table `mark` by one command, which may touch a row several times. */
 class IndexChange {
-  readonly #rows: Rows;
+  readonly #rows: Pick<Rows, 'get'>;
   readonly #changed = new Map<string, readonly Answer[]>();
 
-  constructor(rows: Rows) {
+  constructor(rows: Pick<Rows, 'get'>) {
     this.#rows = rows;
   }
 

@@ -72,6 +72,8 @@ export function ackArchived(rows: Rows, { acks, tailKeep }: CommandOf<'ack_archi
     const { context } = ack;
     const before = headers.get(context) ?? rows.header(context);
     if (!isVisible(before) || before.restored?.incarnation !== ack.incarnation) continue;
+    // A late ack, which must not trim what an image has.
+    if (before.cold !== undefined) continue;
     const marked = withCallMark(withMarks(before, ack), ack, stampMs);
     const { header, trimmed } = trim(marked, { tailKeep, left, stampMs });
     left -= countOf(trimmed);

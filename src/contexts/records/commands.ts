@@ -15,7 +15,7 @@ import { CONFIG, FORKED_FROM, LIFE_FORMAT, RULES, SETTINGS } from './context-rec
 import { NEW_MESSAGE, NEW_MESSAGES } from './message.ts';
 import type { NewMessage } from './message.ts';
 import { POSITION, SUMMARISE_COMMAND } from './summary.ts';
-import { ERASED_TABLES } from './tables.ts';
+import { ERASED_TABLES, IMAGE_TABLES } from './tables.ts';
 import type { RowKey } from './tables.ts';
 import { WINDOW_STATE } from './window-state.ts';
 
@@ -42,6 +42,10 @@ const ROW_KEY: Codec<RowKey> = {
   },
   read: (reader) => (reader.byte() === 1 ? reader.uint() : reader.string()),
 };
+const IMAGE_KEY_FIELDS = { table: oneOf(...IMAGE_TABLES), key: ROW_KEY };
+export const IMAGE_KEY = record(IMAGE_KEY_FIELDS);
+export const IMAGE_ROWS = list(record({ ...IMAGE_KEY_FIELDS, value: BYTES }));
+const SWEEP = { image: UINT, rows: list(IMAGE_KEY), isLast: BOOL };
 /** Everything about a fork but its messages. Seqs are those of the copy, which has only current messages. */
 const BASE_PLAN = record({
   forkedFrom: FORKED_FROM,
@@ -246,6 +250,13 @@ const COMMANDS = {
   }), 'marks', list(STRING)),
   /** Adds a call without a context to the ledger of the tenant of `context`. `tag`: random, the same in a repetition. Needs CALL_FORMAT. */
   ledger_add: record({ report: USAGE, atMs: UINT, tag: UINT }),
+  /** Marks a context whose image is about to be made, unless it was written after `idleBefore`. These four need COLD_FORMAT (cold.ts). */
+  cool_begin: record({ idleBefore: UINT }),
+  /** The archive has committed the image. Also deletes the first rows. */
+  cool: record({ digest: STRING, ...SWEEP }),
+  cool_sweep: record(SWEEP),
+  /** Brings one page of the image back. */
+  thaw: record({ image: UINT, page: UINT, rows: IMAGE_ROWS, isLast: BOOL }),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

@@ -181,14 +181,19 @@ const RESTORED = record({
 /** The latest append of an import: its last message, and its stamp. From FLOOR_FORMAT on. */
 const IMPORTED = record({ seq: UINT, stampMs: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly copiedSeq?: number }> {
+/** See cold.ts. `image`: its number, which is the time at which it was begun. `pagesBack`: its pages that have returned. */
+const COLD = record({ phase: oneOf('copying', 'leaving', 'cold', 'returning'), image: UINT, digest: STRING, pagesBack: UINT });
+
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly copiedSeq?: number; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
   // The purge was of an unfinished restore, whose calls were in no sum. Needs CALL_FORMAT.
   const withPurge = withOptional(withTimes, 'wasUnfinished', BOOL, 8);
   // The last message that a fork has from its source. Needs FACTS_FORMAT.
-  return withOptional(withPurge, 'copiedSeq', UINT, 9);
+  const withCopies = withOptional(withPurge, 'copiedSeq', UINT, 9);
+  // `warmedAt`: when `cold` was removed last. Both need COLD_FORMAT.
+  return withOptional(withOptional(withCopies, 'warmedAt', UINT, 10), 'cold', COLD, 11);
 }
 
 const BASE_CALL_MARKS = record({

@@ -1,5 +1,5 @@
 /** Stored forms of contexts: rows, commands and their codecs. The archiver knows only these. */
-export { findMarks, type MarkHit } from './answer-marks.ts';
+export { findMarks, markedAnswers, type MarkHit } from './answer-marks.ts';
 export { MessageHeads } from './apply-caches.ts';
 export {
   ACKS_MAX,
@@ -14,6 +14,8 @@ export * from './large-texts.ts';
 export * from './ledger.ts';
 export * from './budget.ts';
 export { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX } from './claims.ts';
+export * from './cold.ts';
+export { billedCalls, type BilledCalls } from './packed-calls.ts';
 export * from './commands.ts';
 export * from './context-record.ts';
 export * from './copy-marks.ts';
@@ -34,7 +36,7 @@ export * from './metadata-index.ts';
 export * from './model-calls.ts';
 export * from './model-fit.ts';
 export * from './summary.ts';
-export { listing, ERASED_TABLES } from './tables.ts';
+export { listing, ERASED_TABLES, IMAGE_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, StoredRow, Write } from './tables.ts';
 export { plainId, quotedId, storedId, tenantOf, tenantTerm } from './tenants.ts';
 export * from './window-history.ts';

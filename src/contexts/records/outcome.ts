@@ -31,7 +31,10 @@ export type Reply =
   | { readonly ok: true; readonly type: 'draft_end'; /** More rows are due to be deleted: repeat the command. */ readonly isLeft: boolean }
   | { readonly ok: true; readonly type: 'attach'; /** Number of the piece to send next. */ readonly next: number; readonly isWhole: boolean }
   | { readonly ok: true; readonly type: 'call_begin'; readonly version: number; readonly lastSeq: number; /** Of the window, as counted and as the provider would. */ readonly countedTokens: number; readonly usedTokens: number; /** The window has every current message, unchanged and within the budget. */ readonly isWindowWhole: boolean }
+  | { readonly ok: true; readonly type: 'cooling'; /** Of the context now; 0 if it is hot, or the command is outdated. */ readonly image: number; readonly pagesBack: number }
   | { readonly ok: false; readonly code: Refusal }
+  /** The context is cold: bring its pages back with `thaw`, and repeat the command. */
+  | { readonly ok: false; readonly code: 'image_needed'; readonly image: number; readonly digest: string; readonly pagesBack: number }
   /** A call with this Idempotency-Key has ended. `seq`: the last message of its answer. */
   | { readonly ok: false; readonly code: 'call_answered'; readonly seq: number }
   | { readonly ok: false; readonly code: 'conflict' | 'revision_conflict'; readonly expected: number; readonly found: number }

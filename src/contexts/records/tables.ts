@@ -35,11 +35,16 @@ export type Table =
   | 'marked' // key a number up to 9. The marks that the context keeps (answer-marks.ts)
   | 'mark' // the context is '', the key a mark. The answers that have it (answer-marks.ts)
   | 'ledger' // the context names a tenant, the key is a day. Sums of calls without a context (ledger.ts)
+  | 'packedCalls' // key ''. The calls of a cold context (packed-calls.ts)
+  | 'newestImage' // context and key are ''. The number of the group's newest image (cold.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)
 export type RowKey = number | string;
 
 /** Tables whose rows a purge deletes step by step. Log entries store positions in this list: append only. */
 export const ERASED_TABLES: readonly Table[] = ['message', 'replacement', 'compaction', 'openCall', 'keyed', 'keyedRing', 'cut', 'revision', 'answers', 'removal', 'former', 'messageId', 'draft', 'draftChunk', 'attachment', 'attachmentPiece', 'cost', 'callId', 'summary', 'copies'];
+
+/** Tables in the image of a cold context, in its order: small rows that most reads need come first. Images store positions in this list: append only. */
+export const IMAGE_TABLES: readonly Table[] = ['revision', 'removal', 'summary', 'copies', 'marked', 'attachment', 'messageId', 'answers', 'compaction', 'cut', 'replacement', 'message', 'former', 'cost', 'callId', 'openCall', 'keyed', 'keyedRing', 'attachmentPiece'];
 
 export interface Write {
   readonly table: Table;

@@ -9,7 +9,8 @@ import { LruCache } from '../../base/lru-cache.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
 import { DAY_MS } from '../../base/time.ts';
 import {
-  CostRows,
+  billedCalls,
+  type BilledCalls,
   decodeConfig,
   decodeHeader,
   isMeasured,
@@ -200,13 +201,13 @@ export class GroupCalls {
     return isCurrent ? cached : undefined;
   }
 
-  #callsOf({ group, context }: Place, header: ContextHeader): CostRows {
+  #callsOf({ group, context }: Place, header: ContextHeader): BilledCalls {
     const rows: Rows = {
       header: () => header,
       config: () => undefined,
       get: (table, id, key) => this.#rows.get(group, table, id, key),
     };
-    return new CostRows(rows, context);
+    return billedCalls(rows, context);
   }
 
   /** Caches the result for ALL_TIME. */
@@ -239,7 +240,7 @@ export class GroupCalls {
 }
 
 /** A title or a summary does not hide the call before it. */
-function newestOfChat(calls: CostRows): ModelCall | undefined {
+function newestOfChat(calls: BilledCalls): ModelCall | undefined {
   for (let key = calls.end - 1; key >= calls.end - ASIDE_CALLS_MAX; key--) {
     const call = calls.at(key)?.call;
     if (call !== undefined && call.usage.details?.billing?.isAside !== true) return call;

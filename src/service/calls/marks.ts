@@ -1,9 +1,14 @@
 /** Finds answers by their marks (src/contexts/records/answer-marks.ts), wherever their groups are. */
-import { findMarks, type MarkHit } from '../../contexts/index.ts';
+import type { ColdReads } from '../../../archiver/index.ts';
+import { groupOf } from '../../base/constants.ts';
+import { findMarks, isCold, newestImage, type MarkHit } from '../../contexts/index.ts';
 import type { Machine } from '../../replication/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
 import type { Consistency } from '../queries.ts';
+
+/** Without the archive's answer, a request begins a new conversation. */
+const ARCHIVE_MS = 1000;
 
 export interface MarkQuery {
   readonly groups: readonly number[];
@@ -12,6 +17,7 @@ export interface MarkQuery {
 
 interface MarksOptions {
   readonly machine: Pick<Machine, 'rows'>;
+  readonly cold: Pick<ColdReads, 'marks'>;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly timeoutMs: number;
@@ -36,7 +42,7 @@ export class Marks {
     );
   }
 
-  /** The hits of different groups are in no order. Throws ApiError raft_unavailable. */
+  /** The hits of different groups are in no order. A stale search leaves out cold contexts. Throws ApiError raft_unavailable. */
   async find({ groups, marks }: MarkQuery, consistency: Consistency): Promise<MarkHit[]> {
     if (marks.length === 0) return [];
     const { router, timeoutMs } = this.#options;
@@ -56,11 +62,23 @@ export class Marks {
   }
 
   #findHere({ groups, marks, consistency }: MarkRequest, deadline: number): Promise<MarkHit[]> {
-    const { router, machine } = this.#options;
+    const { router, machine, cold } = this.#options;
     return readHostedGroups(
       router,
       { groups, deadline: consistency === 'stale' ? null : deadline },
-      async () => groups.flatMap((group) => findMarks(machine.rows(group), marks)),
+      async () => {
+        const hasCold =
+          consistency !== 'stale' && groups.some((group) => newestImage(machine.rows(group)) > 0);
+        const archived = hasCold ? await cold.marks(marks, ARCHIVE_MS) : [];
+        const ofCold = archived.flatMap(({ image, ...hit }) => {
+          const group = groupOf(hit.context);
+          const header = groups.includes(group) ? machine.rows(group).header(hit.context) : null;
+          if (!isCold(header) || header.cold.image !== image || header.status !== 'active')
+            return [];
+          return { ...hit, isLast: hit.seq === header.lastSeq };
+        });
+        return [...groups.flatMap((group) => findMarks(machine.rows(group), marks)), ...ofCold];
+      },
     );
   }
 }

@@ -9,7 +9,7 @@
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { groupOf, GROUP_COUNT } from '../../../base/constants.ts';
-import { ApiError } from '../../../base/errors.ts';
+import { ApiError, nullOn } from '../../../base/errors.ts';
 import { plainId } from '../../../contexts/index.ts';
 import type { ContextInfo, MarkHit, StoredMessage } from '../../../service/index.ts';
 import type { CallMeter } from '../../call-meter.ts';
@@ -24,7 +24,7 @@ import { keyOf, TurnStart, type OpenTurn, type OwnHistory, type Replay } from '.
 import { markAnswered, markStored } from './copied.ts';
 import { answerSameQuestion, ownerOf, twinsOf, type Anchor, type Candidate } from './evidence.ts';
 import { planAfter, planOpening, type AppPlan } from './plan.ts';
-import { besideMark, marksIn, Trail } from './trail.ts';
+import { besideMark, marksIn, Trail, type Step } from './trail.ts';
 
 /** The conversations of one scope are in every eighth group, so that a search asks only those. */
 const GROUP_STRIDE = 8;
@@ -81,18 +81,23 @@ export class AppStart {
     if (newest === undefined) return this.#open();
     // Nearly all calls end here, without asking a leader.
     const known = (await this.#find([newest.exact], 'stale')).filter(({ isLast }) => isLast);
-    const appended = await this.#append(twinsOf(newest, known));
+    const appended = await this.#append(twinsOf(newest, known)).catch(
+      nullOn('archive_unavailable'),
+    );
     if (appended !== null) return appended;
 
     const marks = [...steps.flatMap(marksIn), ...steps.map(besideMark)];
     const hits = await this.#find(marks, 'linearizable');
     this.#hits = hits;
+    // The request has its history, so it can do without a conversation that only the archive has.
+    const begun = await this.#goOnAmong(newest, hits).catch(nullOn('archive_unavailable'));
+    return begun ?? this.#open();
+  }
+
+  async #goOnAmong(newest: Step, hits: readonly MarkHit[]): Promise<Begun | null> {
     const owner = await this.#ownerAmong(hits);
     const twins = twinsOf(newest, hits).filter(({ context }) => context !== owner?.context);
-    const inTwin = await this.#append(twins);
-    if (inTwin !== null) return inTwin;
-    const inOwner = owner && (await this.#goOn(owner));
-    return inOwner ?? this.#open();
+    return (await this.#append(twins)) ?? (owner && this.#goOn(owner));
   }
 
   /** An answer that speaks for a conversation alone, and is not borne out by it, does not count. */

@@ -1,0 +1,157 @@
+/**
+ * The commands that take a context through the phases of records/cold.ts, and the gate that all
+ * other commands pass. None of them changes a version, a time or anything else that readers see.
+ */
+import { indexedMarkWrites, unmarkWrites } from '../records/answer-marks.ts';
+import {
+  hasLeft,
+  idleSince,
+  IMAGE_STEP_ROWS_MAX,
+  isCold,
+  mayCool,
+  newestImage,
+  newestImageWrite,
+  type ColdHeader,
+} from '../records/cold.ts';
+import type { Command, CommandOf } from '../records/commands.ts';
+import { encodeHeader, type ContextHeader } from '../records/context-record.ts';
+import { answer, type Outcome } from '../records/outcome.ts';
+import { packedCallsWrites } from '../records/packed-calls.ts';
+import type { Rows, Write } from '../records/tables.ts';
+import { withWrites } from '../window/window-items.ts';
+
+export type CoolingCommand = Extract<
+  Command,
+  { type: 'cool_begin' | 'cool' | 'cool_sweep' | 'thaw' }
+>;
+
+/** Commands that read no row of the image. */
+const WITHOUT_IMAGE: ReadonlySet<Command['type']> = new Set([
+  'purge',
+  'expire',
+  'ack_archived',
+  'ledger_add',
+  'copy',
+  'cancel_copy',
+  'restore',
+]);
+
+const OUTDATED = answer({ ok: true, type: 'cooling', image: 0, pagesBack: 0 });
+
+export function isCoolingCommand(command: Command): command is CoolingCommand {
+  const { type } = command;
+  return type === 'cool_begin' || type === 'cool' || type === 'cool_sweep' || type === 'thaw';
+}
+
+/** The refusal of a command that needs the rows of a cold context; else null. */
+export function refusalOfCold(
+  header: ContextHeader | undefined,
+  { type }: Command,
+): Outcome | null {
+  if (!isCold(header) || WITHOUT_IMAGE.has(type)) return null;
+  const { image, digest, pagesBack } = header.cold;
+  return answer({ ok: false, code: 'image_needed', image, digest, pagesBack });
+}
+
+/** Ends the phase `copying` if the command has written a row of the context (C1). */
+export function endingCopy(
+  outcome: Outcome,
+  context: string,
+  { before, stampMs }: { before: ContextHeader | undefined; stampMs: number },
+): Outcome {
+  const header = outcome.header ?? before;
+  if (header?.cold?.phase !== 'copying') return outcome;
+  if (!outcome.writes.some((write) => write.context === context)) return outcome;
+  const { writes, header: hot } = changed(context, warmed(header, stampMs), outcome.writes);
+  return { ...outcome, writes, header: hot };
+}
+
+export function applyCooling(rows: Rows, stampMs: number, command: CoolingCommand): Outcome {
+  const header = rows.header(command.context);
+  if (header === undefined) return OUTDATED;
+  if (command.type === 'cool_begin') return begin(rows, header, command, stampMs);
+  const { cold } = header;
+  if (cold?.image !== command.image || command.rows.length > IMAGE_STEP_ROWS_MAX) return OUTDATED;
+  switch (command.type) {
+    case 'cool':
+      return cold.phase === 'copying' ? cool(rows, { ...header, cold }, command) : OUTDATED;
+    case 'cool_sweep':
+      return cold.phase === 'leaving' ? sweep({ ...header, cold }, command, []) : OUTDATED;
+    case 'thaw':
+      return isCold(header) ? thaw(rows, header, command, stampMs) : OUTDATED;
+  }
+}
+
+/** Each attempt gets a new number, so that the image of an earlier leader is never taken for its own. */
+function begin(
+  rows: Rows,
+  header: ContextHeader,
+  { context, idleBefore }: CommandOf<'cool_begin'>,
+  stampMs: number,
+): Outcome {
+  if (idleSince(header) > idleBefore || !mayCool(rows, context, header)) return OUTDATED;
+  const earlier = Math.max(idleSince(header), header.cold?.image ?? 0, newestImage(rows));
+  const image = Math.max(stampMs, earlier + 1);
+  return changed(
+    context,
+    { ...header, cold: { phase: 'copying', image, digest: '', pagesBack: 0 } },
+    [],
+  );
+}
+
+function cool(rows: Rows, before: ColdHeader, command: CommandOf<'cool'>): Outcome {
+  const { context, image, digest } = command;
+  const header: ColdHeader = { ...before, cold: { ...before.cold, phase: 'leaving', digest } };
+  return sweep(header, command, [
+    ...(hasLeft(header, 'cost') ? packedCallsWrites(rows, context) : []),
+    ...unmarkWrites(rows, context),
+    newestImageWrite(Math.max(image, newestImage(rows))),
+  ]);
+}
+
+function sweep(
+  header: ColdHeader,
+  { context, rows, isLast }: CommandOf<'cool' | 'cool_sweep'>,
+  writes: readonly Write[],
+): Outcome {
+  const gone = rows.filter(({ table }) => hasLeft(header, table));
+  const cold = { ...header.cold, phase: isLast ? 'cold' : 'leaving' } as const;
+  return changed(context, { ...header, cold }, [
+    ...writes,
+    ...gone.map((row) => ({ ...row, context, value: null })),
+  ]);
+}
+
+/** Several nodes may send the same pages. The reply tells each which one is next. */
+function thaw(
+  rows: Rows,
+  header: ColdHeader,
+  command: CommandOf<'thaw'>,
+  stampMs: number,
+): Outcome {
+  const { context, page, isLast } = command;
+  if (page !== header.cold.pagesBack) return answer(changed(context, header, []).reply);
+  const writes = command.rows.map((row): Write => ({ ...row, context }));
+  if (!isLast) {
+    const cold = { ...header.cold, phase: 'returning', pagesBack: page + 1 } as const;
+    return changed(context, { ...header, cold }, writes);
+  }
+  return changed(context, warmed(header, stampMs), [
+    ...writes,
+    ...indexedMarkWrites(withWrites(rows, writes), context),
+    { table: 'packedCalls', context, key: '', value: null },
+  ]);
+}
+
+function warmed({ cold, ...header }: ContextHeader, stampMs: number): ContextHeader {
+  return { ...header, warmedAt: Math.max(stampMs, cold?.image ?? 0) };
+}
+
+function changed(context: string, header: ContextHeader, writes: readonly Write[]): Outcome {
+  const { image = 0, pagesBack = 0 } = header.cold ?? {};
+  return {
+    ...answer({ ok: true, type: 'cooling', image, pagesBack }),
+    writes: [...writes, { table: 'header', context, key: '', value: encodeHeader(header) }],
+    header,
+  };
+}

@@ -1,0 +1,142 @@
+/**
+ * The table `packedCalls`: the calls of a cold context, as far as bills need them, at about 20 bytes
+ * each. So no bill and no purge waits for the archive, and a new price still reaches old calls.
+ * Calls that differ only in their numbers share a shape.
+ */
+import {
+  decoded,
+  DOUBLE,
+  list,
+  record,
+  row,
+  STRING,
+  UINT,
+  UINT_OR_NONE,
+  type ValueOf,
+} from '../../base/codec.ts';
+import { USAGE, type Usage } from './budget.ts';
+import { hasLeft } from './cold.ts';
+import { CostRows, resultOf, type ModelCall } from './model-calls.ts';
+import type { Rows, Write } from './tables.ts';
+
+const COUNTS = record({
+  inputTokens: UINT,
+  outputTokens: UINT,
+  cachedTokens: UINT,
+  cacheWriteTokens: UINT,
+  firstTokenMs: UINT_OR_NONE,
+  durationMs: UINT_OR_NONE,
+  chargedNanos: UINT,
+  /** Of each pass. */
+  units: list(list(DOUBLE)),
+});
+type Counts = ValueOf<typeof COUNTS>;
+const SHAPE = record({ usage: USAGE, model: STRING, ttlSeconds: UINT });
+const PACKED = row(
+  record({
+    shapes: list(SHAPE),
+    calls: list(record({ shape: UINT, stampMs: UINT, counts: COUNTS })),
+  }),
+);
+
+const NO_COUNTS = countsOf({
+  version: 0,
+  inputTokens: 0,
+  outputTokens: 0,
+  cachedTokens: 0,
+  toolTokens: 0,
+});
+const NO_WINDOW = {
+  lastSeq: 0,
+  countedTokens: 0,
+  stableSinceVersion: 0,
+  isTruncated: false,
+  calibration: 0,
+};
+
+/** Calls by their keys. Their ids, versions and windows may be missing. */
+export interface BilledCalls extends Pick<CostRows, 'first' | 'end' | 'modelOf'> {
+  at(key: number): { readonly call: ModelCall } | null;
+}
+
+/** The calls of a hot or cold context, from the rows of this node. */
+export function billedCalls(rows: Rows, context: string): BilledCalls {
+  const stored = new CostRows(rows, context);
+  const { first, end } = stored;
+  if (first === end || !hasLeft(rows.header(context), 'cost')) return stored;
+  const { shapes, calls } = decoded(PACKED.decode(rows.get('packedCalls', context, '')));
+  const at: BilledCalls['at'] = (key) => {
+    const packed = calls[key - first];
+    if (packed === undefined) return null;
+    const { usage, model, ttlSeconds } = decoded(shapes[packed.shape] ?? null);
+    const { stampMs, counts } = packed;
+    return {
+      call: {
+        ...NO_WINDOW,
+        usage: withCounts(usage, counts),
+        stampMs,
+        ttlSeconds,
+        contextModel: model,
+      },
+    };
+  };
+  return { first, end, at, modelOf: (call) => stored.modelOf(call) };
+}
+
+/** For a context that is still hot. */
+export function packedCallsWrites(rows: Rows, context: string): Write[] {
+  const stored = new CostRows(rows, context);
+  const numbers = new Map<string, number>();
+  const shapes: ValueOf<typeof SHAPE>[] = [];
+  const calls = [];
+  for (let key = stored.first; key < stored.end; key++) {
+    const call = stored.at(key)?.call;
+    if (call === undefined) continue;
+    const { usage, stampMs, ttlSeconds } = call;
+    const model = usage.details?.model ? '' : stored.modelOf(call);
+    const own = { usage: withCounts(usage, NO_COUNTS), model, ttlSeconds };
+    const name = JSON.stringify(own);
+    const shape = numbers.get(name) ?? shapes.push(own) - 1;
+    numbers.set(name, shape);
+    calls.push({ shape, stampMs, counts: countsOf(usage) });
+  }
+  if (stored.first === stored.end) return [];
+  return [{ table: 'packedCalls', context, key: '', value: PACKED.encode({ shapes, calls }) }];
+}
+
+function countsOf(usage: Usage): Counts {
+  const { inputTokens, outputTokens, cachedTokens, details } = usage;
+  const { cacheWriteTokens = 0, billing } = details ?? {};
+  const { firstTokenMs = -1, durationMs = -1, chargedNanos = 0 } = resultOf(usage) ?? {};
+  const units = (billing?.passes ?? []).map((pass) => pass.units.map(({ count }) => count));
+  return {
+    inputTokens,
+    outputTokens,
+    cachedTokens,
+    cacheWriteTokens,
+    firstTokenMs,
+    durationMs,
+    chargedNanos,
+    units,
+  };
+}
+
+/** Also leaves out what no bill reads. */
+function withCounts({ details }: Usage, counts: Counts): Usage {
+  const { inputTokens, outputTokens, cachedTokens, cacheWriteTokens } = counts;
+  const usage = { version: 0, toolTokens: 0, inputTokens, outputTokens, cachedTokens };
+  if (details === undefined) return usage;
+  const { model, billing } = details;
+  const plain = { calibrate: false, step: 0, refused: false, model, cacheWriteTokens };
+  if (billing === undefined) return { ...usage, details: plain };
+  const passes = billing.passes.map((pass, i) => ({
+    model: pass.model,
+    units: pass.units.map(({ name }, j) => ({ name, count: counts.units[i]?.[j] ?? 0 })),
+  }));
+  const { firstTokenMs, durationMs, chargedNanos } = counts;
+  const charge = billing.result?.chargedNanos !== undefined && { chargedNanos };
+  const result = billing.result && {
+    result: { ...billing.result, firstTokenMs, durationMs, ...charge },
+  };
+  return { ...usage, details: { ...plain, billing: { ...billing, id: '', passes, ...result } } };
+}
