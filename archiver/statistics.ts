@@ -12,6 +12,7 @@ const CONTENT_COLUMNS = {
   contexts: ['policy', 'model', 'metadata'],
   messages: ['role', 'id', 'parts', 'metadata', 'body', 'row_head'],
   message_words: ['words'],
+  model_calls: ['call_id'],
 };
 
 const NAMES = Object.entries(CONTENT_COLUMNS).flatMap(([table, columns]) =>

@@ -55,6 +55,11 @@ WHERE messages <= ${STEP.messages} ORDER BY page.id`;
 
 const UNLIST = 'DELETE FROM fastpaca_unfilled WHERE id = ANY($1::int8[])';
 
+/** By their comment, which deploy/postgres/fastpaca-tenant.sql sets. They have copies of the former views. */
+const FORMER_TENANT_SCHEMAS = `
+SELECT nspname AS name FROM pg_namespace n WHERE obj_description(oid, 'pg_namespace') LIKE 'Fastpaca archive of the tenant %'
+  AND NOT EXISTS (SELECT FROM pg_class WHERE relnamespace = n.oid AND relname = 'calls')`;
+
 /** One pass over the list, as far as it reached when the pass began. */
 interface Pass {
   afterId: number;
@@ -70,6 +75,7 @@ export class Backfill {
   readonly #options: BackfillOptions;
   #pass: Pass | null = null;
   #hasWarned = false;
+  #hasCheckedTenants = false;
 
   constructor(options: BackfillOptions) {
     this.#options = options;
@@ -90,6 +96,7 @@ export class Backfill {
       return true;
     }
     if (hasOldViews && this.#options.backlog.isUpgraded()) await this.#switchViews(client);
+    if (!hasOldViews && !this.#hasCheckedTenants) await this.#checkTenants(client);
     return false;
   }
 
@@ -144,6 +151,17 @@ export class Backfill {
       const incarnation = restored?.incarnation ?? 0;
       if (version > 0) await eraseCallsBefore(client, { context, version, incarnation });
     }
+  }
+
+  async #checkTenants(client: Client): Promise<void> {
+    const { rows } = await client.query<{ name: string }>(FORMER_TENANT_SCHEMAS);
+    this.#hasCheckedTenants = true;
+    if (rows.length === 0) return;
+    const fields = { type: 'archive_views_outdated', schemas: rows.map(({ name }) => name) };
+    this.#options.log.warn(
+      fields,
+      'schemas of tenants have their former, slow views; run fastpaca-tenant.sql for each',
+    );
   }
 
   async #switchViews(client: Client): Promise<void> {

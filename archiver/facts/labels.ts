@@ -7,13 +7,13 @@ const CHANGING = 'app, user_id, session_id, incarnation, config_revision';
 
 /** Part of the writer's statement, whose `touched` has the contexts that are not purged. */
 export const insertLabels = (labels: string): string => `
-  INSERT INTO context_labels AS old (context_id, tenant, plain_id, ${CHANGING})
+  INSERT INTO fastpaca_labels AS old (context_id, tenant, plain_id, ${CHANGING})
   SELECT context_id, tenant, plain_id, ${CHANGING}
-  FROM json_populate_recordset(NULL::context_labels, ${labels}) AS l JOIN touched ON touched.id = l.context_id
+  FROM json_populate_recordset(NULL::fastpaca_labels, ${labels}) AS l JOIN touched ON touched.id = l.context_id
   ON CONFLICT (context_id) DO UPDATE SET ${fromExcluded(CHANGING)}
   WHERE (excluded.incarnation, excluded.config_revision) > (old.incarnation, old.config_revision)`;
 
-/** A row of `context_labels`. */
+/** A row of `fastpaca_labels`. */
 export function labelRow({ context, state }: ContextSlice): object {
   const fields = indexedFields(state.metadataText);
   return {

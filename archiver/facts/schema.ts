@@ -63,7 +63,7 @@ END $$;
 CREATE TRIGGER outdate_tools BEFORE UPDATE ON messages FOR EACH ROW EXECUTE FUNCTION fastpaca_outdate_tools()`;
 
 const LABELS = `
-CREATE TABLE context_labels (
+CREATE TABLE fastpaca_labels (
   context_id text COLLATE "C" PRIMARY KEY REFERENCES contexts ON DELETE CASCADE,
   tenant text COLLATE "C",
   app text COLLATE "C",
@@ -73,11 +73,11 @@ CREATE TABLE context_labels (
   incarnation bigint NOT NULL,
   config_revision bigint NOT NULL
 ) WITH (fillfactor = 90);
-ALTER TABLE context_labels ALTER app SET STATISTICS 0, ALTER user_id SET STATISTICS 0, ALTER session_id SET STATISTICS 0;
-CREATE INDEX context_labels_user ON context_labels (user_id) WHERE user_id IS NOT NULL;
-CREATE INDEX context_labels_session ON context_labels (session_id) WHERE session_id IS NOT NULL;
-CREATE INDEX context_labels_id ON context_labels (plain_id);
-COMMENT ON TABLE context_labels IS 'Whose each context is, by its id and its current metadata'`;
+ALTER TABLE fastpaca_labels ALTER app SET STATISTICS 0, ALTER user_id SET STATISTICS 0, ALTER session_id SET STATISTICS 0;
+CREATE INDEX fastpaca_labels_user ON fastpaca_labels (user_id) WHERE user_id IS NOT NULL;
+CREATE INDEX fastpaca_labels_session ON fastpaca_labels (session_id) WHERE session_id IS NOT NULL;
+CREATE INDEX fastpaca_labels_id ON fastpaca_labels (plain_id);
+COMMENT ON TABLE fastpaca_labels IS 'Query context_labels instead'`;
 
 const CALLS = `
 CREATE TABLE fastpaca_calls (
@@ -114,7 +114,7 @@ COMMENT ON TABLE fastpaca_calls IS 'Model calls with their price and result, ref
 
 CREATE FUNCTION fastpaca_purge_facts() RETURNS trigger LANGUAGE plpgsql AS $$
 BEGIN
-  DELETE FROM context_labels WHERE context_id = NEW.id;
+  DELETE FROM fastpaca_labels WHERE context_id = NEW.id;
   DELETE FROM fastpaca_calls WHERE context_id = NEW.id;
   RETURN NULL;
 END $$;
@@ -183,7 +183,7 @@ BEGIN
 END $$`;
 
 const GRANTS = grantToWriters(
-  'fastpaca_tools, fastpaca_calls, context_labels, fastpaca_backfill, fastpaca_unfilled, fastpaca_filled',
+  'fastpaca_tools, fastpaca_calls, fastpaca_labels, fastpaca_backfill, fastpaca_unfilled, fastpaca_filled',
 );
 
 export const FACTS_SCHEMA = [LOCKS, COPIES, TOOLS, LABELS, CALLS, BACKFILL, GRANTS].join(';');

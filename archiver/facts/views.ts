@@ -7,13 +7,17 @@ const IS_FILLED = '(SELECT is_filled FROM fastpaca_filled)';
 const LABELS = 'l.tenant, l.app, l.user_id, l.session_id, l.plain_id AS context_id';
 
 export const LABELLED_VIEWS = `
+CREATE VIEW context_labels AS
+SELECT context_id, tenant, app, user_id, session_id, plain_id FROM fastpaca_labels WHERE ${IS_FILLED};
+COMMENT ON VIEW context_labels IS 'Whose each context is, by its id and its current metadata';
+
 CREATE VIEW calls AS
 SELECT k.called_at AS at, k.day, ${LABELS}, k.provider, k.model,
   k.input_tokens, k.cached_tokens, k.cache_write_tokens, k.cache_write_1h_tokens, k.output_tokens,
   k.usd, k.status, k.error, k.first_token_ms, k.duration_ms,
   (k.error->>'status')::integer AS error_status, k.error->>'code' AS error_code,
   k.refused, k.unmeasured, k.service_tier, k.call_id, k.last_seq
-FROM fastpaca_calls k LEFT JOIN context_labels l USING (context_id) WHERE ${IS_FILLED};
+FROM fastpaca_calls k LEFT JOIN fastpaca_labels l USING (context_id) WHERE ${IS_FILLED};
 COMMENT ON VIEW calls IS 'Model calls of contexts, failed ones too';
 COMMENT ON COLUMN calls.day IS 'In UTC';
 COMMENT ON COLUMN calls.usd IS 'As the API said when the call was archived. NULL if it is unknown';
@@ -22,7 +26,7 @@ COMMENT ON COLUMN calls.last_seq IS 'The newest message when the call was made';
 
 CREATE VIEW transcripts AS
 SELECT m.inserted_at AS at, ${LABELS}, m.seq, m.role, fastpaca_texts(m.parts) AS text, m.parts, m.is_copy
-FROM context_labels l JOIN messages m USING (context_id) WHERE m.replaced_at_version IS NULL AND ${IS_FILLED};
+FROM fastpaca_labels l JOIN messages m USING (context_id) WHERE m.replaced_at_version IS NULL AND ${IS_FILLED};
 COMMENT ON VIEW transcripts IS 'Current messages with their text, application, user and session'`;
 
 const USAGE_DAILY = `

@@ -75,7 +75,7 @@ BEGIN
 END $$;
 
 -- A plain VACUUM leaves bytes in the free space of pages, and words in the index.
-VACUUM FULL contexts, compactions, messages, message_words, model_calls, context_labels,
+VACUUM FULL contexts, compactions, messages, message_words, model_calls, fastpaca_labels,
   fastpaca_calls, fastpaca_tools, fastpaca_images, fastpaca_image_pages, fastpaca_image_marks;
 
 \if :owns_database

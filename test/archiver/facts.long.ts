@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { call, until } from '../support/processes.ts';
+import { ANALYTICS_PAGE } from './questions.ts';
 import { Agent, assertCallsAgree, startAgentModel, untilRows } from './traffic.ts';
 
 const { cluster, postgres } = await startArchivedCluster(1, {
@@ -137,9 +138,22 @@ test('labels follow the metadata, also where jsonb refuses it, and go with a pur
   await report();
   await untilRows(postgres, users, [['eve']]);
   await purge('purge=true');
-  for (const table of ['context_labels', 'fastpaca_calls', 'fastpaca_tools'])
+  for (const table of ['fastpaca_labels', 'fastpaca_calls', 'fastpaca_tools'])
     assert.deepEqual(
       await postgres.query(`SELECT FROM ${table} WHERE context_id = 'labelled'`),
       [],
     );
+});
+
+test('statistics have no user, session, tool or id of a call', async () => {
+  await postgres.query('ANALYZE');
+  const sampled = `SELECT tablename, attname FROM pg_stats
+    WHERE schemaname = 'public' AND attname IN ('user_id', 'session_id', 'name', 'call_id')`;
+  assert.deepEqual(await postgres.query(sampled), []);
+});
+
+test('the words of a long message are stored compressed', async () => {
+  await append('long', { role: 'user', content: ANALYTICS_PAGE });
+  const method = `SELECT pg_column_compression(words) FROM message_words WHERE context_id = 'long'`;
+  await untilRows(postgres, method, [['lz4']]);
 });

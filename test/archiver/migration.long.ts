@@ -145,7 +145,7 @@ test('a large archive is filled in steps, by nodes that do not own it, and no vi
   await released.writeBatch(client, slices.slice(-1));
 
   const check = async () => {
-    for (const view of ['calls', 'transcripts'])
+    for (const view of ['calls', 'transcripts', 'context_labels'])
       await assert.rejects(database.query(`SELECT count(*) FROM ${view}`), INCOMPLETE);
   };
   const { rounds, log } = await fill(client, { migrateOnBoot: false, check });

@@ -15,7 +15,7 @@ test('a change of the schema needs a new migration', () => {
       'a06abc6e',
       '51ae850e',
       'fdb94cd4',
-      '83b30402',
+      '8835793b',
       '532d7115',
       '78315e0b',
     ],

@@ -35,6 +35,9 @@ test('earlier calls get their price and status, and the released views answer th
   const [kept, cleared, purged] = [await chat('kept'), await chat('cleared'), await chat('purged')];
   await call(`${kept}/fork`, 'POST', { id: 'fork' });
   await postgres.query('CREATE VIEW ours AS SELECT calls::int, errors::int FROM tool_call_stats');
+  await postgres.query(
+    `CREATE SCHEMA acme; COMMENT ON SCHEMA acme IS 'Fastpaca archive of the tenant acme'`,
+  );
   await untilRows(postgres, 'TABLE ours', [[4, 0]]);
 
   await c.restart('SIGTERM');
@@ -47,11 +50,15 @@ test('earlier calls get their price and status, and the released views answer th
   await erase(`${cleared}?purge=true&keep_id=true`);
   await erase(`${purged}?purge=true`);
   await untilRows(postgres, 'TABLE ours', [[6, 0]]);
-  assert.deepEqual(await postgres.query(`SELECT FROM context_labels WHERE user_id = 'purged'`), []);
+  assert.deepEqual(
+    await postgres.query(`SELECT FROM fastpaca_labels WHERE user_id = 'purged'`),
+    [],
+  );
   await postgres.query(`UPDATE fastpaca_unfilled SET due_at = due_at - interval '1 minute'`);
   await assert.rejects(postgres.query('TABLE calls'), /this view is incomplete/);
 
   for (const node of [a, b, c]) await node.restart('SIGTERM');
   await assertCallsAgree(postgres, a.url);
   await untilRows(postgres, 'TABLE ours', [[5, 5]]);
+  await until('the advice', async () => (await a.log()).includes('"schemas":["acme"]'));
 });
