@@ -2,6 +2,7 @@
 import type { Bill } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
+import { spentIn } from '../../src/base/priced-sums.ts';
 import { go, linkWith, METADATA } from '../route.ts';
 import { filterChip, numberOf, problem, useLoaded, valueOf, Waiting, type Html } from '../ui.ts';
 import { costText, loadBill, percentOf, ROWS_MAX, unmeasuredText } from './bill.ts';
@@ -51,12 +52,18 @@ function Sums({ filter }: { readonly filter: Query }): Html {
   }
   const overview =
     bill &&
-    html`${totals(bill.total)} ${withoutContext(bill)} ${unpriced(bill)}
-      ${bill.total.unmeasured_calls > 0 && html`<p class="notice warn" role="status">${unmeasuredText(bill.total)}</p>`}
+    html`${summary(bill, `${METADATA}app` in filter)}
       ${dayCharts(bill.rows, String(filter['since'] ?? ''))}`;
   // The table is mounted from the start, so that both requests run together.
   return html`<div>${overview ?? html`<${Waiting} ...${days} />`}</div>
     <div hidden=${bill === null}><${Breakdown} filter=${filter} days=${bill?.rows ?? []} /></div>`;
+}
+
+/** The totals of an application include its calls without a conversation. */
+function summary(bill: Bill, isOfApp: boolean): Html {
+  const total = isOfApp ? spentIn(bill) : bill.total;
+  return html`${totals(total)} ${withoutContext(bill, isOfApp ? 'This includes' : 'In addition,')} ${unpriced({ ...bill, total })}
+    ${total.unmeasured_calls > 0 && html`<p class="notice warn" role="status">${unmeasuredText(total)}</p>`}`;
 }
 
 function totals(sum: Sum): Html {
@@ -74,10 +81,10 @@ function totals(sum: Sum): Html {
   return html`<dl class="cost-totals">${tiles}</dl>`;
 }
 
-function withoutContext({ without_context: sum }: Bill): Html | null {
+function withoutContext({ without_context: sum }: Bill, opening: string): Html | null {
   if (!sum?.calls) return null;
   return html`<p>
-    In addition, <strong>${costText(sum)}</strong> for ${counted(sum.calls, 'model call')} without a conversation,
+    ${opening} <strong>${costText(sum)}</strong> for ${counted(sum.calls, 'model call')} without a conversation,
     with ${numberOf(sum.input_tokens)} tokens sent and ${numberOf(sum.output_tokens)} of output.${' '}
     <span class="quiet">These calls were only passed on, such as embeddings, or their conversations were erased.</span>
   </p>`;

@@ -8,11 +8,12 @@ import type { Archive } from '../../archiver/index.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { CALL_FORMAT, ERASED_TABLES, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
+import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
+import { commandFormat } from './command-format.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { eraseMessages, headerOf, type ErasedRows } from './message-erasure.ts';
 import { ReplicaCleaner, type ErasureQuestion, type ReplicaCleanerOptions, type Trace } from './replica-cleaner.ts';
@@ -37,7 +38,7 @@ export interface ErasureOptions {
     status(group: GroupId): Pick<GroupStatus, 'applied' | 'conf' | 'firstIndex' | 'fetchingSnapshot'> | undefined;
   };
   readonly storage: ReplicaCleanerOptions['storage'] & ErasedRows & Pick<Storage, 'listed'>;
-  readonly router: Pick<Router, 'barrier' | 'propose'>;
+  readonly router: Pick<Router, 'barrier' | 'propose' | 'hasFormat'>;
   readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'isUp'>;
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId | undefined;
   /** Nodes whose disks may have traces of former replicas. */
@@ -248,7 +249,7 @@ export class Erasure {
 
   private async propose(group: GroupId, command: Command): Promise<void> {
     const { router } = this.options;
-    await router.propose(group, encodeCommand(command, CALL_FORMAT), 'essential');
+    await router.propose(group, encodeCommand(command, commandFormat(router)), 'essential');
   }
 
   /** Takes the contexts that are done out of `erasures`, and returns whether all are. */

@@ -7,10 +7,11 @@ import { Job, reasonOf } from '../base/job.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { CALL_FORMAT, decodeConfig, draftDueAt, encodeCommand, expiresAt, listAside, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
+import { decodeConfig, draftDueAt, encodeCommand, expiresAt, listAside, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
+import { commandFormat } from './command-format.ts';
 import { headerOf } from './message-erasure.ts';
 
 const SCAN_INTERVAL_MS = 5000;
@@ -29,7 +30,7 @@ export interface ExpiryOptions {
     status(group: GroupId): { readonly applied: number } | undefined;
   };
   readonly storage: Pick<Storage, 'listed' | 'get'>;
-  readonly router: Pick<Router, 'propose'>;
+  readonly router: Pick<Router, 'propose' | 'hasFormat'>;
   readonly logger: Pick<Logger, 'warn'>;
   readonly now: () => number;
   /** For tests. */
@@ -134,7 +135,7 @@ export class Expiry {
     if (this.options.now() < endsAt) return endsAt;
     const rows = { get: (table: Table, id: string, key: RowKey) => this.options.storage.get(group, table, id, key) };
     const isRenewed = (id: string): boolean => this.renewedUntil(context, id, readDraft(rows, context, id)) > this.options.now();
-    if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }, CALL_FORMAT), 'essential');
+    if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }, commandFormat(this.options.router)), 'essential');
     return endsAt;
   }
 

@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, encodeConfig, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { APP_LEDGER_FORMAT, encodeCommand, encodeConfig, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
@@ -176,10 +176,12 @@ export class ContextService {
   }
 
   /** Records a call that has no context. A repetition with the same `tag` adds nothing. */
-  async addToLedger(tenant: string, call: Pick<CommandOf<'ledger_add'>, 'report' | 'atMs' | 'tag'>): Promise<void> {
+  async addToLedger(tenant: string, call: Pick<CommandOf<'ledger_add'>, 'report' | 'atMs' | 'tag'>, app?: string): Promise<void> {
     // The name only chooses a group.
     const context = storedId(tenant, String(call.tag % LEDGER_GROUPS));
-    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call }));
+    const deadline = this.newDeadline();
+    const isNamed = app !== undefined && (await this.options.commandFormat(deadline)) >= APP_LEDGER_FORMAT;
+    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call, ...(isNamed && { app }) }, 'normal', deadline));
   }
 
   /** One step of restoring a context from a backup. */

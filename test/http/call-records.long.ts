@@ -84,7 +84,7 @@ test('only a caller with all contexts of its tenant gets the calls without one',
     const token = await jwt({ sub: 'u', scope: 'read write', contexts: ['*'], ...claims });
     await play(app, 'gone', rows, { authorization: `Bearer ${token}` });
   };
-  await node.store.addToLedger('acme', { report: paid('a'), atMs: clock.now, tag: 7 });
+  await node.store.addToLedger('acme', { report: paid('a'), atMs: clock.now, tag: 7 }, 'shop');
   await as(
     { tenant: 'acme' },
     `POST ~/usage {id: a, create: {metadata: {a: 1}}, model: one, input_tokens: 2000} => 200
@@ -93,11 +93,16 @@ test('only a caller with all contexts of its tenant gets the calls without one',
      GET /costs => 200 rows: [], total.calls: 0, without_context.calls: 2, without_context.usd: 3
      GET /costs?consistency=stale&by=context => 200 without_context.usd: 3
      GET /costs?since=2026-01-06 => 200 without_context.calls: 0, without_context.usd: 0
+     GET /costs?metadata.app=shop => 200 without_context.usd: 1
+     GET /costs?metadata.app=shop&metadata.a=1 => 200 without_context: absent
      GET /costs?prefix=gone => 200 without_context: absent
      GET /costs?metadata.a=1 => 200 without_context: absent`,
   );
   await as({ tenant: 'acme', contexts: ['gone*'] }, 'GET /costs => 200 without_context: absent');
   await as({ tenant: 'acme', contexts: ['gone'] }, 'GET /costs => 200 without_context: absent');
+  const ofShop = 'GET /costs?metadata.app=shop => 200 without_context';
+  await as({ tenant: 'acme', contexts: ['shop-*'] }, `${ofShop}: absent`);
+  await as({ tenant: 'other' }, `${ofShop}.calls: 0`);
   await as({ tenant: 'other' }, 'GET /costs => 200 without_context.calls: 0');
   await as({}, 'GET /costs => 200 without_context.calls: 0');
 });

@@ -102,7 +102,7 @@ test('an expiry is proposed in the format that leaves fingerprints', async () =>
   const expiry = new Expiry({
     host: { groups: () => [0], isLeader: () => true, status: () => ({ applied: 1 }) },
     storage: rows,
-    router: { propose: async (_group, bytes) => resolve(bytes) },
+    router: { hasFormat: () => true, propose: async (_group, bytes) => resolve(bytes) },
     logger: { warn: () => undefined },
     now: () => 1_800_000_000_000,
   });

@@ -317,7 +317,7 @@ describe('many purges at once', () => {
       // The log never moves, so this replica never finishes.
       host: { isLeader: () => true, trimLog: () => undefined, status: () => ({ applied: 10, conf, firstIndex: 1, fetchingSnapshot: false }) },
       storage: { listed: async () => ['c'], get: () => undefined, keys: async () => [], durableApplied: () => 10, purgeDeleted: async () => [] },
-      router: { barrier: async () => true, propose: async () => undefined },
+      router: { hasFormat: () => true, barrier: async () => true, propose: async () => undefined },
       network,
       nodeOf: (_group, replica) => `node-${replica}`,
       mayHaveHosted: () => [],

@@ -128,7 +128,7 @@ for (const [place, type] of [
         status: ignore,
       },
       storage: { listed: async () => nothing(), get: ignore },
-      router: { propose: async () => null },
+      router: { hasFormat: () => true, propose: async () => null },
       logger,
       now: Date.now,
     });

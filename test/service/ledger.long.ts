@@ -5,6 +5,7 @@ import fc from 'fast-check';
 import { DAY_MS } from '../../src/base/time.ts';
 import { parsePrices } from '../../src/config/prices-file.ts';
 import {
+  CALL_FORMAT,
   LEDGER_ROW,
   ledgerName,
   PURGE_STEP_ROWS_MAX,
@@ -12,7 +13,7 @@ import {
   type Command,
   type Usage,
 } from '../../src/contexts/index.ts';
-import { Bill } from '../../src/service/bill/bill.ts';
+import { Bill, type BillQuery } from '../../src/service/bill/bill.ts';
 import { readReport, type TimeRange } from '../../src/service/index.ts';
 import { madeCall, REFUSED } from '../models/calls/made-call.ts';
 import { SEED } from '../support/seed.ts';
@@ -33,16 +34,20 @@ function open(rows = new OneGroup()) {
   let index = 0;
   const node = { rows, appliedIndex: () => ++index };
   const bill = new Bill({ ...ALONE, ...node, prices: PRICES });
-  const sums = async (tenant = '', range = ALL_TIME, cursor: string | null = null) => {
+  const sums = async (tenant = '', range = ALL_TIME, more: Partial<BillQuery> = {}) => {
     const filter = { prefixes: [storedId(tenant, '')], ids: [], terms: [], ...range };
     const query = { by: 'model', filter, limit: 1, consistency: 'linearizable' } as const;
-    return JSON.parse(`${await bill.page({ ...query, ledgerTenant: tenant, cursor }, () => '')}`);
+    return JSON.parse(
+      `${await bill.page({ ...query, ledgerTenant: tenant, cursor: null, ...more }, () => '')}`,
+    );
   };
   const report = (usage: Usage, context = 'c'): void =>
     assert.ok(rows.run({ type: 'model_call', context, ...usage }).reply.ok);
   const pass = (usage: Usage, { tag = 1, atMs = FIRST_DAY, tenant = '' } = {}): void =>
     void rows.run({ type: 'ledger_add', context: storedId(tenant, '0'), report: usage, atMs, tag });
-  return { rows, sums, report, pass };
+  const ofApp = async (ledgerApp: string, tenant = '') =>
+    (await sums(tenant, ALL_TIME, { ledgerApp })).without_context;
+  return { rows, sums, ofApp, report, pass };
 }
 
 /** The commands with which the leader deletes the remaining rows of the table `cost`. */
@@ -63,8 +68,8 @@ const ENDS = [
 
 for (const { name, type, step } of ENDS) {
   test(`${name} moves every call with its price, also if a step is repeated`, async () => {
-    const { rows, sums, report } = open();
-    rows.create('c', {}, 60);
+    const { rows, sums, ofApp, report } = open();
+    rows.create('c', { app: 'shop' }, 60);
     const models = ['tiered', 'dated', 'gpt-4o', 'ours'];
     const sizes = [0, 199_999, 200_000, 200_001, 17];
     for (let i = 0; i < 2100; i++) {
@@ -81,6 +86,7 @@ for (const { name, type, step } of ENDS) {
     for (const command of [...remaining, ...remaining]) rows.run(command);
     const after = await sums();
     assert.deepEqual(after.without_context, before.total);
+    assert.deepEqual(await ofApp('shop'), before.total);
     assert.deepEqual([after.rows, after.unpriced_models], [[], ['ours']]);
     assert.deepEqual(steps(rows, step), []);
     const kept = [...rows.state.stored].filter(([key]) => key.startsWith('ledger|'));
@@ -88,6 +94,17 @@ for (const { name, type, step } of ENDS) {
       kept.every(([, value]) => !Buffer.from(value).includes('call-')),
       'no id is kept',
     );
+  });
+
+  test(`${name} moves an open call to its application`, async () => {
+    const { rows, ofApp } = open();
+    rows.create('c', { app: 'shop' }, 60);
+    rows.run({ type: 'model_call', context: 'c', ...madeCall({ id: 'ended', inputTokens: 1 }) });
+    const draft = { ttlSeconds: 1, metadataText: Buffer.from('{}'), bytesMax: 100 };
+    const call = { call: 'open', report: madeCall({ id: 'open' }), create: null, turn: null };
+    rows.run({ type: 'call_begin', context: 'c', ...call, ...draft });
+    rows.state.run({ type, context: 'c' }, Date.parse('2030-01-01'));
+    assert.equal((await ofApp('shop')).calls, 2);
   });
 }
 
@@ -172,7 +189,7 @@ test('a range has the whole of each day that it touches, on every page', async (
   rows.create('c');
   for (const model of ['a', 'b']) report(madeCall({ id: model, model, atMs: FIRST_DAY }));
   const { next_cursor: cursor } = await sums();
-  assert.equal((await sums('', ALL_TIME, cursor)).without_context.calls, 100);
+  assert.equal((await sums('', ALL_TIME, { cursor })).without_context.calls, 100);
 });
 
 test('a sum reads only the days of a year that are near new calls', async (t) => {
@@ -184,4 +201,40 @@ test('a sum reads only the days of a year that are near new calls', async (t) =>
   assert.deepEqual([(await sums()).without_context.calls, mock.callCount()], [365, 0]);
   pass(call, { tag: 2, atMs: FIRST_DAY + 100 * DAY_MS });
   assert.deepEqual([(await sums()).without_context.calls, mock.callCount()], [366, 1]);
+});
+
+function withManyCalls() {
+  const opened = open();
+  opened.rows.create('c', { app: 'shop' });
+  for (let i = 0; i < 1100; i++) opened.report(madeCall({ id: `${i}`, inputTokens: 1 }));
+  return opened;
+}
+
+test('a purge that overtakes the steps of a purge with keep_id keeps the application', async () => {
+  const { rows, ofApp } = withManyCalls();
+  rows.run({ type: 'clear', context: 'c' });
+  rows.run({ type: 'purge', context: 'c' });
+  for (const command of steps(rows, 'purge_step')) rows.run(command);
+  assert.equal((await ofApp('shop')).calls, 1100);
+});
+
+test('a purge in the previous format stores no application', () => {
+  const { rows } = withManyCalls();
+  rows.state.format = CALL_FORMAT;
+  const { writes } = rows.run({ type: 'purge', context: 'c' });
+  const stored = writes.map(({ context, value }) => value && context + Buffer.from(value));
+  assert.doesNotMatch(stored.join(), /shop/);
+});
+
+test('applications and tenants are kept apart, and many of them take no price away', async () => {
+  const { rows, sums, ofApp } = open();
+  const report = madeCall({ id: 'a', model: 'dated', inputTokens: 1000 });
+  for (let tag = 0; tag < 300; tag++) {
+    const call = { context: '0', report, atMs: FIRST_DAY, tag, app: `app-${tag}` };
+    for (let attempt = 0; attempt < 2; attempt++) rows.run({ type: 'ledger_add', ...call });
+  }
+  assert.equal((await sums()).without_context.usd, 0.3);
+  assert.equal((await ofApp('app-299')).usd, 0.001);
+  assert.equal((await ofApp('app-299', 'acme')).calls, 0);
+  assert.equal((await ofApp('')).calls, 0);
 });

@@ -106,7 +106,7 @@ it('a group in which nothing was applied is searched for expired contexts and dr
       isLeader: () => true,
       status: () => ({ applied }),
     },
-    router: { propose: async () => undefined },
+    router: { hasFormat: () => true, propose: async () => undefined },
     logger: { warn: () => undefined },
     now: () => 0,
   });

@@ -1,6 +1,7 @@
 /** `fastpaca costs`: prints the sums of model calls. */
 import { Option, type Command } from 'commander';
 import type { Bill, BillQuery, Client } from '../../../sdk/src/index.ts';
+import { spentIn } from '../../../src/base/priced-sums.ts';
 import { parseTime } from '../../../src/base/time.ts';
 import { sinceOf } from '../cluster-events.ts';
 import { authorize, isJson } from '../connection.ts';
@@ -58,7 +59,8 @@ export function costs(program: Command): void {
       const { client } = await authorize(command, { rights: ['read'] });
       const isTable = !csv && !isJson(command);
       const rowsMax = limit ?? (isTable && query.by !== 'day' ? TABLE_ROWS : Infinity);
-      const bill = await readBill(client, query, rowsMax);
+      const read = await readBill(client, query, rowsMax);
+      const bill = isTable && query.metadata?.['app'] !== undefined ? withRestAsRow(read) : read;
       if (isTable) printTable(bill, query.by);
       else if (csv) print([['key', ...CSV_NUMBERS].join(), ...bill.rows.map(csvLine)].join('\n'));
       else bill.rows.forEach(printJson);
@@ -86,6 +88,14 @@ async function readBill(client: Client, query: BillQuery, rowsMax: number): Prom
     if (page.next_cursor === null || rows.length >= rowsMax) return { ...page, rows };
     cursor = page.next_cursor;
   }
+}
+
+/** The total of an application includes its calls without a conversation. */
+function withRestAsRow(bill: Bill): Bill {
+  const { without_context: rest, ...others } = bill;
+  if (rest === undefined || rest.calls === 0) return bill;
+  const rows = [...bill.rows, { key: '(no conversation)', ...rest }];
+  return { ...others, rows, total: spentIn(bill) };
 }
 
 function printTable(

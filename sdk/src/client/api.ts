@@ -726,7 +726,7 @@ export interface components {
                 /** At most 100. */
                 unpriced_models: string[];
                 next_cursor: string | null;
-                /** Calls that were only passed on, and those of purged contexts, by whole days. Absent with a prefix or a metadata filter, and for a caller who may read only some contexts. */
+                /** Calls that were only passed on, and those of purged contexts, by whole days. Absent with a prefix or a filter other than metadata.app, and for a caller who may read only some contexts. */
                 without_context?: components["schemas"]["PricedSum"];
             };
             listCosts: {

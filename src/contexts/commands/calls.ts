@@ -131,7 +131,7 @@ function giveWay(tx: Transaction, id: string): void {
   const { context } = tx;
   const report = readDraft(tx.rows, context, id)?.call;
   tx.run({ type: 'draft_end', context, draft: id, reason: 'deleted' });
-  if (report !== undefined) recordUnfinished(tx, report, 'lost');
+  if (report !== undefined) recordUnfinished(tx, report, { status: 'lost' });
 }
 
 /** A key outlasts the messages of its call, so that a late retry does not store erased text again. */
@@ -277,11 +277,17 @@ export function unlistCallAside(tx: Transaction, call: string): void {
   if (others.length < listed.length) tx.add({ writes: [asideWrite(tx.context, others)] });
 }
 
+interface Ending {
+  readonly status: CallResult['status'];
+  /** For a call that ends with its context's costs. See `appLedgerOf`. */
+  readonly appLedger?: string | undefined;
+}
+
 /** Records a call that did not end by itself. `report`: that of its `call_begin`. */
 export function recordUnfinished(
   tx: Transaction,
   report: Usage,
-  status: CallResult['status'],
+  { status, appLedger }: Ending,
 ): void {
   const { context, header, stampMs } = tx;
   const usage = withResult(report, {
@@ -295,5 +301,5 @@ export function recordUnfinished(
   if (status === 'lost') tx.add({ events: [{ type: 'call_lost', context, model }] });
   const hasCosts = isVisible(header) && usage.version >= header.clearedVersion;
   if (hasCosts) tx.run({ type: 'model_call', context, ...usage });
-  else tx.add({ writes: ledgerWrites(tx.rows, context, [{ usage, stampMs }]) });
+  else tx.add({ writes: ledgerWrites(tx.rows, { context, appLedger }, [{ usage, stampMs }]) });
 }

@@ -14,7 +14,7 @@ import { removalOf, type CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT } from '../records/context-record.ts';
 import { copiesOf } from '../records/copies.ts';
 import { listAside, listDrafts, readDraft } from '../records/draft-rows.ts';
-import { ledgerWrites } from '../records/ledger.ts';
+import { appLedgerOf, ledgerWrites } from '../records/ledger.ts';
 import { CALL_ROW } from '../records/model-calls.ts';
 import { billedCalls } from '../records/packed-calls.ts';
 import { answer, type Outcome, type Reply } from '../records/outcome.ts';
@@ -56,10 +56,10 @@ export function withEffects(tx: Transaction, { command, outcome, format }: Appli
     if (reply !== null) return answer(reply);
   }
   if (format >= CALL_FORMAT && tx.header?.wasUnfinished !== true) {
-    moveToLedger(tx, deletedCosts(tx, outcome));
+    moveToLedger(tx, deletedCosts(tx, outcome), format);
   }
   if (isErasure(outcome)) {
-    endOpenCalls(tx);
+    endOpenCalls(tx, format);
     tx.add({ writes: unmarkWrites(tx.rows, tx.context) });
   }
   // Replicas of earlier releases must get the same writes in the same order, because they compare a hash of them.
@@ -74,16 +74,19 @@ function recordEndedCall(
   if (before?.call === undefined || before.state !== 'open') return;
   const hasExpired = readDraft(tx.rows, tx.context, id)?.state === 'expired';
   unlistCallAside(tx, id);
-  recordUnfinished(tx, before.call, hasExpired ? 'lost' : 'stopped');
+  recordUnfinished(tx, before.call, { status: hasExpired ? 'lost' : 'stopped' });
 }
 
-function endOpenCalls(tx: Transaction): void {
+function endOpenCalls(tx: Transaction, format: number): void {
   const { stored, context } = tx;
   for (const id of [...listDrafts(stored, context).open, ...listAside(stored, context)]) {
     const report = readDraft(stored, context, id)?.call;
     if (report === undefined) continue;
     discardCall(tx, id);
-    recordUnfinished(tx, report, 'stopped');
+    recordUnfinished(tx, report, {
+      status: 'stopped',
+      appLedger: appLedgerOf(stored, context, format),
+    });
   }
 }
 
@@ -128,7 +131,7 @@ function deletedCosts({ stored, context, header }: Transaction, { writes }: Outc
   return Array.from({ length: Math.min(end - from, PURGE_STEP_ROWS_MAX) }, (_, i) => from + i);
 }
 
-function moveToLedger(tx: Transaction, keys: readonly RowKey[]): void {
+function moveToLedger(tx: Transaction, keys: readonly RowKey[], format: number): void {
   const { stored, context } = tx;
   const costs = billedCalls(stored, context);
   const isPacked = hasLeft(stored.header(context), 'cost');
@@ -141,5 +144,6 @@ function moveToLedger(tx: Transaction, keys: readonly RowKey[]): void {
   });
   const deletions = keys.map((key): Write => ({ table: 'cost', context, key, value: null }));
   if (isPacked) deletions.push({ table: 'packedCalls', context, key: '', value: null });
-  tx.add({ writes: [...deletions, ...ledgerWrites(tx.rows, context, calls)] });
+  const appLedger = calls.length === 0 ? undefined : appLedgerOf(stored, context, format);
+  tx.add({ writes: [...deletions, ...ledgerWrites(tx.rows, { context, appLedger }, calls)] });
 }

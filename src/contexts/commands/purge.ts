@@ -7,6 +7,7 @@ import type { CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT, decodeConfig, LIFE_FORMAT, newHeader, writtenAt } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
+import { appLedgerOf } from '../records/ledger.ts';
 import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Reply, Target } from '../records/outcome.ts';
@@ -64,6 +65,8 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
   // A late repetition of the restore must not bring the context back.
   const restored = format >= LIFE_FORMAT && before.restored !== undefined && { restored: before.restored };
   const unfinished = format >= CALL_FORMAT && before.restoring !== undefined && { wasUnfinished: true };
+  // Keys below `from` count too: the steps of an earlier `clear` may still be to come.
+  const appLedger = (before.costKeys?.end ?? 0) > PURGE_STEP_ROWS_MAX ? appLedgerOf(rows, context, format) : undefined;
   return {
     reply,
     events: [{ type: 'purged', context, version }],
@@ -74,7 +77,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       format >= FINGERPRINT_FORMAT ? { table: 'purging', context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
       ...indexWrites(rows, context, metadata, null),
     ],
-    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
+    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
     config: null,
   };
 }

@@ -248,8 +248,8 @@ const COMMANDS = {
     /** Messages of the call's question to take back, both included. */
     takeBack: nullable(record({ fromSeq: UINT, toSeq: UINT })),
   }), 'marks', list(STRING)),
-  /** Adds a call without a context to the ledger of the tenant of `context`. `tag`: random, the same in a repetition. Needs CALL_FORMAT. */
-  ledger_add: record({ report: USAGE, atMs: UINT, tag: UINT }),
+  /** Adds a call without a context to the ledger of the tenant of `context`. `tag`: random, the same in a repetition. Needs CALL_FORMAT, and APP_LEDGER_FORMAT for `app`. */
+  ledger_add: withOptional(record({ report: USAGE, atMs: UINT, tag: UINT }), 'app', STRING, 1),
   /** Marks a context whose image is about to be made, unless it was written after `idleBefore`. These four need COLD_FORMAT (cold.ts). */
   cool_begin: record({ idleBefore: UINT }),
   /** The archive has committed the image. Also deletes the first rows. */

@@ -1,12 +1,14 @@
 /**
  * The table `ledger`: sums of the model calls that have no context, because they were only passed
  * on or their context was purged. Each group has a row for a tenant and a day. It holds no id.
+ * The calls of an application are also in a ledger of its own, so that they never compete with
+ * other applications for the entries of a row.
  *
  * Prices are applied when the sums are read. So an entry sums only calls that have the same rates,
  * and costs as much as that many calls of its average size. Calls whose upstream said what it
  * charged have entries of their own, with the sum of those charges.
  *
- * A further row of the tenant is the index: it counts the calls in each span of 32 days. Calls are
+ * A further row of a ledger is the index: it counts the calls in each span of 32 days. Calls are
  * only added, so a reader's cached sums of a span are current while the span's count is the same.
  */
 import { BOOL, decoded, list, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
@@ -14,11 +16,14 @@ import type { ValueOf } from '../../base/codec.ts';
 import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import { PASS, type Pass, type Usage } from './budget.ts';
 import type { CommandOf } from './commands.ts';
+import { indexedFields } from './metadata-index.ts';
 import { chargeOf, isMeasured, isRefused } from './model-calls.ts';
 import { answer, type Outcome } from './outcome.ts';
 import type { Rows, Write } from './tables.ts';
 import { storedId, tenantOf } from './tenants.ts';
 
+/** The command format that brings the ledgers of applications. */
+export const APP_LEDGER_FORMAT = 8;
 /** Providers change their rates at multiples of this size of the input, such as 200,000. */
 const SIZE_STEP_TOKENS = 8000;
 /** Entries of a row. Further calls are summed without their names, and so have no price. */
@@ -64,9 +69,19 @@ interface LedgerCall {
   readonly ttlSeconds?: number;
 }
 
-/** Stands in the keys of a tenant's rows where other tables have a context. */
-export function ledgerName(tenant: string): string {
-  return storedId(tenant, '*');
+/** Stands in the keys of a ledger's rows where other tables have a context. */
+export function ledgerName(tenant: string, app?: string): string {
+  // JSON leaves no control characters, which storage keys cannot hold.
+  return storedId(tenant, app === undefined ? '*' : `*${JSON.stringify(app)}`);
+}
+
+/** The name of the ledger of the context's application, if it has one. */
+export function appLedgerOf(rows: Rows, context: string, format: number): string | undefined {
+  const header = rows.header(context);
+  if (header?.status === 'purged') return header.appLedger;
+  if (format < APP_LEDGER_FORMAT) return undefined;
+  const app = indexedFields(rows.config(context)?.metadataText ?? null).get('app');
+  return app === undefined ? undefined : ledgerName(tenantOf(context), app);
 }
 
 /** The spans of days in which the ledger with this name has calls. */
@@ -77,23 +92,34 @@ export function ledgerSpans(rows: Pick<Rows, 'get'>, name: string): LedgerSpan[]
 }
 
 export function addToLedger(rows: Rows, command: CommandOf<'ledger_add'>): Outcome {
-  const { context, report, atMs, tag } = command;
+  const { context, report, atMs, tag, app } = command;
   const done = answer({ ok: true, type: 'ledger_add' });
   const name = ledgerName(tenantOf(context));
   const day = dayOf(atMs);
   const { entries, tags } = readDay(rows, name, day);
   if (tags.includes(tag) || isRefused(report)) return done;
+  const call = { usage: report, stampMs: atMs };
   const value = LEDGER_ROW.encode({
-    entries: withCall(entries, { usage: report, stampMs: atMs }),
+    entries: withCall(entries, call),
     tags: [...tags.slice(1 - TAGS_MAX), tag],
   });
   const write: Write = { table: 'ledger', context: name, key: day, value };
-  return { ...done, writes: [write, indexWrite(rows, name, [day])] };
+  const ofApp =
+    app === undefined ? [] : writesOfCalls(rows, ledgerName(tenantOf(context), app), [call]);
+  return { ...done, writes: [write, indexWrite(rows, name, [day]), ...ofApp] };
 }
 
-/** Adds calls that the context `context` loses. */
-export function ledgerWrites(rows: Rows, context: string, calls: readonly LedgerCall[]): Write[] {
-  const name = ledgerName(tenantOf(context));
+/** Adds calls that a context loses. `appLedger`: see `appLedgerOf`. */
+export function ledgerWrites(
+  rows: Rows,
+  { context, appLedger }: { readonly context: string; readonly appLedger: string | undefined },
+  calls: readonly LedgerCall[],
+): Write[] {
+  const writes = writesOfCalls(rows, ledgerName(tenantOf(context)), calls);
+  return appLedger === undefined ? writes : [...writes, ...writesOfCalls(rows, appLedger, calls)];
+}
+
+function writesOfCalls(rows: Rows, name: string, calls: readonly LedgerCall[]): Write[] {
   const paid = calls.filter(({ usage }) => !isRefused(usage));
   if (paid.length === 0) return [];
   const byDay = Map.groupBy(paid, ({ stampMs }) => dayOf(stampMs));

@@ -34,7 +34,7 @@ export type Table =
   | 'copies' // key ''. Messages that a model call stored a second time (copies.ts)
   | 'marked' // key a number up to 9. The marks that the context keeps (answer-marks.ts)
   | 'mark' // the context is '', the key a mark. The answers that have it (answer-marks.ts)
-  | 'ledger' // the context names a tenant, the key is a day. Sums of calls without a context (ledger.ts)
+  | 'ledger' // the context names a tenant or its application, the key is a day. Sums of calls without a context (ledger.ts)
   | 'packedCalls' // key ''. The calls of a cold context (packed-calls.ts)
   | 'newestImage' // context and key are ''. The number of the group's newest image (cold.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)

@@ -3,7 +3,7 @@ import type { FastifyRequest } from 'fastify';
 import { isTenantName, TENANT_NAMES, TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { invalid } from '../../base/validation.ts';
 import { TERM_LENGTH_MAX } from '../../contexts/index.ts';
-import type { App, Turn } from '../../models/index.ts';
+import type { App, Call, Turn } from '../../models/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import type { ApiRouteDeps } from '../operation.ts';
@@ -52,6 +52,12 @@ export function appOf(request: FastifyRequest, turn: Turn, { record }: ApiRouteD
 export function ownerOf(request: FastifyRequest, turn: Turn): Pick<Turn, 'owner'> {
   const { app } = request.params as { readonly app?: string };
   return app === undefined ? {} : { owner: metadataOf(request, turn) };
+}
+
+/** A call that is only passed on is answered under any name, but only a valid one is billed. */
+export function appNameOf(request: FastifyRequest): Pick<Call, 'appName'> {
+  const { app } = request.params as { readonly app?: string };
+  return app !== undefined && isTenantName(app) ? { appName: app } : {};
 }
 
 function metadataOf(request: FastifyRequest, { protocol, body }: Turn) {

@@ -75,7 +75,7 @@ const BILL = withOptional(BILL_FIELDS, {
   without_context: {
     ...closed(PRICED_SUM),
     description:
-      'Calls that were only passed on, and those of purged contexts, by whole days. Absent with a prefix or a metadata filter, and for a caller who may read only some contexts.',
+      'Calls that were only passed on, and those of purged contexts, by whole days. Absent with a prefix or a filter other than metadata.app, and for a caller who may read only some contexts.',
   },
 });
 
@@ -119,13 +119,14 @@ export function mountCostRoutes(
     }
     const terms = storedTerms(grant, metadata);
     const filter = { ...storedScope(grant, prefix), terms, ...timeRangeOf(request.query) };
-    // The ledger has no ids and no metadata, so neither a filter nor a pattern can select from it.
-    const isWholeTenant = prefix === '' && terms.length === 0 && coversPattern(grant, '*');
-    const ledgerTenant = isWholeTenant ? grant.tenant : null;
+    // Ledgers have no ids, and no metadata but the application. Nothing else can select from them.
+    const isByAppAlone = [...metadata.keys()].every((key) => key === 'app');
+    const hasLedger = prefix === '' && isByAppAlone && coversPattern(grant, '*');
     const query = {
       by,
       filter,
-      ledgerTenant,
+      ledgerTenant: hasLedger ? grant.tenant : null,
+      ledgerApp: metadata.get('app'),
       limit: Math.min(limit, ROWS_MAX),
       cursor,
       consistency,

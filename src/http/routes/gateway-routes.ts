@@ -37,7 +37,7 @@ import {
   UPSTREAM_CALLS,
   type UpstreamCall,
 } from '../upstream-calls.ts';
-import { APP, appOf, ownerOf, withoutApp } from './app-calls.ts';
+import { APP, appNameOf, appOf, ownerOf, withoutApp } from './app-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { modelPathOf, passedParts } from './passed-request.ts';
@@ -258,6 +258,7 @@ function callOf(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps
     api,
     client: () => clientOf(request),
     tenant: request.grant.tenant,
+    ...appNameOf(request),
     body: isReading(request.method) ? null : modelBodyOf(request),
     ...passedParts(request, config, { hasKey: gatewayOf(deps).hasKey(api) }),
     onLeave: (left) =>

@@ -14,6 +14,8 @@ export interface Call {
   readonly client: ClientName;
   /** '': none. */
   readonly tenant: string;
+  /** Of the application in its URL. */
+  readonly appName?: string;
   /** Null for a GET. */
   readonly body: ModelBody | null;
   /** Those of the request that the upstream gets. */

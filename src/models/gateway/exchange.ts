@@ -117,7 +117,7 @@ export class Exchange {
     meter: CallMeter,
     failure: ApiError,
   ): Promise<void> {
-    const recording = { tenant: this.#call.tenant, meter, outcome, mayBeFree: false };
+    const recording = { call: this.#call, meter, outcome, mayBeFree: false };
     await within(RECORD_WAIT_MS, recordWithoutContext(this.#parts, recording), undefined);
     finish(failure);
   }

@@ -74,7 +74,7 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   // A GET, such as for the list of models, makes nothing.
   if (call.body !== null) {
     const recording = recordWithoutContext(parts, {
-      tenant: call.tenant,
+      call,
       meter,
       outcome,
       mayBeFree: protocol === null,
@@ -135,7 +135,7 @@ function recordedMembers(body: Buffer): JsonObject {
 }
 
 interface Recording {
-  readonly tenant: string;
+  readonly call: Pick<Call, 'tenant' | 'appName'>;
   readonly meter: CallMeter;
   readonly outcome: CallOutcome;
   /** Without a usage or a charge it is not billed, such as a count of tokens. */
@@ -145,15 +145,15 @@ interface Recording {
 /** Never rejects. */
 export async function recordWithoutContext(
   { store, logger }: GatewayParts,
-  { tenant, meter, outcome, mayBeFree }: Recording,
+  { call, meter, outcome, mayBeFree }: Recording,
 ): Promise<void> {
   try {
     const report = await meter.report(outcome, null);
     meter.count(report);
     const hasUsage = isObject(outcome.response['usage']) || isMeasured(report);
     if (outcome.isRefused || (mayBeFree && !hasUsage)) return;
-    const call = { report, atMs: Date.now(), tag: randomInt(TAG_MAX) };
-    await persist(() => store.addToLedger(tenant, call));
+    const entry = { report, atMs: Date.now(), tag: randomInt(TAG_MAX) };
+    await persist(() => store.addToLedger(call.tenant, entry, call.appName));
   } catch (error) {
     warnUnrecorded(logger, error);
   }

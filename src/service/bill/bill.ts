@@ -53,6 +53,8 @@ export interface BillQuery extends Omit<RowsQuery, 'after'> {
   readonly filter: CallFilter;
   /** The answer also has this tenant's calls without a context. null: it leaves them out. */
   readonly ledgerTenant: string | null;
+  /** Only those of this application. */
+  readonly ledgerApp?: string | undefined;
   readonly cursor: string | null;
   readonly consistency: Consistency;
 }
@@ -87,12 +89,17 @@ export class Bill {
   }
 
   /** The answer's body. Throws ApiError unless all groups were read. */
-  async page({ cursor, ledgerTenant, ...query }: BillQuery, client: ClientName): Promise<Buffer> {
+  async page(
+    { cursor, ledgerTenant, ledgerApp, ...query }: BillQuery,
+    client: ClientName,
+  ): Promise<Buffer> {
     const { router, timeoutMs } = this.#options;
     const identity = [query.by, query.filter];
     const after = cursor === null ? null : readCursor(cursor, identity, isCursor);
     const filter = { ...query.filter, until: after?.until ?? query.filter.until };
-    const ledger = ledgerTenant !== null && { ledger: ledgerQuery(ledgerTenant, query.filter) };
+    const ledger = ledgerTenant !== null && {
+      ledger: ledgerQuery(ledgerName(ledgerTenant, ledgerApp), query.filter),
+    };
     const asked = { ...query, ...ledger, filter, after, client: client() };
     const deadline = performance.now() + TIMEOUTS_MAX * timeoutMs;
     const parts = await readAllGroups(router, deadline, {
@@ -196,8 +203,8 @@ export class Bill {
   }
 }
 
-function ledgerQuery(tenant: string, { since, until }: TimeRange): LedgerQuery {
-  return { name: ledgerName(tenant), since, until };
+function ledgerQuery(name: string, { since, until }: TimeRange): LedgerQuery {
+  return { name, since, until };
 }
 
 function keyReader(

@@ -1,5 +1,5 @@
 /**
- * Reads and prices a tenant's ledger in one group: its calls without a context. The sums of each
+ * Reads and prices a ledger in one group: the calls without a context. The sums of each
  * day are cached, so a sum reads the ledger's index, and only the spans of days with new calls.
  */
 import { decoded } from '../../base/codec.ts';
@@ -18,8 +18,8 @@ import type { TimeRange } from '../queries.ts';
 import type { PricedCall, Prices } from './prices.ts';
 import { noCalls, type Sum } from './sums.ts';
 
-/** Cached days, of about 170 bytes each. A tenant's year in all groups has 93,440. */
-const DAYS_MAX = 150_000;
+/** Cached days, of about 170 bytes each. A ledger's year in all groups has 93,440. */
+const DAYS_MAX = 300_000;
 
 export type LedgerRows = Pick<Storage, 'get' | 'rows'>;
 
