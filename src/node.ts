@@ -12,8 +12,7 @@ import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { Bill, ContextService, Listing, LongReads, messageExporter, Recall, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
-import { GROUP_COUNT } from './base/constants.ts';
-import { CompactionWebhook, Cooling, Erasure, Expiry, openNodeArchive, scanIdle } from './jobs/index.ts';
+import { CompactionWebhook, Cooling, coolingTrigger, Erasure, Expiry, openNodeArchive, scanIdle } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
 import type { Config } from './config/config.ts';
@@ -257,13 +256,13 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archive?.reader ?? null, logger });
   const expiry = new Expiry({ host, storage, router, logger, now });
-  const coolingGroups = (): number[] => (config.coldAfterMs === null ? [] : host.groups().filter((group) => group < GROUP_COUNT && leads(group)));
-  const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: scanIdle(storage), groups: coolingGroups, idleMs: config.coldAfterMs ?? 3_600_000, now, logger });
+  const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: scanIdle(storage), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
   const { summaries = null, gateway = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) }) ?? {};
   const jobs = () => [archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
   machine.subscribe({
     draftRenewed: (context, draft) => expiry.renewDraft(context, draft),
+    cooled: (group, bytes) => storage.countGarbage(group, bytes),
     changed: (group, event) => {
       streams.hub.changed(event);
       if (event.type === 'message' && leads(group)) archive?.flushes.noteAppended(1);
@@ -297,6 +296,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     joined: (clusterId) => {
       expiry.open();
       cooling?.open();
+      if (cooling !== null) storage.reclaimer.start();
       archive?.flushes.start(clusterId);
     },
     // Nothing is applied here any more, and clients would not notice.

@@ -19,6 +19,7 @@ import type { OtlpTraces } from '../telemetry/tracing.ts';
 import { ClusterClock, MACHINE_TIME, PeerDialer, PeerDoor, PeerKeys, PeerLinks, PeerRegistry, StoreFence, Ticker, Turn, type FoundingRecord, type Member, type NodeIdentity, type NodeTls } from '../transport/index.ts';
 import { admitNode } from './admission.ts';
 import { ClusterApi } from './cluster-api.ts';
+import { diskDemand, type DiskDemand } from './disk-demand.ts';
 import { FormatGate } from './format-gate.ts';
 import { FOUNDING_FORMATS, tooOldFor } from './formats.ts';
 import { Founding } from './founding.ts';
@@ -235,6 +236,25 @@ export class ClusterNode {
     return inTurn.flatMap((name) => this.view.address(name) ?? []);
   }
 
+  /** The rows that should leave the groups led here, because disks of their replicas are short. */
+  diskDemand(): DiskDemand {
+    const excess = new Map([[this.self.name, this.excessBytes()]]);
+    for (const [node, { excessBytes = 0 }] of this.statuses.linked()) excess.set(node, excessBytes);
+    return diskDemand(excess, this.view, (group) => this.host.status(group));
+  }
+
+  /** True if a full disk has halted this node, and the ballast has left room to delete rows. */
+  get canResume(): boolean {
+    return this.halted && !this.closing && this.options.storage.hasRoomToDelete;
+  }
+
+  /** Starts a halted node again, so that conversations can leave its disk. */
+  resume(): void {
+    if (!this.canResume) return;
+    this.options.logger.info({ type: 'disk_freed' }, 'the archive can take conversations, restarting');
+    this.options.restart();
+  }
+
   /** This node is about to close: it is not ready, and ignores a full or freed disk from now on. */
   announceStop(): void {
     this.closing = true;
@@ -314,7 +334,7 @@ export class ClusterNode {
     const { config, logger, storage, identity, traces, fatal } = this.options;
     const machine = byGroup(this.topologyMachine, this.machine);
     return new RaftHost(
-      { ...HOST_DEFAULTS, node: identity.name, random: Math.random, logKeepBytesMax: config.logKeepBytes },
+      { ...HOST_DEFAULTS, node: identity.name, random: Math.random, logKeepBytesMax: config.logKeepBytes, logKeepBytesNodeMax: storage.limits.logBytes },
       {
         storage,
         transport: this.links,
@@ -395,11 +415,17 @@ export class ClusterNode {
       damaged: this.membership.replicas.damaged(),
       refused: this.links.refusals(),
       version: PROGRAM_VERSION,
+      excessBytes: this.excessBytes(),
       storageBytes: sizeBytes,
       freeBytes,
       startedAt: this.startedAt,
       ...(status === 'starting' && reason !== null ? { starting: reason } : {}),
     };
+  }
+
+  /** A halted node applies no deletion, so it would ask until everything is cold. */
+  private excessBytes(): number {
+    return this.halted ? 0 : this.options.storage.reclaimer.excessBytes;
   }
 
   private async checkDisk(): Promise<void> {

@@ -16,6 +16,8 @@ export interface NodeStatus {
   readonly refused: readonly { readonly node: NodeId; readonly reason: string }[];
   /** Of its program. */
   readonly version: string;
+  /** Bytes of rows that should leave its disk. Older versions send none. */
+  readonly excessBytes?: number;
   readonly storageBytes: number;
   readonly freeBytes: number;
   /** Tells one run of the node from the next. Older versions send none. */

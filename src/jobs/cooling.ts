@@ -13,6 +13,7 @@ import {
 } from '../../archiver/index.ts';
 import { groupOf } from '../base/constants.ts';
 import { Job, type JobLog } from '../base/job.ts';
+import type { ClusterNode } from '../cluster/index.ts';
 import {
   COLD_FORMAT,
   encodeCommand,
@@ -38,6 +39,12 @@ const RETRY_MS = 5000;
 const OUTDATED_PASS_MS = 3_600_000;
 /** Contexts whose images share their statements, and whose commands share syncs. */
 const BATCH_CONTEXTS = 64;
+/** The first batch of a limited pass, which shows how large contexts are. */
+const FIRST_BATCH_CONTEXTS = 4;
+/** Bytes of a row in LevelDB besides its value: the unshared end of its key, lengths, checksum. */
+const ROW_OVERHEAD_BYTES = 24;
+
+type SizedKey = ImageKey & { readonly bytes: number };
 
 export interface CoolingOptions {
   readonly storage: Pick<Storage, 'get' | 'allRows' | 'markDiverged'>;
@@ -47,6 +54,9 @@ export interface CoolingOptions {
   readonly idle: IdleContexts;
   /** The groups led here whose contexts are to cool now. Asked again before each batch. */
   readonly groups: () => readonly number[];
+  /** A pass ends once about so many bytes have left. */
+  readonly bytesMax?: () => number;
+  readonly node?: Pick<ClusterNode, 'canResume' | 'resume'>;
   readonly idleMs: number;
   readonly now: () => number;
   readonly logger: JobLog;
@@ -56,6 +66,8 @@ export class Cooling {
   readonly job: Job;
   readonly #options: CoolingOptions;
   #outdatedDueAt = 0;
+  /** Bytes that have left in this pass. */
+  #passBytes = 0;
 
   constructor(options: CoolingOptions) {
     this.#options = options;
@@ -74,6 +86,7 @@ export class Cooling {
   async #run(): Promise<void> {
     while (await this.job.pause(PASS_MS)) {
       try {
+        await this.#resumeNode();
         await this.pass();
         this.job.succeeded();
       } catch (error) {
@@ -86,16 +99,37 @@ export class Cooling {
     }
   }
 
+  /** A halted node has room for one attempt, so it waits until the archive takes images. */
+  async #resumeNode(): Promise<void> {
+    const { node, router, images } = this.#options;
+    if (node?.canResume !== true || !router.hasFormat(COLD_FORMAT)) return;
+    await images.store([], async () => null);
+    node.resume();
+  }
+
   /** Cools all contexts that are due. */
   async pass(): Promise<void> {
     const { router, groups, idle, idleMs, now } = this.#options;
     if (!router.hasFormat(COLD_FORMAT) || groups().length === 0) return;
     const idleBefore = Math.floor(now() - idleMs);
+    const bytesMax = this.#options.bytesMax?.();
     const batch: string[] = [];
+    let batchSize = bytesMax === undefined ? BATCH_CONTEXTS : FIRST_BATCH_CONTEXTS;
+    let contexts = 0;
+    this.#passBytes = 0;
     for await (const context of idle(groups(), idleBefore)) {
-      if (batch.push(context) < BATCH_CONTEXTS) continue;
+      contexts++;
+      if (batch.push(context) < batchSize) continue;
       await this.#coolAll(batch.splice(0), idleBefore);
       if (this.job.isClosed || groups().length === 0) return;
+      if (bytesMax === undefined) continue;
+      if (this.#passBytes >= bytesMax) return;
+      const averageBytes = Math.max(1, this.#passBytes / contexts);
+      batchSize = Math.min(
+        BATCH_CONTEXTS,
+        2 * contexts,
+        (bytesMax - this.#passBytes) / averageBytes,
+      );
     }
     await this.#coolAll(batch, idleBefore);
   }
@@ -115,7 +149,7 @@ export class Cooling {
     for (const { context, header } of contexts)
       if (isCold(header)) await this.#takeUp(context, header);
     if (ready.length === 0) return;
-    const read = new Map<string, ImageKey[]>();
+    const read = new Map<string, SizedKey[]>();
     const stored = await images.store(ready, async (context) => {
       const image = await this.#begin(context, idleBefore);
       return image && { ...image, rows: this.#readRows(image, read) };
@@ -140,16 +174,16 @@ export class Cooling {
   /** Puts the keys into `read` if the rows are whole. All replicas would lose what this one lacks. */
   async *#readRows(
     { context, image, header }: Omit<NewImage, 'rows'>,
-    read: Map<string, ImageKey[]>,
+    read: Map<string, SizedKey[]>,
   ): AsyncGenerator<ImageRow> {
     const { storage } = this.#options;
     const group = groupOf(context);
     const isUnchanged = () => headerOf(storage, group, context)?.cold?.image === image;
     // Also if a new, empty replica has taken the place of the one that began the image.
     if (!isUnchanged()) return;
-    const keys: ImageKey[] = [];
+    const keys: SizedKey[] = [];
     for await (const row of storage.allRows(group, context, IMAGE_TABLES)) {
-      keys.push({ table: row.table, key: row.key });
+      keys.push(sizedKey(row));
       yield row;
     }
     if (!isUnchanged()) return;
@@ -160,13 +194,16 @@ export class Cooling {
   /** Deletes the rows. `first`: the type of the first command. */
   async #sweep(
     name: ImageName,
-    keys: readonly ImageKey[],
+    keys: readonly SizedKey[],
     first: 'cool' | 'cool_sweep',
   ): Promise<void> {
     for (let from = 0; from === 0 || from < keys.length; from += IMAGE_STEP_ROWS_MAX) {
       const end = from + IMAGE_STEP_ROWS_MAX;
-      const step = { ...name, rows: keys.slice(from, end), isLast: end >= keys.length };
+      const rows = keys.slice(from, end);
+      const bytes = rows.reduce((sum, row) => sum + row.bytes, 0);
+      const step = { ...name, rows, bytes, isLast: end >= keys.length };
       if ((await this.#propose({ type: from === 0 ? first : 'cool_sweep', ...step })) === 0) return;
+      this.#passBytes += bytes;
     }
   }
 
@@ -177,9 +214,9 @@ export class Cooling {
       const waiting = { urgency: 'essential', deadline: performance.now() + PASS_MS } as const;
       await this.#options.thaws.thaw(context, cold, waiting).catch(() => undefined);
     } else if (cold.phase === 'leaving') {
-      const keys: ImageKey[] = [];
+      const keys: SizedKey[] = [];
       const rows = this.#options.storage.allRows(groupOf(context), context, IMAGE_TABLES);
-      for await (const { table, key } of rows) keys.push({ table, key });
+      for await (const row of rows) keys.push(sizedKey(row));
       await this.#sweep({ context, ...cold }, keys, 'cool_sweep');
     }
   }
@@ -202,4 +239,8 @@ export class Cooling {
     const group = groupOf(context);
     return { get: (table, id, key) => this.#options.storage.get(group, table, id, key) };
   }
+}
+
+function sizedKey({ table, key, value }: ImageRow): SizedKey {
+  return { table, key, bytes: value.length + ROW_OVERHEAD_BYTES };
 }

@@ -2,6 +2,7 @@
  * Background work of group leaders: archive flush, cooling, expiry, erasure and the webhook. Does not import http or streams.
  */
 export { openNodeArchive } from './archive.ts';
+export { coolingTrigger } from './cooling-trigger.ts';
 export { Cooling } from './cooling.ts';
 export { scanIdle } from './idle-contexts.ts';
 export { Erasure } from './erasure.ts';

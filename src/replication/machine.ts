@@ -26,6 +26,8 @@ export interface MachineListener {
   draftRenewed?(context: string, draft: string): void;
   /** A command changed the header of its context: every change of the conversation or its settings. `call`: a model call that it stored. */
   readonly applied?: (group: GroupId, context: string, header: ContextHeader, call?: ModelCall) => void;
+  /** Rows of about so many bytes have left for the archive. */
+  readonly cooled?: (group: GroupId, bytes: number) => void;
   /** A snapshot replaced the state of the group; its changes have no events. */
   readonly restored?: (group: GroupId) => void;
   /** This node has no replica of the group any more. */
@@ -233,6 +235,9 @@ export class Machine implements StateMachine {
     for (const event of outcome.events) for (const listener of this.listeners) listener.changed?.(group, event);
     if (command.type === 'draft_open' && outcome.reply.ok && outcome.writes.length === 0) {
       for (const listener of this.listeners) listener.draftRenewed?.(command.context, command.draft);
+    }
+    if ((command.type === 'cool' || command.type === 'cool_sweep') && outcome.writes.length > 0) {
+      for (const listener of this.listeners) listener.cooled?.(group, command.bytes);
     }
     return outcome.reply;
   }

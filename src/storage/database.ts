@@ -45,7 +45,7 @@ export class Database extends Level<Uint8Array, Uint8Array> {
   }
 }
 
-export async function openDatabase(location: string, options: { writeBufferSize?: number; createIfMissing: boolean }): Promise<Database> {
+export async function openDatabase(location: string, options: { writeBufferSize?: number; maxFileSize?: number; createIfMissing: boolean }): Promise<Database> {
   const db = new Database(location, {
     ...options,
     keyEncoding: 'view',
@@ -53,7 +53,7 @@ export async function openDatabase(location: string, options: { writeBufferSize?
     // Compression costs CPU, which is the bottleneck here.
     compression: false,
     // LevelDB lists all files after each compaction, while reads and writes wait.
-    maxFileSize: 8 * 1024 * 1024,
+    maxFileSize: options.maxFileSize ?? 8 * 1024 * 1024,
     // A compaction makes a system call for each block. Reads touch only their part of a block, as tables are mapped.
     blockSize: 32 * 1024,
   });
@@ -69,6 +69,13 @@ export async function sizeOf(db: Database): Promise<number> {
   // One that is gone by now is in a table.
   const sizes = await Promise.all(logs.map((name) => stat(join(db.location, name)).then(({ size }) => size, () => 0)));
   return sizes.reduce((sum, size) => sum + size, tables);
+}
+
+/** Bytes of the levels 0 and 1, which LevelDB merges in one step. */
+export function upperLevelBytes(db: Database): number {
+  // The first columns are level, files and mebibytes.
+  const levels = [...db.getProperty('leveldb.stats').matchAll(/^ +[01] +\d+ +(\d+)/gm)];
+  return levels.reduce((sum, [, mebibytes]) => sum + Number(mebibytes) * 1024 * 1024, 0);
 }
 
 /** A row; undefined if there is none, null if LevelDB reports its file as corrupt. */

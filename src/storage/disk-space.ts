@@ -2,9 +2,10 @@
  * Free space of the disk, and the ballast: a file that reserves space, so that the last writes of a node on a full disk
  * (elections, deletions, the final batch) still fit.
  */
-import { statfs, open, rename, rm, stat } from 'node:fs/promises';
+import { open, rename, rm, stat } from 'node:fs/promises';
 import { randomFillSync } from 'node:crypto';
 import { join } from 'node:path';
+import { measureVolume } from './volume.ts';
 
 /** 'soft': refuse new data. 'hard': stop writing; final once the ballast is released. */
 export type SpaceState = 'ok' | 'soft' | 'hard';
@@ -23,6 +24,7 @@ const STEP_BYTES = 1024 * 1024;
 export class DiskSpace {
   state: SpaceState = 'ok';
   freeBytes = 0;
+  private totalBytes = 0;
   /** Size of LevelDB's files. */
   dataBytes = 0;
   private readonly directory: string;
@@ -57,8 +59,9 @@ export class DiskSpace {
   }
 
   async measure(): Promise<void> {
-    const disk = await statfs(this.directory);
-    this.freeBytes = disk.bavail * disk.bsize;
+    const volume = await measureVolume(this.directory);
+    this.freeBytes = volume.freeBytes;
+    this.totalBytes = volume.totalBytes;
     const { freeSoftBytes, freeHardBytes } = this.options;
     // The space of the ballast is for stopping, not for going on.
     this.state = this.isReleased || this.freeBytes < freeHardBytes ? 'hard' : this.freeBytes < freeSoftBytes ? 'soft' : 'ok';
@@ -71,14 +74,33 @@ export class DiskSpace {
     return this.freeBytes >= freeSoftBytes + ballastBytes;
   }
 
+  /** True if a new start, without a ballast, could delete rows for a while before the state is 'hard' again. */
+  get hasRoomToDelete(): boolean {
+    const { freeHardBytes, ballastBytes } = this.options;
+    return this.freeBytes >= freeHardBytes + Math.max(STEP_BYTES, ballastBytes / 4);
+  }
+
+  /** Free space until new data is refused. */
+  get usableBytes(): number {
+    return Math.max(0, this.freeBytes - this.options.freeSoftBytes);
+  }
+
+  /** Above 0 while the disk is short: less than a quarter is free, or less than a sixteenth is usable. */
+  get missingBytes(): number {
+    const wanted = Math.max(this.totalBytes / 4, this.options.freeSoftBytes + this.totalBytes / 16);
+    return Math.max(0, wanted - this.freeBytes);
+  }
+
   async releaseBallast(): Promise<void> {
     this.isReleased = true;
     await rm(this.ballast, { force: true });
     await this.measure();
   }
 
-  private async createBallast(): Promise<void> {
+  /** Does nothing if the ballast exists, does not fit, or was released in this run. */
+  async createBallast(): Promise<void> {
     const { ballastBytes, freeSoftBytes } = this.options;
+    if (this.isReleased) return;
     const present = await stat(this.ballast).then((file) => file.size, () => 0);
     if (ballastBytes === 0 || present === ballastBytes || this.freeBytes < freeSoftBytes + ballastBytes) return;
     const temporary = `${this.ballast}.new`;

@@ -145,6 +145,8 @@ export class GroupStore {
   readonly seed: number;
   readonly log: GroupLog;
   readonly buffer = new WriteBuffer();
+  /** Bytes of deleted rows that still take space (reclaimer.ts), by whether a write has taken their deletions. */
+  readonly garbage = { pending: 0, written: 0 };
   /** As on disk. */
   record: GroupRecord;
   /** Why this replica stopped, or null. */
@@ -212,6 +214,10 @@ export class GroupStore {
       next.startIndex = write.compactTo - 1;
       next.startTerm = this.log.term(next.startIndex);
       if (next.startIndex > next.appliedIndex) throw new RangeError(`group ${id} cannot compact to ${next.startIndex + 1}: applied is ${next.appliedIndex}`);
+    }
+    if (takesState) {
+      this.garbage.written += this.garbage.pending;
+      this.garbage.pending = 0;
     }
     return { group: this, record: next, entries, rows: takesState ? this.buffer.capture() : null, restarts: false };
   }

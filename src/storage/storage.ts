@@ -24,14 +24,16 @@ import { StoredFacts } from './node-facts.ts';
 import { scanAllRows, scanContexts, scanKeys, scanListed, scanRows, scanTerm } from './row-scans.ts';
 import type { ContextRow, IdRange, ListTable, StateRow } from './row-scans.ts';
 import type { JobLog, JobReport } from '../base/job.ts';
+import { Reclaimer } from './reclaimer.ts';
 import { Scrubber } from './scrubber.ts';
 import { StagedSnapshot, StateSnapshot } from './snapshot-chunks.ts';
 import { isFormatted, nodeRecord, readGroups, readSlots, verifyLog } from './verify.ts';
+import { limitsOf, measureVolume, type VolumeLimits } from './volume.ts';
 import { checkWriteAheadLogs } from './wal-check.ts';
 
 export interface StorageOptions extends DiskSpaceOptions {
-  /** LevelDB's write buffer: takes twice this memory, and this much log is replayed at open. */
-  readonly writeBufferBytes: number;
+  /** LevelDB's write buffer: takes twice this memory, and this much log is replayed at open. Default: by the volume's size. */
+  readonly writeBufferBytes?: number;
   /** How long applied state may wait to share a write; the log repeats it after a crash. */
   readonly stateFlushMs: number;
   /** 0 turns the scrubber off. */
@@ -46,7 +48,6 @@ export interface StorageOptions extends DiskSpaceOptions {
 }
 
 const DEFAULTS: StorageOptions = {
-  writeBufferBytes: 64 * 1024 * 1024,
   stateFlushMs: 0,
   freeSoftBytes: 0,
   freeHardBytes: 0,
@@ -95,6 +96,9 @@ const PURGE_HELD_UP_MS = 90_000;
 
 export class Storage implements HostStorage {
   readonly facts: StoredFacts;
+  readonly limits: VolumeLimits;
+  /** Idle until it is started. */
+  readonly reclaimer: Reclaimer;
   private readonly db: Database;
   private readonly onDamage: StorageOptions['onDamage'];
   private readonly writer: DurableWriter;
@@ -118,7 +122,8 @@ export class Storage implements HostStorage {
   private isWriting = false;
   private isClosing = false;
 
-  private constructor(db: Database, directory: string, options: StorageOptions) {
+  private constructor(db: Database, directory: string, options: StorageOptions & { limits: VolumeLimits }) {
+    this.limits = options.limits;
     this.db = db;
     this.onDamage = options.onDamage;
     this.flushQueue = new FlushQueue(options.stateFlushMs);
@@ -127,6 +132,7 @@ export class Storage implements HostStorage {
     this.garbage = new GarbageCollector(db, this.writer, (group, slot) => this.groupStores.get(group)?.record.slot === slot);
     this.scrubber = new Scrubber(db, { rowsPerSecond: options.scrubRowsPerSecond, groups: this.groupStores, logger: options.logger, onDamage: (group, reason) => this.reportDamage(group, reason) });
     this.space = new DiskSpace(directory, options, () => sizeOf(db));
+    this.reclaimer = new Reclaimer({ db, writer: this.writer, disk: this.space, limits: this.limits, groups: this.groupStores, hasSnapshots: () => this.openSnapshots.size > 0, logger: options.logger });
   }
 
   /**
@@ -139,8 +145,9 @@ export class Storage implements HostStorage {
     // Only the server's user may read conversations.
     await mkdir(location, { recursive: true, mode: 0o700 });
     await checkWriteAheadLogs(location);
-    const db = await openDatabase(location, { writeBufferSize: options.writeBufferBytes, createIfMissing: true });
-    const storage = new Storage(db, directory, options);
+    const limits = limitsOf((await measureVolume(location)).totalBytes);
+    const db = await openDatabase(location, { writeBufferSize: options.writeBufferBytes ?? limits.writeBufferBytes, maxFileSize: limits.tableBytes, createIfMissing: true });
+    const storage = new Storage(db, directory, { ...options, limits });
     try {
       await storage.load(directory);
     } catch (error) {
@@ -155,6 +162,7 @@ export class Storage implements HostStorage {
     if (this.isClosing) return;
     this.isClosing = true;
     await this.scrubber.close();
+    await this.reclaimer.close();
     await this.garbage.close();
     this.space.close();
     await this.writer.drained();
@@ -308,6 +316,11 @@ export class Storage implements HostStorage {
     this.flushQueue.add(store, store.buffer.put(write));
   }
 
+  /** The rows that were just deleted had about so many bytes. */
+  countGarbage(group: GroupId, bytes: number): void {
+    this.group(group).garbage.pending += bytes;
+  }
+
   /** Rolling hash of applied commands; durable with the applied index. */
   setStateHash(group: GroupId, hash: number): void {
     this.group(group).stateHash = hash;
@@ -425,6 +438,11 @@ export class Storage implements HostStorage {
   /** True if a node that stopped in the 'hard' state could start again. */
   get hasRoom(): boolean {
     return this.space.hasRoom;
+  }
+
+  /** True if such a node could start again to delete rows. A sweep under way may make that needless. */
+  get hasRoomToDelete(): boolean {
+    return this.space.hasRoomToDelete && this.reclaimer.isReady;
   }
 
   releaseBallast(): Promise<void> {

@@ -69,8 +69,8 @@ function begin(rows: MemoryRows, idleBefore = LATER) {
   const all = rowsOf(rows);
   const [first, rest] = [all.slice(0, all.length >> 1), all.slice(all.length >> 1)];
   return {
-    cool: { type: 'cool', ...step, digest: 'digest', rows: first, isLast: false },
-    sweep: { type: 'cool_sweep', ...step, rows: rest, isLast: true },
+    cool: { type: 'cool', ...step, digest: 'digest', rows: first, bytes: 0, isLast: false },
+    sweep: { type: 'cool_sweep', ...step, rows: rest, bytes: 0, isLast: true },
     firstPage: { type: 'thaw', ...step, page: 0, rows: first, isLast: false },
     lastPage: { type: 'thaw', ...step, page: 1, rows: rest, isLast: true },
   } as const;

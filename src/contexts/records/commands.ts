@@ -45,7 +45,8 @@ const ROW_KEY: Codec<RowKey> = {
 const IMAGE_KEY_FIELDS = { table: oneOf(...IMAGE_TABLES), key: ROW_KEY };
 export const IMAGE_KEY = record(IMAGE_KEY_FIELDS);
 export const IMAGE_ROWS = list(record({ ...IMAGE_KEY_FIELDS, value: BYTES }));
-const SWEEP = { image: UINT, rows: list(IMAGE_KEY), isLast: BOOL };
+/** `bytes`: the size of the rows, which tells each replica when to compact its files. */
+const SWEEP = { image: UINT, rows: list(IMAGE_KEY), bytes: UINT, isLast: BOOL };
 /** Everything about a fork but its messages. Seqs are those of the copy, which has only current messages. */
 const BASE_PLAN = record({
   forkedFrom: FORKED_FROM,

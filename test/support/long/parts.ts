@@ -56,6 +56,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'cluster/versions',
       'contexts/window-cluster',
       'ingest/large-texts',
+      'jobs/disk-pressure',
       'jobs/erasure-files',
       'replication/stall',
       'sdk/adapters/oversize',

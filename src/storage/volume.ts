@@ -1,0 +1,29 @@
+/** The size of a node's volume, and the limits that follow it. From 16 GiB on they are constant. */
+import { statfs } from 'node:fs/promises';
+
+const MIB = 1024 * 1024;
+
+export interface VolumeLimits {
+  /** LevelDB holds several buffers in level 0, and twice that while it compacts them. */
+  readonly writeBufferBytes: number;
+  /** One compaction rewrites up to 25 tables. */
+  readonly tableBytes: number;
+  /** The Raft logs of all groups. */
+  readonly logBytes: number;
+}
+
+/** As `df` counts: blocks that are reserved for root are in neither figure. */
+export async function measureVolume(directory: string) {
+  const { blocks, bfree, bavail, bsize } = await statfs(directory);
+  return { totalBytes: (blocks - bfree + bavail) * bsize, freeBytes: bavail * bsize };
+}
+
+export function limitsOf(totalBytes: number): VolumeLimits {
+  const share = (parts: number, bytesMax: number): number =>
+    Math.max(MIB, Math.min(bytesMax, Math.floor(totalBytes / parts)));
+  return {
+    writeBufferBytes: share(64, 64 * MIB),
+    tableBytes: share(512, 8 * MIB),
+    logBytes: share(16, 1024 * MIB),
+  };
+}
