@@ -13,7 +13,7 @@ import { IndexCleaner } from './index-cleaner.ts';
 import { eraseCallsBefore } from './model-calls.ts';
 import type { ArchiveOptions } from './options.ts';
 import { bytesArray, int8Array } from './parameters.ts';
-import { ArchiveSetupError, Breaker, errorText } from './postgres.ts';
+import { ArchiveSetupError, Breaker, DURABLE, errorText } from './postgres.ts';
 import type { OwnerCheck } from './setup-checks.ts';
 
 const STATEMENT_MS = 4000;
@@ -64,6 +64,7 @@ INSERT INTO contexts AS c (id, status, version, config_revision, last_seq, incar
 ON CONFLICT (id) DO UPDATE SET status = 'purged', token_budget = NULL, trigger_ratio = NULL, policy = NULL, model = NULL, metadata = NULL, window_tokens = NULL, incarnation = $2
 WHERE c.incarnation <= $2`;
 const IS_PURGED = `SELECT FROM contexts WHERE id = $1 AND status = 'purged'`;
+const FORGET = `DELETE FROM contexts c USING unnest($1::text[], $2::int8[]) AS f(id, incarnation) WHERE c.id = f.id AND c.status = 'purged' AND c.incarnation <= f.incarnation RETURNING ${DURABLE}`;
 /** Each step starts after the last one, so that none scans deleted rows. */
 const NEXT_DELETE = `SELECT max(seq)::float8 AS upto FROM (SELECT seq FROM messages WHERE context_id = $1 AND seq > $2 ORDER BY seq LIMIT ${DELETE_ROWS}) AS step`;
 const DELETE_MESSAGES = `DELETE FROM messages WHERE context_id = $1 AND seq > $2 AND seq <= $3 AND EXISTS (${IS_PURGED})`;
@@ -156,6 +157,14 @@ export class ArchiveReader {
       // Last, so that its failure keeps no text.
       await this.pool.query(`DELETE FROM model_calls WHERE context_id = $1 AND EXISTS (${IS_PURGED})`, [context]);
       return erased;
+    });
+  }
+
+  /** Frees the ids of erased contexts. May be repeated. Spares a later life of an id, and its purge. */
+  forget(contexts: readonly { readonly context: string; readonly incarnation: number }[]): Promise<ArchiveRead<unknown>> {
+    return this.attempt(async () => {
+      await this.checkOwner?.(this.pool);
+      await this.pool.query(FORGET, [contexts.map(({ context }) => context), contexts.map(({ incarnation }) => incarnation)]);
     });
   }
 

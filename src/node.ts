@@ -12,7 +12,7 @@ import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { Bill, ContextService, Listing, LongReads, messageExporter, Recall, RecentContexts, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
-import { CompactionWebhook, Cooling, coolingTrigger, Erasure, Expiry, openNodeArchive, scanIdle } from './jobs/index.ts';
+import { CompactionWebhook, Cooling, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, scanIdle } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
 import type { Config } from './config/config.ts';
@@ -124,7 +124,7 @@ export class Node {
 
   private async stopAll(): Promise<void> {
     const { app, cluster } = this;
-    const { streams, connections, ingest, longReads, backups, webhook, summaries, gateway, erasure, expiry, cooling, archive, authenticator, audit } = this.services;
+    const { streams, connections, ingest, longReads, backups, webhook, summaries, gateway, erasure, expiredRows, sweeper, expiry, cooling, archive, authenticator, audit } = this.services;
     const { storage, tls, traces } = this.base;
     // Clients reconnect to other nodes while this node transfers its leaderships.
     const streamsClosed = streams.close();
@@ -152,7 +152,7 @@ export class Node {
     await streamsClosed;
     await cluster.closeMembership();
     await webhook?.close();
-    await Promise.all([erasure.close(), expiry.close(), cooling?.close()]);
+    await Promise.all([erasure.close(), expiredRows.job.close(), sweeper.job.close(), expiry.close(), cooling?.close()]);
     await backups.close();
     await cluster.closeLinks();
     connections.destroyAll();
@@ -220,7 +220,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const recent = new RecentContexts(storage);
   const bill = new Bill({ rows: storage, router, network, appliedIndex, prices, timeoutMs });
   const listing = new Listing({ rows: storage, recent, bill, cold, router, network, timeoutMs });
-  const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), isArchiveUnusable: () => archive?.flushes.isUnusable === true, timeoutMs });
+  const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), isArchiveUnusable: () => archive?.flushes.isUnusable === true, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const recall = new Recall({ scanner: store.scanner, listing, ingest });
   const shares = new Shares(config.tenantLimits);
@@ -255,10 +255,12 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   });
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archive?.reader ?? null, logger });
+  const expiredRows = new ExpiredRows({ leads, storage, router, archive: archive?.reader ?? null, logger });
+  const sweeper = new Sweeper({ host, storage, router, erasure, archive: archive?.reader ?? null, logger, now });
   const expiry = new Expiry({ host, storage, router, logger, now });
   const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: scanIdle(storage), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
   const { summaries = null, gateway = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) }) ?? {};
-  const jobs = () => [archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive'), expiry.job.report(), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
+  const jobs = () => [archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive'), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
   machine.subscribe({
     draftRenewed: (context, draft) => expiry.renewDraft(context, draft),
@@ -267,7 +269,8 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
       streams.hub.changed(event);
       if (event.type === 'message' && leads(group)) archive?.flushes.noteAppended(1);
       if (event.type === 'call_lost' && leads(group)) metrics.modelCalled({ model: event.model, status: 'lost', inputTokens: 0, cachedTokens: 0, outputTokens: 0, firstTokenMs: null });
-      if ((event.type === 'purged' || event.type === 'erasing') && leads(group)) erasure.check(group);
+      if ((event.type === 'purged' || event.type === 'erasing' || event.type === 'hastened') && leads(group)) erasure.check(group);
+      if (event.type === 'purged' && leads(group)) expiredRows.check(group);
       if (event.type === 'purged') webhook?.cancel(event.context);
       if (event.type !== 'context' || event.compactionTriggered === undefined || !leads(group)) return;
       webhook?.notify(group, { context: event.context, version: event.version, usedTokens: event.usedTokens, tokenBudget: event.compactionTriggered.tokenBudget });
@@ -292,8 +295,10 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
       webhook?.takeOver(group);
       summaries?.takeOver(group);
       erasure.check(group);
+      expiredRows.check(group);
     },
     joined: (clusterId) => {
+      sweeper.open();
       expiry.open();
       cooling?.open();
       if (cooling !== null) storage.reclaimer.start();
@@ -302,7 +307,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, checkUpstream, erasure, expiry, cooling };
+  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling };
 }
 
 type OpenModels = (parts: Models.Parts) => ReturnType<typeof Models.openModels>;

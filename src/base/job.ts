@@ -114,10 +114,10 @@ export class Job {
   }
 
   /** Also failing while a job that is part of this one fails. */
-  reportWith(part: Job | undefined): JobReport {
+  reportWith(...parts: (Job | undefined)[]): JobReport {
     const own = this.report();
-    const { state, error } = part?.report() ?? own;
-    return state === 'failing' ? { ...own, state, error } : own;
+    const failing = parts.map((part) => part?.report()).find((part) => part?.state === 'failing');
+    return failing === undefined ? own : { ...own, state: 'failing', error: failing.error };
   }
 
   #state(now: number): JobReport['state'] {

@@ -8,7 +8,7 @@ import type { Archive } from '../../archiver/index.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { ERASED_TABLES, PURGE_STEP_ROWS_MAX, encodeCommand, incarnationOf, type Command, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
+import { ERASED_TABLES, encodeCommand, incarnationOf, type Command, type ErasedRange, type Table } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
@@ -16,6 +16,7 @@ import type { Logger } from '../telemetry/log.ts';
 import { commandFormat } from './command-format.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { eraseMessages, headerOf, type ErasedRows } from './message-erasure.ts';
+import { purgeSteps, type Purged } from './purged-rows.ts';
 import { ReplicaCleaner, type ErasureQuestion, type ReplicaCleanerOptions, type Trace } from './replica-cleaner.ts';
 import { renderMessage } from '../service/index.ts';
 
@@ -77,6 +78,8 @@ export class Erasure {
   private readonly options: ErasureOptions;
   private readonly job: Job;
   private readonly cleaner: ReplicaCleaner;
+  /** A second one, so that a requested erasure waits neither in the queue of a sweep nor for its pauses. */
+  private readonly sweepCleaner: ReplicaCleaner;
   private readonly requests: PeerRequests<ErasureQuestion, { readonly isTrue: boolean }>;
   /** Groups to check, in turn. */
   private readonly queue = new Set<GroupId>();
@@ -94,16 +97,17 @@ export class Erasure {
     this.options = options;
     this.job = new Job('erasure', options.logger);
     this.cleaner = new ReplicaCleaner(options);
-    this.requests = new PeerRequests(options.network, RequestKind.erase, (question) => ({ isTrue: this.cleaner.answer(question) }));
+    this.sweepCleaner = new ReplicaCleaner(options);
+    this.requests = new PeerRequests(options.network, RequestKind.erase, (question) => ({ isTrue: this.answer(question) }));
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.job.close(), this.cleaner.close()]);
+    await Promise.all([this.job.close(), this.cleaner.close(), this.sweepCleaner.close()]);
   }
 
   /** Of the groups led here, and of the cleaning of this node's files. */
   health(): JobReport {
-    return this.job.reportWith(this.cleaner.job);
+    return this.job.reportWith(this.cleaner.job, this.sweepCleaner.job);
   }
 
   /** This node became leader of the group, or applied a purge in it. */
@@ -185,7 +189,7 @@ export class Erasure {
     const seen = new Set(contexts.map((context) => this.stateOf(group, context)));
     for (const context of contexts) {
       const erasure = await this.eraseMessages(group, context);
-      if (erasure.ranges === undefined) for (const table of ERASED_TABLES) await this.deleteRows(group, { context, incarnation: erasure.incarnation }, table);
+      if (erasure.ranges === undefined) await this.deleteRows(group, { context, incarnation: erasure.incarnation }, ERASED_TABLES);
       erasures.set(context, erasure);
     }
     for (const context of listed.slice(ROUND_CONTEXTS_MAX)) await this.moveCosts(group, context);
@@ -206,7 +210,7 @@ export class Erasure {
   /** The calls of a purged context are in no sum until their rows are deleted, which moves them to the ledger. So they wait for no round. */
   private async moveCosts(group: GroupId, context: string): Promise<void> {
     const header = headerOf(this.options.storage, group, context);
-    if (header?.status === 'purged') await this.deleteRows(group, { context, incarnation: incarnationOf(header) }, 'cost');
+    if (header?.status === 'purged') await this.deleteRows(group, { context, incarnation: incarnationOf(header) }, ['cost']);
   }
 
   /** Changes with each purge or erasure: during a round, the list of a context's erasures only grows. */
@@ -230,16 +234,8 @@ export class Erasure {
     return { incarnation, ranges: await eraseMessages({ storage, group, context, propose: (command) => this.proposeStep(group, { ...command, incarnation }) }) };
   }
 
-  private async deleteRows(group: GroupId, { context, incarnation }: { readonly context: string; readonly incarnation: number }, table: Table): Promise<void> {
-    const { storage } = this.options;
-    // Each step starts after the last one, so that none scans deleted rows.
-    for (let after: RowKey | null = null; ; ) {
-      const keys: readonly RowKey[] = (await storage.keys(group, table, context, { after, limit: PURGE_STEP_ROWS_MAX })).slice(0, PURGE_STEP_ROWS_MAX);
-      const last = keys.at(-1);
-      if (last === undefined) return;
-      await this.proposeStep(group, { type: 'purge_step', context, incarnation, rows: keys.map((key) => ({ table, key })) });
-      after = last;
-    }
+  private async deleteRows(group: GroupId, purged: Purged, tables: readonly Table[]): Promise<void> {
+    for await (const step of purgeSteps(this.options.storage, purged, { group, tables })) await this.proposeStep(group, step);
   }
 
   private async proposeStep(group: GroupId, command: Command): Promise<void> {
@@ -284,7 +280,7 @@ export class Erasure {
   }
 
   /** Whether all replicas are clean, and the nodes that hold it up. None starts to clean before all have applied. */
-  private async checkReplicas({ trace, startedAt }: Round): Promise<{ isClean: boolean; reasons: readonly string[] }> {
+  async checkReplicas({ trace, startedAt }: Pick<Round, 'trace' | 'startedAt'>): Promise<{ isClean: boolean; reasons: readonly string[] }> {
     const { network, mayHaveHosted } = this.options;
     const nodes = this.nodesOf(trace.group);
     if (nodes === null) return { isClean: false, reasons: ['a replica on an unknown node'] };
@@ -312,8 +308,12 @@ export class Erasure {
   }
 
   private async ask(node: NodeId, question: ErasureQuestion): Promise<boolean> {
-    if (node === this.options.self) return this.cleaner.answer(question);
+    if (node === this.options.self) return this.answer(question);
     return this.requests.send(node, question, REQUEST_MS).then(({ isTrue }) => isTrue, () => false);
+  }
+
+  private answer(question: ErasureQuestion): boolean {
+    return (question.isSweep === true ? this.sweepCleaner : this.cleaner).answer(question);
   }
 
   private setObstacle(group: GroupId, reasons: readonly string[]): void {

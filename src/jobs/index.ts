@@ -7,4 +7,6 @@ export { Cooling } from './cooling.ts';
 export { scanIdle } from './idle-contexts.ts';
 export { Erasure } from './erasure.ts';
 export { Expiry } from './expiry.ts';
+export { ExpiredRows } from './expired-rows.ts';
+export { Sweeper } from './sweeper.ts';
 export { CompactionWebhook } from './webhook.ts';

@@ -13,6 +13,8 @@ export interface Trace {
   readonly upTo: number;
   /** An empty list means all data of a former replica of the group. */
   readonly contexts: readonly string[];
+  /** Of expired contexts, for which nobody waits. */
+  readonly isSweep?: boolean;
 }
 
 /**
@@ -109,7 +111,10 @@ export class ReplicaCleaner {
       count = open().length;
       await this.job.pause(GATHER_MS);
     }
-    return this.job.isClosed ? [] : open().slice(0, BATCH_GROUPS_MAX);
+    const tasks = open();
+    // Neighbouring groups share files. None starves, since a sweep ends.
+    if (tasks[0]?.trace.isSweep === true) tasks.sort((a, b) => a.trace.group - b.trace.group);
+    return this.job.isClosed ? [] : tasks.slice(0, BATCH_GROUPS_MAX);
   }
 
   private async clean(batch: readonly Task[]): Promise<void> {

@@ -46,9 +46,9 @@ export function screen(stored: Rows, data: Uint8Array): Reply | null {
   const isCopy = type === 'copy' || type === 'restore';
   if (!isCopy && !WITH_CONTENT.has(type)) return null;
   const header = stored.header(context);
-  const isSuspect = isCopy ? header?.status !== 'copying' : hadErasure(header);
+  const isSuspect = isCopy ? header?.status !== 'copying' : mayHaveHadErasure(header);
   const command = isSuspect ? decodeCommand(plain) : null;
-  if (command === null) return null;
+  if (command === null || (header === undefined && creates(command))) return null;
   // Without the cache of heads, which would keep the command's messages.
   const rows = withHeader(stored, context, header);
   const { reply, writes } = apply(rows, stampOf(data), command, formatOf(data));
@@ -56,7 +56,14 @@ export function screen(stored: Rows, data: Uint8Array): Reply | null {
   return writes.length > 0 || (type === 'draft_open' && reply.ok) ? null : reply;
 }
 
-function hadErasure(header: ContextHeader | undefined): boolean {
-  if (header === undefined) return false;
+/** The new context's own erasure will remove such an entry. */
+function creates(command: Command): boolean {
+  if (command.type === 'put') return !command.mustExist;
+  return 'create' in command && command.create !== null;
+}
+
+function mayHaveHadErasure(header: ContextHeader | undefined): boolean {
+  // The id may be a forgotten one (contexts/records/retention.ts).
+  if (header === undefined) return true;
   return header.status === 'purged' || header.erasedVersion > 0 || header.restored !== undefined;
 }

@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { APP_LEDGER_FORMAT, encodeCommand, encodeConfig, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { APP_LEDGER_FORMAT, encodeCommand, encodeConfig, withSettings, quotedId, RETENTION_FORMAT, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
@@ -102,6 +102,7 @@ export class ContextService {
     this.thaws = new Thaws(options);
     this.marks = new Marks(options);
     this.calls = new AtomicCalls({
+      hasFormat: (format) => options.router.hasFormat(format),
       draftBytesMax: options.drafts.bytesMax,
       metrics: options.metrics,
       attachments: this.attachments,
@@ -198,6 +199,19 @@ export class ContextService {
   async purge(id: string): Promise<{ complete: boolean }> {
     const { complete } = accepted(id, 'purge', await this.propose({ type: 'purge', context: id }, 'essential'));
     return { complete };
+  }
+
+  /** Purges the context unless it was updated at or after this time, and returns whether it did. Hastens an expiry. */
+  async purgeIdle(id: string, updatedBefore: number): Promise<boolean> {
+    if ((await this.options.commandFormat(this.newDeadline())) < RETENTION_FORMAT) {
+      throw new ApiError('conflict', 'An erasure by age needs this release on all nodes. Nothing was erased. Finish the upgrade, and try again.');
+    }
+    return accepted(id, 'expire', await this.propose({ type: 'purge_idle', context: id, updatedBefore }, 'essential')).purged;
+  }
+
+  /** Notes that the store chose this id. A failure only leaves it reserved after a purge, so none is thrown. */
+  async noteOwnId(id: string): Promise<void> {
+    if (this.options.router.hasFormat(RETENTION_FORMAT)) await this.propose({ type: 'own_id', context: id }).catch(() => null);
   }
 
   /** Copies the context into a new one. `body`: the new context. */

@@ -2,11 +2,15 @@
 import {
   decodeConfig,
   decodeListedHeader,
+  DEFERRED_TABLES,
+  isIdleBefore,
   mayHaveHadTerms,
   storedId,
   storedTerms,
   tenantOf,
   tenantTerm,
+  updatedBeforePurge,
+  type ListedHeader,
 } from '../contexts/index.ts';
 import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
@@ -33,10 +37,14 @@ interface TenantsOptions {
   readonly isArchiveUnusable?: () => boolean;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly purge: (id: string) => Promise<unknown>;
+  readonly purgeIdle: (id: string, updatedBefore: number) => Promise<boolean>;
   readonly timeoutMs: number;
 }
 
-type Filter = Pick<ListSelection, 'prefix' | 'terms'>;
+interface Filter extends Pick<ListSelection, 'prefix' | 'terms'> {
+  /** A node of the previous release ignores it in a census. Only apply decides by it. */
+  readonly updatedBefore?: number;
+}
 
 interface CensusQuery {
   /** '': the contexts without a tenant, which need a filter. */
@@ -45,6 +53,8 @@ interface CensusQuery {
   readonly filter?: Filter | undefined;
   /** Also find `ids` and `isPurging`. */
   readonly isForErasure: boolean;
+  /** Also find `expired`, which reads all expiries since the last sweep. */
+  readonly withExpired?: boolean;
 }
 
 interface Census {
@@ -54,6 +64,8 @@ interface Census {
   readonly ids: readonly string[];
   /** A replica or the archive may still have rows of a purged one. */
   readonly isPurging: boolean;
+  /** Some that may have matched, and whose bytes wait for a sweep. The previous release has none. */
+  readonly expired?: readonly string[];
 }
 
 type CensusRequest = CensusQuery & { readonly groups: readonly number[] };
@@ -93,16 +105,37 @@ export class Tenants {
       await inTurns(census.ids, PURGES_AT_ONCE, async (id) => {
         if (performance.now() >= end) return;
         // An unfinished fork that is cancelled meanwhile leaves no header.
-        await this.#options.purge(id).catch(nullOn('context_not_found'));
-        purged += 1;
+        if (await this.#purge(id, filter).catch(nullOn('context_not_found'))) purged += 1;
       });
       census = await this.#census(query);
     }
+    // At the start of the wait and at its end, not with each poll.
+    if (census.count === 0 && (purged > 0 || !census.isPurging)) census = await this.#hasten(query);
     if (census.count === 0 && census.isPurging && this.#options.isArchiveUnusable?.() === true) {
       const message = `The contexts are purged, but not erased from the archive. ${ARCHIVE_UNUSABLE}`;
       throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
     }
     return { complete: census.count === 0 && !census.isPurging, contexts: census.count, purged };
+  }
+
+  /** False if a write has saved the context. */
+  async #purge(id: string, filter: Filter | undefined): Promise<boolean> {
+    const { purge, purgeIdle } = this.#options;
+    if (filter?.updatedBefore !== undefined) return purgeIdle(id, filter.updatedBefore);
+    await purge(id);
+    return true;
+  }
+
+  /** Makes matching expiries part of the erasure. */
+  async #hasten(query: CensusQuery): Promise<Census> {
+    const { expired = [], ...census } = await this.#census({ ...query, withExpired: true });
+    const end = performance.now() + this.#options.timeoutMs;
+    await inTurns(expired, PURGES_AT_ONCE, async (id) => {
+      if (performance.now() >= end) return;
+      // The time 0 spares a context that was restored meanwhile: fingerprints can match by chance.
+      await this.#options.purgeIdle(id, 0).catch(nullOn('context_not_found'));
+    });
+    return { ...census, isPurging: census.isPurging || expired.length > 0 };
   }
 
   async #census(query: CensusQuery): Promise<Census> {
@@ -114,26 +147,33 @@ export class Tenants {
     return {
       count: parts.reduce((sum, { count }) => sum + count, 0),
       ids: parts.flatMap(({ ids }) => ids),
+      expired: parts.flatMap(({ expired = [] }) => expired),
       isPurging: parts.some(({ isPurging }) => isPurging),
     };
   }
 
   #censusHere(request: CensusRequest, deadline: number): Promise<Census> {
-    const { tenant, filter, groups, isForErasure } = request;
+    const { tenant, filter, groups, isForErasure, withExpired = false } = request;
     const { rows, router } = this.#options;
-    const { prefix, terms } = filter ?? { prefix: storedId(tenant, ''), terms: [] };
+    const sought: Filter = filter ?? { prefix: storedId(tenant, ''), terms: [] };
+    const { terms } = sought;
     // Unlike the headers, a tenant's term names no purged contexts.
     const indexed = terms.length === 0 && tenant !== '' ? [tenantTerm(tenant)] : terms;
     return readHostedGroups(router, { groups, deadline }, async () => {
-      const census = { count: 0, ids: [] as string[], isPurging: false };
+      const census = { count: 0, ids: [] as string[], expired: [] as string[], isPurging: false };
       await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
         const all = filter === undefined ? (GroupTerms.read(rows, group, indexed)?.count ?? 0) : 0;
-        const ids = isForErasure ? await unpurged(rows, group, { prefix, terms: indexed }) : [];
+        const ids = isForErasure ? await unpurged(rows, group, { ...sought, terms: indexed }) : [];
         census.count += Math.max(all, ids.length);
         census.ids.push(...ids);
-        // After the ids, so that a context that is purged meanwhile is found by one of the two.
-        const isOpen = isForErasure && !census.isPurging;
-        if (isOpen && (await hasPurging(rows, group, { prefix, terms }))) census.isPurging = true;
+        // In the order of the stages, so that a context that moves on meanwhile is still found.
+        for (const table of withExpired ? DEFERRED_TABLES : []) {
+          const stage = { group, table, limit: READ_ROWS };
+          census.expired.push(...(await findPurged(rows, stage, sought)));
+        }
+        if (!isForErasure || census.isPurging) return;
+        const purging = await findPurged(rows, { group, table: 'purging', limit: 1 }, sought);
+        if (purging.length > 0) census.isPurging = true;
       });
       return census;
     });
@@ -141,7 +181,8 @@ export class Tenants {
 }
 
 /** The first matching contexts of a group, with tombstoned ones and unfinished forks. */
-async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): Promise<string[]> {
+async function unpurged(rows: Rows, group: number, filter: Filter): Promise<string[]> {
+  const { prefix, terms, updatedBefore: timeMs } = filter;
   const index = GroupTerms.read(rows, group, terms);
   if (index === null && terms.length > 0) return [];
   // Before LIFE_FORMAT, a purged unfinished fork stayed in the index, and its id can be reused.
@@ -151,6 +192,11 @@ async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): P
     const own = storedTerms(tenantOf(id), decoded(decodeConfig(row)).metadataText);
     return terms.every((term) => own.has(term));
   };
+  const isDue = (id: string, header: ListedHeader | null | undefined): boolean => {
+    if (!header || header.status === 'purged') return false;
+    if (timeMs === undefined) return true;
+    return isIdleBefore({ get: (...name) => rows.get(group, ...name) }, id, { header, timeMs });
+  };
   const ids: string[] = [];
   for (let from: { after?: string } = {}; ;) {
     const range = { ...from, prefix, descending: false, limit: READ_ROWS };
@@ -158,9 +204,12 @@ async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): P
       index === null
         ? (await rows.contexts(group, range)).map(({ context, header }) => ({
             id: context,
-            matches: decoded(decodeListedHeader(header)).status !== 'purged',
+            matches: isDue(context, decoded(decodeListedHeader(header))),
           }))
-        : (await index.contexts(range)).map((id) => ({ id, matches: hasTerms(id) }));
+        : (await index.contexts(range)).map((id) => ({
+            id,
+            matches: isDue(id, headerOf(rows, group, id)) && hasTerms(id),
+          }));
     ids.push(...read.filter(({ matches }) => matches).map(({ id }) => id));
     const last = read[READ_ROWS - 1];
     if (last === undefined || ids.length >= IDS_PER_GROUP) return ids.slice(0, IDS_PER_GROUP);
@@ -168,22 +217,36 @@ async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): P
   }
 }
 
-/** Whether the erasure of a context that may have matched is still under way in a group. */
-async function hasPurging(rows: Rows, group: number, { prefix, terms }: Filter): Promise<boolean> {
+interface Stage {
+  readonly group: number;
+  readonly table: 'purging' | (typeof DEFERRED_TABLES)[number];
+  /** The search ends with the read that reaches it. */
+  readonly limit: number;
+}
+
+/** Purged contexts in this stage that may have matched. */
+async function findPurged(
+  rows: Rows,
+  { group, table, limit }: Stage,
+  { prefix, terms, updatedBefore }: Filter,
+): Promise<string[]> {
   const matches = (id: string): boolean => {
-    const row = id.startsWith(prefix) ? rows.get(group, 'purging', id, '') : undefined;
-    // The table also lists contexts of which only some messages are erased.
-    if (row === undefined || headerOf(rows, group, id)?.status !== 'purged') return false;
-    return mayHaveHadTerms(row, terms);
+    const row = id.startsWith(prefix) ? rows.get(group, table, id, '') : undefined;
+    if (row === undefined || !mayHaveHadTerms(row, terms)) return false;
+    const header = headerOf(rows, group, id);
+    // `purging` also lists contexts of which only some messages are erased.
+    if (header?.status !== 'purged') return false;
+    return updatedBefore === undefined || updatedBeforePurge(header) < updatedBefore;
   };
   // Ids without a tenant begin at a space.
   let after = prefix || ' ';
-  if (matches(after)) return true;
-  for (;;) {
-    const ids = await rows.listed(group, 'purging', { after, limit: READ_ROWS });
-    if (ids.some(matches)) return true;
+  const found = [after].filter(matches);
+  while (found.length < limit) {
+    const ids = await rows.listed(group, table, { after, limit: READ_ROWS });
+    found.push(...ids.filter(matches));
     const last = ids[READ_ROWS - 1];
-    if (last?.startsWith(prefix) !== true) return false;
+    if (last?.startsWith(prefix) !== true) break;
     after = last;
   }
+  return found;
 }

@@ -130,6 +130,9 @@ const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean 
   mark: { code: 29, isNumeric: false },
   packedCalls: { code: 30, isNumeric: false },
   newestImage: { code: 31, isNumeric: false },
+  expired: { code: 40, isNumeric: false },
+  uncleaned: { code: 41, isNumeric: false },
+  reserved: { code: 42, isNumeric: false },
 };
 
 export const TABLES: readonly Table[] = Object.keys(TABLE).filter((name): name is Table => name in TABLE);

@@ -11,7 +11,7 @@ export interface StateRow {
 }
 
 /** Tables by which contexts are found. */
-export type ListTable = 'unarchived' | 'expiring' | 'purging' | 'draft';
+export type ListTable = 'unarchived' | 'expiring' | 'purging' | 'expired' | 'uncleaned' | 'reserved' | 'draft';
 
 export interface ContextRow {
   readonly context: string;

@@ -59,7 +59,7 @@ interface Subscription extends Omit<StreamRequest, 'draft'> {
 }
 
 /** A change of the log or of the window. */
-type LogEvent = Exclude<ContextEvent, { readonly type: 'draft' | 'call_lost' }>;
+type LogEvent = Exclude<ContextEvent, { readonly type: 'draft' | 'call_lost' | 'hastened' }>;
 
 interface Stream {
   readonly topic: Topic;
@@ -144,7 +144,7 @@ export class StreamHub {
   /** Call in log order, once the rows of the change are readable. */
   changed(event: ContextEvent): void {
     const topic = this.topics.get(event.context);
-    if (topic === undefined || event.type === 'erasing' || event.type === 'call_lost') return;
+    if (topic === undefined || event.type === 'erasing' || event.type === 'call_lost' || event.type === 'hastened') return;
     if (event.type === 'draft') topic.changedDrafts.add(event.draft);
     else topic.pending.push(event);
     this.changedTopics.add(topic);

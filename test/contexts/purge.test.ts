@@ -145,7 +145,7 @@ describe('a ttl', () => {
     const outcome = rows.run(EXPIRE, at(25));
     assert.deepEqual([outcome.reply, outcome.events.map(({ type }) => type), isGone(rows)], [{ ok: true, type: 'expire', purged: true }, ['purged'], true]);
     assert.deepEqual(rows.run(EXPIRE, at(99)).reply, { ok: true, type: 'expire', purged: false });
-    assert.equal(rows.stored.has('purging|c|'), true);
+    assert.equal(rows.stored.has('expired|c|'), true);
   });
 
   it('is not kept alive by the archive, and ends a tombstoned context as well', () => {

@@ -16,14 +16,19 @@ for (const tenant of ['', 'acme']) {
     const tenants = new Tenants({
       ...ALONE,
       rows,
+      purgeIdle: async (context, updatedBefore) => {
+        if (context === own('busy')) rows.create(context, { user: 'u', isBack: true });
+        const { reply } = rows.run({ type: 'purge_idle', context, updatedBefore });
+        return reply.ok && reply.type === 'expire' && reply.purged;
+      },
       purge: async (context) => {
         rows.run({ type: 'purge', context });
         purged.push(context);
       },
     });
-    const erase = (metadata: Record<string, string>, prefix = '') => {
+    const erase = (metadata: Record<string, string>, prefix = '', age = {}) => {
       const terms = Object.entries(metadata).map((pair) => own(metadataTerm(...pair) ?? ''));
-      return tenants.erase(tenant, { prefix: own(prefix), terms });
+      return tenants.erase(tenant, { prefix: own(prefix), terms, ...age });
     };
     const finish = (...ids: string[]): void => {
       for (const context of ids) rows.run({ type: 'purge_done', context });
@@ -83,6 +88,21 @@ for (const tenant of ['', 'acme']) {
     assert.equal((await erase({ user: 'u' })).complete, true);
   });
 
+  test(`by age, it spares later writes, and waits for no younger context, ${where}`, async () => {
+    for (const metadata of [{}, { user: 'u' }]) {
+      const { rows, erase, finish } = setUp();
+      rows.create(storedId('other', 'old'), { user: 'u' });
+      for (const id of ['old', 'busy', 'young', 'purged', 'expired'])
+        rows.create(own(id), { user: 'u' }, 1);
+      rows.run({ type: 'purge', context: own('purged') });
+      rows.state.run({ type: 'expire', context: own('expired') }, 1_800_000_000_000);
+      const age = { updatedBefore: rows.state.header(own('young'))?.updatedAt };
+      assert.deepEqual(await erase(metadata, '', age), { complete: false, contexts: 0, purged: 1 });
+      finish(own('old'));
+      assert.equal((await erase(metadata, '', age)).complete, true);
+    }
+  });
+
   test(`it waits for any purge of an earlier format, ${where}`, async () => {
     const { rows, erase, finish } = setUp();
     rows.state.format = 4;
@@ -116,7 +136,12 @@ test('an index entry that an earlier release left behind matches nothing', async
   const rows = new OneGroup();
   rows.create('reused', { user: 'ann' });
   for (const table of ['header', 'config']) rows.state.stored.delete(`${table}|reused|`);
-  const tenants = new Tenants({ ...ALONE, rows, purge: (id) => assert.fail(id) });
+  const tenants = new Tenants({
+    ...ALONE,
+    rows,
+    purgeIdle: (id) => assert.fail(id),
+    purge: (id) => assert.fail(id),
+  });
   const erase = () => tenants.erase('', { prefix: '', terms: [metadataTerm('user', 'ann') ?? ''] });
   assert.equal((await erase()).complete, true);
   rows.create('reused', { user: 'bob' });

@@ -6,8 +6,9 @@ import { afterEach, describe, it } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
 import { PeerRequests, RequestKind, type PeerNetwork, type RequestHandler } from '../../src/transport/peer-network.ts';
 import { Erasure } from '../../src/jobs/erasure.ts';
+import { ExpiredRows, Sweeper } from '../../src/jobs/index.ts';
 import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
-import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, type Command, type ContextHeader } from '../../src/contexts/index.ts';
+import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, RETENTION_FORMAT, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
 import { madeCall } from '../models/calls/made-call.ts';
@@ -87,6 +88,50 @@ describe('erasure', () => {
     erasures.get(leader.name)?.check(GROUP);
     return complete;
   }
+
+  it('sweeps an expired context from every disk, after outages of the archive and of its leader', async (t) => {
+    let aheadMs = 0;
+    const now = (): number => Date.now() + aheadMs;
+    mesh = await Mesh.start(3, { groups: [GROUP], now });
+    for (const node of mesh.nodes.values()) equip(node);
+    const first = await mesh.leader(GROUP);
+    await converse(first);
+    await first.store.put('c', { ttlSeconds: 1 });
+    aheadMs = 2000;
+    await first.router.propose(GROUP, encodeCommand({ type: 'expire', context: 'c' }, RETENTION_FORMAT), 'essential');
+    const deleteRows = ({ storage, router }: MeshNode, isArchiveUp: boolean): ExpiredRows => {
+      const rows = new ExpiredRows({ leads: () => true, storage, router, archive: { erase: async () => outcome(isArchiveUp) }, logger: SILENT });
+      t.after(() => rows.job.close());
+      rows.check(GROUP);
+      return rows;
+    };
+    const { job } = deleteRows(first, false);
+    await until('the refusal', () => job.report().state === 'failing');
+    assert.equal(first.storage.get(GROUP, 'message', 'c', 1), undefined);
+    await Promise.all([job.close(), erasures.get(first.name)?.close()]);
+    await mesh.stop(first.name);
+
+    const next = await mesh.leader(GROUP);
+    const { host, storage, router } = next;
+    const isUncleaned = (): boolean => storage.get(GROUP, 'uncleaned', 'c', '') !== undefined;
+    deleteRows(next, true);
+    await until('the deletion', isUncleaned);
+    const sweeper = new Sweeper({ host, storage, router, erasure: erasures.get(next.name) ?? assert.fail(), archive: null, logger: SILENT, now });
+    aheadMs = 20 * 3_600_000;
+    await sweeper.advance();
+    assert.match(sweeper.job.report().error?.reason ?? '', new RegExp(`overdue.*${first.name}`));
+    equip(await mesh.open(first.name));
+    await until('the sweep', () => sweeper.advance().then(() => !isUncleaned()));
+    assert.deepEqual(await nodesWith(SECRET), []);
+    assert.equal(sweeper.job.report().state, 'ok');
+  });
+
+  it('refuses to erase by age while a node has the previous release', async () => {
+    const { store } = await start();
+    await store.put('c', {});
+    mesh.topology = { ...mesh.topology, formats: { ...mesh.topology.formats, command: CALL_FORMAT } };
+    await assert.rejects(store.purgeIdle('c', Date.now() + 1), { code: 'conflict' });
+  });
 
   it('takes single messages and their summaries from every disk, and all else stays', async () => {
     const ranges: unknown[] = [];

@@ -59,6 +59,8 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
   readonly undelete = this.#writer('undelete', () => ({ body: ANSWER }));
   readonly restore = async () => ({ status: 'copying' as const });
   readonly purge = this.#writer('purge', () => ({ complete: this.complete }));
+  readonly purgeIdle = async () => false;
+  readonly noteOwnId = async () => undefined;
   readonly clear = this.#writer('clear', () => ({ complete: this.complete }));
   readonly fork = this.#writer('fork', () => ({ body: ANSWER }));
   readonly claim = this.#writer('claim', () => ({ body: ANSWER }));

@@ -1,10 +1,11 @@
 /** `fastpaca erase`: purges the conversations of one user, and waits until no disk has them. */
 import { InvalidArgumentError, type Command } from 'commander';
+import { parseDuration } from '../../../src/base/time.ts';
 import { coversAll, forbidden } from '../access.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
 import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { listIds, scopeOf } from '../listing.ts';
+import { eachContext, scopeOf } from '../listing.ts';
 import { counted, note, oneLine, print, printJson } from '../terminal.ts';
 import { metadataField, type Metadata } from './ls.ts';
 import { assertConfirmed } from './rm.ts';
@@ -15,7 +16,8 @@ Run it again after an interruption: it continues.
 
 Examples:
   fastpaca erase --metadata user_id=u-17
-  fastpaca erase --prefix u-17/ --tenant acme --yes`;
+  fastpaca erase --prefix u-17/ --tenant acme --yes
+  fastpaca erase --idle 90d --metadata app=support`;
 
 export const TENANTS_NOTE = 'tenants are left out: pass --tenant NAME for one';
 const IDS_SHOWN = 10;
@@ -26,12 +28,18 @@ export interface Filters {
   readonly yes?: true;
 }
 
+interface EraseFilters extends Filters {
+  /** The time since which a conversation has had no write. */
+  readonly idle?: string | undefined;
+}
+
 export function erase(program: Command): void {
   const command = addFilters(program.command('erase'))
+    .option('--idle <duration>', 'those without a write for so long, such as 90d', timeAgo)
     .summary('erase the conversations of a user')
     .description('Erase all conversations that match, and wait until they have left all disks.')
     .addHelpText('after', HELP)
-    .action((options: Filters) => run(command, options));
+    .action((options: EraseFilters) => run(command, options));
 }
 
 /** `undelete` and `restore` share them, so that the line of a mistake can be used again. */
@@ -50,28 +58,32 @@ export async function confirmAll(command: Command, ids: string[], question: stri
   await assertConfirmed(command, question);
 }
 
-async function run(command: Command, { metadata = {}, prefix }: Filters): Promise<void> {
+async function run(command: Command, { metadata = {}, prefix, idle }: EraseFilters): Promise<void> {
   const fields = Object.entries(metadata);
-  if (prefix === undefined && fields.length === 0) {
-    throw new CliError(ExitCode.usage, 'pass --metadata or --prefix; rm --purge erases by id');
+  if ([prefix, idle, ...fields].every((filter) => filter === undefined)) {
+    throw new CliError(
+      ExitCode.usage,
+      'pass --idle, --metadata or --prefix; rm --purge erases by id',
+    );
   }
   const session = await authorize(command, { rights: ['write'], patient: true });
   const { client, access } = session;
   const prefixes = prefixesOf(session, prefix);
-  const ids = await idsOf(session, { metadata, prefix });
-  const which = describe({ metadata, prefix }, access.tenant);
+  let ids = await idsOf(session, { metadata, prefix, idle });
+  const which = describe({ metadata, prefix, idle }, access.tenant);
   const what = ids === null ? 'all conversations' : counted(ids.length, 'conversation');
   await confirmAll(command, ids ?? [], `Erase ${what}${which} for good?`);
   const filters = Object.fromEntries(fields.map(([key, value]) => [`metadata.${key}`, value]));
   let purged = 0;
   let hasWaited = false;
   for (const each of prefixes) {
-    const query = { ...filters, prefix: each || undefined, purge: true };
+    const query = { ...filters, prefix: each || undefined, updated_before: idle, purge: true };
     const expected = ids?.filter((id) => id.startsWith(each)).length ?? null;
     const erased = await eraseAll(client, { path: '/contexts', query }, expected);
     purged += erased.purged;
     hasWaited ||= erased.hasWaited;
   }
+  if (idle !== undefined) ids = await withoutSpared(session, ids, { prefix, purged });
   // A lost answer takes its number with it.
   const count = Math.max(purged, ids?.length ?? 0);
   if (count === 0 && !hasWaited) {
@@ -81,6 +93,17 @@ async function run(command: Command, { metadata = {}, prefix }: Filters): Promis
   if (isJson(command)) return printJson({ conversations: count, ids, status: 'done' });
   if (count > 0) for (const id of ids ?? []) print(oneLine(id));
   print(outcomeText(count, { which, hasWaited }));
+}
+
+/** A write may have saved some of the conversations that were idle. */
+async function withoutSpared(
+  session: Session,
+  ids: string[] | null,
+  { prefix, purged }: { prefix: string | undefined; purged: number },
+): Promise<string[] | null> {
+  if (ids === null || purged >= ids.length) return ids;
+  const kept = new Set(await idsOf(session, { prefix }));
+  return ids.filter((id) => !kept.has(id));
 }
 
 function outcomeText(
@@ -104,14 +127,26 @@ function prefixesOf({ access }: Session, asked: string | undefined): readonly st
 }
 
 /** null if the key may not list them. */
-export async function idsOf(session: Session, query: Filters): Promise<string[] | null> {
-  return session.access.rights.includes('read') ? listIds(session, query) : null;
+export async function idsOf(
+  session: Session,
+  { idle, ...query }: EraseFilters,
+): Promise<string[] | null> {
+  if (!session.access.rights.includes('read')) return null;
+  const ids: string[] = [];
+  for await (const { id, updated_at } of eachContext(session, query)) {
+    if (idle === undefined || Date.parse(updated_at) < Date.parse(idle)) ids.push(id);
+  }
+  return ids;
 }
 
 /** Such as ` with user_id=u-17 in the tenant acme`. */
-export function describe({ metadata = {}, prefix }: Filters, tenant: string | null): string {
+export function describe(
+  { metadata = {}, prefix, idle }: EraseFilters,
+  tenant: string | null,
+): string {
   const filters = Object.entries(metadata).map(([key, value]) => `${key}=${value}`);
   if (prefix) filters.push(`the prefix ${prefix}`);
+  if (idle) filters.push(`no write since ${idle}`);
   const place = tenant ? ` in the tenant ${tenant}` : '';
   return filters.length === 0 ? place : ` with ${filters.join(' and ')}${place}`;
 }
@@ -130,6 +165,15 @@ function onePrefix(text: string, before: string | undefined): string {
   if (text === '') throw new InvalidArgumentError('It is empty.');
   if (before === undefined) return text;
   throw new InvalidArgumentError('It is given twice. Run the command once for each prefix.');
+}
+
+function timeAgo(text: string, before: string | undefined): string {
+  if (before !== undefined) throw new InvalidArgumentError('It is given twice.');
+  const ms = parseDuration(text);
+  if (!ms) throw new InvalidArgumentError('Pass a duration above 0, such as 90d or 12h.');
+  // Elsewhere m means minutes. Taken for months, it would erase nearly everything.
+  if (text.endsWith('m')) throw new InvalidArgumentError('Write minutes as min, months in days.');
+  return new Date(Math.max(0, Date.now() - ms)).toISOString();
 }
 
 function hintsForNoMatch(asked: { isOperator: boolean; hasFields: boolean; which: string }) {

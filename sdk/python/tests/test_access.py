@@ -85,6 +85,7 @@ class AccessTest(unittest.TestCase):
             users.erase_contexts(prefix=None, metadata={"user": 1})
         with self.assertRaisesRegex(FastpacaError, "at least one filter"):
             users.erase_contexts()
+        self.assertTrue(users.erase_contexts(prefix="app/", updated_before="2001-01-01"))
         run.until("the erasure", lambda: users.erase_contexts(prefix="app/", metadata={"user": 0}))
         self.assertEqual([info["id"] for info in users.contexts()], ["app/1"])
 

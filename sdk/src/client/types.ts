@@ -195,6 +195,8 @@ export interface EraseQuery extends CallOptions {
   readonly metadata?: Readonly<Record<string, string | number | boolean>>;
   /** The start of the ids. */
   readonly prefix?: string;
+  /** Only contexts without a write since this time: RFC 3339, or a day in UTC. */
+  readonly updated_before?: string;
 }
 
 export interface Access extends AnswerOf<'getAccess'> {}

@@ -23,11 +23,12 @@ import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
-import { expire, purge, purgeDone, purgeStep } from './purge.ts';
+import { expire, purge, purgeDone, purgeIdle, purgeStep } from './purge.ts';
 import { changeSettings, create } from './put.ts';
 import { firstRules } from '../window/refill.ts';
 import { restore } from './restore.ts';
 import { restoreMessages } from './restore-messages.ts';
+import { deferCleaning, forget, RETENTION_DONE } from './retention.ts';
 import { skipVersions } from './skip-versions.ts';
 import { summarise, withSummaryState } from './summarise.ts';
 import { listing } from '../records/tables.ts';
@@ -146,7 +147,15 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
     case 'purge_step':
       return isPurged ? purgeStep(command) : refuse('invalid_command');
     case 'purge_done':
-      return isPurged ? purgeDone(context, header) : refuse('invalid_command');
+      return isPurged ? purgeDone(rows, context, header, stampMs) : refuse('invalid_command');
+    case 'purge_idle':
+      return purgeIdle(rows, command, header, { stampMs, format });
+    case 'purge_defer':
+      return deferCleaning(rows, context);
+    case 'own_id':
+      return isVisible(header) ? { ...RETENTION_DONE, header: { ...header, hasOwnId: true } } : RETENTION_DONE;
+    case 'forget':
+      return isPurged ? forget(rows, context, stampMs) : refuse('invalid_command');
   }
   if (command.type === 'attach' && header.restoring !== undefined) return refuse('context_exists');
   if (command.type === 'attach' && (header.status === 'active' || header.status === 'copying')) return attach(rows, header, stampMs, command);

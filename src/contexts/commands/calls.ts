@@ -41,6 +41,7 @@ export function beginCall(tx: Transaction, command: Begin): Outcome {
     const put = { settings: create, ifConfigRevision: -1, mustExist: false };
     tx.run({ type: 'put', context, ...put });
   }
+  if (command.hasOwnId === true) tx.run({ type: 'own_id', context });
   const refusal =
     absenceOf(tx.header) ?? (turn === null ? listCallAside(tx, call) : takeTurn(tx, call, turn));
   if (refusal !== null) return answer(refusal);

@@ -28,6 +28,7 @@ export type CoolingCommand = Extract<
 /** Commands that read no row of the image. */
 const WITHOUT_IMAGE: ReadonlySet<Command['type']> = new Set([
   'purge',
+  'purge_idle',
   'expire',
   'ack_archived',
   'ledger_add',

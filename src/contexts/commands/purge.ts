@@ -2,6 +2,7 @@
  * Erasing a context. `purge` ends it in one entry: readers find none, and a header without content keeps its id from being used
  * again, except by a restore. The header does not tell the other rows (call ids and idempotency keys are the client's own words), so the leader lists
  * them and deletes them in `purge_step`s. The table `purging` lists the context until no replica has any of them.
+ * An expiry takes a cheaper way: see records/retention.ts.
  */
 import type { CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT, decodeConfig, LIFE_FORMAT, newHeader, writtenAt } from '../records/context-record.ts';
@@ -11,8 +12,10 @@ import { appLedgerOf } from '../records/ledger.ts';
 import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Reply, Target } from '../records/outcome.ts';
+import { isIdleBefore, reservationWrite, RETENTION_FORMAT } from '../records/retention.ts';
 import { listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
+import { hasten, unlist } from './retention.ts';
 
 /** Rows that one step deletes, so that no entry takes long to apply. */
 export const PURGE_STEP_ROWS_MAX = 1000;
@@ -23,8 +26,16 @@ const COPYING_MS_MAX = 3_600_000;
 export type Proposal = Pick<Target, 'stampMs' | 'format'>;
 
 export function purge(rows: Rows, context: string, header: ContextHeader, proposal: Proposal): Outcome {
-  if (header.status === 'purged') return answer({ ok: true, type: 'purge', complete: rows.get('purging', context, '') === undefined });
-  return erase(rows, context, header, proposal, { ok: true, type: 'purge', complete: false });
+  if (header.status !== 'purged') return erase(rows, context, header, proposal, { ok: true, type: 'purge', complete: false });
+  const hastened = hasten(rows, context);
+  const complete = hastened === null && rows.get('purging', context, '') === undefined;
+  return { ...answer({ ok: true, type: 'purge', complete }), ...hastened };
+}
+
+export function purgeIdle(rows: Rows, { context, updatedBefore }: CommandOf<'purge_idle'>, header: ContextHeader, proposal: Proposal): Outcome {
+  const purged = isIdleBefore(rows, context, { header, timeMs: updatedBefore });
+  const reply = { ok: true, type: 'expire', purged } as const;
+  return purged || header.status === 'purged' ? { ...purge(rows, context, header, proposal), reply } : answer(reply);
 }
 
 /** Time at which the context expires, in milliseconds since the epoch; infinite if it does not. */
@@ -48,9 +59,10 @@ export function purgeStep({ context, rows }: CommandOf<'purge_step'>): Outcome {
 }
 
 /** For a purged context. An unfinished fork was never seen, so its id can be used again. */
-export function purgeDone(context: string, { forkedFrom }: ContextHeader): Outcome {
-  const writes = [listing('purging', context, false)];
+export function purgeDone(rows: Rows, context: string, { forkedFrom, hasOwnId }: ContextHeader, stampMs: number): Outcome {
+  const writes = [listing('purging', context, false), ...unlist(rows, 'uncleaned', context)];
   if (forkedFrom !== null) writes.push({ table: 'header', context, key: '', value: null });
+  else if (hasOwnId === true) writes.push(reservationWrite(context, stampMs));
   return { ...answer({ ok: true, type: 'purge_done' }), writes };
 }
 
@@ -59,7 +71,7 @@ export function indexedMetadata(rows: Rows, context: string): Uint8Array | null 
   return decodeConfig(rows.get('config', context, ''))?.metadataText ?? null;
 }
 
-function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Reply): Outcome {
+function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Extract<Reply, { type: 'purge' | 'expire' }>): Outcome {
   const metadata = format >= LIFE_FORMAT ? indexedMetadata(rows, context) : (rows.config(context)?.metadataText ?? null);
   const version = Math.max(before.version, before.skipTo ?? 0) + 1;
   // A late repetition of the restore must not bring the context back.
@@ -67,6 +79,12 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
   const unfinished = format >= CALL_FORMAT && before.restoring !== undefined && { wasUnfinished: true };
   // Keys below `from` count too: the steps of an earlier `clear` may still be to come.
   const appLedger = (before.costKeys?.end ?? 0) > PURGE_STEP_ROWS_MAX ? appLedgerOf(rows, context, format) : undefined;
+  const ownId = before.hasOwnId === true && { hasOwnId: true };
+  // For `updatedBeforePurge`.
+  const age = format >= RETENTION_FORMAT && { lastMessageAt: before.updatedAt };
+  // Somebody waits for an erasure of messages, or for the id of an unfinished copy.
+  const isAwaited = reply.type === 'purge' || before.erasing || before.status === 'copying';
+  const stage = isAwaited || format < RETENTION_FORMAT ? 'purging' : 'expired';
   return {
     reply,
     events: [{ type: 'purged', context, version }],
@@ -74,10 +92,10 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       { table: 'config', context, key: '', value: null },
       listing('unarchived', context, false),
       listing('expiring', context, false),
-      format >= FINGERPRINT_FORMAT ? { table: 'purging', context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
+      format >= FINGERPRINT_FORMAT ? { table: stage, context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
       ...indexWrites(rows, context, metadata, null),
     ],
-    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
+    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...ownId, ...age, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
     config: null,
   };
 }

@@ -33,6 +33,7 @@ import { decodeCompaction, decodeCut, decodeRevision } from '../records/window-h
 import { withWrites } from '../window/window-items.ts';
 import { decodeErasures } from '../records/erasures.ts';
 import { expiresAt, indexedMetadata, purge, type Proposal } from './purge.ts';
+import { hasten, unlist } from './retention.ts';
 import { withUsedVersions } from './skip-versions.ts';
 import { UNDO_FORMAT } from './tombstone.ts';
 
@@ -92,6 +93,7 @@ export function restore(
   );
   if (restoring === null) return refuse('invalid_command');
   const writes = step.rows.map((row): Write => ({ ...row, context }));
+  if (before?.hasOwnId === true) writes.push(...unlist(rows, 'reserved', context));
   const version = format >= LIFE_FORMAT ? (before?.version ?? 0) : 0;
   if (step.last !== null) return finish(rows, proposal, step, { restoring, writes, version });
   if (format >= LIFE_FORMAT && !isContinued) {
@@ -123,6 +125,8 @@ function obstacleOf(
   if (before.status === 'tombstoned') return refuse('context_tombstoned');
   if (before.status === 'purged') {
     if (!isFirst) return refuse('context_purged');
+    const hastened = hasten(rows, context);
+    if (hastened !== null) return { ...progress('purging'), ...hastened };
     return rows.get('purging', context, '') === undefined ? null : progress('purging');
   }
   if (before.restoring === undefined || !isFirst) return refuse('context_exists');
@@ -197,7 +201,11 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
 
 function validHeader(header: ContextHeader, format: number): boolean {
   // Replicas of the previous release cannot decode such a header, and refuse it.
-  if ((header.copiedSeq ?? header.warmedAt) !== undefined && format < FACTS_FORMAT) return false;
+  if (
+    (header.hasOwnId ?? header.copiedSeq ?? header.warmedAt) !== undefined &&
+    format < FACTS_FORMAT
+  )
+    return false;
   const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;
   if (!isVisible(header) || header.restoring !== undefined || header.cold !== undefined)
     return false;

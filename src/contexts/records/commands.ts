@@ -223,8 +223,8 @@ const COMMANDS = {
   summarise: SUMMARISE_COMMAND,
   /** Merges `patchText` into the metadata of a message, named as in `edit`, which may grow to `bytesMax`. Needs LIFE_FORMAT. */
   patch_message: record({ seq: UINT, idText: BYTES, patchText: BYTES, bytesMax: UINT }),
-  /** Opens a call of a model, as a draft with the call's id (calls.ts). Needs CALL_FORMAT. */
-  call_begin: record({
+  /** Opens a call of a model, as a draft with the call's id (calls.ts). Needs CALL_FORMAT. `hasOwnId`: also does `own_id`. */
+  call_begin: withOptional(record({
     call: STRING,
     /** Becomes the call's record if no `call_end` comes. */
     report: USAGE,
@@ -235,7 +235,7 @@ const COMMANDS = {
     create: nullable(SETTINGS),
     /** null: a call aside, such as for a title or a summary. It stores no message and waits for no draft. */
     turn: nullable(TURN),
-  }),
+  }), 'hasOwnId', BOOL),
   /** Ends a call, with its answer and its record. `marks`: of the answer (answer-marks.ts). Needs CALL_FORMAT. */
   call_end: withOptional(record({
     call: STRING,
@@ -258,6 +258,14 @@ const COMMANDS = {
   cool_sweep: record(SWEEP),
   /** Brings one page of the image back. */
   thaw: record({ image: UINT, page: UINT, rows: IMAGE_ROWS, isLast: BOOL }),
+  /** As `purge`, but spares a context that was updated at or after this time. These four need RETENTION_FORMAT (retention.ts). */
+  purge_idle: record({ updatedBefore: UINT }),
+  /** The rows of an expired context are deleted, in the archive too. */
+  purge_defer: record({}),
+  /** Notes that the store chose the context's id. */
+  own_id: record({}),
+  /** Deletes the header of a purged context whose reservation has ended. */
+  forget: record({}),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

@@ -184,14 +184,16 @@ const IMPORTED = record({ seq: UINT, stampMs: UINT });
 /** See cold.ts. `image`: its number, which is the time at which it was begun. `pagesBack`: its pages that have returned. */
 const COLD = record({ phase: oneOf('copying', 'leaving', 'cold', 'returning'), image: UINT, digest: STRING, pagesBack: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
   // The purge was of an unfinished restore, whose calls were in no sum. Needs CALL_FORMAT.
   const withPurge = withOptional(withTimes, 'wasUnfinished', BOOL, 8);
+  // The store chose the id. Needs RETENTION_FORMAT.
+  const withOwnId = withOptional(withPurge, 'hasOwnId', BOOL, 15);
   // The last message that a fork has from its source. Needs FACTS_FORMAT.
-  const withCopies = withOptional(withPurge, 'copiedSeq', UINT, 9);
+  const withCopies = withOptional(withOwnId, 'copiedSeq', UINT, 9);
   // Of a purged context, for the calls that the purge did not move at once (ledger.ts). Needs APP_LEDGER_FORMAT.
   const withLedger = withOptional(withCopies, 'appLedger', STRING, 12);
   // `warmedAt`: when `cold` was removed last. Both need COLD_FORMAT.

@@ -41,3 +41,4 @@ export type { RowKey, Rows, Table, StoredRow, Write } from './tables.ts';
 export { plainId, quotedId, storedId, tenantOf, tenantTerm } from './tenants.ts';
 export * from './window-history.ts';
 export * from './window-state.ts';
+export * from './retention.ts';

@@ -19,7 +19,7 @@ export type Reply =
   | { readonly ok: true; readonly type: 'edit'; readonly seq: number; readonly version: number; readonly tokens: number }
   | { readonly ok: true; readonly type: 'copy'; readonly forkedFrom: ForkedFrom; /** Messages copied so far. */ readonly lastSeq: number; /** Readers see the fork. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'compact'; readonly version: number }
-  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'ledger_add' }
+  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'retention' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'ledger_add' }
   | { readonly ok: true; readonly type: 'call_end'; /** The call had expired, or had given way to its retry. */ readonly wasLost: boolean }
   | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'restore'; /** `purging`: nothing was written; repeat the command. */ readonly status: 'copying' | 'purging' | 'restored' }
@@ -74,6 +74,8 @@ export type ContextEvent =
   /** A model call has expired, or has given way to its retry. For metrics: its own node may be dead. */
   | { readonly type: 'call_lost'; readonly context: string; readonly model: string }
   /** The context no longer exists: caches drop it. */
+  /** Somebody now waits for the erasure of an expired context. */
+  | { readonly type: 'hastened'; readonly context: string }
   | { readonly type: 'purged'; readonly context: string; readonly version: number };
 
 export interface Outcome {

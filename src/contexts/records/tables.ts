@@ -24,6 +24,9 @@ export type Table =
   | 'unarchived' // key ''. Lists contexts that the archive lacks something of, or that can be trimmed
   | 'expiring' // key ''. Lists contexts with a ttl
   | 'purging' // key ''. Lists purged contexts that still have rows, with fingerprints of their terms (metadata-index.ts)
+  | 'expired' // key ''. As `purging`, after an expiry (retention.ts)
+  | 'uncleaned' // key ''. As `expired`, once only files have their bytes
+  | 'reserved' // key ''. The time until which a purged context keeps an id that the store chose
   | 'draft' // key draft id; '' lists the context's drafts (drafts.ts)
   | 'draftChunk' // key draft id/row number
   | 'attachment' // key SHA-256; '' lists those that wait for their message (attachments.ts)

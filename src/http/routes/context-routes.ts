@@ -9,10 +9,12 @@ import { CONTEXT_ID_BYTES_MAX, FILTERS_MAX } from '../../base/constants.ts';
 import { listedPrefix } from '../hooks/rights.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
-import { TIME_RANGE, timeRangeOf } from './time-range.ts';
+import { TIME_RANGE, timeOf, timeRangeOf } from './time-range.ts';
 
 /** Each reads all groups, as a listing does. */
 const ERASURES = { what: 'erasures', running: 8, runningPerClient: 2, waiting: 256, waitingPerClient: 64 };
+/** By which a client's clock may be ahead. */
+const CLOCK_SKEW_MS = 60_000;
 const QUERY_BYTES_MAX = 1024;
 export const FILTERS = { 'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' } } as const;
 export const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
@@ -50,11 +52,12 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const erasures = new FairQueue(ERASURES);
   const eraseContexts = operation({
     call: { name: 'eraseContexts', on: 'prefix', rights: ['write'], lane: 'long' },
-    summary: 'Purge the contexts with some metadata or prefix',
+    summary: 'Purge the contexts with some metadata, prefix or age',
     description: 'Needs at least one filter, and all must hold. Each call purges contexts for a few seconds, tombstoned ones too. Repeat it until it answers 204.',
     query: {
       prefix: { type: 'string', description: 'Only contexts whose id starts with it. Not empty.' },
       'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing. Not empty.' },
+      updated_before: { type: 'string', description: 'Only contexts whose updated_at is before this time: RFC 3339, or a day in UTC. Not in the future.' },
       purge: { type: 'boolean', const: true, description: 'Send purge=true: this call erases permanently.' },
     },
     required: ['purge'],
@@ -66,16 +69,17 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       }),
       204: null,
     },
-    errors: ['archive_unavailable', 'timeout'],
+    errors: ['archive_unavailable', 'conflict', 'timeout'],
   });
   api.delete('/contexts', { schema: eraseContexts }, async (request, reply) => {
     const { prefix, purge, 'metadata.KEY': metadata } = request.query;
     const { grant } = request;
     refuseBody(request);
-    assertNarrowing(prefix, metadata);
+    const updatedBefore = timeOf('updated_before', request.query.updated_before);
+    assertNarrowing(prefix, metadata, updatedBefore);
     if (!purge) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
     const terms = storedTerms(grant, metadata);
-    const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms };
+    const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms, ...(updatedBefore !== null && { updatedBefore }) };
     const { complete, purged, contexts } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
     request.audited = { purged };
     if (complete) return sender.sendEmpty(reply, 204);
@@ -201,9 +205,10 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
 }
 
 /** An empty filter, as of an unset variable, would erase the contexts of other users. Throws ApiError invalid_request. */
-function assertNarrowing(prefix: string | null, metadata: ReadonlyMap<string, string>): void {
+function assertNarrowing(prefix: string | null, metadata: ReadonlyMap<string, string>, updatedBefore: number | null): void {
+  if (updatedBefore !== null && updatedBefore > Date.now() + CLOCK_SKEW_MS) throw invalid('updated_before', 'The query parameter updated_before is in the future, so it would also match the contexts in use. Give a past time.');
   if (prefix === '') throw invalid('prefix', 'The query parameter prefix is empty. Give the start of the ids to erase, or leave it out.');
-  if (prefix === null && metadata.size === 0) throw invalid('metadata', 'An erasure needs at least one filter: metadata.KEY or prefix. To erase one context, put its id into the path.');
+  if (prefix === null && metadata.size === 0 && updatedBefore === null) throw invalid('metadata', 'An erasure needs at least one filter: metadata.KEY, prefix or updated_before. To erase one context, put its id into the path.');
   for (const [key, value] of metadata) {
     if (key === '' || value === '') throw invalid(`metadata.${key}`, 'A metadata filter of an erasure needs a key and a value, such as metadata.user_id=u-17.');
   }

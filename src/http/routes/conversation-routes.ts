@@ -96,8 +96,9 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     const id = storedId(request.grant.tenant, checkContextId(`${prefixToCreate(request.grant, 'conv_')}${randomUUID().replaceAll('-', '')}`));
     request.audited = { to: plainId(id) };
     const settings = { metadata: metadata ?? {} };
-    if (given == null || given.length === 0) return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(toJson(settings), config))).body));
-    await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request));
+    if (given == null || given.length === 0) await store.put(id, parsePut(toJson(settings), config));
+    else await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request));
+    await store.noteOwnId(id);
     return sender.send(reply, 200, await readConversation(deps, id));
   });
 

@@ -308,11 +308,14 @@ function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest)
   const isInApp = app !== undefined && asked === undefined;
   if (named === null && asked === undefined && !isKept && !isInApp) return null;
   const key = idempotencyKey(headers['idempotency-key']);
+  const ownIds: string[] = [];
   // A retry with a key finds the context of its first attempt.
   const nameOf = (more: string): string => {
     const seed = key === null ? randomUUID() : `${grant.client} ${key}`;
     const digest = hash('sha256', seed + more).slice(0, 32);
-    return grantedId(grant, `${prefixToCreate(grant, 'resp_')}${digest}`);
+    const id = grantedId(grant, `${prefixToCreate(grant, 'resp_')}${digest}`);
+    ownIds.push(id);
+    return id;
   };
   const unnamed = () => (isInApp ? '' : nameOf(''));
   const context = named ?? (asked === undefined ? unnamed() : grantedId(grant, asked));
@@ -343,6 +346,7 @@ function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest)
     isRetry: key !== null || Number(headers['x-stainless-retry-count']) > 0,
     idempotencyKey: key,
     rights: grant.rights,
+    ownIds,
     newContext: () => {
       const id = nameOf(` ${previous}`);
       request.audited = { ...request.audited, to: plainId(id) };

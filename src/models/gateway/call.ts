@@ -58,6 +58,8 @@ export interface Turn {
   readonly rights: readonly Right[];
   /** A free stored id that the caller may use. */
   readonly newContext: () => string;
+  /** The ids that the store has chosen for this call so far. */
+  readonly ownIds: string[];
   /** Runs `create` within the tenant's limit of contexts. Rejects with ApiError rate_limited. */
   readonly creating: <T>(id: string, create: () => Promise<T>) => Promise<T>;
 }

@@ -135,7 +135,9 @@ export class TurnStart {
     // The program was still waiting after the log was read, and the command needs the log unchanged.
     // So a request that has lain in a frozen node cannot undo what its program has done since.
     await assertWaiting(call, abort.signal);
-    const propose = () => open.begin({ ...this.#caller, create, model: settings.model, turn });
+    const hasOwnId = call.ownIds.includes(context);
+    const propose = () =>
+      open.begin({ ...this.#caller, create, hasOwnId, model: settings.model, turn });
     const outcome = await (create === null ? propose() : call.creating(context, propose));
     if (outcome.kind === 'overtaken') return null;
     if (outcome.kind === 'answered')

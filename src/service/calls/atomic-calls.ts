@@ -7,6 +7,7 @@ import {
   decodeCommand,
   encodeCommand,
   removalOf,
+  RETENTION_FORMAT,
   type Command,
   type CommandOf,
   type Reply,
@@ -40,6 +41,7 @@ const CALL_TTL_SECONDS = 10;
 const OVERTAKEN = new Set(['conflict', 'revision_conflict', 'model_mismatch', 'too_many_drafts']);
 
 export interface AtomicCallsOptions {
+  readonly hasFormat: (format: number) => boolean;
   readonly draftBytesMax: number;
   readonly metrics: Pick<Metrics, 'messageAppended'>;
   readonly attachments: Pick<Attachments, 'store'>;
@@ -104,6 +106,7 @@ export class AtomicCalls {
   async #begin(beginning: Beginning): Promise<BeginOutcome> {
     const { context, call, client, report, request, create, turn } = beginning;
     const planned = turn && (await this.#changesOf(beginning, turn));
+    const hasOwnId = beginning.hasOwnId === true && this.#options.hasFormat(RETENTION_FORMAT);
     const command: CommandOf<'call_begin'> = {
       type: 'call_begin',
       context,
@@ -114,6 +117,7 @@ export class AtomicCalls {
       bytesMax: this.#options.draftBytesMax,
       create: create && mergeSettings(null, create),
       turn: planned && planned.changes,
+      ...(hasOwnId && { hasOwnId }),
     };
     const reply = await this.#proposeWithFiles(command, planned?.steps ?? [], client);
     if (!reply.ok && reply.code === 'call_answered') {
@@ -230,7 +234,7 @@ export class AtomicCalls {
   #propose(command: Command, client: ClientName): Promise<Reply> {
     return this.#options.propose(
       command.context,
-      packCommand(encodeCommand(command, CALL_FORMAT)),
+      packCommand(encodeCommand(command, 'hasOwnId' in command ? RETENTION_FORMAT : CALL_FORMAT)),
       client,
     );
   }

@@ -45,6 +45,8 @@ export interface Beginning extends CallName {
   readonly model: string;
   /** Null: a call aside, which stores no message and waits for no other call. */
   readonly turn: TurnWrite | null;
+  /** The store has chosen the context's id for this call. */
+  readonly hasOwnId?: boolean;
 }
 
 export interface Begun {

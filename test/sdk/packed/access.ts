@@ -108,6 +108,7 @@ describe('access with the client', { concurrency: true }, () => {
     );
     await assert.rejects(users.eraseContexts({ prefix, metdata: { user: 1 } } as never), /metdata/);
     await assert.rejects(users.eraseContexts({}), { code: 'invalid_request' });
+    await users.eraseContexts({ prefix, updated_before: '2001-01-01' });
     await users.eraseContexts({ prefix, metadata: { user: 0 } });
     await assert.rejects(users.context('app/0').info(), { code: 'context_not_found' });
     assert.deepEqual(await users.deleteContext('app/0', { purge: true }), { status: 'done' });

@@ -211,11 +211,13 @@ class AsyncClient:
         *,
         metadata: Mapping[str, str | int | float | bool] | EllipsisType = ...,
         prefix: str | EllipsisType = ...,
+        updated_before: str | date | EllipsisType = ...,
     ) -> bool:
         """Erases all contexts that match, for example those of a user: ``metadata={"user_id": …}``. It needs at least
         one filter, and refuses one that is None or empty. Each call works for a few seconds: repeat it until it
-        returns True."""
-        filters = strict_filters(metadata, prefix=prefix)
+        returns True. ``updated_before`` spares contexts with a write since that time."""
+        before = updated_before.isoformat() if isinstance(updated_before, date) else updated_before
+        filters = strict_filters(metadata, prefix=prefix, updated_before=before)
         return await self._transport.send("DELETE", "/contexts", query={**filters, "purge": True}) is None
 
     async def access(self) -> Access:

@@ -327,7 +327,9 @@ export class AppStart {
     const seed = key === null ? randomUUID() : `${app.scope} ${app.caller} ${key} ${purpose}`;
     for (let i = 0; ; i++) {
       const id = app.contextNamed(hash('sha256', `${i} ${seed}`).slice(0, 20));
-      if (groupOf(id) % GROUP_STRIDE === this.#firstGroup) return id;
+      if (groupOf(id) % GROUP_STRIDE !== this.#firstGroup) continue;
+      this.#call.ownIds.push(id);
+      return id;
     }
   }
 }

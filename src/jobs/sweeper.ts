@@ -1,0 +1,163 @@
+/**
+ * Twice a day, in the groups this node leads: has all replicas remove the bytes of expired contexts
+ * from their files, and forgets the ids whose reservation has ended. All leaders begin at the same
+ * cluster time, because groups share files. The work follows from replicated rows and that time, so
+ * neither a restart nor a new leader postpones it.
+ */
+import type { Archive } from '../../archiver/index.ts';
+import type { GroupId } from '../../raft/types.ts';
+import { GROUP_COUNT } from '../base/constants.ts';
+import { inTurns } from '../base/in-turns.ts';
+import { Job, reasonOf } from '../base/job.ts';
+import { encodeCommand, hasReservationEnded, RETENTION_FORMAT } from '../contexts/index.ts';
+import type { Router } from '../replication/index.ts';
+import type { Storage } from '../storage/index.ts';
+import type { Logger } from '../telemetry/log.ts';
+import type { Erasure } from './erasure.ts';
+import { listPurged, type Purged } from './purged-rows.ts';
+import type { Trace } from './replica-cleaner.ts';
+
+const HOUR_MS = 3_600_000;
+const PERIOD_MS = 12 * HOUR_MS;
+/** The rows of later expiries may still be being deleted. They are left to the next sweep. */
+const SETTLED_MS = HOUR_MS;
+/** The job fails this long after an expiry, so that an operator can act before the day is over. */
+const OVERDUE_MS = 19 * HOUR_MS;
+const POLL_MS = 5000;
+/** Of one group. At 100,000 expiries a day, it has 200 in a period. */
+const BATCH_CONTEXTS_MAX = 2000;
+const GROUPS_AT_ONCE = 4;
+const COMMANDS_AT_ONCE = 8;
+
+export interface SweeperOptions {
+  readonly host: {
+    isLeader(group: GroupId): boolean;
+    status(group: GroupId): { readonly applied: number } | undefined;
+  };
+  readonly storage: Pick<Storage, 'listed' | 'get'>;
+  readonly router: Pick<Router, 'propose'>;
+  readonly erasure: Pick<Erasure, 'checkReplicas'>;
+  /** null where no archive is configured. */
+  readonly archive: Pick<Archive['reader'], 'cleanIndex' | 'forget'> | null;
+  readonly logger: Pick<Logger, 'info' | 'warn'>;
+  readonly now: () => number;
+}
+
+/** Stays the same until all replicas are clean. */
+interface Batch {
+  readonly contexts: readonly Purged[];
+  readonly trace: Trace;
+  readonly startedAt: number;
+}
+
+export class Sweeper {
+  readonly job: Job;
+  readonly #options: SweeperOptions;
+  readonly #batches = new Map<GroupId, Batch>();
+  /** Start of the period whose sweep each group has completed. */
+  readonly #swept = new Map<GroupId, number>();
+
+  constructor(options: SweeperOptions) {
+    this.#options = options;
+    this.job = new Job('expiry', options.logger);
+  }
+
+  open(): void {
+    this.job.start(async () => {
+      while (await this.job.pause(POLL_MS)) await this.advance();
+    });
+  }
+
+  /** One step in each group whose sweep is due. */
+  async advance(): Promise<void> {
+    const period = Math.floor(this.#options.now() / PERIOD_MS) * PERIOD_MS;
+    const groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
+    const due = groups.filter((group) => this.#swept.get(group) !== period);
+    const reasons = new Set<string>();
+    await inTurns(due, GROUPS_AT_ONCE, async (group) => {
+      if (!this.#leads(group)) return void this.#batches.delete(group);
+      try {
+        if (!(await this.#cleanFiles(group, period - SETTLED_MS))) return;
+        if (await this.#forgetIds(group, period)) this.#swept.set(group, period);
+      } catch (error) {
+        if (this.#leads(group)) reasons.add(reasonOf(error));
+      }
+    });
+    if (reasons.size === 0) this.job.succeeded();
+    else this.job.failed(`cannot sweep expired conversations: ${[...reasons].join('; ')}`);
+  }
+
+  /** True once nothing is left of the expiries before this time. Throws if that is overdue. */
+  async #cleanFiles(group: GroupId, expiredBefore: number): Promise<boolean> {
+    const { erasure, logger, now } = this.#options;
+    const batch = this.#batches.get(group) ?? (await this.#begin(group, expiredBefore));
+    if (batch === null) return true;
+    this.#batches.set(group, batch);
+    const { isClean, reasons } = await erasure.checkReplicas(batch);
+    if (isClean) {
+      await this.#proposeEach(group, 'purge_done', batch.contexts);
+      this.#batches.delete(group);
+      const fields = { type: 'swept', group, contexts: batch.contexts.length };
+      logger.info(fields, 'expired contexts are gone from the files of all replicas');
+      return this.#cleanFiles(group, expiredBefore);
+    }
+    const overdueBefore = now() - OVERDUE_MS;
+    if (batch.contexts.every(({ incarnation }) => incarnation >= overdueBefore)) return false;
+    throw new Error(`overdue, held up by ${reasons.join(', ') || 'the rewrite of files'}`);
+  }
+
+  async #begin(group: GroupId, expiredBefore: number): Promise<Batch | null> {
+    const { host, archive } = this.#options;
+    const isDue = ({ incarnation }: Purged): boolean => incarnation < expiredBefore;
+    const contexts = await this.#find(group, 'uncleaned', isDue);
+    const upTo = host.status(group)?.applied;
+    if (contexts.length === 0 || upTo === undefined) return null;
+    // Not awaited, so that many groups share one rebuild.
+    void archive?.cleanIndex();
+    const trace = { group, upTo, contexts: contexts.map(({ context }) => context), isSweep: true };
+    return { contexts, trace, startedAt: performance.now() };
+  }
+
+  /** True if these were the last. */
+  async #forgetIds(group: GroupId, endedBy: number): Promise<boolean> {
+    const { storage, archive } = this.#options;
+    const contexts = await this.#find(group, 'reserved', ({ context }) =>
+      hasReservationEnded(storage.get(group, 'reserved', context, ''), endedBy),
+    );
+    if (contexts.length === 0) return true;
+    // The archive first: it would refuse a new context with an id that only the nodes have freed.
+    const forgotten = await archive?.forget(contexts);
+    if (forgotten?.ok === false) throw new Error(forgotten.code);
+    await this.#proposeEach(group, 'forget', contexts);
+    return contexts.length < BATCH_CONTEXTS_MAX;
+  }
+
+  async #find(
+    group: GroupId,
+    table: 'uncleaned' | 'reserved',
+    isDue: (purged: Purged) => boolean,
+  ): Promise<Purged[]> {
+    const found: Purged[] = [];
+    for await (const purged of listPurged(this.#options.storage, group, table)) {
+      if (isDue(purged)) found.push(purged);
+      if (found.length === BATCH_CONTEXTS_MAX) break;
+    }
+    return found;
+  }
+
+  async #proposeEach(
+    group: GroupId,
+    type: 'purge_done' | 'forget',
+    contexts: readonly Purged[],
+  ): Promise<void> {
+    await inTurns(contexts, COMMANDS_AT_ONCE, async (purged) => {
+      if (!this.#leads(group)) throw new Error('this node does not lead the group any more');
+      const command = encodeCommand({ type, ...purged }, RETENTION_FORMAT);
+      await this.#options.router.propose(group, command, 'essential');
+    });
+  }
+
+  #leads(group: GroupId): boolean {
+    return !this.job.isClosed && this.#options.host.isLeader(group);
+  }
+}
