@@ -24,6 +24,8 @@ const DISK_WAIT_MS = 1000;
 
 /** The node, as far as the archive needs it. */
 export interface ArchiveNode {
+  /** As `storage.contexts`, but may leave out contexts without calls of earlier releases. */
+  readonly withWork?: ArchiveNode['storage']['contexts'];
   readonly storage: {
     listed(group: number, table: 'unarchived', range: { after?: string; limit: number }): Promise<readonly string[]>;
     contexts(group: number, range: { after?: string; limit: number }): Promise<readonly { readonly context: string; readonly header: Uint8Array }[]>;
@@ -144,7 +146,8 @@ export class Backlog {
     if (this.backfilled.has(group)) return;
     let isComplete = true;
     for (let from: { after?: string } = {}; leads(group); ) {
-      const page = await storage.contexts(group, { ...from, limit: PAGE });
+      const range = { ...from, limit: PAGE };
+      const page = await (this.node.withWork?.(group, range) ?? storage.contexts(group, range));
       for (const { context, header: row } of page) {
         const header = decodeHeader(row);
         if (header === null || header.callMarks !== undefined || !lacksCalls(header)) continue;

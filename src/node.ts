@@ -10,9 +10,9 @@ import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './trans
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
-import { Bill, ContextService, Listing, LongReads, messageExporter, Recall, RecentContexts, Search, Tenants } from './service/index.ts';
+import { Bill, ContextService, Indexes, Listing, LongReads, messageExporter, Recall, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
-import { CompactionWebhook, Cooling, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, scanIdle } from './jobs/index.ts';
+import { CompactionWebhook, Cooling, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
 import type { Config } from './config/config.ts';
@@ -41,6 +41,7 @@ interface NodeHooks {
 interface Base extends NodeParts {
   readonly traces: OtlpTraces | null;
   readonly prices: OwnPrices;
+  readonly indexes: Indexes;
 }
 
 export class Node {
@@ -69,6 +70,7 @@ export class Node {
       onDamage: (group, reason) => cluster?.takeOut(group, reason),
       onSynced: (ms) => metrics.fsyncDuration.observe(ms),
     });
+    const indexes = new Indexes({ storage, prices, logger });
     try {
       const identity = await openIdentity(storage.facts, config.nodeName);
       logger.setNode(identity.name);
@@ -78,9 +80,10 @@ export class Node {
       // Loaded only if configured: it takes 50 ms.
       const traces = url === null ? null : new (await import('./telemetry/tracing.ts')).OtlpTraces(url, { node: identity.name, logger, counters: metrics.spans });
       const tls = config.tls === null ? null : await NodeTls.open(config.tls, { logger, reachedAt: config.clusterSeeds.length === 0 ? null : address });
-      const base: Base = { config, logger, metrics, storage, identity, tls, traces, prices };
+      const base: Base = { config, logger, metrics, storage, identity, tls, traces, prices, indexes };
       cluster = new ClusterNode({ ...base, address, fatal, restart });
       cluster.checkFormats();
+      indexes.open();
       const access = await openAccess(base, cluster);
       const openModels = await loadModels(config);
       const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster), openModels) };
@@ -93,6 +96,7 @@ export class Node {
       await cluster.open();
       return node;
     } catch (error) {
+      await indexes.close();
       await storage.close();
       throw error;
     }
@@ -164,6 +168,7 @@ export class Node {
     audit?.close();
     await traces?.close();
     tls?.close();
+    await this.base.indexes.close();
     await storage.close();
   }
 }
@@ -204,7 +209,7 @@ async function openAccess({ config, logger, metrics, identity }: Base, { keys, v
 }
 
 /** Step 3: the service room, streams and background jobs. */
-function buildServices({ config, logger, metrics, storage, identity, prices }: Base, cluster: ClusterNode, archive: Archive | null, openModels: OpenModels | null) {
+function buildServices({ config, logger, metrics, storage, identity, prices, indexes }: Base, cluster: ClusterNode, archive: Archive | null, openModels: OpenModels | null) {
   const { host, router, links: network, machine, clock, view } = cluster;
   const leads = (group: number): boolean => host.isLeader(group) && cluster.formats.isOpen;
   const now = (): number => clock.now();
@@ -217,9 +222,8 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
   const commandFormat = (deadline: number) => cluster.formats.commandFormat(deadline);
   const appliedIndex = (group: number): number => host.status(group)?.applied ?? 0;
   const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
-  const recent = new RecentContexts(storage);
-  const bill = new Bill({ rows: storage, router, network, appliedIndex, prices, timeoutMs });
-  const listing = new Listing({ rows: storage, recent, bill, cold, router, network, timeoutMs });
+  const bill = new Bill({ rows: storage, indexes, router, network, prices, timeoutMs });
+  const listing = new Listing({ rows: storage, indexes, bill, cold, router, network, timeoutMs });
   const tenants = new Tenants({ rows: storage, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), isArchiveUnusable: () => archive?.flushes.isUnusable === true, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const recall = new Recall({ scanner: store.scanner, listing, ingest });
@@ -253,13 +257,13 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
     rowsOf: (context) => machine.rowsOf(context),
     timeoutMs,
   });
-  const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: storage, leads, counters: metrics.notices, logger, now, random: Math.random });
+  const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: { contexts: indexes.withWork, get: (...row) => storage.get(...row) }, leads, counters: metrics.notices, logger, now, random: Math.random });
   const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archive?.reader ?? null, logger });
   const expiredRows = new ExpiredRows({ leads, storage, router, archive: archive?.reader ?? null, logger });
   const sweeper = new Sweeper({ host, storage, router, erasure, archive: archive?.reader ?? null, logger, now });
-  const expiry = new Expiry({ host, storage, router, logger, now });
-  const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: scanIdle(storage), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
-  const { summaries = null, gateway = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: (group, range) => storage.contexts(group, range) }) ?? {};
+  const expiry = new Expiry({ host, storage, indexes, router, logger, now });
+  const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: indexedIdle(storage, indexes), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
+  const { summaries = null, gateway = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
   const jobs = () => [archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive'), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
   machine.subscribe({
@@ -276,16 +280,13 @@ function buildServices({ config, logger, metrics, storage, identity, prices }: B
       webhook?.notify(group, { context: event.context, version: event.version, usedTokens: event.usedTokens, tokenBudget: event.compactionTriggered.tokenBudget });
     },
     applied: (group, context, header, call) => {
-      recent.applied(group, context, header);
       summaries?.notice(group, context, header);
-      if (call !== undefined) void bill.add({ group, context, header, call });
+      if (call !== undefined) indexes.of(group)?.noteCall(context, call);
     },
     restored: (group) => {
-      recent.forget(group);
       streams.hub.jumped(group);
     },
     removed: (group) => {
-      recent.forget(group);
       streams.hub.removed(group);
     },
   });

@@ -1,4 +1,4 @@
-/** Reads all headers of the groups that this node has begun to lead, so that a job finds its work. */
+/** Reads headers of the groups that this node has begun to lead, so that a job finds its work. */
 import type { Job } from './job.ts';
 
 /** Headers that are read at once, and the pause after them: some 10,000 a second. */

@@ -4,14 +4,15 @@ import type { ClusterNode, NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
 import { FACTS_FORMAT, newestImage } from '../contexts/index.ts';
-import { policyText, Prices, renderMessage } from '../service/index.ts';
+import { policyText, Prices, renderMessage, type Indexes } from '../service/index.ts';
 
 /** null where no archive is configured; nothing of Postgres is loaded then. */
-export async function openNodeArchive({ config, storage, metrics, logger, prices }: NodeParts & { readonly prices: OwnPrices }, { host, machine, router }: ClusterNode): Promise<Archive | null> {
+export async function openNodeArchive({ config, storage, metrics, logger, prices, indexes }: NodeParts & { readonly prices: OwnPrices; readonly indexes: Indexes }, { host, machine, router }: ClusterNode): Promise<Archive | null> {
   if (config.archiver === null) return null;
   let loaded: Promise<Prices> | undefined;
   const backlog = new Backlog({
     storage,
+    withWork: indexes.withWork,
     groupOf,
     rowsOf: (context) => machine.rowsOf(context),
     groups: () => host.groups().filter((group) => group !== TOPOLOGY_GROUP),

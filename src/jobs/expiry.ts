@@ -9,6 +9,7 @@ import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { decodeConfig, draftDueAt, encodeCommand, expiresAt, listAside, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
+import type { Indexes } from '../service/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { commandFormat } from './command-format.ts';
@@ -31,6 +32,8 @@ export interface ExpiryOptions {
   };
   readonly storage: Pick<Storage, 'listed' | 'get'>;
   readonly router: Pick<Router, 'propose' | 'hasFormat'>;
+  /** Without them, each scan reads all contexts with a ttl. */
+  readonly indexes?: Pick<Indexes, 'update' | 'due'>;
   readonly logger: Pick<Logger, 'warn'>;
   readonly now: () => number;
   /** For tests. */
@@ -109,8 +112,23 @@ export class Expiry {
     const last = this.scans.get(group);
     if (last !== undefined && last.applied === applied && now() < last.dueAt) return;
     this.scans.delete(group);
-    const dueAt = Math.min(await this.visit(group, 'expiring', (context) => this.expireContext(group, context)), await this.visit(group, 'draft', (context) => this.expireDrafts(group, context)));
+    const dueAt = Math.min(await this.expireContexts(group), await this.visit(group, 'draft', (context) => this.expireDrafts(group, context)));
     if (!this.job.isClosed) this.scans.set(group, { applied, dueAt });
+  }
+
+  /** Returns when the next context is due. */
+  private async expireContexts(group: GroupId): Promise<number> {
+    const { storage, indexes, now } = this.options;
+    // A group without a ttl needs no update of its indexes.
+    if ((await storage.listed(group, 'expiring', { limit: 1 })).length === 0) return Number.POSITIVE_INFINITY;
+    const index = (await indexes?.update([group]))?.get(group);
+    if (indexes === undefined || index === undefined) return this.visit(group, 'expiring', (context) => this.expireContext(group, context));
+    const dueAt = await index.earliest('expiry');
+    for await (const context of indexes.due('expiry', [group], now())) {
+      if (this.job.isClosed) break;
+      await this.expireContext(group, context);
+    }
+    return dueAt;
   }
 
   /** Calls `expire` for each context listed in the table; it returns when the context is due. Returns the earliest of these times. */

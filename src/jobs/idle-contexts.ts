@@ -1,29 +1,22 @@
 /** Finds the contexts that may become cold. */
-import { decoded } from '../base/codec.ts';
-import { decodeHeader, idleSince, isVisible } from '../contexts/index.ts';
+import { groupOf } from '../base/constants.ts';
+import { idleSince } from '../contexts/index.ts';
+import type { Indexes } from '../service/index.ts';
 import type { Storage } from '../storage/index.ts';
-
-const PAGE = 500;
+import { headerOf } from './message-erasure.ts';
 
 /** Contexts of these groups that have rows on the nodes and are idle since `before`, the longest idle first. */
 export type IdleContexts = (groups: readonly number[], before: number) => AsyncIterable<string>;
 
-export function scanIdle(storage: Pick<Storage, 'contexts'>): IdleContexts {
+/** A group has none until its indexes are built. */
+export function indexedIdle(storage: Pick<Storage, 'get'>, indexes: Indexes): IdleContexts {
   return async function* (groups, before) {
-    const found: { context: string; since: number }[] = [];
-    for (const group of groups) {
-      for (let from: { after?: string } = {}; ;) {
-        const page = await storage.contexts(group, { ...from, limit: PAGE });
-        for (const { context, header: row } of page) {
-          const header = decoded(decodeHeader(row));
-          const since = idleSince(header);
-          if (isVisible(header) && header.cold?.phase !== 'cold' && since <= before)
-            found.push({ context, since });
-        }
-        if (page.length < PAGE) break;
-        from = { after: page.at(-1)?.context ?? '' };
-      }
+    // A write since `before` makes no context idle, so most passes need no update.
+    await indexes.update(groups.filter((group) => (indexes.of(group)?.currentAt ?? 0) <= before));
+    for await (const context of indexes.due('idle', groups, before)) {
+      const group = groupOf(context);
+      const header = indexes.of(group) && headerOf(storage, group, context);
+      if (header && header.cold?.phase !== 'cold' && idleSince(header) <= before) yield context;
     }
-    yield* found.toSorted((a, b) => a.since - b.since).map(({ context }) => context);
   };
 }

@@ -4,7 +4,7 @@
 export { openNodeArchive } from './archive.ts';
 export { coolingTrigger } from './cooling-trigger.ts';
 export { Cooling } from './cooling.ts';
-export { scanIdle } from './idle-contexts.ts';
+export { indexedIdle } from './idle-contexts.ts';
 export { Erasure } from './erasure.ts';
 export { Expiry } from './expiry.ts';
 export { ExpiredRows } from './expired-rows.ts';

@@ -1,13 +1,12 @@
 /**
  * Finds the contexts of a page in groups on this node. In id order it reads a few rows of each group, and more only of those that
- * run out. By time it reads the headers of all contexts that the metadata index names, so their number is bounded. Without a filter, see
- * recent-contexts.ts. Contexts outside the prefix may be another user's: they are neither read nor counted.
+ * run out. For the orders by time, see time-order.ts.
+ * Contexts outside the prefix may be another user's: they are neither read nor counted.
  */
 import { decodeListedHeader, decodeTerm, lastMessageAt, plainId, type ListedHeader, type TermRow } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
 import type { IdRange, Storage } from '../storage/index.ts';
-import { ApiError } from '../base/errors.ts';
-import { compareIds, comparePositions, type Position } from './cursor.ts';
+import { compareIds, type Position } from './cursor.ts';
 import type { ListSelection } from './queries.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { TimeSlices } from '../base/time-slices.ts';
@@ -18,10 +17,8 @@ const SCAN_ROWS_MAX = 10_000;
 const GROUPS_AT_ONCE = 8;
 /** Rows of one read of one group. */
 const READ_ROWS_MAX = 64;
-/** Contexts that a listing by time sorts. */
-export const SORTED_MAX = 20_000;
-/** Headers read in one turn of the event loop. */
-const HEADERS_AT_ONCE = 500;
+/** Rows of one read when all that match are needed. */
+const MATCHING_ROWS = 256;
 /** Synchronous reads by metadata in one turn of the event loop. An append needs several turns. */
 const SLICE_MS = 0.5;
 
@@ -37,8 +34,6 @@ export interface Found {
   readonly positions: readonly Position[];
   /** The groups were read up to here; null: to their end. */
   readonly through: Position | null;
-  /** Contexts that were sorted. */
-  readonly sorted: number;
 }
 
 /** Rows of one group that are read and not yet listed. */
@@ -53,17 +48,8 @@ interface GroupScan {
   isEnded: boolean;
 }
 
-/** The first contexts of the query after `query.after`. Throws ApiError invalid_request if there are too many to sort. */
-export function findContexts(rows: ListedRows, groups: readonly number[], query: ScanQuery): Promise<Found> {
-  return query.order === 'id' ? findById(rows, groups, query) : findByTime(rows, groups, query);
-}
-
-/** The refusal of a listing by time; `matching`: contexts of the prefix that the rarest filter matches. */
-export function tooManyToSort(matching: number): ApiError {
-  return new ApiError('invalid_request', `At least ${matching} contexts match, and at most ${SORTED_MAX} can be ordered by time. Add a metadata filter that fewer contexts match, or use order=id.`, { path: 'order' });
-}
-
-async function findById(rows: ListedRows, groups: readonly number[], query: ScanQuery): Promise<Found> {
+/** The first contexts of the query after `query.after`, in id order. */
+export async function findById(rows: ListedRows, groups: readonly number[], query: ScanQuery): Promise<Found> {
   const { after, limit, prefix, terms } = query;
   const first = Math.min(READ_ROWS_MAX, Math.ceil((limit * 1.5) / groups.length) + 2);
   const scans: GroupScan[] = [];
@@ -88,11 +74,11 @@ async function findById(rows: ListedRows, groups: readonly number[], query: Scan
     const known = scans.flatMap(({ found, isEnded }) => (isEnded ? [] : (found.at(-1)?.id ?? []))).reduce<string | null>((least, id) => (least === null || compare(id, least) < 0 ? id : least), null);
     const next = scans.flatMap(({ found }) => found.splice(0, known === null ? found.length : found.findLastIndex(({ id }) => compare(id, known) <= 0) + 1));
     for (const { id, isListed } of next.sort((a, b) => compare(a.id, b.id))) {
-      if (positions.length === limit || seen++ === SCAN_ROWS_MAX) return { positions, through, sorted: 0 };
+      if (positions.length === limit || seen++ === SCAN_ROWS_MAX) return { positions, through };
       through = { time: 0, id };
       if (isListed) positions.push(through);
     }
-    if (known === null) return { positions, through: null, sorted: 0 };
+    if (known === null) return { positions, through: null };
   }
 }
 
@@ -112,35 +98,22 @@ async function readMore(rows: ListedRows, scan: GroupScan, { prefix, descending,
   scan.limit = Math.min(READ_ROWS_MAX, limit * 4);
 }
 
-async function findByTime(rows: ListedRows, groups: readonly number[], query: ScanQuery): Promise<Found> {
-  const { after, limit, status, prefix, terms, order } = query;
-  const matches = groups.flatMap((group) => GroupTerms.read(rows, group, terms) ?? []);
-  // The index counts whole tenants, so only their listings can be refused without a read.
-  const known = plainId(prefix) === '' ? matches.reduce((sum, { count }) => sum + count, 0) : 0;
-  if (known > SORTED_MAX) throw tooManyToSort(known);
-  const candidates: { match: GroupTerms; ids: readonly string[] }[] = [];
-  let sorted = 0;
-  await inTurns(matches, GROUPS_AT_ONCE, async (match) => {
-    if (sorted > SORTED_MAX) return;
-    const found = await match.rarestWithin(prefix, SORTED_MAX + 1 - sorted);
-    candidates.push(found);
-    sorted += found.ids.length;
-  });
-  if (sorted > SORTED_MAX) throw tooManyToSort(sorted);
-  const positions: Position[] = [];
-  let read = 0;
-  for (const { match, ids } of candidates) {
-    for (const id of ids) {
-      if (++read % HEADERS_AT_ONCE === 0) await new Promise<void>((resolve) => setImmediate(resolve));
-      const header = match.hasOthers(id) ? headerOf(rows, match.group, id) : null;
-      if (!hasStatus(header, status)) continue;
-      const position = { time: timeOf(header, order), id };
-      if (after === null || comparePositions(position, after, query) > 0) positions.push(position);
-    }
+/** Contexts, with their headers where those were read already. Purged and missing ones may be among them. */
+export type Candidates = readonly { readonly context: string; readonly header?: Uint8Array }[];
+
+/** All contexts of a group with the prefix and the terms, some at a time. */
+export async function* contextsWithin(rows: ListedRows, group: number, { prefix, terms }: Pick<ListSelection, 'prefix' | 'terms'>): AsyncGenerator<Candidates> {
+  let match = GroupTerms.read(rows, group, terms);
+  if (match === null && terms.length > 0) return;
+  if (match !== null && terms.length > 1 && plainId(prefix) !== '') ({ match } = await match.rarestWithin(prefix, MATCHING_ROWS));
+  for (let from: { after?: string } = {}; ; ) {
+    const range = { ...from, prefix, limit: MATCHING_ROWS };
+    const read: Candidates = match === null ? await rows.contexts(group, range) : (await match.contexts(range)).map((context) => ({ context }));
+    yield read.filter(({ context }) => match?.hasOthers(context) !== false);
+    const last = read[MATCHING_ROWS - 1];
+    if (last === undefined) return;
+    from = { after: last.context };
   }
-  positions.sort((a, b) => comparePositions(a, b, query));
-  const page = positions.slice(0, limit);
-  return { positions: page, through: positions.length > limit ? (page.at(-1) ?? null) : null, sorted };
 }
 
 /** Contexts of one group that have all terms of a query, by the rarest of them. */

@@ -36,7 +36,7 @@ export type { ExportQuery } from './export.ts';
 export { Listing } from './listing.ts';
 export { LongReads } from './long-reads.ts';
 export { LIST_ORDERS } from './queries.ts';
-export { RecentContexts } from './recent-contexts.ts';
+export { Indexes } from './indexes/indexes.ts';
 export { Recall, type Scope } from './search/recall/recall.ts';
 export { RecentSearch } from './search/recent-search.ts';
 export { Search } from './search/search.ts';

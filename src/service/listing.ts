@@ -9,12 +9,13 @@ import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/constants.ts';
 import { readAllGroups, readInTurn, type GroupRouter } from './all-groups.ts';
-import { findContexts, SORTED_MAX, tooManyToSort, type ListedRows, type ScanQuery } from './context-scan.ts';
+import { findById, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';
 import { withTextsAndLinks } from './attachments.ts';
 import type { Bill } from './bill/bill.ts';
 import { previewOf } from './previews.ts';
-import type { RecentContexts } from './recent-contexts.ts';
+import type { IndexReader } from './indexes/indexes.ts';
+import { findByTime } from './time-order.ts';
 import { messageRow, renderContext, renderMessage, timestamp, withField } from './render.ts';
 import { joined } from './replica-reads.ts';
 import type { Consistency, ListQuery, ListSelection } from './queries.ts';
@@ -32,7 +33,8 @@ const RENDER_ROWS = 16;
 
 export interface ListingOptions {
   readonly rows: ListedRows;
-  readonly recent: Pick<RecentContexts, 'find'>;
+  /** Without them, a listing by time reads all contexts that match. */
+  readonly indexes?: IndexReader;
   /** Without it, previews have no calls. */
   readonly bill?: Pick<Bill, 'ofContext'>;
   /** Default: no archive. */
@@ -55,12 +57,12 @@ interface Page {
   readonly contexts: readonly { readonly position: Position; readonly json: Buffer }[];
   /** The groups were read up to here; null: to their end. */
   readonly through: Position | null;
-  /** Contexts that were sorted by time. */
-  readonly sorted: number;
 }
 
 /** A page from another node: `body` is the JSON of all contexts, `lengths` the bytes of each. */
-interface EncodedPage extends Pick<Page, 'through' | 'sorted'> {
+interface EncodedPage extends Pick<Page, 'through'> {
+  /** Nodes of command format 7 add it to their own count. */
+  readonly sorted: 0;
   readonly positions: readonly Position[];
   readonly lengths: readonly number[];
   readonly body: Buffer;
@@ -102,17 +104,17 @@ export class Listing {
 
   /** A page of groups on this node. Throws ApiError overloaded, and raft_unavailable if one of them cannot be read. */
   private pageHere(groups: readonly number[], query: PageQuery, deadline: number): Promise<Page> {
-    const { router, rows, recent } = this.options;
+    const { router, rows } = this.options;
     const read = async (): Promise<Page> => {
-      const isRecent = query.order !== 'id' && query.terms.length === 0;
-      const { positions, ...found } = await (isRecent ? recent.find(groups, query) : findContexts(rows, groups, query));
-      return { ...found, ...(await this.rendered(positions, found.through, query)) };
+      const { order } = query;
+      const { positions, through } = await (order === 'id' ? findById(rows, groups, query) : findByTime(this.options, groups, { ...query, order }));
+      return this.rendered(positions, through, query);
     };
     const turn = this.queue.enter(() => query.client);
     return readInTurn(router, { groups, turn, deadline: query.consistency === 'linearizable' ? deadline : null }, read);
   }
 
-  private async rendered(positions: readonly Position[], through: Position | null, query: PageQuery): Promise<Omit<Page, 'sorted'>> {
+  private async rendered(positions: readonly Position[], through: Position | null, query: PageQuery): Promise<Page> {
     const contexts: { position: Position; json: Buffer }[] = [];
     let bytes = 0;
     for (const [i, position] of positions.entries()) {
@@ -164,19 +166,17 @@ export function cursorAfter(position: Position, selection: ListSelection): strin
   return writeCursor(position, queryOf(selection));
 }
 
-function encodePage({ contexts, through, sorted }: Page): EncodedPage {
-  return { positions: contexts.map(({ position }) => position), lengths: contexts.map(({ json }) => json.length), through, sorted, body: Buffer.concat(contexts.map(({ json }) => json)) };
+function encodePage({ contexts, through }: Page): EncodedPage {
+  return { positions: contexts.map(({ position }) => position), lengths: contexts.map(({ json }) => json.length), through, sorted: 0, body: Buffer.concat(contexts.map(({ json }) => json)) };
 }
 
-function decodePage({ positions, lengths, through, sorted, body }: EncodedPage): Page {
+function decodePage({ positions, lengths, through, body }: EncodedPage): Page {
   let end = 0;
-  return { contexts: positions.map((position, i) => ({ position, json: body.subarray(end, (end += lengths[i] ?? 0)) })), through, sorted };
+  return { contexts: positions.map((position, i) => ({ position, json: body.subarray(end, (end += lengths[i] ?? 0)) })), through };
 }
 
 /** Pages of disjoint groups as one. It ends where one of them was not read further. */
-function merged(pages: readonly Page[], query: PageQuery): Omit<Page, 'sorted'> {
-  const sorted = pages.reduce((sum, page) => sum + page.sorted, 0);
-  if (sorted > SORTED_MAX) throw tooManyToSort(sorted);
+function merged(pages: readonly Page[], query: PageQuery): Page {
   const compare = (a: Position, b: Position): number => comparePositions(a, b, query);
   const [known = null] = pages.flatMap(({ through }) => through ?? []).sort(compare);
   const all = pages.flatMap(({ contexts }) => contexts).filter(({ position }) => known === null || compare(position, known) <= 0);

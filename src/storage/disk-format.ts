@@ -9,6 +9,7 @@
  *   d  group u16                                    damage mark: why this replica stopped (UTF-8)
  *   l  group u16  slot u32  index u64               log entry: term u64, type u8, data
  *   s  group u16  slot u32  table u8  id 00  key    state row, as the state machine wrote it
+ *   x  group u16  key                               row that this node derives from the state (derived-rows.ts)
  *
  * `slot` is the generation of a group's data. The group record names the live one. A snapshot is written to a new slot
  * and becomes live when the record is rewritten; rows of other slots are garbage. The checksum of a state row leaves the
@@ -95,7 +96,7 @@ function byte(source: Uint8Array, offset: number): number {
   return value;
 }
 
-export const Space = { node: 0x76, fact: 0x66, group: 0x67, damage: 0x64, log: 0x6c, state: 0x73 } as const;
+export const Space = { node: 0x76, fact: 0x66, group: 0x67, damage: 0x64, log: 0x6c, state: 0x73, derived: 0x78 } as const;
 
 /** Codes are on disk: append only. */
 const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean }> = {

@@ -2,6 +2,8 @@
  * One LevelDB per node: Raft logs, state rows, checksums, the single writer. Knows nothing of the network. What happens
  * on disk before an append is acknowledged: durable-writer.ts.
  */
+export { VoidRowsError } from './derived-rows.ts';
+export type { DerivedRange, DerivedRow, DerivedRows } from './derived-rows.ts';
 export { DamageError } from './disk-format.ts';
 export type { NodeFacts } from './node-facts.ts';
 export { OfflineStore } from './offline-store.ts';

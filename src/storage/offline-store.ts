@@ -11,6 +11,7 @@ import type { GroupId, ReplicaId } from '../../raft/types.ts';
 import { decodeHeader, formatOf, isVisible, stampOf, writtenAt, type Write } from '../contexts/index.ts';
 import { openDatabase, readRange } from './database.ts';
 import type { Database } from './database.ts';
+import { sealKey } from './derived-rows.ts';
 import { addChecksum, checksum, entryTerm, factKey, groupKey, groupSeed, isRowIntact, logKey, readEntry, readLogIndex, slotKey, Space, stateKey, stripChecksum, tableRange } from './disk-format.ts';
 import type { GroupRecord, RowName } from './disk-format.ts';
 import { RowEncoder } from './group-store.ts';
@@ -147,6 +148,8 @@ export class OfflineStore {
     const batch = this.db.batch();
     const putGroup = (group: GroupId, record: GroupRecord, rows: readonly Write[]): void => {
       for (const row of rows) encoder.row(batch, group, groupSeed(group), record.slot, row);
+      // Derived rows may be ahead of the log that is kept.
+      batch.del(sealKey(group));
       const key = groupKey(Space.group, group);
       encoder.record(batch, { key, keySeed: checksum(key) }, record);
     };

@@ -10,6 +10,8 @@ import type { ConfState, GroupId, LogReader, ReplicaId } from '../../raft/types.
 import type { RowKey, StoredRow, Table, Write } from '../contexts/index.ts';
 import { openDatabase, readSync, sizeOf } from './database.ts';
 import type { Database } from './database.ts';
+import { GROUP_COUNT } from '../base/constants.ts';
+import { DerivedStore } from './derived-rows.ts';
 import { addChecksum, DamageError, groupKey, isRowIntact, NODE_KEY, Space, stateKeyBytesMax, stripChecksum, writeStateKey } from './disk-format.ts';
 import type { GroupRecord } from './disk-format.ts';
 import { DiskSpace } from './disk-space.ts';
@@ -99,6 +101,7 @@ export class Storage implements HostStorage {
   readonly limits: VolumeLimits;
   /** Idle until it is started. */
   readonly reclaimer: Reclaimer;
+  readonly derived: DerivedStore;
   private readonly db: Database;
   private readonly onDamage: StorageOptions['onDamage'];
   private readonly writer: DurableWriter;
@@ -128,6 +131,7 @@ export class Storage implements HostStorage {
     this.onDamage = options.onDamage;
     this.flushQueue = new FlushQueue(options.stateFlushMs);
     this.writer = new DurableWriter(db, options.onError, options.onSynced);
+    this.derived = new DerivedStore(db, this.writer, this.groupStores);
     this.facts = new StoredFacts(this.writer);
     this.garbage = new GarbageCollector(db, this.writer, (group, slot) => this.groupStores.get(group)?.record.slot === slot);
     this.scrubber = new Scrubber(db, { rowsPerSecond: options.scrubRowsPerSecond, groups: this.groupStores, logger: options.logger, onDamage: (group, reason) => this.reportDamage(group, reason) });
@@ -257,6 +261,7 @@ export class Storage implements HostStorage {
     this.writer.submit(
       (sink) => {
         for (const change of changes) this.encoder.change(sink, change);
+        for (const change of changes) this.derived.encode(sink, change);
         this.garbage.deleteLog(sink, deletions);
       },
       (error) => {
@@ -314,6 +319,7 @@ export class Storage implements HostStorage {
   put(group: GroupId, write: Write): void {
     const store = this.group(group);
     this.flushQueue.add(store, store.buffer.put(write));
+    if (write.table === 'header' || write.table === 'config') this.derived.of(group)?.noteChange(write.context);
   }
 
   /** The rows that were just deleted had about so many bytes. */
@@ -497,6 +503,7 @@ export class Storage implements HostStorage {
       // A group without a record keeps its rows until it is deleted: they may help to find the cause.
       if (!this.lost.has(group) && this.groupStores.get(group)?.record.slot !== slot) this.garbage.addSlot(group, slot);
     }
+    await this.derived.load(GROUP_COUNT);
     await this.space.open();
     this.scrubber.start();
   }

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { COMMAND_FORMAT, FLOOR_FORMAT, lastMessageAt } from '../../src/contexts/index.ts';
-import { RecentContexts } from '../../src/service/index.ts';
 import { append, created, MemoryRows, put, TOMBSTONE, user } from '../support/contexts-fixture.ts';
 
 const NOW = 1_700_000_000_000;
@@ -36,18 +35,6 @@ test('a ttl counts from the import', () => {
   assert.equal(rows.head.status, 'active');
   rows.run({ type: 'expire', context: 'c' }, NOW + 60_000);
   assert.equal(rows.head.status, 'purged');
-});
-
-test('a context that goes back in time leaves the list of the newest ones', async () => {
-  const recent = new RecentContexts({ contexts: async () => [] });
-  const query = { prefix: '', status: null, order: 'updated_at', descending: true, after: null };
-  const newest = async () => (await recent.find([0], { ...query, limit: 1 } as never)).positions;
-  await newest();
-  const rows = created();
-  for (let i = 1; i <= 200; i++) recent.applied(0, `c${i}`, { ...rows.head, updatedAt: NOW + i });
-  importInto(rows, 100, 200);
-  recent.applied(0, 'c200', rows.head);
-  assert.deepEqual(await newest(), [{ time: NOW + 199, id: 'c199' }]);
 });
 
 test('a context of an earlier format keeps the place of its last change until its next message', () => {

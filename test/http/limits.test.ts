@@ -7,7 +7,6 @@ import { KEPT_MAX } from '../../src/contexts/commands/compact.ts';
 import { ANSWER_BYTES_MAX } from '../../src/contexts/index.ts';
 import { KEYED_MAX } from '../../src/contexts/records/idempotency.ts';
 import { LATER_CALLS_MAX } from '../../src/contexts/records/model-calls.ts';
-import { SORTED_MAX } from '../../src/service/context-scan.ts';
 import { appFor } from '../support/http-double.ts';
 import { listening } from '../support/http-wire.ts';
 
@@ -30,7 +29,7 @@ test('a client past its limit gets 429 rate_limited with Retry-After, and nothin
 });
 
 test('the limits that other tests read from the source are those of docs/api.md', () => {
-  assert.deepEqual([KEPT_MAX, KEYED_MAX, LATER_CALLS_MAX, SORTED_MAX, ANSWER_BYTES_MAX], [4096, 10_000, 256, 20_000, 64 * 2 ** 20]);
+  assert.deepEqual([KEPT_MAX, KEYED_MAX, LATER_CALLS_MAX, ANSWER_BYTES_MAX], [4096, 10_000, 256, 64 * 2 ** 20]);
 });
 
 test('a clock that jumps back refuses nobody for longer', async (t) => {

@@ -16,7 +16,7 @@ import type { ContextService } from '../../src/service/index.ts';
 import { isDeepStrictEqual } from 'node:util';
 import type { FastifyInstance } from 'fastify';
 import { messageExporter } from '../../src/service/export.ts';
-import { Bill, Listing, RecentContexts, Tenants } from '../../src/service/index.ts';
+import { Bill, Indexes, Listing, Tenants } from '../../src/service/index.ts';
 import type { OwnPrices } from '../../src/config/prices-file.ts';
 import { startApp } from '../support/http-double.ts';
 import { Mesh, until } from '../support/mesh.ts';
@@ -104,26 +104,17 @@ export async function startApi({
   const mesh = await Mesh.start(1, { groups, timeoutMs, now: () => clock.now });
   const node = mesh.node('node-1');
   const { store, storage: rows, router, network, machine } = node;
-  const recent = new RecentContexts(rows);
-  const bill = new Bill({
-    rows,
-    router,
-    network,
-    timeoutMs,
-    prices,
-    appliedIndex: (group) => node.host.status(group)?.applied ?? 0,
-  });
+  const indexes = new Indexes({ storage: rows, prices, logger: console });
+  await indexes.build();
+  const bill = new Bill({ rows, indexes, router, network, timeoutMs, prices });
   machine.subscribe({
-    applied: (group, context, header, call) => {
-      recent.applied(group, context, header);
-      if (call !== undefined) void bill.add({ group, context, header, call });
-    },
+    applied: (group, context, _header, call) => call && indexes.of(group)?.noteCall(context, call),
   });
   const { app } = await startApp(
     { FASTPACA_REQUEST_TIMEOUT_MS: `${timeoutMs}`, ...env },
     {
       store,
-      listing: new Listing({ rows, recent, bill, router, network, timeoutMs }),
+      listing: new Listing({ rows, indexes, bill, router, network, timeoutMs }),
       bill,
       gateway: gatewayOver(store),
       tenants: new Tenants({

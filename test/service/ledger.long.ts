@@ -31,9 +31,7 @@ const FIRST_DAY = Date.parse('2023-06-01');
 const ALL_TIME: TimeRange = { since: null, until: null };
 
 function open(rows = new OneGroup()) {
-  let index = 0;
-  const node = { rows, appliedIndex: () => ++index };
-  const bill = new Bill({ ...ALONE, ...node, prices: PRICES });
+  const bill = new Bill({ ...ALONE, rows, prices: PRICES });
   const sums = async (tenant = '', range = ALL_TIME, more: Partial<BillQuery> = {}) => {
     const filter = { prefixes: [storedId(tenant, '')], ids: [], terms: [], ...range };
     const query = { by: 'model', filter, limit: 1, consistency: 'linearizable' } as const;

@@ -2,15 +2,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { metadataTerm, storedId } from '../../src/contexts/index.ts';
-import { SORTED_MAX } from '../../src/service/context-scan.ts';
-import { LIST_ORDERS, Listing, RecentContexts, RecentSearch } from '../../src/service/index.ts';
+import { LIST_ORDERS, Listing, RecentSearch } from '../../src/service/index.ts';
 import type { ListQuery } from '../../src/service/queries.ts';
-import { append, user } from '../support/contexts-fixture.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 
+const MANY = 2000;
 const inAcme = (id: string): string => storedId('acme', id);
 const term = (key: string): string => inAcme(metadataTerm(key, 'true') ?? '');
-/** Contexts by prefix. Lists of recent contexts are trimmed at 200. */
+/** Contexts by prefix. */
 const USERS = { [inAcme('one/')]: 1, [inAcme('some/')]: 150, [inAcme('many/')]: 450 };
 const SCOPES = { ...USERS, [storedId('small', '')]: 3, 'plain/': 150 };
 
@@ -23,12 +22,11 @@ function filled(others: number) {
     rows.create(inAcme(`other/${i}`), { open: i >= 999, rare: true });
     if (i < 300) rows.create(`other/${i}`, { open: true });
   }
-  const recent = new RecentContexts(rows);
-  return { rows, recent, listing: new Listing({ ...ALONE, rows, recent }) };
+  return { rows, listing: new Listing({ ...ALONE, rows }) };
 }
 
 const quiet = filled(0);
-const crowded = filled(SORTED_MAX + 1000);
+const crowded = filled(MANY + 1000);
 const QUERY = { status: null, terms: [], limit: 100, cursor: null, lastMessage: false };
 const NEWEST = { ...QUERY, order: 'updated_at', descending: true } as const;
 
@@ -93,31 +91,18 @@ for (const prefix of Object.keys(SCOPES)) {
   });
 }
 
-test("a user's only chat is listed by time beside 20,001 that match the filter", async () => {
+test("a user's only chat is listed by time beside thousands that match the filter", async () => {
   const query = { ...NEWEST, prefix: inAcme('one/'), terms: [term('open')] };
   assert.deepEqual(await idsOf(crowded.listing, query), ['one/0']);
 });
 
 test('the filter that is rarest within the prefix counts, not the rarest of all', async () => {
   const rows = new OneGroup();
-  for (let i = 0; i <= SORTED_MAX; i++) rows.create(inAcme(`a/${i}`), { open: true, rare: !i });
-  for (let i = 0; i <= SORTED_MAX; i++) rows.create(inAcme(`b/${i}`), { rare: true });
-  const listing = new Listing({ ...ALONE, rows, recent: new RecentContexts(rows) });
+  for (let i = 0; i <= MANY; i++) rows.create(inAcme(`a/${i}`), { open: true, rare: !i });
+  for (let i = 0; i <= MANY; i++) rows.create(inAcme(`b/${i}`), { rare: true });
+  const listing = new Listing({ ...ALONE, rows });
   const query = { ...NEWEST, prefix: inAcme('a/'), terms: [term('open'), term('rare')] };
   assert.deepEqual(await idsOf(listing, query), ['a/0']);
   assert.ok(rows.scanned.length < 200, `${rows.scanned.length} rows`);
-  await assert.rejects(idsOf(listing, { ...query, terms: [term('open')] }), /At least 20001 /);
-});
-
-test('the list of a large prefix follows its changes, and no others', async () => {
-  const { rows, recent, listing } = filled(0);
-  const query = { ...NEWEST, prefix: inAcme('many/'), limit: 2 };
-  assert.deepEqual(await idsOf(listing, query), ['many/449', 'many/448']);
-  for (const context of [inAcme('many/7'), inAcme('some/7')]) {
-    const { header } = rows.run({ ...append([user()]), context });
-    recent.applied(0, context, header ?? assert.fail());
-  }
-  rows.scanned.length = 0;
-  assert.deepEqual(await idsOf(listing, query), ['many/7', 'many/449']);
-  assert.deepEqual(rows.scanned, []);
+  assert.equal((await idsOf(listing, { ...query, terms: [term('open')] }))[0], `a/${MANY}`);
 });

@@ -3,14 +3,13 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import fc from 'fast-check';
 import type { ConfState } from '../../raft/types.ts';
-import { decodeConfig, decodeHeader, encodeHeader, metadataTerm, type Command, type ContextConfig, type ContextHeader, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
+import { decodeConfig, decodeHeader, metadataTerm, type Command, type ContextConfig, type ContextHeader, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
 import { GROUP_COUNT, groupOf } from '../../src/base/constants.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { SORTED_MAX } from '../../src/service/context-scan.ts';
 import { compareIds, comparePositions, isPosition, readCursor, writeCursor } from '../../src/service/cursor.ts';
 import { Listing, PAGES_PER_CLIENT_MAX, PAGES_WAITING_PER_CLIENT_MAX } from '../../src/service/listing.ts';
 import type { ListingOptions } from '../../src/service/listing.ts';
-import { RecentContexts } from '../../src/service/recent-contexts.ts';
+import { Indexes } from '../../src/service/index.ts';
 import { DamageError } from '../../src/storage/disk-format.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import { newDirectory } from '../storage/stores.ts';
@@ -31,13 +30,11 @@ interface Page {
 class GroupRows extends MemoryRows {
   private readonly storage: Storage;
   private readonly group: number;
-  private readonly recent: RecentContexts | null;
 
-  constructor(storage: Storage, group: number, recent: RecentContexts | null = null) {
+  constructor(storage: Storage, group: number) {
     super();
     this.storage = storage;
     this.group = group;
-    this.recent = recent;
   }
 
   override header(context: string): ContextHeader | undefined {
@@ -54,20 +51,19 @@ class GroupRows extends MemoryRows {
     return this.storage.get(this.group, table, context, key);
   }
 
-  protected override applied({ context }: Command, { writes, header }: Outcome): void {
+  protected override applied(_command: Command, { writes }: Outcome): void {
     for (const write of writes) this.storage.put(this.group, write);
-    if (header !== null) this.recent?.applied(this.group, context, header);
   }
 }
 
 describe('listing', () => {
   const directory = newDirectory();
   let storage: Storage;
-  let recent: RecentContexts;
+  let indexes: Indexes;
   const ids: string[] = [];
   const handlers = new Map<Listing, RequestHandler>();
 
-  const run = (command: Command, stampMs = START): void => void new GroupRows(storage, groupOf(command.context), recent).run(command, stampMs);
+  const run = (command: Command, stampMs = START): void => void new GroupRows(storage, groupOf(command.context)).run(command, stampMs);
   const create = (id: string, metadata = '{}', isDeleted = false, stampMs = START): void => {
     run({ ...put({ metadataText: Buffer.from(metadata) }), context: id }, stampMs);
     if (isDeleted) run({ type: 'tombstone', context: id }, stampMs);
@@ -85,7 +81,7 @@ describe('listing', () => {
     let own: RequestHandler | undefined;
     const listing = new Listing({
       rows,
-      recent,
+      indexes,
       router: { hosts, hostsOf: () => Object.keys(peers), barrier: async (group) => (barriers.push(group), hosts(group)) },
       network: {
         request: (name, _kind, body, _timeoutMs, done) => {
@@ -121,8 +117,9 @@ describe('listing', () => {
 
   before(async () => {
     storage = await Storage.open(directory);
-    recent = new RecentContexts(storage);
+    indexes = new Indexes({ storage, prices: new Map(), logger: console });
     await storage.createGroups(Array.from({ length: GROUP_COUNT }, (_, group) => ({ group, replica: 1, conf: CONF, index: 1, term: 1 })));
+    await indexes.build();
     for (let i = 0; i < 500; i++) ids.push(`user-${i}`);
     ids.push('a', 'a!', 'ab', 'z', 'é', '\uffee', '🦙', '🦙b', '￥', 'x'.repeat(256), 'user', 'user-', '__proto__');
     ids.forEach((id, i) => create(id, `{"n":${i}, "text":"a\\nb"}`, id.endsWith('7')));
@@ -299,7 +296,7 @@ describe('listing', () => {
   describe('by time without a filter', () => {
     const newestFirst = { order: 'updated_at', descending: true } as const;
 
-    test('every context is shown while there are few, in both directions', async () => {
+    test('every context is shown, in both directions', async () => {
       const all = await walk(node(), { limit: 1000 });
       const seen = await walk(node((group) => group < 128, { b: node() }), { ...newestFirst, limit: 90 });
       assert.deepEqual(seen.toSorted(compareIds), all);
@@ -309,52 +306,6 @@ describe('listing', () => {
       assert.deepEqual((await page(node(), { ...newestFirst, limit: 2 })).contexts.map(({ id }) => id), ['user-10', 'user-20']);
       assert.deepEqual((await page(node(), { ...newestFirst, limit: 1, status: 'active' })).contexts.map(({ id }) => id), ['user-20']);
       assert.deepEqual((await page(node(), { ...newestFirst, order: 'created_at', limit: 1, prefix: 'user-2' })).contexts.map(({ id }) => id), ['user-299']);
-    });
-
-    test('of many, those that changed last, without a gap, also if they change while the rows are read', async () => {
-      const groups = [3, 4];
-      const times = new Map<string, number>();
-      let now = START + 1000;
-      const listed = new RecentContexts({
-        contexts: async (group, range) => {
-          const rows = await storage.contexts(group, range);
-          for (const { context } of rows.filter(({ context: id }) => times.has(id)).slice(0, 10)) change(group, context);
-          return rows;
-        },
-      });
-      const change = (group: number, id: string): void => {
-        const rows = new GroupRows(storage, group, listed);
-        rows.run({ ...(times.has(id) ? append([user()]) : put({ metadataText: Buffer.from('{}') })), context: id }, ++now);
-        times.set(id, now);
-      };
-      const changeNumber = (n: number): void => change(groups[n % 2] ?? 0, `many-${n}`);
-      for (let i = 0; i < 3000; i++) changeNumber(i);
-      const query = { ...ALL, ...newestFirst, prefix: 'many-', after: null, limit: 1000 };
-      for (let round = 0; round < 3; round++) {
-        const { positions, through } = await listed.find(groups, query);
-        const expected = [...times].map(([id, time]) => ({ time, id })).sort((a, b) => comparePositions(a, b, query));
-        assert.ok(positions.length >= 100, `${positions.length} contexts`);
-        assert.deepEqual(positions, expected.slice(0, positions.length));
-        const refused = (error: unknown): boolean => error instanceof ApiError && error.code === 'invalid_request' && error.fields['path'] === 'order';
-        await assert.rejects(listed.find(groups, { ...query, after: through }), refused);
-        await assert.rejects(listed.find(groups, { ...query, descending: false }), refused);
-        for (let i = 0; i < 500; i++) changeNumber((i * 37 + round) % 3000);
-      }
-    });
-
-    test('of many, those that changed last are shown after newer ones were erased', async () => {
-      const header = (time: number): ContextHeader => ({ ...(decodeHeader(storage.get(groupOf('user-1'), 'header', 'user-1', '') ?? assert.fail()) ?? assert.fail()), createdAt: time, updatedAt: time });
-      // The newest come first, so that the older ones are read after the list was trimmed.
-      const headers = new Map(Array.from({ length: 299 }, (_, i) => [`c-${String(i).padStart(3, '0')}`, header(START - i)]));
-      const listed = new RecentContexts({ contexts: async (_group, { after = '' }) => [...headers].filter(([id]) => id > after).map(([context, one]) => ({ context, header: encodeHeader(one) })) });
-      const query = { ...ALL, ...newestFirst, after: null };
-      await listed.find([0], query);
-      for (const [id, one] of [...headers].slice(0, 90)) {
-        headers.delete(id);
-        listed.applied(0, id, { ...one, status: 'purged' });
-      }
-      const { positions } = await listed.find([0], query);
-      assert.deepEqual(positions.slice(0, 80).map(({ id }) => id), [...headers.keys()].slice(0, 80));
     });
   });
 
@@ -421,16 +372,9 @@ describe('listing', () => {
       assert.equal(new Set(seen).size, seen.length);
     });
 
-    test('more contexts than can be sorted are refused, also where no single node has them all', async () => {
-      const refused = (error: unknown): boolean => error instanceof ApiError && error.code === 'invalid_request' && error.fields['path'] === 'order';
-      for (let i = 0; i < SORTED_MAX - 14_000; i++) create(`more-${i}`, '{"vip":true}');
-      await flush();
-      const query = { terms: [term('vip', 'true')], order: 'updated_at' } as const;
-      assert.equal((await page(node(), query)).contexts.length, 100);
-      create('one-more', '{"vip":true}');
-      await assert.rejects(page(node(), query), refused);
-      await assert.rejects(page(node((group) => group < 128, { b: node() }), query), refused);
-      assert.equal((await page(node(), { ...query, terms: [...query.terms, term('user', '0')] })).contexts.length, 50);
+    test('a term with many contexts is listed by time', async () => {
+      const seen = await walk(node((group) => group < 128, { b: node() }), { terms: [term('team', 'blue')], order: 'updated_at', limit: 1000 });
+      assert.deepEqual(seen.toSorted(), found(({ team }) => team === 'blue').sort());
     });
   });
 

@@ -1,7 +1,7 @@
 /** Recall with its real scan and thread, over rows in memory. */
 import { ColdPages } from '../../archiver/index.ts';
 import { Encodings } from '../../src/ingest/index.ts';
-import { Listing, Recall, RecentContexts } from '../../src/service/index.ts';
+import { Listing, Recall } from '../../src/service/index.ts';
 import type { ReadVerb } from '../../src/service/queries.ts';
 import type { ContextReads } from '../../src/service/reads.ts';
 import { RenderCache } from '../../src/service/render-cache.ts';
@@ -33,7 +33,7 @@ const encodings = new Encodings();
 export const encoding = await encodings.load('o200k_base');
 const ingest = { defaultTable: encodings.table('o200k_base') ?? (null as never) };
 export const rows = new OneGroup();
-const listing = new Listing({ ...ALONE, rows, recent: new RecentContexts(rows) });
+const listing = new Listing({ ...ALONE, rows });
 /** Runs before each read of a slice. */
 export const hooks = { beforeSlice: (_id: string): void => undefined };
 const reads = {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { findContexts } from '../../src/service/context-scan.ts';
+import { findById } from '../../src/service/context-scan.ts';
 import { TURN_MS_MAX, Turns } from '../../src/service/search/recall/turns.ts';
 import { OneGroup } from './listed-rows.ts';
 
@@ -49,7 +49,7 @@ test('a listing by metadata lets the event loop turn between its reads', async (
   t.mock.method(performance, 'now', () => mock.callCount());
   const groups = Array.from({ length: 256 }, (_, group) => group);
   const selection = { prefix: '', terms: ['user'], status: null, order: 'id' } as const;
-  const found = findContexts(rows, groups, {
+  const found = findById(rows, groups, {
     ...selection,
     descending: false,
     after: null,

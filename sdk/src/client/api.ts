@@ -442,7 +442,7 @@ export interface components {
                 prefix?: string;
                 /** Only contexts of this status; absent: all, but only active ones by last_message_at. */
                 status?: "active" | "tombstoned";
-                /** Without a metadata filter, an order by time shows the contexts that changed last, at least 10,000. */
+                /** Every order works with any number of contexts, in both directions. */
                 order?: "id" | "created_at" | "updated_at" | "last_message_at";
                 /** Absent: asc by id, desc by time. */
                 direction?: "asc" | "desc";

@@ -32,7 +32,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       ...PREFIX,
       status: { type: 'string', enum: ['active', 'tombstoned'], description: 'Only contexts of this status; absent: all, but only active ones by last_message_at.' },
       'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
-      order: { type: 'string', enum: LIST_ORDERS, default: 'id', description: 'Without a metadata filter, an order by time shows the contexts that changed last, at least 10,000.' },
+      order: { type: 'string', enum: LIST_ORDERS, default: 'id', description: 'Every order works with any number of contexts, in both directions.' },
       direction: { type: 'string', enum: ['asc', 'desc'], description: 'Absent: asc by id, desc by time.' },
       include: { type: 'string', enum: ['last_message', 'preview'], description: 'Adds the newest message of each context, or the beginnings of its first question and its newest message.' },
       ...CONSISTENCY,

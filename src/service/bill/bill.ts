@@ -3,7 +3,6 @@ import { groupOf } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { asObject } from '../../base/json.ts';
-import { DAY_MS } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import {
   indexedFields,
@@ -20,9 +19,10 @@ import { withPrices } from '../costs.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency, TimeRange } from '../queries.ts';
 import { GroupCalls } from './group-calls.ts';
-import type { CallFilter, GroupCallsOptions, Report, Run } from './group-calls.ts';
+import type { CallFilter, GroupCallsOptions, Share } from './group-calls.ts';
 import { LedgerSums, type LedgerQuery, type LedgerRows } from './ledger-sums.ts';
 import { Prices } from './prices.ts';
+import { dayOf, type Run } from './runs.ts';
 import {
   addTo,
   noCalls,
@@ -33,7 +33,7 @@ import {
   type Sum,
 } from './sums.ts';
 
-/** The four groupings of one client run together, so that they share their reads. */
+/** The four groupings of one client run together. */
 const QUEUE = { what: 'sums of costs', running: 16, runningPerClient: 4 };
 const WAITING = { waiting: 128, waitingPerClient: 32 };
 const GROUPS_AT_ONCE = 4;
@@ -122,15 +122,6 @@ export class Bill {
     return Buffer.from(`${JSON.stringify(answer)}\n`);
   }
 
-  /** Adds a call that was just applied to the cached sums. Never rejects. */
-  async add(report: Report): Promise<void> {
-    try {
-      (await this.#loadReaders()).calls.add(report);
-    } catch {
-      // The next sum reads the call, and reports the error.
-    }
-  }
-
   /** The sum of a context on this node, with the model and the outcome of its last call. Undefined if it has no call. */
   async ofContext(context: string): Promise<object | undefined> {
     const found = await (
@@ -173,24 +164,22 @@ export class Bill {
   }
 
   async #sumGroups(query: PartQuery, deadline: number): Promise<Part> {
-    const { appliedIndex } = this.#options;
     const { groups, filter, by } = query;
-    const indexes = groups.map((group) => appliedIndex(group));
     const { calls, ledger } = await this.#loadReaders();
     const sums = new Sums(query);
     const keyOf = keyReader(by, (id) => calls.configOf(groupOf(id), id)?.metadataText ?? null);
-    await inTurns(groups, GROUPS_AT_ONCE, async (group, i) => {
+    const sharesOf = await calls.open(groups, filter, by);
+    await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
       if (performance.now() > deadline) throw tooLong();
-      const runs = await calls.runs(group, filter, indexes[i] ?? 0);
-      let context = '';
-      for (const run of runs) {
+      for (const share of await sharesOf(group)) {
         // Only between contexts, because another group may trim the rows meanwhile.
-        if (run.context !== context) while (calls.slices.isOver) await calls.slices.next();
-        context = run.context;
-        sums.add(keyOf(run), run);
-        sums.count(run);
-        sums.newestMs = Math.max(sums.newestMs, run.newestMs);
-        if (run.unpriced > 0 && run.model !== '') sums.addUnpriced(run.model);
+        while (calls.slices.isOver) await calls.slices.next();
+        for (const run of share.runs) {
+          sums.add(keyOf(run, share), run);
+          sums.count(run);
+          sums.newestMs = Math.max(sums.newestMs, run.newestMs);
+          if (run.unpriced > 0 && run.model !== '') sums.addUnpriced(run.model);
+        }
       }
       sums.trim();
       if (query.ledger === undefined) return;
@@ -210,16 +199,19 @@ function ledgerQuery(name: string, { since, until }: TimeRange): LedgerQuery {
 function keyReader(
   by: string,
   metadataOf: (context: string) => Uint8Array | null,
-): (run: Run) => string | null {
+): (run: Run, share: Share) => string | null {
   if (by === 'model') return ({ model }) => model || null;
-  if (by === 'context') return ({ context }) => plainId(context);
   if (by === 'day') {
     const texts: Record<number, string> = {};
-    return ({ day }) => (texts[day] ??= new Date(day * DAY_MS).toISOString().slice(0, 10));
+    return ({ oldestMs }) =>
+      (texts[dayOf(oldestMs)] ??= new Date(oldestMs).toISOString().slice(0, 10));
   }
   const field = by.slice(METADATA.length);
   let last = { context: '', key: null as string | null };
-  return ({ context }) => {
+  return (_, share) => {
+    if ('app' in share) return share.app;
+    const { context } = share;
+    if (by === 'context') return plainId(context);
     if (context !== last.context) {
       last = { context, key: indexedFields(metadataOf(context)).get(field) ?? null };
     }

@@ -1,39 +1,32 @@
 /**
- * Reads and prices the model calls of one group. Those of a context are cached by day and model, and
- * new ones are added as they are applied, so a sum seldom reads a call. Concurrent requests with the
- * same filters share a scan of the headers, if it began after their barrier.
+ * Finds the runs of one group for a bill, from the smallest source that has them:
+ *
+ *   a tenant or application by day, model or application   the kept sums
+ *   a part of a day, or another key within a range          the entries of those days' contexts
+ *   any other filter                                        the entries of the contexts that match
+ *   a run that the range cuts, or a group without indexes   the calls themselves
  */
 import { decoded } from '../../base/codec.ts';
 import { groupOf } from '../../base/constants.ts';
-import { LruCache } from '../../base/lru-cache.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
 import { DAY_MS } from '../../base/time.ts';
-import {
-  billedCalls,
-  type BilledCalls,
-  decodeConfig,
-  decodeHeader,
-  isMeasured,
-  isRefused,
-  isVisible,
-  LATER_CALLS_MAX,
-  type ContextConfig,
-  type ContextHeader,
-  type ModelCall,
-  type Rows,
-} from '../../contexts/index.ts';
-import { GroupTerms, type ListedRows } from '../context-scan.ts';
+import { billedCalls, decodeConfig, plainId, storedId, tenantOf } from '../../contexts/index.ts';
+import type { BilledCalls, ContextConfig, ModelCall } from '../../contexts/index.ts';
+import { contextsWithin, GroupTerms, type ListedRows } from '../context-scan.ts';
+import { hasCalls, readContext, sumCalls } from '../indexes/entries.ts';
+import type { GroupIndex } from '../indexes/group-index.ts';
+import type { IndexReader } from '../indexes/indexes.ts';
+import * as layout from '../indexes/layout.ts';
 import type { TimeRange } from '../queries.ts';
 import type { Prices } from './prices.ts';
-import { noCalls, type Sum } from './sums.ts';
+import { dayOf, isCut, meets, readRuns, type Pricing, type Run } from './runs.ts';
 
-const READ_IDS = 256;
+const READ_ROWS = 256;
 /** Work between two turns of the event loop. */
 const SLICE_MS = 3;
-/** Cached runs, of about 260 bytes each. A context counts as one more. */
-const RUNS_MAX = 150_000;
 /** The search for a conversation's last call skips at most so many titles and summaries. */
 const ASIDE_CALLS_MAX = 16;
+const KEPT_KEYS: readonly string[] = ['day', 'model', `metadata.${layout.APP_FIELD}`];
 
 /** Prefixes, ids and terms are in their stored forms. No context is in two prefixes or ids. */
 export interface CallFilter extends TimeRange {
@@ -42,16 +35,11 @@ export interface CallFilter extends TimeRange {
   readonly terms: readonly string[];
 }
 
-/** The calls of a context with one day and one model. */
-export interface Run extends Sum {
-  readonly context: string;
-  /** Days since the epoch. */
-  readonly day: number;
-  /** '': unknown. */
-  readonly model: string;
-  oldestMs: number;
-  newestMs: number;
-}
+/** Runs of one context, or of many with the same application. */
+export type Share = { readonly runs: readonly Run[] } & (
+  | { readonly context: string }
+  | { readonly app: string | null }
+);
 
 export interface ContextCalls {
   readonly runs: readonly Run[];
@@ -65,113 +53,67 @@ interface Place {
   readonly context: string;
 }
 
-/** A call that was just applied, and the header after it. */
-export interface Report extends Place {
-  readonly header: ContextHeader;
-  readonly call: ModelCall;
+/** A whole tenant, or one of its applications. */
+interface Scope {
+  readonly tenant: string;
+  readonly app: string | null;
 }
 
-/** The calls of a context with the keys from `from` to `end`. Sums share the runs: never change one. */
-interface Cached {
-  readonly createdAt: number;
-  readonly incarnation: number | undefined;
-  readonly from: number;
-  end: number;
-  readonly corrected: number | undefined;
-  /** Of the settings, if a call of an early format got its model from them. */
-  revision?: number;
-  runs: readonly Run[];
-}
-
-interface Scan {
-  /** Applied index of the group when the scan began. */
-  readonly index: number;
-  readonly runs: Promise<readonly Run[]>;
+interface IndexedScope extends Scope {
+  readonly group: number;
+  readonly index: GroupIndex;
 }
 
 export interface GroupCallsOptions {
   readonly rows: ListedRows;
-  readonly appliedIndex: (group: number) => number;
+  /** Without them, every sum reads its calls. */
+  readonly indexes?: IndexReader;
 }
-
-const ALL_TIME = { since: null, until: null };
 
 export class GroupCalls {
   /** Of all sums of this node. */
   readonly slices = new TimeSlices(SLICE_MS);
   readonly #rows: ListedRows;
-  readonly #appliedIndex: GroupCallsOptions['appliedIndex'];
-  readonly #prices: Prices;
-  /** Running scans, by group and filter. */
-  readonly #scans = new Map<string, Scan>();
-  readonly #cache = new LruCache<Cached>(RUNS_MAX, ({ runs }) => runs.length + 1);
+  readonly #indexes: IndexReader | undefined;
+  readonly #pricing: Pricing;
 
-  constructor({ rows, appliedIndex }: GroupCallsOptions, prices: Prices) {
+  constructor({ rows, indexes }: GroupCallsOptions, prices: Prices) {
     this.#rows = rows;
-    this.#appliedIndex = appliedIndex;
-    this.#prices = prices;
+    this.#indexes = indexes;
+    this.#pricing = { prices, slices: this.slices };
   }
 
-  /** The calls as of `minIndex` or later. The runs of one context follow each other. */
-  runs(group: number, filter: CallFilter, minIndex: number): Promise<readonly Run[]> {
-    const key = `${group} ${JSON.stringify(filter)}`;
-    const running = this.#scans.get(key);
-    if (running !== undefined && running.index >= minIndex) return running.runs;
-    const index = this.#appliedIndex(group);
-    const runs = this.#scan(group, filter).finally(() => this.#scans.delete(key));
-    this.#scans.set(key, { index, runs });
-    return runs;
-  }
-
-  /** Does nothing unless all earlier calls of the context are cached. */
-  add(report: Report): void {
-    const { context, header, call } = report;
-    const calls = this.#callsOf(report, header);
-    const isFirst = calls.end - calls.first === 1;
-    const cached = isFirst ? noneCached(header) : this.#cached(report, header, calls.end - 1);
-    if (cached === undefined) return;
-    if (lacksModel(call)) cached.revision = header.configRevision;
-    if (!isRefused(call.usage))
-      cached.runs = this.#withCall(cached.runs, report, calls.modelOf(call));
-    cached.end = calls.end;
-    this.#cache.keep(context, cached);
-  }
-
-  #withCall(runs: readonly Run[], { context, call }: Report, model: string): readonly Run[] {
-    const own = runOf(context, model, call);
-    const at = runs.findLastIndex((run) => run.day === own.day && run.model === model);
-    const run = { ...(runs[at] ?? own) };
-    addCall(run, call, this.#prices.nanosOf(model, call));
-    return at === -1 ? runs.concat(run) : runs.with(at, run);
-  }
-
-  async #scan(group: number, filter: CallFilter): Promise<Run[]> {
-    const found: Run[] = [];
-    for await (const contexts of contextsOf(this.#rows, group, filter)) {
-      for (const { context, header: row } of contexts) {
-        while (this.slices.isOver) await this.slices.next();
-        const header = this.#headerOf({ group, context }, row);
-        if (header?.costKeys === undefined) continue;
-        if ((header.callMarks?.reportedAt ?? Infinity) < (filter.since ?? 0)) continue;
-        const cached = this.#cached({ group, context }, header, header.costKeys.end);
-        const all = cached?.runs ?? (await this.#read({ group, context }, ALL_TIME));
-        const runs = within(all, filter) ?? (await this.#read({ group, context }, filter));
-        for (const run of runs) found.push(run);
+  /** Returns a reader of each group's calls as of now or later. `by`: the key of the bill's rows. */
+  async open(
+    groups: readonly number[],
+    filter: CallFilter,
+    by: string,
+  ): Promise<(group: number) => Promise<Share[]>> {
+    const scope = scopeOf(filter);
+    const indexes = scope === null ? undefined : await this.#indexes?.update(groups);
+    return async (group) => {
+      const index = indexes?.get(group);
+      if (scope === null || index === undefined) return this.#ofMatching(group, filter);
+      const where = { ...scope, group, index };
+      try {
+        return await index.exclusively(() =>
+          KEPT_KEYS.includes(by) ? this.#ofSums(where, filter) : this.#ofEntries(where, filter),
+        );
+      } catch (error) {
+        if (!index.rows.isVoid) throw error;
+        return this.#ofMatching(group, filter);
       }
-    }
-    return found;
+    };
   }
 
   /** The calls of one context. Null if it has none. */
   async ofContext(place: Place): Promise<ContextCalls | null> {
-    const header = this.#headerOf(place);
-    if (header?.costKeys === undefined) return null;
-    const calls = this.#callsOf(place, header);
+    const context = readContext(this.#rows, place.group, place.context);
+    if (!hasCalls(context)) return null;
+    const calls = billedCalls(context.rows, context.id);
     const last = newestOfChat(calls);
     if (last === undefined) return null;
-    const model = calls.modelOf(last);
-    const cached = this.#cached(place, header, header.costKeys.end);
-    return { runs: cached?.runs ?? (await this.#read(place, ALL_TIME)), last, model };
+    return { last, model: calls.modelOf(last), runs: await this.#runsOf(place) };
   }
 
   /** Null if the context was purged. */
@@ -180,63 +122,126 @@ export class GroupCalls {
     return row === undefined ? null : decoded(decodeConfig(row));
   }
 
-  #headerOf(
-    { group, context }: Place,
-    row = this.#rows.get(group, 'header', context, ''),
-  ): ContextHeader | undefined {
-    const header = row === undefined ? undefined : decoded(decodeHeader(row));
-    return isVisible(header) ? header : undefined;
-  }
-
-  /** Undefined unless the cache has exactly the context's calls below the key `end`. */
-  #cached(place: Place, header: ContextHeader, end: number): Cached | undefined {
-    const cached = this.#cache.get(place.context);
-    const isCurrent =
-      cached?.end === end &&
-      cached.from === header.costKeys?.from &&
-      cached.createdAt === header.createdAt &&
-      cached.incarnation === header.restored?.incarnation &&
-      cached.corrected === header.callMarks?.corrected &&
-      (cached.revision ?? header.configRevision) === header.configRevision;
-    return isCurrent ? cached : undefined;
-  }
-
-  #callsOf({ group, context }: Place, header: ContextHeader): BilledCalls {
-    const rows: Rows = {
-      header: () => header,
-      config: () => undefined,
-      get: (table, id, key) => this.#rows.get(group, table, id, key),
+  async #ofSums(scope: IndexedScope, range: TimeRange): Promise<Share[]> {
+    const { since, until } = range;
+    const kept: Share[] = [];
+    const cutDays = new Set<number>();
+    const spans = {
+      prefix: layout.sumsPrefix(scope.tenant),
+      above: since === null ? undefined : layout.beforeSpan(since),
+      below: until === null ? undefined : layout.spanKey(until, 1),
+      limit: READ_ROWS,
     };
-    return billedCalls(rows, context);
+    for await (const page of scope.index.pages(spans)) {
+      for (const { key, value } of page) {
+        const own = key.slice(layout.TIME_LENGTH);
+        if (scope.app !== null && own !== scope.app) continue;
+        while (this.slices.isOver) await this.slices.next();
+        const { app, hasOverflowed, runs } = decoded(layout.SUMS_ROW.decode(value));
+        const met = runs.filter((run) => meets(run, range));
+        for (const run of met) {
+          if (hasOverflowed || isCut(run, range)) cutDays.add(dayOf(run.oldestMs));
+        }
+        kept.push({ app: own === '' ? null : app, runs: met });
+      }
+    }
+    if (cutDays.size === 0) return kept;
+    const isWhole = (run: Run): boolean => !cutDays.has(dayOf(run.oldestMs));
+    const parts: Share[][] = [
+      kept.map((share) => ({ ...share, runs: share.runs.filter(isWhole) })),
+    ];
+    for (const day of cutDays) {
+      const part = {
+        since: Math.max(since ?? 0, day * DAY_MS),
+        until: Math.min(until ?? Infinity, (day + 1) * DAY_MS),
+      };
+      parts.push(await this.#ofEntries(scope, part));
+    }
+    return parts.flat();
   }
 
-  /** Caches the result for ALL_TIME. */
-  async #read(place: Place, range: TimeRange): Promise<readonly Run[]> {
-    // The header of the scan is older than the rows.
-    const header = this.#headerOf(place);
-    if (header === undefined) return [];
-    const calls = this.#callsOf(place, header);
-    const cached = noneCached(header);
-    const own = new Map<string, Run>();
-    let run: Run | undefined;
-    // The newest first and in the turn of the header, because a late report moves them.
-    for (let key = calls.end - 1; key >= calls.first; key--) {
-      if (key < calls.end - LATER_CALLS_MAX && this.slices.isOver) await this.slices.next();
-      const call = calls.at(key)?.call;
-      // Erased meanwhile.
-      if (call === undefined) return [];
-      if (isRefused(call.usage) || !isWithin(call.stampMs, range)) continue;
-      const model = calls.modelOf(call);
-      if (lacksModel(call)) cached.revision = header.configRevision;
-      const day = dayOf(call);
-      if (run?.day !== day || run.model !== model) run = own.get(`${day} ${model}`);
-      if (run === undefined) own.set(`${day} ${model}`, (run = runOf(place.context, model, call)));
-      addCall(run, call, this.#prices.nanosOf(model, call));
+  async #ofEntries(scope: IndexedScope, range: TimeRange): Promise<Share[]> {
+    const { group, index, tenant, app } = scope;
+    const found: Share[] = [];
+    const isAll = app === null && range.since === null;
+    for await (const page of isAll ? allEntries(scope) : listedInDays(scope, range)) {
+      for (const { key, value } of page) {
+        while (this.slices.isOver) await this.slices.next();
+        const context = storedId(tenant, key);
+        const entry = value ? layout.ENTRY_ROW.decode(value) : index.known(context).entry;
+        if (entry === null || (app !== null && entry.app !== app)) continue;
+        const runs = await this.#within({ group, context }, entry.calls.runs, range);
+        if (runs.length > 0) found.push({ context, runs });
+      }
     }
-    cached.runs = [...own.values()];
-    if (range === ALL_TIME) this.#cache.keep(place.context, cached);
-    return cached.runs;
+    return found;
   }
+
+  async #ofMatching(group: number, filter: CallFilter): Promise<Share[]> {
+    const found: Share[] = [];
+    for await (const page of contextsOf(this.#rows, group, filter)) {
+      for (const { context } of page) {
+        while (this.slices.isOver) await this.slices.next();
+        const place = { group, context };
+        const runs = await this.#within(place, await this.#runsOf(place), filter);
+        if (runs.length > 0) found.push({ context, runs });
+      }
+    }
+    return found;
+  }
+
+  /** Needs no update of the index. */
+  async #runsOf({ group, context: id }: Place): Promise<readonly Run[]> {
+    const index = this.#indexes?.of(group);
+    try {
+      const known = index?.known(id) ?? { entry: null, added: [] };
+      if (index?.rows.changed.has(id) === false) return known.entry?.calls.runs ?? [];
+      const context = readContext(this.#rows, group, id);
+      return hasCalls(context) ? (await sumCalls(context, known, this.#pricing)).runs : [];
+    } catch (error) {
+      if (index?.rows.isVoid !== true) throw error;
+      return this.#runsOf({ group, context: id });
+    }
+  }
+
+  async #within(place: Place, all: readonly Run[], range: TimeRange): Promise<readonly Run[]> {
+    if (!all.some((run) => isCut(run, range))) return all.filter((run) => meets(run, range));
+    const context = readContext(this.#rows, place.group, place.context);
+    if (!hasCalls(context)) return [];
+    return (await readRuns(billedCalls(context.rows, context.id), range, this.#pricing)).runs;
+  }
+}
+
+/** Null for any narrower filter. */
+function scopeOf({ prefixes, ids, terms }: CallFilter): Scope | null {
+  const [prefix = ''] = prefixes;
+  if (prefixes.length !== 1 || plainId(prefix) !== '' || ids.length > 0) return null;
+  const app = layout.scopeOfTerm(terms[0] ?? '');
+  return terms.length === (app === null ? 0 : 1) ? { tenant: tenantOf(prefix), app } : null;
+}
+
+/** Plain ids, with their entries where those were read already. */
+type EntryPages = AsyncGenerator<readonly { readonly key: string; readonly value?: Uint8Array }[]>;
+
+function allEntries({ index, tenant }: IndexedScope): EntryPages {
+  const prefix = layout.ENTRIES + storedId(tenant, '');
+  // Plain ids sort after the stored ids of all tenants, whose names are ASCII.
+  return index.pages({ prefix, above: '\x1f\u{10ffff}', limit: READ_ROWS });
+}
+
+/** Each context that may have calls on the days of the range, once. */
+async function* listedInDays({ index, tenant, app }: IndexedScope, range: TimeRange): EntryPages {
+  const { since, until } = range;
+  const above = layout.timeKey(dayOf(since ?? 0) * DAY_MS);
+  const below = until === null ? undefined : layout.timeKey((dayOf(until - 1) + 1) * DAY_MS);
+  const changes = layout.orderList('updated_at', tenant, app ?? layout.SCOPES.all);
+  const ids = new Set<string>();
+  for (const prefix of [changes, layout.callDayList(tenant)]) {
+    for await (const page of index.pages({ prefix, above, below, limit: READ_ROWS })) {
+      for (const { key } of page) ids.add(layout.positionOf(key).id);
+    }
+  }
+  yield [...ids].map((key) => ({ key }));
 }
 
 /** A title or a summary does not hide the call before it. */
@@ -248,73 +253,9 @@ function newestOfChat(calls: BilledCalls): ModelCall | undefined {
   return calls.at(calls.end - 1)?.call;
 }
 
-/** A cache entry for this header, with no runs yet. */
-function noneCached({ createdAt, costKeys, callMarks, restored }: ContextHeader): Cached {
-  const { from = 0, end = 0 } = costKeys ?? {};
-  const incarnation = restored?.incarnation;
-  return { createdAt, incarnation, from, end, corrected: callMarks?.corrected, runs: [] };
-}
-
-function lacksModel({ usage, contextModel }: ModelCall): boolean {
-  return !usage.details?.model && contextModel === undefined;
-}
-
-function dayOf({ stampMs }: ModelCall): number {
-  return Math.floor(stampMs / DAY_MS);
-}
-
-/** The run to which a call belongs, still empty. */
-function runOf(context: string, model: string, call: ModelCall): Run {
-  const { stampMs } = call;
-  return { context, day: dayOf(call), model, oldestMs: stampMs, newestMs: stampMs, ...noCalls() };
-}
-
-function addCall(run: Run, { usage, stampMs }: ModelCall, nanos: number | null): void {
-  run.calls++;
-  run.input += usage.inputTokens;
-  run.cached += usage.cachedTokens;
-  run.written += usage.details?.cacheWriteTokens ?? 0;
-  run.output += usage.outputTokens;
-  if (!isMeasured(usage)) run.unmeasured = (run.unmeasured ?? 0) + 1;
-  else if (nanos === null) run.unpriced++;
-  else run.nanos += nanos;
-  run.oldestMs = Math.min(run.oldestMs, stampMs);
-  run.newestMs = Math.max(run.newestMs, stampMs);
-}
-
-function isWithin(ms: number, { since, until }: TimeRange): boolean {
-  return ms >= (since ?? 0) && ms < (until ?? Infinity);
-}
-
-/** Null if the range has only a part of a run. */
-function within(runs: readonly Run[], range: TimeRange): readonly Run[] | null {
-  const { since, until } = range;
-  const met = runs.filter(
-    (run) => run.newestMs >= (since ?? 0) && run.oldestMs < (until ?? Infinity),
-  );
-  const isWhole = (run: Run) => isWithin(run.oldestMs, range) && isWithin(run.newestMs, range);
-  return met.every(isWhole) ? met : null;
-}
-
-/** Contexts of the group that match, some at a time. Purged and missing ones may be among them. */
-async function* contextsOf(
-  rows: ListedRows,
-  group: number,
-  { prefixes, ids, terms }: CallFilter,
-): AsyncGenerator<readonly { readonly context: string; readonly header?: Uint8Array }[]> {
-  const index = GroupTerms.read(rows, group, terms);
-  if (index === null && terms.length > 0) return;
-  const named = (some: readonly string[]) => some.map((context) => ({ context }));
-  yield named(ids.filter((id) => groupOf(id) === group && index?.has(id) !== false));
-  for (const prefix of prefixes) {
-    for (let from: { after?: string } = {}; ;) {
-      const range = { ...from, prefix, descending: false, limit: READ_IDS };
-      const read =
-        index === null ? await rows.contexts(group, range) : named(await index.contexts(range));
-      yield read.filter(({ context }) => index?.hasOthers(context) !== false);
-      const last = read[READ_IDS - 1];
-      if (last === undefined) break;
-      from = { after: last.context };
-    }
-  }
+async function* contextsOf(rows: ListedRows, group: number, { prefixes, ids, terms }: CallFilter) {
+  const hasTerms = (id: string) =>
+    terms.length === 0 || GroupTerms.read(rows, group, terms)?.has(id);
+  yield ids.filter((id) => groupOf(id) === group && hasTerms(id)).map((context) => ({ context }));
+  for (const prefix of prefixes) yield* contextsWithin(rows, group, { prefix, terms });
 }

@@ -1,0 +1,266 @@
+/**
+ * Rows that a node derives from the state of a group, and the set of contexts that changed since.
+ * They are in no snapshot, backup or state hash, and can always be derived again.
+ *
+ *   x  group  key       derived row; its key is text that begins with a letter
+ *   x  group  |  id     mark of a changed context
+ *   x  group  ~         seal: the slot, applied index and state hash up to which changes are marked
+ *
+ * A mark is written with the state that it tells of, and deleted with the rows derived from it. A
+ * release that writes no marks leaves the seal behind, which voids the rows. After a crash they
+ * may be ahead of the state, until the log has repeated its changes.
+ */
+import type { GroupId } from '../../raft/types.ts';
+import { equalBytes, list, row, UINT } from '../base/codec.ts';
+import { readRange, readSync, type Database } from './database.ts';
+import { addChecksum, isIntact, Space, stripChecksum, writeU16 } from './disk-format.ts';
+import type { GroupRecord } from './disk-format.ts';
+import type { DurableWriter, RowSink } from './durable-writer.ts';
+import type { GroupChange, GroupStore } from './group-store.ts';
+
+const PREFIX_BYTES = 3;
+const MARK = '|';
+const SEAL = '~';
+const SEAL_ROW = row(list(UINT));
+const NO_VALUE = new Uint8Array(0);
+const ROW_BYTES = 256;
+const DELETIONS_AT_ONCE = 1000;
+const READ_AHEAD_BYTES = 1024 * 1024;
+
+/** The keys that begin with `prefix`. Bounds are exclusive, and continue the prefix. */
+export interface DerivedRange {
+  readonly prefix: string;
+  readonly above?: string | undefined;
+  readonly below?: string | undefined;
+  readonly descending?: boolean;
+  readonly limit: number;
+}
+
+export interface DerivedRow {
+  /** Without the prefix of the range. */
+  readonly key: string;
+  readonly value: Uint8Array;
+}
+
+interface Disk {
+  readonly db: Database;
+  readonly writer: DurableWriter;
+  /** The newest record of each group that a batch has, durable or not. */
+  readonly records: WeakMap<GroupStore, GroupRecord>;
+}
+
+export class VoidRowsError extends Error {}
+
+export function sealKey(group: GroupId): Buffer {
+  return keyOf(group, SEAL);
+}
+
+function keyOf(group: GroupId, text: string): Buffer {
+  const key = Buffer.from(`...${text}`);
+  key[0] = Space.derived;
+  writeU16(key, 1, group);
+  return key;
+}
+
+/** UTF-8 has no FF. */
+function endOf(prefix: Uint8Array): Buffer {
+  return Buffer.concat([prefix, Uint8Array.of(0xff)]);
+}
+
+function textOf(key: Uint8Array, start: number): string {
+  return Buffer.from(key.buffer, key.byteOffset, key.length).toString('utf8', start);
+}
+
+/** The derived rows of one replica. Reads and writes throw once they are void. */
+export class DerivedRows {
+  readonly #disk: Disk;
+  readonly #store: GroupStore;
+  readonly #slot: number;
+  readonly #changed = new Set<string>();
+  /** Changed contexts that may lack a mark on disk. */
+  readonly #unmarked = new Set<string>();
+  /** Contexts that have not changed since `take`. */
+  readonly #taken = new Set<string>();
+  #isDiscarded = false;
+
+  constructor(disk: Disk, store: GroupStore) {
+    this.#disk = disk;
+    this.#store = store;
+    this.#slot = store.record.slot;
+  }
+
+  /** The rows are damaged, or their replica was replaced or removed. */
+  get isVoid(): boolean {
+    return this.#isDiscarded || !this.#store.isOpen || this.#store.record.slot !== this.#slot;
+  }
+
+  /** Contexts whose derived rows may be outdated. */
+  get changed(): ReadonlySet<string> {
+    return this.#changed;
+  }
+
+  discard(): void {
+    this.#isDiscarded = true;
+  }
+
+  get(name: string): Uint8Array | undefined {
+    this.#assertValid();
+    const key = keyOf(this.#store.id, name);
+    const value = readSync(this.#disk.db, key);
+    return value === undefined ? undefined : this.#checked(key, value ?? NO_VALUE);
+  }
+
+  async scan(range: DerivedRange): Promise<DerivedRow[]> {
+    const { prefix, above, below, descending = false, limit } = range;
+    const { id } = this.#store;
+    const start = keyOf(id, prefix);
+    const options = {
+      ...(above === undefined ? { gte: start } : { gt: keyOf(id, prefix + above) }),
+      lt: below === undefined ? endOf(start) : keyOf(id, prefix + below),
+      reverse: descending,
+      limit,
+      highWaterMarkBytes: READ_AHEAD_BYTES,
+    };
+    const pairs = await this.#disk.db.iterator(options).all();
+    this.#assertValid();
+    return pairs.map(([key, value]) => ({
+      key: textOf(key, start.length),
+      value: this.#checked(key, value),
+    }));
+  }
+
+  /** The next `write` has the rows that follow from the context's present state. */
+  take(context: string): void {
+    if (this.#changed.has(context)) this.#taken.add(context);
+  }
+
+  /** Atomic, and one at a time. null deletes a row. */
+  async write(rows: ReadonlyMap<string, Uint8Array | null>): Promise<void> {
+    const { id } = this.#store;
+    await this.#disk.writer.runBulk(rows.size * ROW_BYTES, (sink) => {
+      if (this.isVoid) return;
+      for (const [name, value] of rows) {
+        if (value === null) sink.del(keyOf(id, name));
+        else this.#put(sink, name, value);
+      }
+      for (const context of this.#taken) {
+        this.#unmarked.delete(context);
+        sink.del(keyOf(id, MARK + context));
+      }
+      this.seal(sink);
+    });
+    // Only now can readers see the rows.
+    for (const context of this.#taken) this.#changed.delete(context);
+    this.#taken.clear();
+    this.#assertValid();
+  }
+
+  noteChange(context: string): void {
+    // The batch in flight may delete the mark of a taken context.
+    const wasTaken = this.#taken.delete(context);
+    if (!wasTaken && this.#changed.has(context)) return;
+    this.#changed.add(context);
+    this.#unmarked.add(context);
+  }
+
+  /** Adds the missing marks and the seal to a batch. */
+  seal(sink: RowSink): void {
+    for (const context of this.#unmarked) this.#put(sink, MARK + context, NO_VALUE);
+    this.#unmarked.clear();
+    this.#put(sink, SEAL, this.#sealValue());
+  }
+
+  /** Reads the marks. Throws for damaged rows. */
+  async load(): Promise<void> {
+    if (!equalBytes(this.get(SEAL) ?? NO_VALUE, this.#sealValue())) return this.discard();
+    const start = keyOf(this.#store.id, MARK);
+    for await (const pairs of readRange(this.#disk.db, start, endOf(start))) {
+      for (const [key, value] of pairs) {
+        this.#checked(key, value);
+        this.#changed.add(textOf(key, PREFIX_BYTES + MARK.length));
+      }
+    }
+  }
+
+  #sealValue(): Uint8Array {
+    const { appliedIndex, stateHash } = this.#disk.records.get(this.#store) ?? this.#store.record;
+    return SEAL_ROW.encode([this.#slot, appliedIndex, stateHash]);
+  }
+
+  #put(sink: RowSink, name: string, value: Uint8Array): void {
+    const key = keyOf(this.#store.id, name);
+    sink.put(key, addChecksum(key, value));
+  }
+
+  #checked(key: Uint8Array, value: Uint8Array): Uint8Array {
+    if (isIntact(key, value)) return stripChecksum(value);
+    this.discard();
+    throw new Error(`a derived row of group ${this.#store.id} is damaged`);
+  }
+
+  #assertValid(): void {
+    if (this.isVoid)
+      throw new VoidRowsError(`the derived rows of group ${this.#store.id} are void`);
+  }
+}
+
+/** The derived rows of all groups. A group has none, and marks nothing, before its first `reset`. */
+export class DerivedStore {
+  readonly #disk: Disk;
+  readonly #stores: ReadonlyMap<GroupId, GroupStore>;
+  /** Groups with rows on disk. null: their replica was gone at the start. */
+  readonly #groups = new Map<GroupId, DerivedRows | null>();
+
+  constructor(db: Database, writer: DurableWriter, stores: ReadonlyMap<GroupId, GroupStore>) {
+    this.#disk = { db, writer, records: new WeakMap() };
+    this.#stores = stores;
+  }
+
+  async load(groupCount: number): Promise<void> {
+    const loadGroup = async (_: unknown, group: GroupId): Promise<void> => {
+      if (readSync(this.#disk.db, sealKey(group)) === undefined) return;
+      const store = this.#stores.get(group);
+      const rows = store === undefined ? null : new DerivedRows(this.#disk, store);
+      this.#groups.set(group, rows);
+      await rows?.load().catch(() => rows.discard());
+    };
+    await Promise.all(Array.from({ length: groupCount }, loadGroup));
+  }
+
+  /** Null unless the group has valid rows. */
+  of(group: GroupId): DerivedRows | null {
+    const rows = this.#groups.get(group);
+    return rows?.isVoid === false ? rows : null;
+  }
+
+  /** Groups that have derived rows and no replica. */
+  orphans(): GroupId[] {
+    return [...this.#groups.keys()].filter((group) => !this.#stores.has(group));
+  }
+
+  /** Deletes the group's rows, and returns empty ones if it has a replica. One at a time. */
+  async reset(group: GroupId): Promise<DerivedRows | null> {
+    const { db, writer } = this.#disk;
+    this.#groups.get(group)?.discard();
+    const seal = sealKey(group);
+    // The seal is broken first and deleted last, so that a start finds what a crash has left.
+    if (this.#groups.has(group)) await writer.run((sink) => sink.put(seal, NO_VALUE));
+    for (let gt: Uint8Array = keyOf(group, ''); ;) {
+      const keys = await db.keys({ gt, lte: seal, limit: DELETIONS_AT_ONCE }).all();
+      const last = keys.at(-1);
+      if (last === undefined) break;
+      await writer.runBulk(keys.length * ROW_BYTES, (sink) => keys.forEach((key) => sink.del(key)));
+      gt = last;
+    }
+    this.#groups.delete(group);
+    const store = this.#stores.get(group);
+    if (store !== undefined) this.#groups.set(group, new DerivedRows(this.#disk, store));
+    return this.of(group);
+  }
+
+  /** Call for each change that is added to a batch. */
+  encode(sink: RowSink, { group, record, rows }: GroupChange): void {
+    this.#disk.records.set(group, record);
+    if (rows !== null) this.of(group.id)?.seal(sink);
+  }
+}
