@@ -19,6 +19,7 @@ import type { Application } from './applications/types.ts';
 import {
   awaitCompactions,
   copyData,
+  indexRows,
   rowsOf,
   sample,
   withNode,
@@ -85,6 +86,7 @@ async function fill(directory: string, contexts: number): Promise<void> {
     for (const { table, key, value } of rows) storage.put(to, { table, context, key, value });
     if (i % FILL_STEP === 0) await writeRows(storage);
   }
+  await indexRows(storage);
   await awaitCompactions();
   await storage.close();
   fs.writeFileSync(join(directory, 'filled'), '');

@@ -34,6 +34,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'streams',
       'summaries',
       'tenants',
+      'year',
     ],
     unnamed: 'main',
   },

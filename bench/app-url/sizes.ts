@@ -22,6 +22,7 @@ import { Storage } from '../../src/storage/index.ts';
 import {
   awaitCompactions,
   copyData,
+  indexRows,
   rowsOf,
   sample,
   withNode,
@@ -121,6 +122,7 @@ async function storeCopies(data: string, original: string, count: number): Promi
     if (i % FILL_STEP === 0) await writeRows(storage);
   }
   await writeRows(storage);
+  await indexRows(storage);
   await awaitCompactions();
   await storage.close();
 }

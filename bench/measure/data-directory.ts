@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { groupOf } from '../../src/base/constants.ts';
 import type { Write } from '../../src/contexts/index.ts';
+import { Indexes } from '../../src/service/index.ts';
 import { TABLES } from '../../src/storage/disk-format.ts';
 import type { Storage } from '../../src/storage/index.ts';
 import { fastpaca } from '../subjects/fastpaca.ts';
@@ -49,6 +50,14 @@ export async function rowsOf(storage: Storage, context: string): Promise<Omit<Wr
 
 export async function writeRows(storage: Storage): Promise<void> {
   while (storage.hasPendingState()) await promisify(storage.write).call(storage, []);
+}
+
+/** Otherwise the node would index the copies while it is measured. */
+export async function indexRows(storage: Storage): Promise<void> {
+  const logger = { info: () => undefined, warn: console.error };
+  const indexes = new Indexes({ storage, prices: new Map(), logger });
+  await indexes.build();
+  await indexes.update(storage.groups().map(({ group }) => group));
 }
 
 /** LevelDB has ended its compactions when this process writes no more. */

@@ -1,0 +1,200 @@
+/**
+ * One node with a year of cold conversations, and a real Postgres. Linux only.
+ * `npm run bench -- year [--contexts 100000,1000000] [--turns 3000]`
+ *
+ * `--from CHECKOUT` instead upgrades a node of the previous release, whose conversations are hot.
+ * Either way the first start builds the indexes while it serves.
+ */
+import assert from 'node:assert/strict';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { parseArgs } from 'node:util';
+import { inTurns } from '../src/base/in-turns.ts';
+import { PostgresServer, queryOnce } from '../test/support/postgres.ts';
+import { until } from '../test/support/processes.ts';
+import { turns } from './applications/fastpaca.ts';
+import { sample, withNode } from './measure/data-directory.ts';
+import { median } from './report/summary.ts';
+import { HERE } from './subjects/fastpaca.ts';
+import type { RunningSubject } from './subjects/types.ts';
+import { fillYear } from './year/fill.ts';
+
+const MESSAGES = 40;
+const WORKERS = 16;
+const TURNS_PER_CONVERSATION = 10;
+/** Conversations that really become cold, and as many that stay hot. */
+const SAMPLES = 21;
+/** A node logs no smaller build. */
+const CONTEXTS_MIN = 1000;
+const NEWEST_PAGE = '/contexts?metadata.app=shop&order=last_message_at&limit=50';
+const BILL = '/costs?by=day&limit=1000';
+
+type Figures = Record<string, number>;
+
+const { values } = parseArgs({
+  options: {
+    contexts: { type: 'string', default: '100000,1000000' },
+    turns: { type: 'string', default: '3000' },
+    from: { type: 'string' },
+  },
+});
+
+function atLeast(min: number, name: string, text: string): number {
+  if (/^\d+$/.test(text) && Number(text) >= min) return Number(text);
+  throw new Error(`--${name} is ${text}. Pass an integer of at least ${min}.`);
+}
+
+function idsOf(prefix: string, length = SAMPLES): string[] {
+  return Array.from({ length }, (_, i) => `${prefix}-${i}`);
+}
+
+function applicationOf({ urls }: RunningSubject) {
+  return turns({ urls, workers: WORKERS, root: HERE, messageBytes: 200 });
+}
+
+async function create(node: RunningSubject, ids: readonly string[]): Promise<void> {
+  const application = await applicationOf(node);
+  await inTurns(ids, WORKERS, async (id) => void (await application.fill(id, MESSAGES, 0)));
+}
+
+async function get({ urls }: RunningSubject, path: string): Promise<string> {
+  const response = await fetch(`${urls[0]}/v1${path}`);
+  const text = await response.text();
+  assert.ok(response.ok, `${path} answered ${response.status}: ${text}`);
+  return text;
+}
+
+async function timed(work: () => Promise<unknown>): Promise<number> {
+  const start = performance.now();
+  await work();
+  return performance.now() - start;
+}
+
+async function medianMs(items: readonly string[], work: (item: string) => Promise<unknown>) {
+  const times: number[] = [];
+  for (const item of items) times.push(await timed(() => work(item)));
+  return median(times) ?? NaN;
+}
+
+/** Any failed turn ends the benchmark. */
+async function whileBuilding(node: RunningSubject, directory: string): Promise<Figures> {
+  const start = performance.now();
+  await create(node, [...idsOf('hot'), 'busy']);
+  const application = await applicationOf(node);
+  const times: number[] = [];
+  do {
+    times.push(await timed(() => application.perform('busy', 0)));
+    await sleep(100);
+  } while (!fs.readFileSync(join(directory, 'node-1.log'), 'utf8').includes('indexes_built'));
+  return {
+    'Build of the indexes, s': (performance.now() - start) / 1000,
+    'Turn during the build: median, ms': median(times) ?? NaN,
+    'Turn during the build: slowest, ms': Math.max(...times),
+  };
+}
+
+async function afterStart(node: RunningSubject, count: number): Promise<Figures> {
+  const repeated = (path: string) => medianMs([path, path, path], () => get(node, path));
+  const figures = {
+    "An application's newest page after a start, ms": await timed(() => get(node, NEWEST_PAGE)),
+    'The same page later, ms': await repeated(NEWEST_PAGE),
+    'Bill of all time by day after a start, ms': await timed(() => get(node, BILL)),
+    'The same bill later, ms': await repeated(BILL),
+  };
+  assert.equal(JSON.parse(await get(node, BILL)).total.calls, count);
+  assert.equal(JSON.parse(await get(node, NEWEST_PAGE)).contexts.length, 50);
+  return figures;
+}
+
+async function turnCosts(node: RunningSubject): Promise<Figures> {
+  const application = await applicationOf(node);
+  const ids = idsOf('turns', Math.ceil(turnCount / TURNS_PER_CONVERSATION));
+  await create(node, ids);
+  const round = () => inTurns(ids, WORKERS, async (id) => void (await application.perform(id, 0)));
+  await round();
+  const before = sample(node.pids());
+  for (let i = 0; i < TURNS_PER_CONVERSATION; i++) await round();
+  const cpuMs = (sample(node.pids()).cpuSeconds - before.cpuSeconds) * 1000;
+  const first = async (id: string) => assert.equal(await application.perform(id, 0), MESSAGES + 1);
+  const status = fs.readFileSync(`/proc/${node.pids()[0]}/status`, 'latin1');
+  return {
+    'CPU of a turn, ms': cpuMs / (ids.length * TURNS_PER_CONVERSATION),
+    'First turn in a hot conversation, ms': await medianMs(idsOf('hot'), first),
+    'First turn in a cold conversation, ms': await medianMs(idsOf('cold'), first),
+    'Allocated memory, MiB': Number(/RssAnon:\s+(\d+)/.exec(status)?.[1]) / 1024,
+  };
+}
+
+function optionsOf(directory: string, env: Record<string, string> = {}) {
+  const logged = { FASTPACA_LOG_LEVEL: 'info', ...env };
+  return { root: HERE, directory, env: logged, profileDirectory: null };
+}
+
+async function measureYear(directory: string, count: number): Promise<Figures> {
+  const postgres = await PostgresServer.start();
+  const archive = { FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: postgres.url };
+  const coolingAfter = (ms: number) =>
+    optionsOf(directory, { ...archive, FASTPACA_COLD_AFTER_MS: `${ms}` });
+  try {
+    await withNode(coolingAfter(1000), async (node) => {
+      await create(node, idsOf('cold'));
+      const images = () => queryOnce(postgres.url, 'SELECT FROM fastpaca_images').catch(() => []);
+      // The application has one more, for its probe.
+      await until('all are cold', async () => (await images()).length > SAMPLES, 60_000);
+      await sleep(2000);
+    });
+    await fillYear(join(directory, 'node-1'), count, 'cold');
+    const options = coolingAfter(3_600_000);
+    const build = await withNode(options, (node) => whileBuilding(node, directory));
+    return await withNode(options, async (node) => ({
+      ...(await afterStart(node, count)),
+      ...(await turnCosts(node)),
+      ...build,
+    }));
+  } finally {
+    await postgres.remove();
+  }
+}
+
+async function measureUpgrade(directory: string, count: number, root: string): Promise<Figures> {
+  const options = optionsOf(directory);
+  const newest = '/contexts?prefix=shop-&order=created_at&limit=50';
+  const answers = async (node: RunningSubject) => ({
+    page: JSON.parse(await get(node, newest)).contexts,
+    bill: JSON.parse(await get(node, BILL)).rows,
+  });
+  await withNode({ ...options, root }, (node) => create(node, ['first']));
+  await fillYear(join(directory, 'node-1'), count, 'released');
+  const released = await withNode({ ...options, root }, answers);
+  const compare = async (node: RunningSubject) => assert.deepEqual(await answers(node), released);
+  const build = await withNode(options, async (node) => {
+    const [figures, ms] = await Promise.all([
+      whileBuilding(node, directory),
+      timed(() => compare(node)),
+    ]);
+    await compare(node);
+    return { ...figures, 'A page and the bill during the build, s': ms / 1000 };
+  });
+  return { ...build, ...(await withNode(options, (node) => afterStart(node, count))) };
+}
+
+const sizes = values.contexts.split(',').map((text) => atLeast(CONTEXTS_MIN, 'contexts', text));
+const turnCount = atLeast(1, 'turns', values.turns);
+const dir = fs.mkdtempSync(join(tmpdir(), 'fastpaca-bench-'));
+process.on('exit', () => fs.rmSync(dir, { recursive: true, force: true, maxRetries: 10 }));
+// Nodes are killed as this process exits, which a signal alone would not make it do.
+for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130));
+
+const columns: Figures[] = [];
+for (const count of sizes) {
+  const directory = fs.mkdtempSync(join(dir, 'run-'));
+  if (values.from === undefined) columns.push(await measureYear(directory, count));
+  else columns.push(await measureUpgrade(directory, count, resolve(values.from)));
+  fs.rmSync(directory, { recursive: true });
+}
+console.log(`| Conversations | ${sizes.join(' | ')} |\n|---|${'--:|'.repeat(sizes.length)}`);
+for (const title of Object.keys(columns[0] ?? {})) {
+  console.log(`| ${title} | ${columns.map((figures) => figures[title]?.toFixed(1)).join(' | ')} |`);
+}
