@@ -6,13 +6,14 @@ import type { FastifyInstance } from 'fastify';
 import { ColdReads, type Archive } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
 import { Storage, type StorageOptions } from './storage/index.ts';
+import { COLD_FORMAT } from './contexts/index.ts';
 import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { Bill, ContextService, Indexes, Listing, LongReads, messageExporter, Recall, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
-import { CompactionWebhook, Cooling, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle } from './jobs/index.ts';
+import { CompactionWebhook, Cooling, coolingReport, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
 import type { Config } from './config/config.ts';
@@ -266,6 +267,12 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   const { summaries = null, gateway = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
   const jobs = () => [archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive'), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
   metrics.jobsFrom(jobs);
+  const reportCooling = () => coolingReport({
+    counts: host.groups().map((group) => indexes.counts(group)),
+    followsDisk: config.coldAfterMs === null && router.hasFormat(COLD_FORMAT),
+    archive: archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive'),
+    disk: storage.stats(),
+  });
   machine.subscribe({
     draftRenewed: (context, draft) => expiry.renewDraft(context, draft),
     cooled: (group, bytes) => storage.countGarbage(group, bytes),
@@ -292,6 +299,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   });
   cluster.subscribe({
     jobs,
+    coolingReport: reportCooling,
     led: (group) => {
       webhook?.takeOver(group);
       summaries?.takeOver(group);
@@ -308,7 +316,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling };
+  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
 }
 
 type OpenModels = (parts: Models.Parts) => ReturnType<typeof Models.openModels>;
@@ -363,11 +371,12 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
 }
 
 /** Values for a scrape of the metrics. */
-function sample({ config, storage, tls }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, authenticator }: Services): NodeSample {
+function sample({ config, storage, tls }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, authenticator, reportCooling }: Services): NodeSample {
   const groups = host.groups();
   const statuses = groups.map((group) => host.status(group));
   const { stats } = host;
   const { level0Files, sizeBytes, freeBytes } = storage.stats();
+  const { contexts, isDiskGuarded } = reportCooling();
   const { finished, failed } = lastBackups(view.table?.backups);
   return {
     raftGroups: groups.length,
@@ -391,6 +400,9 @@ function sample({ config, storage, tls }: Base, { host, sender, links, membershi
     levelZeroFiles: level0Files,
     storageBytes: sizeBytes,
     diskFreeBytes: freeBytes,
+    diskGuarded: Number(isDiskGuarded),
+    contextsHot: contexts.hot,
+    contextsCold: contexts.cold,
     backupFinishedAt: (finished?.at ?? 0) / 1000,
     backupFailedAt: (failed?.at ?? 0) / 1000,
   };

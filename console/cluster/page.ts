@@ -117,6 +117,8 @@ function Nodes({ cluster: { nodes, groups, coordinator }, story, reload }: { rea
     { title: 'State', cell: ({ state, reason }) => html`<span class=${STATE_LEVELS[state]} title=${reason}>${state}</span>` },
     numberColumn('Leads', (node) => node.leaders),
     numberColumn('Replicas', (node) => node.groups),
+    { title: 'Hot', kind: 'number', cell: ({ contexts }) => (contexts ? numberOf(contexts.hot) : '–') },
+    { title: 'Cold', kind: 'number', cell: ({ contexts }) => (contexts ? numberOf(contexts.cold) : '–') },
     { title: 'Data', kind: 'number', cell: ({ disk }) => (disk === null ? '–' : bytesOf(disk.used_bytes)) },
     { title: 'Free disk', kind: 'number', cell: ({ disk }) => (disk === null ? '–' : bytesOf(disk.free_bytes)) },
     { title: 'Actions', kind: 'number', cell: (node) => html`<span class="row-actions">${actionsOf(node, isSpare(node.id)).map((action) => html`<button class="link" aria-label=${`${action.name} ${node.id}`} onClick=${() => setAsked(action)}>${action.name}</button>`)}</span>` },
@@ -125,6 +127,7 @@ function Nodes({ cluster: { nodes, groups, coordinator }, story, reload }: { rea
   return html`<section>
     <h2>Nodes</h2>
     ${table(columns.filter(isShown), nodes)}
+    <p class="quiet">Hot conversations are on the node's disk. Only the archive has the content of cold ones.</p>
     ${isTight ? html`<p class="quiet">To drain or remove a node, first add another that can take its replicas. A restart needs no drain.</p>` : null}
     ${asked === null ? null : html`<${Confirm} title=${asked.title} action=${asked.name} run=${() => run(asked)} close=${() => setAsked(null)}><p>${asked.effect}</p><//>`}
   </section>`;

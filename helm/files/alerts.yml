@@ -110,15 +110,27 @@ groups:
           summary: "{{ $value }} of 771 replicas are active"
           description: A node is down, or has damaged replicas (log type damage).
       - alert: FastpacaDiskFillsUp
-        # A refill is no trend.
+        # A refill is no trend, and neither is growth that cold conversations will end.
         expr: |-
           predict_linear(fastpaca_disk_free_bytes{job="fastpaca"}[6h], 86400) < 536870912
           unless increase(fastpaca_raft_snapshots_installed_total{job="fastpaca"}[6h]) > 30
+          unless fastpaca_disk_guarded{job="fastpaca"} == 1
         for: 1h
         labels: {severity: warning}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within a day"
           description: Enlarge the volume, turn the archive on, or erase conversations.
+      - alert: FastpacaDiskFullInAWeek
+        # Looks 7.5 days ahead, because it waits half a day. Two days even out day and night.
+        expr: |-
+          predict_linear(fastpaca_disk_free_bytes{job="fastpaca"}[2d], 648000) < 536870912
+          unless increase(fastpaca_raft_snapshots_installed_total{job="fastpaca"}[2d]) > 30
+          unless fastpaca_disk_guarded{job="fastpaca"} == 1
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within a week"
+          description: Enlarge the volume, let conversations become cold in the archive, or erase old ones.
 
       # Slow or unstable.
       - alert: FastpacaSlowDisk

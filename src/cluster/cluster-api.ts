@@ -83,6 +83,7 @@ export class ClusterApi {
         ...this.stateOf(topology, node, peers, all.get(node.name)?.starting),
         groups: groups.filter(({ replicas }) => replicas.includes(node.name)).length,
         leaders: groups.filter(({ leader }) => leader === node.name).length,
+        contexts: all.get(node.name)?.cooling?.contexts ?? null,
         ...machineOf(all.get(node.name)),
       })),
       groups,

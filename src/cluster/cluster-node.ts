@@ -70,6 +70,8 @@ interface ClusterListener {
   readonly halted?: () => void;
   /** An operator asks for the health of the listener's background jobs. */
   readonly jobs?: () => readonly JobReport[];
+  /** Read for each status of this node. */
+  readonly coolingReport?: () => NodeStatus['cooling'];
 }
 
 export class ClusterNode {
@@ -419,6 +421,7 @@ export class ClusterNode {
       storageBytes: sizeBytes,
       freeBytes,
       startedAt: this.startedAt,
+      cooling: this.listeners.find((listener) => listener.coolingReport)?.coolingReport?.(),
       ...(status === 'starting' && reason !== null ? { starting: reason } : {}),
     };
   }

@@ -8,3 +8,4 @@ export { writeHighest } from './replicas.ts';
 export { REJOIN_FACT, openStore, syncDirectory } from './store-replacement.ts';
 export { TOPOLOGY_ROW, decodeTopology, readTableCopy, writeTableCopy } from './topology-machine.ts';
 export { foundingTopology, placedOn, type Placement, type Topology, type TopologyNode } from './topology.ts';
+export type { CoolingReport } from './peer-status.ts';

@@ -24,11 +24,20 @@ export interface NodeStatus {
   readonly startedAt?: number;
   /** Why it is not ready yet, while it starts. Older versions send none. */
   readonly starting?: string;
+  /** Older versions send none. */
+  readonly cooling?: CoolingReport | undefined;
   /** Only in a detailed status. */
   readonly report?: NodeReport;
   readonly timeline?: unknown;
   /** Only on request. Older versions send none. */
   readonly jobs?: readonly JobReport[];
+}
+
+export interface CoolingReport {
+  /** In the node's replicas. */
+  readonly contexts: { readonly hot: number; readonly cold: number };
+  /** Contexts leave the disk when it is short, so its trend forecasts nothing. */
+  readonly isDiskGuarded: boolean;
 }
 
 /** The optional parts of a status. */

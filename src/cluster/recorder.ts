@@ -133,7 +133,10 @@ export class Recorder {
       const voters = neededVoters(raft, (id) => network.isUp(view.node(group, id) ?? ''));
       return voters.flatMap((id) => view.node(group, id) ?? []);
     });
-    const diskFullInDays = daysUntilFull(this.disk, status.freeBytes - config.diskSoftFreeBytes);
+    const roomBytes = status.freeBytes - config.diskSoftFreeBytes;
+    const diskFullInDays = status.cooling?.isDiskGuarded
+      ? null
+      : daysUntilFull(this.disk, roomBytes);
     const report = { isReady: isReady(), needs: [...new Set(needs)], diskFullInDays };
     return { ...status, report, timeline: this.timeline.entries };
   }

@@ -10,3 +10,4 @@ export { Expiry } from './expiry.ts';
 export { ExpiredRows } from './expired-rows.ts';
 export { Sweeper } from './sweeper.ts';
 export { CompactionWebhook } from './webhook.ts';
+export { coolingReport } from './cooling-report.ts';

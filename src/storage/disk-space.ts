@@ -24,7 +24,7 @@ const STEP_BYTES = 1024 * 1024;
 export class DiskSpace {
   state: SpaceState = 'ok';
   freeBytes = 0;
-  private totalBytes = 0;
+  totalBytes = 0;
   /** Size of LevelDB's files. */
   dataBytes = 0;
   private readonly directory: string;

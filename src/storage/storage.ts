@@ -86,6 +86,7 @@ export interface StorageStats {
   readonly stalledMs: number;
   readonly level0Files: number;
   readonly freeBytes: number;
+  readonly totalBytes: number;
   readonly sizeBytes: number;
   readonly scrubbedRows: number;
 }
@@ -466,6 +467,7 @@ export class Storage implements HostStorage {
       stalledMs: batchStartedAt === 0 ? 0 : performance.now() - batchStartedAt,
       level0Files: Number(this.db.getProperty('leveldb.num-files-at-level0')),
       freeBytes: this.space.freeBytes,
+      totalBytes: this.space.totalBytes,
       sizeBytes: this.space.dataBytes,
       scrubbedRows: this.scrubber.rows,
     };

@@ -160,6 +160,9 @@ const SAMPLED = {
   levelZeroFiles: { name: 'fastpaca_storage_level0_files', help: 'LevelDB files at level 0. Writes slow down from 8 files on.' },
   storageBytes: { name: 'fastpaca_storage_bytes', help: 'Bytes in LevelDB.' },
   diskFreeBytes: { name: 'fastpaca_disk_free_bytes', help: 'Free bytes on the disk of the data directory.' },
+  contextsHot: { name: 'fastpaca_contexts_hot', help: 'Contexts whose content is on this node.' },
+  contextsCold: { name: 'fastpaca_contexts_cold', help: 'Contexts of this node whose content is only in the archive.' },
+  diskGuarded: { name: 'fastpaca_disk_guarded', help: '1 while contexts become cold as the disk needs it, the archive works, and at least a fifth of the disk is free.' },
   backupFinishedAt: { name: 'fastpaca_backup_finished_seconds', help: 'Time of the last finished backup of the cluster, in seconds since 1970; 0 without one.' },
   backupFailedAt: { name: 'fastpaca_backup_failed_seconds', help: 'Time of the last failed backup among the last 30, in seconds since 1970; 0 without one.' },
 } as const satisfies Readonly<Record<string, { readonly name: string; readonly help: string }>>;

@@ -27,7 +27,7 @@ describe('fastpaca cluster', () => {
   test('status prints a table, or the answer of the node with --json', async () => {
     const shown = await cli(['cluster', 'status'], reached);
     assert.deepEqual([shown.code, shown.err], [0, '']);
-    assert.match(shown.out, /^Cluster [0-9a-f-]{36}, coordinator \S+\n1 node, 257 groups, 0 without a leader, 0 moves under way\nAll 257 groups have a leader and 1 replica\.\n\nNODE {4}ADDRESS +ZONE +STATE {3}GROUPS {2}LEADERS +DATA +FREE +VERSION\nnode-1 {2}127\.0\.0\.1:\d+ {2}- +active {5}257 {6}257 +[\d.]+ \w+ +[\d.]+ \w+ +\d+\.\d+\.\d+\n\nnode-1 cannot be restarted without risk: no other node .*\n\nLatest events:\n/);
+    assert.match(shown.out, /^Cluster [0-9a-f-]{36}, coordinator \S+\n1 node, 257 groups, 0 without a leader, 0 moves under way\nAll 257 groups have a leader and 1 replica\.\n\nNODE {4}ADDRESS +ZONE +STATE {3}GROUPS {2}LEADERS +HOT +COLD +DATA +FREE +VERSION\nnode-1 {2}127\.0\.0\.1:\d+ {2}- +active {5}257 {6}257 +\d+ +0 +[\d.]+ \w+ +[\d.]+ \w+ +\d+\.\d+\.\d+\n\nnode-1 cannot be restarted without risk: no other node .*\n\nLatest events:\n/);
     const asJson = await cli(['cluster', 'status', '--json'], reached);
     assert.deepEqual(Object.keys(JSON.parse(asJson.out)), Object.keys((await call(`${node.url}/v1/cluster`, 'GET', undefined, { authorization: `Bearer ${KEY}` })).json));
   });

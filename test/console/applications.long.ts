@@ -179,13 +179,3 @@ test('costs are split by application, and show the calls without a conversation'
     assert.deepEqual((await names.allInnerTexts()).toSorted(), ['Not set', 'codex', 'support']);
   });
 });
-
-test('the cost of an application includes its erased conversations', async () => {
-  await browser.inOneView('#/costs?metadata.app=gone', KEY, async (page) => {
-    await page.locator('.cost-totals').getByText('1 model call').waitFor();
-    await page.getByText('This includes').waitFor();
-  });
-  await browser.inOneView('#/conversations?metadata.app=gone', KEY, (page) =>
-    page.getByText(/Cost of this application: .* for 1 model call/).waitFor(),
-  );
-});

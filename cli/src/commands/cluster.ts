@@ -98,6 +98,8 @@ function renderStatus(status: Status, jobs: Jobs): string {
         { title: 'STATE', cell: ({ state }) => state, style: ({ state }) => STATE_STYLES[state] ?? 'dim' },
         { title: 'GROUPS', cell: (node) => String(node.groups), align: 'right' },
         { title: 'LEADERS', cell: ({ leaders }) => String(leaders), align: 'right' },
+        { title: 'HOT', cell: ({ contexts }) => contexts?.hot.toLocaleString('en') ?? '-', align: 'right' },
+        { title: 'COLD', cell: ({ contexts }) => contexts?.cold.toLocaleString('en') ?? '-', align: 'right' },
         { title: 'DATA', cell: ({ disk }) => (disk ? bytesOf(disk.used_bytes) : '-'), align: 'right' },
         { title: 'FREE', cell: ({ disk }) => (disk ? bytesOf(disk.free_bytes) : '-'), align: 'right' },
         { title: 'VERSION', cell: ({ version }) => version ?? '-' },

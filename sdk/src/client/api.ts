@@ -330,6 +330,11 @@ export interface components {
                 reason: string | null;
                 groups: number;
                 leaders: number;
+                /** In its replicas. Null if it is unreachable, or of an older release. */
+                contexts: {
+                    hot: number;
+                    cold: number;
+                } | null;
                 version: string | null;
                 disk: {
                     state: "ok" | "slow" | "low" | "full";

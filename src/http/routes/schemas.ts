@@ -337,6 +337,7 @@ export const COMPONENTS: readonly Component[] = [
         reason: textOrNull,
         groups: count,
         leaders: count,
+        contexts: { ...closed({ hot: count, cold: count }), type: ['object', 'null'], description: 'In its replicas. Null if it is unreachable, or of an older release.' },
         version: textOrNull,
         disk: { ...closed({ state: { type: 'string', enum: ['ok', 'slow', 'low', 'full'] }, used_bytes: count, free_bytes: count }), type: ['object', 'null'] },
       })),
