@@ -30,6 +30,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'remembered',
       'rolling',
       'scale',
+      'sizing',
       'sql',
       'streams',
       'summaries',
