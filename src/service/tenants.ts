@@ -10,14 +10,16 @@ import {
   tenantOf,
   tenantTerm,
   updatedBeforePurge,
-  type ListedHeader,
 } from '../contexts/index.ts';
 import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { decoded } from '../base/codec.ts';
 import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
-import { GroupTerms, headerOf, type ListedRows } from './context-scan.ts';
+import { GroupTerms, headerOf, type Found, type ListedRows } from './context-scan.ts';
+import type { Position } from './cursor.ts';
+import type { IndexReader } from './indexes/indexes.ts';
+import { findByTime } from './time-order.ts';
 import type { ListSelection } from './queries.ts';
 import { inTurns } from '../base/in-turns.ts';
 
@@ -32,6 +34,7 @@ type Rows = ListedRows & Pick<Storage, 'listed'>;
 
 interface TenantsOptions {
   readonly rows: Rows;
+  readonly indexes?: IndexReader;
   readonly router: GroupRouter;
   /** True while no erasure can complete until an operator acts. */
   readonly isArchiveUnusable?: () => boolean;
@@ -159,11 +162,16 @@ export class Tenants {
     const { terms } = sought;
     // Unlike the headers, a tenant's term names no purged contexts.
     const indexed = terms.length === 0 && tenant !== '' ? [tenantTerm(tenant)] : terms;
+    const { updatedBefore } = sought;
+    const find = (group: number): Promise<string[]> =>
+      updatedBefore === undefined
+        ? unpurged(rows, group, { ...sought, terms: indexed })
+        : longestIdle(this.#options, group, { ...sought, updatedBefore });
     return readHostedGroups(router, { groups, deadline }, async () => {
       const census = { count: 0, ids: [] as string[], expired: [] as string[], isPurging: false };
       await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
         const all = filter === undefined ? (GroupTerms.read(rows, group, indexed)?.count ?? 0) : 0;
-        const ids = isForErasure ? await unpurged(rows, group, { ...sought, terms: indexed }) : [];
+        const ids = isForErasure ? await find(group) : [];
         census.count += Math.max(all, ids.length);
         census.ids.push(...ids);
         // In the order of the stages, so that a context that moves on meanwhile is still found.
@@ -181,22 +189,9 @@ export class Tenants {
 }
 
 /** The first matching contexts of a group, with tombstoned ones and unfinished forks. */
-async function unpurged(rows: Rows, group: number, filter: Filter): Promise<string[]> {
-  const { prefix, terms, updatedBefore: timeMs } = filter;
+async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): Promise<string[]> {
   const index = GroupTerms.read(rows, group, terms);
   if (index === null && terms.length > 0) return [];
-  // Before LIFE_FORMAT, a purged unfinished fork stayed in the index, and its id can be reused.
-  const hasTerms = (id: string): boolean => {
-    const row = rows.get(group, 'config', id, '');
-    if (row === undefined) return false;
-    const own = storedTerms(tenantOf(id), decoded(decodeConfig(row)).metadataText);
-    return terms.every((term) => own.has(term));
-  };
-  const isDue = (id: string, header: ListedHeader | null | undefined): boolean => {
-    if (!header || header.status === 'purged') return false;
-    if (timeMs === undefined) return true;
-    return isIdleBefore({ get: (...name) => rows.get(group, ...name) }, id, { header, timeMs });
-  };
   const ids: string[] = [];
   for (let from: { after?: string } = {}; ;) {
     const range = { ...from, prefix, descending: false, limit: READ_ROWS };
@@ -204,17 +199,49 @@ async function unpurged(rows: Rows, group: number, filter: Filter): Promise<stri
       index === null
         ? (await rows.contexts(group, range)).map(({ context, header }) => ({
             id: context,
-            matches: isDue(context, decoded(decodeListedHeader(header))),
+            matches: decoded(decodeListedHeader(header)).status !== 'purged',
           }))
         : (await index.contexts(range)).map((id) => ({
             id,
-            matches: isDue(id, headerOf(rows, group, id)) && hasTerms(id),
+            matches: hasTerms(rows.get(group, 'config', id, ''), id, terms),
           }));
     ids.push(...read.filter(({ matches }) => matches).map(({ id }) => id));
     const last = read[READ_ROWS - 1];
     if (last === undefined || ids.length >= IDS_PER_GROUP) return ids.slice(0, IDS_PER_GROUP);
     from = { after: last.id };
   }
+}
+
+/** The first matching contexts of a group by their last change, so that younger ones are not read. */
+async function longestIdle(
+  sources: Pick<TenantsOptions, 'rows' | 'indexes'>,
+  group: number,
+  { prefix, terms, updatedBefore: timeMs }: Required<Filter>,
+): Promise<string[]> {
+  const get = sources.rows.get.bind(sources.rows, group);
+  const matches = (id: string): boolean => {
+    const header = headerOf(sources.rows, group, id);
+    if (!header || !isIdleBefore({ get }, id, { header, timeMs })) return false;
+    return hasTerms(get('config', id, ''), id, terms);
+  };
+  const query = { prefix, terms, status: null, order: 'updated_at', descending: false } as const;
+  for (let after: Position | null = null; ;) {
+    const page: Found = await findByTime(sources, [group], {
+      ...query,
+      after,
+      limit: IDS_PER_GROUP,
+    });
+    const ids = page.positions.flatMap(({ id, time }) => (time < timeMs && matches(id) ? id : []));
+    after = page.through;
+    if (ids.length > 0 || after === null || after.time >= timeMs) return ids;
+  }
+}
+
+/** Before LIFE_FORMAT, a purged unfinished fork stayed in the index, and its id can be reused. */
+function hasTerms(config: Uint8Array | undefined, id: string, terms: readonly string[]): boolean {
+  if (config === undefined) return false;
+  const own = storedTerms(tenantOf(id), decoded(decodeConfig(config)).metadataText);
+  return terms.every((term) => own.has(term));
 }
 
 interface Stage {

@@ -147,7 +147,9 @@ test('days later, only sums and the ids that clients chose are left', async () =
   const db = new Level<Buffer>(join(node.dir, 'db'), { keyEncoding: 'buffer' });
   // Without the topology, which is group 256.
   const keys = await db.keys({ gte: Buffer.of(Space.state), lt: Buffer.of(Space.state, 1) }).all();
+  const allKeys = Buffer.concat(await db.keys().all());
   await db.close();
+  for (const { id } of own) assert.ok(!allKeys.includes(id), `an index has ${id}`);
   const byCode = new Map(
     TABLES.map((name) => [tableRange(0, 0, name).gte[STATE_PREFIX_BYTES], name]),
   );

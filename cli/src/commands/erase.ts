@@ -63,7 +63,7 @@ async function run(command: Command, { metadata = {}, prefix, idle }: EraseFilte
   if ([prefix, idle, ...fields].every((filter) => filter === undefined)) {
     throw new CliError(
       ExitCode.usage,
-      'pass --idle, --metadata or --prefix; rm --purge erases by id',
+      'pass --metadata or --prefix, or --idle; rm --purge erases by id',
     );
   }
   const session = await authorize(command, { rights: ['write'], patient: true });
@@ -133,8 +133,11 @@ export async function idsOf(
 ): Promise<string[] | null> {
   if (!session.access.rights.includes('read')) return null;
   const ids: string[] = [];
-  for await (const { id, updated_at } of eachContext(session, query)) {
+  const order = idle === undefined ? {} : ({ order: 'updated_at', direction: 'asc' } as const);
+  for await (const { id, updated_at } of eachContext(session, { ...query, ...order })) {
     if (idle === undefined || Date.parse(updated_at) < Date.parse(idle)) ids.push(id);
+    // With several prefixes, the order begins anew for each.
+    else if (coversAll(session.access)) break;
   }
   return ids;
 }

@@ -58,6 +58,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'ingest/large-texts',
       'jobs/disk-pressure',
       'jobs/erasure-files',
+      'jobs/retention',
       'replication/stall',
       'sdk/adapters/oversize',
       'sdk/rolling',
