@@ -79,7 +79,13 @@ export class PeerStatuses {
 
   /** Asks every linked peer. The last status of one that does not answer stays. */
   refresh(timeoutMs: number): void {
-    for (const node of this.network.up()) this.requests.send(node, {}, timeoutMs).then((status) => this.known.set(node, status), () => undefined);
+    for (const node of this.network.up()) this.requests.send(node, {}, timeoutMs).then((status) => this.known.set(node, status), () => this.forgetExcess(node));
+  }
+
+  /** Leaders would shed an outdated excess again and again. */
+  private forgetExcess(node: NodeId): void {
+    const status = this.known.get(node);
+    if (status !== undefined) this.known.set(node, { ...status, excessBytes: 0 });
   }
 
   /** Asks every linked peer for its detailed status. One that does not answer in time is left out. */

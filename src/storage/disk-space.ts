@@ -85,6 +85,11 @@ export class DiskSpace {
     return Math.max(0, this.freeBytes - this.options.freeSoftBytes);
   }
 
+  /** Free space until the node halts. */
+  get writableBytes(): number {
+    return Math.max(0, this.freeBytes - this.options.freeHardBytes);
+  }
+
   /** Above 0 while the disk is short: less than a quarter is free, or less than a sixteenth is usable. */
   get missingBytes(): number {
     const wanted = Math.max(this.totalBytes / 4, this.options.freeSoftBytes + this.totalBytes / 16);
@@ -97,10 +102,14 @@ export class DiskSpace {
     await this.measure();
   }
 
-  /** Does nothing if the ballast exists, does not fit, or was released in this run. */
-  async createBallast(): Promise<void> {
+  /** A node that has started on a full disk has no ballast. It gets one once appends can spare the space. */
+  async restoreBallast(): Promise<void> {
+    if (this.isReleased || this.missingBytes > 0) return;
+    if (this.usableBytes >= 2 * this.options.ballastBytes) await this.createBallast();
+  }
+
+  private async createBallast(): Promise<void> {
     const { ballastBytes, freeSoftBytes } = this.options;
-    if (this.isReleased) return;
     const present = await stat(this.ballast).then((file) => file.size, () => 0);
     if (ballastBytes === 0 || present === ballastBytes || this.freeBytes < freeSoftBytes + ballastBytes) return;
     const temporary = `${this.ballast}.new`;

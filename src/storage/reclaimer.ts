@@ -25,6 +25,8 @@ const FULL_DISK_SWEEP_MS = 3_600_000;
 const GARBAGE_BYTES_MIN = 1024 * 1024;
 /** Bounds the compaction that a shutdown waits for. One group may exceed it. */
 const SLICE_BYTES_MAX = 256 * 1024 * 1024;
+/** Smaller slices would mostly rewrite their neighbours. */
+const SLICE_TABLES_MIN = 4;
 /** Tables that a usual compaction of a lower level writes before it deletes any. */
 const COMPACTION_TABLES = 12;
 
@@ -113,8 +115,7 @@ export class Reclaimer {
         // Logs first: they are mostly garbage, so they make room for the rest.
         const isDone = (await this.#sweep(Space.log)) && (await this.#sweep(Space.state));
         if (isDone) this.#fullDiskSweepAt = performance.now() + FULL_DISK_SWEEP_MS;
-        // A node that has started on a full disk has none.
-        if (isDone && disk.missingBytes === 0) await disk.createBallast();
+        if (isDone) await disk.restoreBallast();
       } finally {
         this.#isSweeping = false;
       }
@@ -138,8 +139,9 @@ export class Reclaimer {
 
   /** A compaction writes its new tables before it deletes the old ones, so a slice must fit. */
   async #sliceEnd(space: GroupSpace, from: GroupId, end: GroupId): Promise<GroupId> {
-    const { db, disk } = this.#parts;
-    const bytesMax = Math.min(SLICE_BYTES_MAX, disk.freeBytes / 2);
+    const { db, disk, limits } = this.#parts;
+    const roomBytes = Math.max(SLICE_TABLES_MIN * limits.tableBytes, disk.writableBytes / 2);
+    const bytesMax = Math.min(SLICE_BYTES_MAX, roomBytes);
     const bytesBefore = (group: GroupId): Promise<number> =>
       db.approximateSize(slotKey(space, from, 0), slotKey(space, group, 0));
     let to = end;

@@ -159,7 +159,7 @@ test('three nodes take five times the size of a volume, and refuse no write', as
 });
 
 test('full disks free themselves', async (t) => {
-  const site = await startSite(t, { volumeMib: 256, softMib: 40, hardMib: 24, ballastMib: 16 });
+  const site = await startSite(t, { volumeMib: 256, softMib: 36, hardMib: 8, ballastMib: 24 });
   const { cluster, postgres, disks, volumeBytes } = site;
   await site.write(100);
   await site.untilQuiet();
@@ -185,13 +185,17 @@ test('full disks free themselves', async (t) => {
 
   await t.test('nodes at the hard limit return with Postgres', async () => {
     await postgres.stop('fast');
-    await Promise.all(disks.map((disk) => leaveFree(disk, 22 * MIB)));
+    await Promise.all(disks.map((disk) => leaveFree(disk, 7 * MIB)));
     for (const node of cluster.nodes) {
       await until(`${node.name} to halt`, async () => (await node.log()).includes('"disk_full"'));
     }
     await postgres.run();
+    // The others may get enough room from the garbage that they still have.
+    await until('the third node to resume', async () =>
+      (await cluster.node(2).log()).includes('the archive can take conversations'),
+    );
+    await cluster.ready();
     await site.untilFree(42 * MIB);
-    assert.match(await cluster.node(2).log(), /the archive can take conversations/);
     await site.untilQuiet();
     await cluster.ready();
     await until('writes to be taken', async () => {
