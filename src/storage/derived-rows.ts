@@ -121,7 +121,11 @@ export class DerivedRows {
       limit,
       highWaterMarkBytes: READ_AHEAD_BYTES,
     };
-    const pairs = await this.#disk.db.iterator(options).all();
+    const reading = this.#disk.db.iterator(options).all();
+    const pairs = await reading.catch((error: unknown) => {
+      this.discard();
+      throw error;
+    });
     this.#assertValid();
     return pairs.map(([key, value]) => ({
       key: textOf(key, start.length),

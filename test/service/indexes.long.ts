@@ -407,3 +407,27 @@ test('a replica that leaves takes its indexes along, also across a restart', asy
   t.after(() => db.close());
   assert.deepEqual(await db.keys({ gte: Buffer.from('x') }).all(), []);
 });
+
+test('a snapshot voids the indexes of its group', async (t) => {
+  const replica = await filled(t);
+  const { storage, indexes } = replica;
+  const source = await Storage.open(newDirectory());
+  t.after(() => source.close());
+  const context = IDS.find((id) => groupOf(id) === 0) ?? '';
+  replica.states[0] = new MemoryRows();
+  replica.ids.add(context);
+  const { writes: rows } = replica.stateOf(context).run({ ...put(), context });
+  await source.createGroups([{ group: 0, replica: 2, conf: CONF, index: 9, term: 1, rows }]);
+  const sent = source.openSnapshot(0);
+  const staged = storage.stage(0);
+  await staged.write((await sent.read('', 1e6)).chunk);
+  await sent.close();
+  const snapshot = await staged.finish(null);
+  const write = { group: 0, entries: [], hardState: null, snapshot, compactTo: 0 };
+  await promisify(storage.write).call(storage, [write]);
+  assert.equal(indexes.of(0), null);
+  await replica.restart();
+  await replica.indexes.build();
+  await assertBill(replica, ALL_CALLS);
+  await assertQueues(replica, replica.now);
+});
