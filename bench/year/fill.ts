@@ -29,7 +29,7 @@ function conversationAt(ms: number, kind: Kind): { header: ContextHeader; rows: 
     toolTokens: 0,
   };
   const call = { type: 'model_call', context: 'c', ...usage } as const;
-  const commands = [put({ model: 'gpt-4o' }), append([user()]), append([user()]), call];
+  const commands = [put(), append([user()]), append([user()]), put({ model: 'gpt-4o' }), call];
   const rows = commands.flatMap((command) => state.run(command, ms).writes);
   if (kind === 'released') return { header: state.head, rows };
   return { header: { ...state.head, cold: COLD }, rows: packedCallsWrites(state, 'c') };
