@@ -123,14 +123,17 @@ console.log('| KB for each call | Hot: node | Hot: Postgres | Cold: node | Cold:
 console.log('|---|--:|--:|--:|--:|');
 for (const kind of options.kinds) {
   await postgres.query('DROP SCHEMA public CASCADE; CREATE SCHEMA public');
-  const cluster = await ClusterProcesses.start(1, {
+  const cluster = await ClusterProcesses.create(1, {
     FASTPACA_UPSTREAM_URL: model.url,
     FASTPACA_ARCHIVER_ENABLED: 'true',
     FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '500',
     FASTPACA_COLD_AFTER_MS: '0',
     DATABASE_URL: postgres.url,
   });
-  const cells = await measure(cluster.node(0), kind).finally(() => cluster.stop());
+  const node = cluster.node(0);
+  process.once('exit', () => void node.kill('SIGKILL'));
+  await node.startReady();
+  const cells = await measure(node, kind).finally(() => cluster.stop());
   console.log(`| ${kind.name} | ${cells.join(' | ')} |`);
 }
 model.close();
