@@ -1,5 +1,5 @@
 /**
- * Fills an empty archive with the messages of a backup, before its cluster runs. Until it is
+ * Fills an empty archive with the contexts of a backup, before its cluster runs. Until it is
  * complete, the archive has a claim that no cluster matches, and a later restore begins again.
  */
 import { randomUUID } from 'node:crypto';
@@ -15,7 +15,19 @@ import { writeBatch } from './writer.ts';
 const STATEMENT_MS = 300_000;
 const UNFINISHED = 'of an unfinished restore, ';
 const SILENT = { info: () => undefined, warn: () => undefined, error: () => undefined };
-const EMPTY = `TRUNCATE fastpaca_archive, contexts, messages, message_words, fastpaca_unindexed CASCADE`;
+/** Other tables refer to these, and are emptied with them. */
+const FILLED_TABLES = [
+  'fastpaca_archive',
+  'contexts',
+  'messages',
+  'message_words',
+  'fastpaca_unindexed',
+  'compactions',
+  'model_calls',
+  'fastpaca_calls',
+];
+/** The restore that failed may have been of an earlier release. */
+const EXISTING = 'SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass(name) IS NOT NULL';
 const ASSIGN = `UPDATE fastpaca_archive SET cluster_id = $1 WHERE cluster_id = $2
 RETURNING set_config('synchronous_commit', 'on', true)`;
 
@@ -45,7 +57,7 @@ export class ArchiveFiller {
   }
 
   async begin(): Promise<void> {
-    if (await this.#hasRemains()) await this.#client.query(EMPTY);
+    if (await this.#hasRemains()) await this.#empty();
     await prepareArchive(this.#client, { migrate: this.#migrate, clusterId: this.#claim });
   }
 
@@ -62,6 +74,11 @@ export class ArchiveFiller {
 
   close(): Promise<void> {
     return this.#client.end().catch(() => undefined);
+  }
+
+  async #empty(): Promise<void> {
+    const { rows } = await this.#client.query<{ name: string }>(EXISTING, [FILLED_TABLES]);
+    await this.#client.query(`TRUNCATE ${rows.map(({ name }) => name).join(', ')} CASCADE`);
   }
 
   /** Whether an earlier restore failed here. Throws ArchiveSetupError if a cluster has the archive. */

@@ -20,6 +20,7 @@ export type { ImageKey, ImageName, ImageRow } from './images/image.ts';
 export type { NewImage } from './images/writer.ts';
 export { parseDatabase, postgresVariables } from './database-url.ts';
 export { ArchiveSetupError, errorText, publicText } from './postgres.ts';
+export { callsFrom } from './model-calls.ts';
 export type { SearchHit, SearchQuery } from './search.ts';
 export { connectionWarnings, type ArchiveFiller, type ArchiveOptions };
 

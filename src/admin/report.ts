@@ -54,7 +54,7 @@ function contents(restored: RestoredBackup, places: Record<'disk' | 'archive', s
 function archiveStep(restored: RestoredBackup): string[] {
   switch (restored.archivedIn) {
     case 'archive':
-      return ['Give all nodes this DATABASE_URL. They complete the archive and its search index.'];
+      return ['Give all nodes this DATABASE_URL. They build its search index.'];
     case 'disk':
       return ['To use an archive, give all nodes a new, empty database or schema. They fill it.'];
     case 'former':

@@ -1,35 +1,31 @@
 /**
- * The archive's part of a restore, for a backup that has its archived messages. The restored
- * cluster has an empty archive, so every context is marked as unarchived, and the nodes flush it
- * again with its compactions and model calls. Trimmed messages go straight to the archive, which
- * may be far larger than the disk; without an archive they return to hot storage.
+ * The archive's part of a restore, for a backup that has its archived messages. An empty archive
+ * gets all rows of every context, so SQL is complete before a node starts, and the marks in the
+ * headers stay true. Without an archive, everything goes to the disk and is marked as unarchived.
  */
-import { splitRow, type ArchiveFiller, type ContextSlice } from '../../archiver/index.ts';
 import type { GroupWrite } from '../../raft/ports.ts';
 import type { GroupId } from '../../raft/types.ts';
-import { forEachSeq } from '../base/seq-ranges.ts';
 import {
   decodeConfig,
   decodeHeader,
   encodeHeader,
+  isTrimmed,
   isVisible,
   listing,
   quotedId,
-  Removals,
   unarchivedHeader,
   type ContextHeader,
   type Rows,
+  type StoredRow,
   type Write,
 } from '../contexts/index.ts';
-import { policyText, renderMessage } from '../service/index.ts';
 import type { Storage } from '../storage/index.ts';
+import type { ArchiveBatch } from './archive-batch.ts';
 import type { BackupFolder } from './backup-folder.ts';
 
 const PAGE = 500;
 const BATCH_ROWS = 5000;
 const BATCH_BYTES = 8 * 1024 * 1024;
-
-export type ArchiveTarget = Pick<ArchiveFiller, 'write'>;
 
 /** The contexts of a group that readers find. */
 export async function* visibleContexts(
@@ -59,79 +55,73 @@ export function flushRows(storage: Storage, writes: readonly GroupWrite[] = []):
 export class ArchivedRestore {
   readonly #storage: Storage;
   readonly #group: GroupId;
-  readonly #archive: ArchiveTarget | null;
-  /** Messages for the archive. */
-  readonly #batch: { context: string; key: number; value: Uint8Array }[] = [];
-  #rows = 0;
-  #bytes = 0;
+  readonly #backup: BackupFolder;
+  readonly #stored: Rows;
+  #unwritten = { rows: 0, bytes: 0 };
 
-  constructor(storage: Storage, group: GroupId, archive: ArchiveTarget | null) {
+  constructor(storage: Storage, group: GroupId, backup: BackupFolder) {
     this.#storage = storage;
     this.#group = group;
-    this.#archive = archive;
+    this.#backup = backup;
+    const get: Rows['get'] = (table, context, key) => storage.get(group, table, context, key);
+    this.#stored = {
+      get,
+      header: (context) => decodeHeader(get('header', context, '')) ?? undefined,
+      config: (context) => decodeConfig(get('config', context, '')) ?? undefined,
+    };
   }
 
-  /** Returns the number of messages that only the archive had. */
-  async run(backup: BackupFolder): Promise<number> {
+  async toArchive(batch: ArchiveBatch): Promise<void> {
+    const stored = this.#stored;
     for await (const { context, header } of visibleContexts(this.#storage, this.#group)) {
-      await this.#resetMarks(context, header);
+      for await (const row of this.#hotRows(context, header)) await batch.addRow(stored, row);
+      await batch.addContext(stored, context);
     }
-    let count = 0;
-    for await (const row of backup.archivedRows(this.#group)) {
-      if (this.#archive === null) this.#storage.put(this.#group, row);
-      else this.#batch.push(row);
-      await this.#added(row);
-      count++;
-    }
-    await this.#flush();
-    return count;
+    for await (const row of this.#backup.archivedRows(this.#group)) await batch.addRow(stored, row);
   }
 
-  async #resetMarks(context: string, header: ContextHeader): Promise<void> {
-    const { trimmedSeq, untrimmed } = header;
-    const marks = this.#archive === null ? {} : { archivedSeq: trimmedSeq, trimmedSeq, untrimmed };
-    const value = encodeHeader({ ...unarchivedHeader(header), ...marks });
-    this.#storage.put(this.#group, { table: 'header', context, key: '', value });
-    this.#storage.put(this.#group, listing('unarchived', context, true));
-    await this.#added({ value });
-    // Flushes begin after archivedSeq, so they would miss these.
-    const kept: number[] = [];
-    if (this.#archive !== null) forEachSeq(untrimmed, (seq) => void kept.push(seq));
-    for (const key of kept) {
-      const row = this.#storage.get(this.#group, 'message', context, key);
-      if (row === undefined) throw new Error(`message ${key} of ${quotedId(context)} is missing`);
-      this.#batch.push({ context, key, value: row });
-      await this.#added({ value: row });
+  async toDisk(): Promise<void> {
+    for await (const row of this.#backup.archivedRows(this.#group)) await this.#put([row]);
+    for await (const { context, header } of visibleContexts(this.#storage, this.#group)) {
+      const value = encodeHeader(unarchivedHeader(header));
+      await this.#put([
+        { table: 'header', context, key: '', value },
+        listing('unarchived', context, true),
+      ]);
+    }
+    if (this.#unwritten.rows > 0) await flushRows(this.#storage);
+  }
+
+  /** The messages and compactions that the snapshot has. */
+  async *#hotRows(context: string, header: ContextHeader): AsyncGenerator<StoredRow> {
+    for (let key = 1; key <= header.lastSeq; key++) {
+      if (isTrimmed(header, key)) continue;
+      const value = this.#stored.get('message', context, key);
+      if (value === undefined) throw new Error(`message ${key} of ${quotedId(context)} is missing`);
+      yield { table: 'message', context, key, value };
+    }
+    // Every compaction starts a new stable prefix, so most contexts need no lookup.
+    for (let gte = 1; gte <= header.window.stableSinceVersion;) {
+      const page = await this.#storage.rows(this.#group, 'compaction', context, {
+        gte,
+        limit: PAGE,
+      });
+      for (const { key, value } of page) {
+        yield { table: 'compaction', context, key, value };
+        gte = key + 1;
+      }
+      if (page.length < PAGE) return;
     }
   }
 
-  async #added({ value }: Pick<Write, 'value'>): Promise<void> {
-    this.#bytes += value?.length ?? 0;
-    if (++this.#rows >= BATCH_ROWS || this.#bytes >= BATCH_BYTES) await this.#flush();
-  }
-
-  async #flush(): Promise<void> {
-    if (this.#rows === 0) return;
-    this.#rows = 0;
-    this.#bytes = 0;
-    const byContext = Map.groupBy(this.#batch.splice(0), ({ context }) => context);
-    const slices = [...byContext].map(([context, messages]) => this.#slice(context, messages));
-    if (slices.length > 0) await this.#archive?.write(slices);
+  async #put(writes: readonly Write[]): Promise<void> {
+    for (const write of writes) {
+      this.#storage.put(this.#group, write);
+      this.#unwritten.rows++;
+      this.#unwritten.bytes += write.value?.length ?? 0;
+    }
+    if (this.#unwritten.rows < BATCH_ROWS && this.#unwritten.bytes < BATCH_BYTES) return;
+    this.#unwritten = { rows: 0, bytes: 0 };
     await flushRows(this.#storage);
-  }
-
-  #slice(context: string, stored: readonly { key: number; value: Uint8Array }[]): ContextSlice {
-    const get: Rows['get'] = (table, id, key) => this.#storage.get(this.#group, table, id, key);
-    const header = decodeHeader(get('header', context, '')) ?? undefined;
-    const config = decodeConfig(get('config', context, ''));
-    if (!isVisible(header) || config === null)
-      throw new Error(`${quotedId(context)} has no settings`);
-    const removals = new Removals({ get, header: () => header, config: () => config }, context);
-    const messages = stored.map(({ key, value }) =>
-      splitRow(key, value, renderMessage, removals.versionOf(key)),
-    );
-    const derived = { policyText: policyText(config.policy), windowTokens: header.window.tokens };
-    const state = { ...header, ...config, ...derived };
-    return { context, state, messages, removed: [], compactions: [], next: null };
   }
 }

@@ -9,14 +9,17 @@ import { ArchiveSetupError, errorText, openFiller, type ArchiveFiller } from '..
 import { NO_CONF, type GroupId } from '../../raft/types.ts';
 import { BACKUP_RECORD_FORMAT, foundingTopology, syncDirectory, writeTableCopy } from '../cluster/index.ts';
 import type { Config } from '../config/config.ts';
+import { readPricesFile } from '../config/prices-file.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
 import { encodeHeader, LIFE_FORMAT, trimmedRanges, withUsedVersions } from '../contexts/index.ts';
+import { Prices } from '../service/index.ts';
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
+import { ArchiveBatch } from './archive-batch.ts';
 import { BackupFolder } from './backup-folder.ts';
-import { ArchivedRestore, flushRows, visibleContexts, type ArchiveTarget } from './restore-archived.ts';
+import { ArchivedRestore, flushRows, visibleContexts } from './restore-archived.ts';
 import { restoreDirectory, type Restored } from './restore.ts';
 
 /** The store while it is built. */
@@ -56,8 +59,9 @@ export async function restoreBackup(folder: string, config: Config, openArchive:
     await rm(building, { recursive: true, force: true });
     await checkRoom(backup, dataDir, archive !== null);
     for (let group = 0; group < GROUP_COUNT; group++) await backup.verify(group);
+    const batch = archive && new ArchiveBatch(archive, await Prices.load(await readPricesFile(config.pricesFile)));
     await archive?.begin();
-    const archivedCount = await build(building, { backup, config, archive });
+    const archivedCount = await build(building, { backup, config, batch });
     const restored = await restoreDirectory(building);
     const lost = restored.groups.find(({ kept }) => kept === null);
     if (lost !== undefined) throw new RestoreError(`group ${lost.group} of ${folder} cannot be read`);
@@ -104,7 +108,7 @@ async function namesIn(dataDir: string): Promise<string[]> {
 }
 
 /** Builds the store of a member of the former cluster, with one replica of each group. Returns the number of archived messages. */
-async function build(directory: string, { backup, config, archive }: { backup: BackupFolder; config: Config; archive: ArchiveTarget | null }): Promise<number> {
+async function build(directory: string, { backup, config, batch }: { backup: BackupFolder; config: Config; batch: ArchiveBatch | null }): Promise<number> {
   const { manifest } = backup;
   const storage = await Storage.open(directory);
   try {
@@ -120,9 +124,12 @@ async function build(directory: string, { backup, config, archive }: { backup: B
     for (let group = 0; group < GROUP_COUNT; group++) {
       await load(storage, group, backup);
       if (manifest.formats.command >= LIFE_FORMAT) await skipLostVersions(storage, group, lostVersions);
-      if (backup.hasArchivedMessages) archived += await new ArchivedRestore(storage, group, archive).run(backup);
-      else for await (const { header } of visibleContexts(storage, group)) archived += countOf(trimmedRanges(header));
+      for await (const { header } of visibleContexts(storage, group)) archived += countOf(trimmedRanges(header));
+      const restore = new ArchivedRestore(storage, group, backup);
+      if (batch !== null) await restore.toArchive(batch);
+      else if (backup.hasArchivedMessages) await restore.toDisk();
     }
+    await batch?.flush();
     return archived;
   } finally {
     await storage.close();

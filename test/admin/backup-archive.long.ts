@@ -77,6 +77,8 @@ function tables(url: string): Promise<unknown[]> {
     `SELECT * FROM contexts WHERE id = ANY($1) AND status <> 'purged' ORDER BY id`,
     'SELECT * FROM compactions WHERE context_id = ANY($1) ORDER BY context_id, version',
     'SELECT * FROM model_calls WHERE context_id = ANY($1) ORDER BY context_id, version, ordinal',
+    'SELECT * FROM fastpaca_calls WHERE context_id = ANY($1) ORDER BY context_id, version, ordinal',
+    'SELECT * FROM context_labels WHERE context_id = ANY($1) ORDER BY context_id',
     'SELECT * FROM message_words WHERE context_id = ANY($1) ORDER BY context_id, seq',
   ];
   return Promise.all(queries.map((text) => queryOnce(url, text, [quiet])));
@@ -296,6 +298,8 @@ test('a restore refuses the old database, and fills an empty one, also after a f
   const { code, out, err } = await restoreCommand(folder, { ...node.env, DATABASE_URL });
   assert.deepEqual([code, err], [0, '']);
   assert.match(out, /are in the new archive/);
+  const withoutWords = async (url: string) => (await tables(url)).slice(0, -1);
+  assert.deepEqual(await withoutWords(DATABASE_URL), await withoutWords(postgres.url));
   await node.startReady({ DATABASE_URL });
   await assertRestored(node);
   await assertArchiveFilled(node, DATABASE_URL);

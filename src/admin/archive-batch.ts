@@ -1,0 +1,105 @@
+/** Batch of a restore's writes to the archive: turns stored rows into those that a flush writes. */
+import {
+  callsFrom,
+  splitRow,
+  type ArchiveFiller,
+  type ContextSlice,
+} from '../../archiver/index.ts';
+import { decoded } from '../base/codec.ts';
+import {
+  CostRows,
+  decodeCompaction,
+  isVisible,
+  quotedId,
+  Removals,
+  type CompactionRecord,
+  type Rows,
+  type StoredRow,
+} from '../contexts/index.ts';
+import { policyText, renderMessage, type Prices } from '../service/index.ts';
+
+const BATCH_ROWS = 5000;
+const BATCH_BYTES = 8 * 1024 * 1024;
+
+type ArchiveTarget = Omit<ArchiveFiller, 'begin' | 'assign' | 'close'>;
+
+interface OpenSlice extends ContextSlice {
+  readonly messages: ContextSlice['messages'][number][];
+  readonly compactions: CompactionRecord[];
+  readonly removals: Removals;
+  calls?: ContextSlice['calls'];
+}
+
+/** Writes itself whenever it is full. */
+export class ArchiveBatch {
+  readonly #archive: ArchiveTarget;
+  readonly #prices: Prices;
+  readonly #slices = new Map<string, OpenSlice>();
+  #rows = 0;
+  #bytes = 0;
+
+  constructor(archive: ArchiveTarget, prices: Prices) {
+    this.#archive = archive;
+    this.#prices = prices;
+  }
+
+  /** Adds the state of a context, its labels and all its calls. */
+  async addContext(rows: Rows, context: string): Promise<void> {
+    await this.#added(1, this.#sliceOf(rows, context).state.metadataText.length);
+    const { first, end } = new CostRows(rows, context);
+    for (let key = first; key < end;) {
+      // A slice has one range of calls.
+      if (key > first) await this.flush();
+      const { rows: calls, ack } = callsFrom(rows, context, key);
+      const priced = calls.map((call) => ({ ...call, usd: this.#prices.usdOf(call.model, call) }));
+      this.#sliceOf(rows, context).calls = { rows: priced, ack };
+      await this.#added(calls.length, 0);
+      key = ack.upto;
+    }
+  }
+
+  /** Adds a message or a compaction, and ignores other rows. */
+  async addRow(rows: Rows, { table, context, key, value }: StoredRow): Promise<void> {
+    if (table !== 'message' && table !== 'compaction') return;
+    const { messages, compactions, removals } = this.#sliceOf(rows, context);
+    if (table === 'message') {
+      const seq = Number(key);
+      messages.push(splitRow(seq, value, renderMessage, removals.versionOf(seq)));
+    } else {
+      compactions.push(decoded(decodeCompaction(value), 'a compaction row'));
+    }
+    await this.#added(1, value.length);
+  }
+
+  async flush(): Promise<void> {
+    const slices = [...this.#slices.values()];
+    this.#slices.clear();
+    this.#rows = 0;
+    this.#bytes = 0;
+    for (const { messages } of slices) messages.sort((a, b) => a.seq - b.seq);
+    if (slices.length > 0) await this.#archive.write(slices);
+  }
+
+  async #added(rows: number, bytes: number): Promise<void> {
+    this.#rows += rows;
+    this.#bytes += bytes;
+    if (this.#rows >= BATCH_ROWS || this.#bytes >= BATCH_BYTES) await this.flush();
+  }
+
+  #sliceOf(rows: Rows, context: string): OpenSlice {
+    const slice = this.#slices.get(context) ?? emptySlice(rows, context);
+    this.#slices.set(context, slice);
+    return slice;
+  }
+}
+
+function emptySlice(rows: Rows, context: string): OpenSlice {
+  const header = rows.header(context);
+  const config = rows.config(context);
+  if (!isVisible(header) || config === undefined)
+    throw new Error(`${quotedId(context)} has no settings`);
+  const derived = { policyText: policyText(config.policy), windowTokens: header.window.tokens };
+  const state = { ...header, ...config, ...derived };
+  const removals = new Removals(rows, context);
+  return { context, state, removals, messages: [], removed: [], compactions: [], next: null };
+}
