@@ -6,6 +6,7 @@ import { randomUUID } from 'node:crypto';
 import type pg from 'pg';
 import type { ContextSlice } from './backlog.ts';
 import { Connector } from './connection.ts';
+import { writeRestoredPages, type RestoredPage } from './images/copies.ts';
 import { prepareArchive } from './migrations.ts';
 import type { ArchiveOptions } from './options.ts';
 import { ArchiveSetupError } from './postgres.ts';
@@ -25,6 +26,8 @@ const FILLED_TABLES = [
   'compactions',
   'model_calls',
   'fastpaca_calls',
+  'fastpaca_images',
+  'fastpaca_newest_images',
 ];
 /** The restore that failed may have been of an earlier release. */
 const EXISTING = 'SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass(name) IS NOT NULL';
@@ -65,6 +68,14 @@ export class ArchiveFiller {
     const [rejected] = (await writeBatch(this.#client, slices)).rejected;
     if (rejected === undefined) return;
     throw new Error(`the archive rejects ${JSON.stringify(rejected[0])}: ${rejected[1]}`);
+  }
+
+  writePages(pages: readonly RestoredPage[]): Promise<void> {
+    return writeRestoredPages(this.#client, pages);
+  }
+
+  async setNewestImage(group: number, image: number): Promise<void> {
+    await this.#client.query('INSERT INTO fastpaca_newest_images VALUES ($1, $2)', [group, image]);
   }
 
   async assign(clusterId: string): Promise<void> {

@@ -17,6 +17,8 @@ export type { ArchivedMessage } from './archived-rows.ts';
 export { ColdMiss, ColdPages, ColdReads, isStillNeeded, TieredRows } from './cold-reads.ts';
 export type { ColdNeed, ColdSource } from './cold-reads.ts';
 export type { ImageKey, ImageName, ImageRow } from './images/image.ts';
+export { decodeManifest, decodePage, digestOf } from './images/image.ts';
+export type { RestoredPage, StoredPage } from './images/copies.ts';
 export type { NewImage } from './images/writer.ts';
 export { parseDatabase, postgresVariables } from './database-url.ts';
 export { ArchiveSetupError, errorText, publicText } from './postgres.ts';

@@ -7,6 +7,7 @@ import { ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { decodeMessageHead, erasedRow, type MessageRow } from '../src/contexts/records/index.ts';
 import { splitRow, type ArchivedMessage } from './archived-rows.ts';
 import { Connector } from './connection.ts';
+import { readPages, type StoredPage } from './images/copies.ts';
 import type { ImageName } from './images/image.ts';
 import { eraseImagesUpto, erasePurgedImages, findImageMarks, readImage, type ImageMark, type ImagePart, type PageRange } from './images/queries.ts';
 import { IndexCleaner } from './index-cleaner.ts';
@@ -121,6 +122,10 @@ export class ArchiveReader {
     if (read.value !== null) return { ok: true, value: read.value };
     if (!(await this.isPurged(name.context))) this.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the image of a cold context is missing from the archive, or damaged');
     return unavailable('This conversation is cold, and the archive lacks it or has other bytes. A retry does not help. Correct DATABASE_URL, or recover Postgres to a later point.', PERMANENT_SECONDS);
+  }
+
+  readPages(names: readonly ImageName[], from: number): Promise<ArchiveRead<readonly StoredPage[]>> {
+    return this.attempt(() => readPages(this.pool, names, from));
   }
 
   findMarks(marks: readonly string[]): Promise<ArchiveRead<readonly ImageMark[]>> {

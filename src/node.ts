@@ -8,6 +8,7 @@ import { Ingest } from './ingest/index.ts';
 import { Storage, type StorageOptions } from './storage/index.ts';
 import { COLD_FORMAT } from './contexts/index.ts';
 import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './transport/index.ts';
+import { newestImage } from './contexts/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
@@ -248,6 +249,8 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
     logger,
   });
   const backups = new GroupBackups({
+    images: archive?.reader ?? null,
+    hasCooled: (group) => newestImage(cluster.machine.rows(group)) > 0,
     storage,
     sender: cluster.sender,
     router,

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../sdk/src/index.ts';
-import { ARCHIVED_HEADER, MANIFEST, UNFINISHED } from '../../src/base/backup-stream.ts';
+import { CHOICE_HEADERS, MANIFEST, UNFINISHED } from '../../src/base/backup-stream.ts';
 import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { PermanentError, saveGroup, type GroupPaths } from './backup-group.ts';
@@ -193,7 +193,7 @@ class GroupCopier {
   async *#read(group: number, turn: number): AsyncGenerator<Uint8Array> {
     const { urls, apiKey, fetch = globalThis.fetch, withoutArchive = false } = this.#options;
     const { signal } = this.#failed;
-    const headers = { ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }), ...(!withoutArchive && { [ARCHIVED_HEADER]: 'true' }) };
+    const headers = { ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }), ...CHOICE_HEADERS[withoutArchive ? 'without' : 'with'] };
     for (;;) {
       const response = await fetch(new URL(`/v1/cluster/groups/${group}/backup`, urls[turn % urls.length]).href, { headers, signal });
       const { status, body } = response;

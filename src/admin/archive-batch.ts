@@ -4,6 +4,7 @@ import {
   splitRow,
   type ArchiveFiller,
   type ContextSlice,
+  type RestoredPage,
 } from '../../archiver/index.ts';
 import { decoded } from '../base/codec.ts';
 import {
@@ -35,6 +36,7 @@ export class ArchiveBatch {
   readonly #archive: ArchiveTarget;
   readonly #prices: Prices;
   readonly #slices = new Map<string, OpenSlice>();
+  readonly #pages: RestoredPage[] = [];
   #rows = 0;
   #bytes = 0;
 
@@ -71,6 +73,16 @@ export class ArchiveBatch {
     await this.#added(1, value.length);
   }
 
+  async addPage(page: RestoredPage): Promise<void> {
+    this.#pages.push(page);
+    await this.#added(1, page.bytes.length);
+  }
+
+  /** The nodes take an archive with a lower number for one that was rolled back. */
+  async setNewestImage(group: number, image: number): Promise<void> {
+    if (image > 0) await this.#archive.setNewestImage(group, image);
+  }
+
   async flush(): Promise<void> {
     const slices = [...this.#slices.values()];
     this.#slices.clear();
@@ -78,6 +90,7 @@ export class ArchiveBatch {
     this.#bytes = 0;
     for (const { messages } of slices) messages.sort((a, b) => a.seq - b.seq);
     if (slices.length > 0) await this.#archive.write(slices);
+    if (this.#pages.length > 0) await this.#archive.writePages(this.#pages.splice(0));
   }
 
   async #added(rows: number, bytes: number): Promise<void> {

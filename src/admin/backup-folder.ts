@@ -1,6 +1,6 @@
 /**
  * Reader of the folder that cli/src/backup.ts writes. A group has a file with its snapshot, and
- * another with the messages that the snapshot has trimmed, if there are any.
+ * another with trimmed messages and the images of cold contexts, if there are any.
  */
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
@@ -15,7 +15,7 @@ import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { tooOldFor } from '../cluster/index.ts';
 import type { StoredRow } from '../contexts/index.ts';
-import { archivedRows, TrimmedContexts } from '../replication/index.ts';
+import { archivedRecords, TrimmedContexts, type SavedPage } from '../replication/index.ts';
 import { rowsOfChunk } from '../storage/index.ts';
 import {
   asCount,
@@ -87,7 +87,7 @@ export class BackupFolder {
     }
   }
 
-  /** False: the messages that its headers mark as trimmed are only in Postgres. */
+  /** False: trimmed messages and cold contexts are only in Postgres. */
   get hasArchivedMessages(): boolean {
     return this.manifest.archived !== null;
   }
@@ -112,11 +112,13 @@ export class BackupFolder {
 
   /**
    * All rows of a group: its snapshot by table, context and key, with the settings first and then
-   * the headers; then its archived messages. Headers keep their marks: see `unarchivedHeader`.
+   * the headers; then those of the archive, which may repeat rows of a cold context. Headers keep
+   * their marks: see `unarchivedHeader`.
    */
   async *rows(group: GroupId): AsyncGenerator<StoredRow> {
     for await (const rows of this.#snapshotRows(group)) yield* rows;
-    yield* this.archivedRows(group);
+    for await (const record of this.archived(group))
+      yield* 'rows' in record ? record.rows : [record];
   }
 
   /** The chunks of a group's snapshot. */
@@ -124,8 +126,8 @@ export class BackupFolder {
     return this.#read(this.#snapshotFile(group), (frames) => frames.chunks());
   }
 
-  /** The messages that the group's snapshot has trimmed, context by context and ascending. */
-  async *archivedRows(group: GroupId): AsyncGenerator<StoredRow & { readonly key: number }> {
+  /** Context by context: the pages of its image if it is cold, then its trimmed messages. */
+  async *archived(group: GroupId): AsyncGenerator<SavedPage | StoredRow> {
     if (!this.hasArchivedMessages) return;
     const trimmed = new TrimmedContexts();
     for await (const rows of this.#snapshotRows(group)) {
@@ -139,7 +141,7 @@ export class BackupFolder {
         `${this.path} is damaged: it lacks the archived messages of group ${group}`,
       );
     }
-    yield* this.#read(file, (frames) => archivedRows(frames, trimmed));
+    yield* this.#read(file, (frames) => archivedRecords(frames, trimmed));
   }
 
   #snapshotRows(group: GroupId): AsyncGenerator<readonly StoredRow[]> {

@@ -36,8 +36,9 @@ export function reportTrial(restored: RestoredBackup): string {
   return [`${restored.folder} ${outcome}. The trial has left nothing behind.`, ...contents(restored, { disk: 'are in the backup', archive: 'are in the backup' }), ''].join('\n');
 }
 
-export function isComplete({ archivedIn, archivedCount }: RestoredBackup): boolean {
-  return archivedIn !== 'former' || archivedCount === 0;
+export function isComplete(restored: RestoredBackup): boolean {
+  if (restored.archivedIn !== 'former') return true;
+  return restored.archivedCount === 0 && keptOf(restored).every(({ kept }) => kept.cold === 0);
 }
 
 function contents(restored: RestoredBackup, places: Record<'disk' | 'archive', string>): string[] {
@@ -73,10 +74,12 @@ function keptOf({ groups }: Restored): Kept[] {
 function totals(kept: readonly Kept[], empty: number): string[] {
   const sum = (of: (group: Kept['kept']) => number): number => kept.reduce((total, group) => total + of(group.kept), 0);
   const newest = Math.max(0, ...kept.map((group) => group.kept.newestAt));
+  const cold = sum((group) => group.cold);
   const unapplied = sum((group) => group.unapplied.length);
   return [
     `groups    ${kept.length} restored, ${empty} begun empty`,
     `contexts  ${sum((group) => group.contexts)}, with ${sum((group) => group.messages)} messages appended in all`,
+    ...(cold === 0 ? [] : [`cold      ${cold} of these contexts, which nodes read from the archive`]),
     `newest    ${time(newest)}`,
     ...(unapplied === 0 ? [] : [`log       ${unapplied} entries are applied when the node starts; they may have been acknowledged`]),
   ];

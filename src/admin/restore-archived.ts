@@ -1,24 +1,33 @@
 /**
  * The archive's part of a restore, for a backup that has its archived messages. An empty archive
  * gets all rows of every context, so SQL is complete before a node starts, and the marks in the
- * headers stay true. Without an archive, everything goes to the disk and is marked as unarchived.
+ * headers stay true. Cold contexts keep their phase, and their images go straight to the archive,
+ * which may be far larger than the disk. Without an archive, everything goes to the disk and is
+ * marked as unarchived.
  */
 import type { GroupWrite } from '../../raft/ports.ts';
 import type { GroupId } from '../../raft/types.ts';
+import { decoded } from '../base/codec.ts';
 import {
+  apply,
   decodeConfig,
   decodeHeader,
   encodeHeader,
+  isCold,
   isTrimmed,
   isVisible,
   listing,
+  markedAnswers,
+  newestImage,
   quotedId,
   unarchivedHeader,
   type ContextHeader,
   type Rows,
   type StoredRow,
+  type Table,
   type Write,
 } from '../contexts/index.ts';
+import type { SavedPage } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { ArchiveBatch } from './archive-batch.ts';
 import type { BackupFolder } from './backup-folder.ts';
@@ -26,6 +35,8 @@ import type { BackupFolder } from './backup-folder.ts';
 const PAGE = 500;
 const BATCH_ROWS = 5000;
 const BATCH_BYTES = 8 * 1024 * 1024;
+/** The tables of an image that stay in memory until its end. Others may be of any size. */
+const LOOKED_UP: ReadonlySet<Table> = new Set(['revision', 'removal', 'marked', 'cost']);
 
 /** The contexts of a group that readers find. */
 export async function* visibleContexts(
@@ -74,15 +85,35 @@ export class ArchivedRestore {
   async toArchive(batch: ArchiveBatch): Promise<void> {
     const stored = this.#stored;
     for await (const { context, header } of visibleContexts(this.#storage, this.#group)) {
+      if (isCold(header)) continue;
       for await (const row of this.#hotRows(context, header)) await batch.addRow(stored, row);
       await batch.addContext(stored, context);
     }
-    for await (const row of this.#backup.archivedRows(this.#group)) await batch.addRow(stored, row);
+    let image: ImageRestore | undefined;
+    for await (const record of this.#backup.archived(this.#group)) {
+      if (image?.context !== record.context) image = undefined;
+      if ('rows' in record) {
+        image ??= new ImageRestore(stored, record.context);
+        await image.add(record, batch);
+      } else {
+        await batch.addRow(image?.rows ?? stored, record);
+      }
+    }
+    await batch.setNewestImage(this.#group, newestImage(stored));
   }
 
   async toDisk(): Promise<void> {
-    for await (const row of this.#backup.archivedRows(this.#group)) await this.#put([row]);
+    for await (const record of this.#backup.archived(this.#group)) {
+      // A context that was returning ignores the pages that it has.
+      await this.#put(
+        'rows' in record ? apply(this.#stored, 0, { type: 'thaw', ...record }).writes : [record],
+      );
+    }
+    // A later, empty archive has lost nothing.
+    if (newestImage(this.#stored) > 0)
+      await this.#put([{ table: 'newestImage', context: '', key: '', value: null }]);
     for await (const { context, header } of visibleContexts(this.#storage, this.#group)) {
+      if (isCold(header)) throw new Error(`${quotedId(context)} has not returned from its image`);
       const value = encodeHeader(unarchivedHeader(header));
       await this.#put([
         { table: 'header', context, key: '', value },
@@ -123,5 +154,36 @@ export class ArchivedRestore {
     if (this.#unwritten.rows < BATCH_ROWS && this.#unwritten.bytes < BATCH_BYTES) return;
     this.#unwritten = { rows: 0, bytes: 0 };
     await flushRows(this.#storage);
+  }
+}
+
+/** Gives the archive one cold context, page by page: its image, and its rows for SQL. */
+class ImageRestore {
+  readonly context: string;
+  /** As far as they have come. In an image, removals precede messages. */
+  readonly rows: Rows;
+  readonly #header: ContextHeader;
+  readonly #kept = new Map<string, Uint8Array>();
+
+  constructor(stored: Rows, context: string) {
+    this.context = context;
+    this.#header = decoded(stored.header(context) ?? null, 'a header');
+    this.rows = {
+      header: () => this.#header,
+      config: () => stored.config(context),
+      get: (table, _, key) => this.#kept.get(`${table} ${key}`),
+    };
+  }
+
+  async add({ rows, isLast, ...page }: SavedPage, batch: ArchiveBatch): Promise<void> {
+    for (const row of rows) {
+      // A copy, because a view would keep its whole page in memory.
+      if (LOOKED_UP.has(row.table))
+        this.#kept.set(`${row.table} ${row.key}`, new Uint8Array(row.value));
+      await batch.addRow(this.rows, row);
+    }
+    const marks = isLast ? markedAnswers(this.rows, this.context) : [];
+    await batch.addPage({ ...page, header: this.#header, marks });
+    if (isLast) await batch.addContext(this.rows, this.context);
   }
 }

@@ -13,7 +13,7 @@ import { readPricesFile } from '../config/prices-file.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
-import { encodeHeader, LIFE_FORMAT, trimmedRanges, withUsedVersions } from '../contexts/index.ts';
+import { encodeHeader, isCold, LIFE_FORMAT, trimmedRanges, withUsedVersions } from '../contexts/index.ts';
 import { Prices } from '../service/index.ts';
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
@@ -124,7 +124,7 @@ async function build(directory: string, { backup, config, batch }: { backup: Bac
     for (let group = 0; group < GROUP_COUNT; group++) {
       await load(storage, group, backup);
       if (manifest.formats.command >= LIFE_FORMAT) await skipLostVersions(storage, group, lostVersions);
-      for await (const { header } of visibleContexts(storage, group)) archived += countOf(trimmedRanges(header));
+      for await (const { header } of visibleContexts(storage, group)) archived += isCold(header) ? header.lastSeq : countOf(trimmedRanges(header));
       const restore = new ArchivedRestore(storage, group, backup);
       if (batch !== null) await restore.toArchive(batch);
       else if (backup.hasArchivedMessages) await restore.toDisk();

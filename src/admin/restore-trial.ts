@@ -11,17 +11,19 @@ import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
 import { loadConfig } from '../config/config.ts';
-import { decodeMessageRow, quotedId, trimmedRanges } from '../contexts/index.ts';
+import { decodeMessageRow, isCold, quotedId, trimmedRanges } from '../contexts/index.ts';
 import { Storage } from '../storage/index.ts';
 import { visibleContexts } from './restore-archived.ts';
 import { restoreBackup, type RestoredBackup } from './restore-backup.ts';
 
 const PAGE = 64;
 const REMOVALS_MAX = 1000;
-/** Archived messages are decoded as for Postgres, and need no room. */
+/** Messages and images are decoded as for Postgres, and need no room. */
 const NO_ARCHIVE = {
   begin: async () => undefined,
   write: async () => undefined,
+  writePages: async () => undefined,
+  setNewestImage: async () => undefined,
   assign: async () => undefined,
   close: async () => undefined,
 };
@@ -73,6 +75,8 @@ function removeFolder(directory: string): void {
 
 async function readGroup(storage: Storage, group: GroupId): Promise<void> {
   for await (const { context, header } of visibleContexts(storage, group)) {
+    // The restore has read its image.
+    if (isCold(header)) continue;
     let missing = header.lastSeq - countOf(trimmedRanges(header));
     for (let gte = 1; gte <= header.lastSeq;) {
       const rows = await storage.rows(group, 'message', context, { gte, limit: PAGE });

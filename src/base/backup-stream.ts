@@ -12,7 +12,9 @@
  */
 
 /** Request header that asks for the archived messages too. */
-export const ARCHIVED_HEADER = 'fastpaca-archived';
+const ARCHIVED_HEADER = 'fastpaca-archived';
+/** Request header of a client that knows that its backup will lack them, and cold contexts. */
+const WITHOUT_ARCHIVE_HEADER = 'fastpaca-without-archive';
 export const WITH_ARCHIVED = 'with archived messages';
 /** Ends a complete snapshot. A proxy may hide that a connection broke. */
 export const END = 'complete';
@@ -26,6 +28,20 @@ const FRAME_BYTES_MAX = 128 * 1024 * 1024;
 export type RoundEnd =
   | { readonly next: 'end' | 'round' }
   | { readonly next: 'failure'; readonly message: string; readonly isPermanent: boolean };
+
+/** Whether a client wants what only the archive has. */
+export type ArchiveChoice = 'with' | 'without' | 'unstated';
+
+export const CHOICE_HEADERS: Record<ArchiveChoice, Record<string, string>> = {
+  with: { [ARCHIVED_HEADER]: 'true' },
+  without: { [WITHOUT_ARCHIVE_HEADER]: 'true' },
+  unstated: {},
+};
+
+export function archiveChoiceOf(headers: object): ArchiveChoice {
+  if (ARCHIVED_HEADER in headers) return 'with';
+  return WITHOUT_ARCHIVE_HEADER in headers ? 'without' : 'unstated';
+}
 
 export function frame(bytes: Uint8Array = new Uint8Array()): Uint8Array {
   const framed = new Uint8Array(LENGTH_BYTES + bytes.length);

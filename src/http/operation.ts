@@ -6,6 +6,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest, FastifySchemaCompil
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { Readable } from 'node:stream';
 import type { Authenticator, Shares } from '../access/index.ts';
+import type { ArchiveChoice } from '../base/backup-stream.ts';
 import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, shorten, type Schema, type ValueOf } from '../base/validation.ts';
 import { SETTINGS_BODY_BYTES_MAX } from '../ingest/index.ts';
@@ -217,7 +218,7 @@ interface ClusterApi {
 
 interface BackupApi {
   /** The state of a group. Throws ApiError. */
-  open(group: number, client: () => string, withArchived: boolean): Promise<Readable>;
+  open(group: number, client: () => string, choice: ArchiveChoice): Promise<Readable>;
 }
 
 /** Options of routes with a small body. */

@@ -1,24 +1,35 @@
 /**
- * Copy of the messages that a group's snapshot has trimmed, for a backup: reading them from the
- * archive, and their codec.
+ * Copy of what a group's snapshot lacks, for a backup: trimmed messages and the images of cold
+ * contexts. Reading them from the archive, and their codec.
  *
- *   blocks, joined = for each run: a frame with RUN, and a frame with MESSAGE for each message
+ *   blocks, joined = for each run: a frame with RUN, frames with IMAGE if its context is cold, and
+ *                    a frame with MESSAGE for each message
  *   RUN            = 0, name of the run (JSON)
+ *   IMAGE          = 2, manifest or page (image-copy.ts)
  *   MESSAGE        = 1, seq u48, crc32 of the row u32, row
  *
  * The archive is read after the snapshot. An edit since then is undone with the former content,
  * which the replica keeps. A purge or erasure cannot be undone: the backup then takes another
  * snapshot, and adds runs for the contexts that changed. A run is named after its context's state,
- * so a reader skips the runs of earlier snapshots.
+ * so a reader skips the runs of earlier snapshots. An image never changes, and stays for a day after
+ * its context has got another, so only a purge or erasure takes it away too.
  */
 import { crc32 } from 'node:zlib';
-import { joinRow, type ArchivedMessage, type ColdReads } from '../../archiver/index.ts';
+import {
+  joinRow,
+  type ArchivedMessage,
+  type Archive,
+  type ColdReads,
+  type ImageName,
+  type StoredPage,
+} from '../../archiver/index.ts';
 import { frame, type FrameReader } from '../base/backup-stream.ts';
 import { PERMANENT_SECONDS } from '../base/errors.ts';
 import { countOf, holds, type SeqRanges } from '../base/seq-ranges.ts';
 import {
   decodeHeader,
   decodeMessageHead,
+  isCold,
   isNewest,
   isTrimmed,
   isVisible,
@@ -29,11 +40,14 @@ import {
   type ContextHeader,
   type RowKey,
   type Rows,
+  type StoredRow,
   type Table,
 } from '../contexts/index.ts';
+import { ImageReadAhead, savedPages, type SavedPage } from './image-copy.ts';
 
 const RUN = 0;
 const MESSAGE = 1;
+const IMAGE = 2;
 const SEQ_BYTES = 6;
 const ROW_AT = 1 + SEQ_BYTES + 4;
 const PAGE_MESSAGES = 2000;
@@ -43,16 +57,17 @@ const PAGE_MS = 30_000;
 const BLOCK_BYTES = 256 * 1024;
 const BLOCK_BYTES_MAX = 8 * BLOCK_BYTES;
 
-/** The trimmed messages of one context. */
+/** The image and the trimmed messages of one context. */
 interface Run {
   readonly context: string;
   readonly version: number;
   /** Of a restored context, which repeats the versions of the one before. */
   readonly incarnation: number | undefined;
   readonly ranges: SeqRanges;
+  readonly image: ImageName | null;
 }
 
-/** The contexts of a snapshot that have trimmed messages. */
+/** The contexts of a snapshot that are cold or have trimmed messages. */
 export class TrimmedContexts {
   /** By name. */
   readonly runs = new Map<string, Run>();
@@ -72,9 +87,13 @@ export class TrimmedContexts {
     const { version, editedVersion, erasedVersion } = header;
     const incarnation = header.restored?.incarnation;
     const ranges = trimmedRanges(header);
-    if (!isVisible(header) || ranges.length === 0) return;
-    const name = JSON.stringify([context, incarnation, editedVersion, erasedVersion, ranges]);
-    this.runs.set(name, { context, version, incarnation, ranges });
+    const image = isCold(header)
+      ? { context, image: header.cold.image, digest: header.cold.digest }
+      : null;
+    if (!isVisible(header) || (ranges.length === 0 && image === null)) return;
+    const state = [context, incarnation, editedVersion, erasedVersion, ranges];
+    const name = JSON.stringify(image === null ? state : [...state, image.image]);
+    this.runs.set(name, { context, version, incarnation, ranges, image });
   }
 }
 
@@ -87,13 +106,15 @@ export class CopyError extends Error {
   }
 }
 
-interface CopySource {
-  readonly cold: Pick<ColdReads, 'page'>;
+export interface CopySource {
+  readonly cold: Pick<ColdReads, 'page' | 'withImage'>;
+  /** Null without an archive. */
+  readonly images: Pick<Archive['reader'], 'readPages'> | null;
   /** The context's rows on this node, with every write that was acknowledged before the call. */
   readonly currentRows: (context: string) => Promise<Rows>;
 }
 
-/** The archived messages of one stream. */
+/** The archived messages and images of one stream. */
 export class ArchivedCopy {
   readonly #source: CopySource;
   /** By name. */
@@ -112,25 +133,61 @@ export class ArchivedCopy {
 
   /** Blocks with the runs that are not copied yet. Throws CopyError. */
   async *blocks({ runs }: TrimmedContexts): AsyncGenerator<Uint8Array> {
-    for (const [name, run] of runs) {
-      if (this.#runs.get(name) === 'complete') continue;
+    const missing = [...runs].filter(([name]) => this.#runs.get(name) !== 'complete');
+    const names = missing.flatMap(([, { image }]) => image ?? []);
+    const images = new ImageReadAhead(names, (some, from) => this.#readPages(some, from));
+    for (const [name, run] of missing) {
       // A reader could not tell two runs of one name apart.
       if (this.#runs.has(name)) throw new CopyError(`${quotedId(run.context)} changed`, false);
+      this.#runs.set(name, 'partial');
       this.#add(Buffer.concat([Uint8Array.of(RUN), Buffer.from(name)]));
-      let left = countOf(run.ranges);
-      for await (const { seq, row } of this.#messages(run)) {
-        const head = Buffer.alloc(ROW_AT, MESSAGE);
-        const hash = crc32(row);
-        head.writeUIntBE(seq, 1, SEQ_BYTES);
-        head.writeUInt32BE(hash, 1 + SEQ_BYTES);
-        this.#add(Buffer.concat([head, row]));
-        left--;
-        const isEnd = hash % BLOCK_BYTES < row.length || this.#blockBytes > BLOCK_BYTES_MAX;
-        if (isEnd) yield this.#takeBlock();
-      }
-      this.#runs.set(name, left === 0 ? 'complete' : 'partial');
+      const hasImage = run.image === null || (yield* this.#imageBlocks(run.image, images));
+      if (hasImage && (yield* this.#messageBlocks(run))) this.#runs.set(name, 'complete');
     }
     if (this.#blockBytes > 0) yield this.#takeBlock();
+  }
+
+  /** Returns false if the image was deleted after the snapshot. */
+  async *#imageBlocks(
+    name: ImageName,
+    images: ImageReadAhead,
+  ): AsyncGenerator<Uint8Array, boolean> {
+    for await (const part of images.parts(name)) {
+      if (part === null) {
+        assertOutdated(name, await this.#source.currentRows(name.context));
+        return false;
+      }
+      this.#add(Buffer.concat([Uint8Array.of(IMAGE), part]));
+      if (this.#endsBlock(crc32(part), part.length)) yield this.#takeBlock();
+    }
+    return true;
+  }
+
+  /** Returns whether they have all messages. */
+  async *#messageBlocks(run: Run): AsyncGenerator<Uint8Array, boolean> {
+    let left = countOf(run.ranges);
+    for await (const { seq, row } of this.#messages(run)) {
+      const head = Buffer.alloc(ROW_AT, MESSAGE);
+      const hash = crc32(row);
+      head.writeUIntBE(seq, 1, SEQ_BYTES);
+      head.writeUInt32BE(hash, 1 + SEQ_BYTES);
+      this.#add(Buffer.concat([head, row]));
+      left--;
+      if (this.#endsBlock(hash, row.length)) yield this.#takeBlock();
+    }
+    return left === 0;
+  }
+
+  async #readPages(names: readonly ImageName[], from: number): Promise<readonly StoredPage[]> {
+    const what = 'its cold conversations cannot be read';
+    const read = await this.#source.images?.readPages(names, from);
+    if (read === undefined) throw new CopyError(`${what}: the archive is off on this node`, true);
+    if (read.ok) return read.value;
+    throw new CopyError(`${what}. ${read.message}`, read.retryAfterSeconds >= PERMANENT_SECONDS);
+  }
+
+  #endsBlock(hash: number, length: number): boolean {
+    return hash % BLOCK_BYTES < length || this.#blockBytes > BLOCK_BYTES_MAX;
   }
 
   #add(record: Uint8Array): void {
@@ -158,20 +215,40 @@ export class ArchivedCopy {
             page.retryAfterSeconds >= PERMANENT_SECONDS,
           );
         }
-        const rows = await this.#source.currentRows(context);
-        // The page may be of a context that was restored under this id.
-        if (isVisible(rows.header(context)) && isGone(run, rows)) return;
-        for (const message of page.value) assertNewest(context, message, rows);
-        for (const message of page.value) {
-          const isSame = !mayHaveChanged(run, message);
-          const row = isSame ? joinRow(message) : formerRow(run, message, rows);
-          if (row === null) return;
-          yield { seq: message.seq, row };
-        }
+        const found = await this.#source.cold.withImage(
+          await this.#source.currentRows(context),
+          (rows) => snapshotRows(run, page.value, rows),
+          performance.now() + PAGE_MS,
+        );
+        yield* found;
+        if (found.length < page.value.length) return;
         from += page.value.length;
       }
     }
   }
+}
+
+/** The messages as they were in the run's snapshot, up to the first whose content is gone. */
+function snapshotRows(run: Run, page: readonly ArchivedMessage[], rows: Rows) {
+  const found: { seq: number; row: Uint8Array }[] = [];
+  // The page may be of a context that was restored under this id.
+  if (isVisible(rows.header(run.context)) && isGone(run, rows)) return found;
+  for (const message of page) assertNewest(run.context, message, rows);
+  for (const message of page) {
+    const row = mayHaveChanged(run, message) ? formerRow(run, message, rows) : joinRow(message);
+    if (row === null) break;
+    found.push({ seq: message.seq, row });
+  }
+  return found;
+}
+
+/** For an image that the archive lacks. */
+function assertOutdated({ context, image }: ImageName, rows: Rows): void {
+  if (rows.header(context)?.cold?.image !== image) return;
+  throw new CopyError(
+    `the archive lacks the cold conversation ${quotedId(context)}, or has other bytes. Recover Postgres, or purge the conversation; see "A wrong archive" in docs/cold.md`,
+    true,
+  );
 }
 
 function isGone({ context, incarnation }: Run, rows: Rows): boolean {
@@ -206,12 +283,16 @@ function formerRow(run: Run, message: ArchivedMessage, rows: Rows): Uint8Array |
   return isLost ? null : row.bytes;
 }
 
-/** Each trimmed message of a snapshot once, ascending within its context. Throws Error if one is missing. */
-export async function* archivedRows(
+/**
+ * Context by context: the pages of its image, then its trimmed messages, each once and ascending.
+ * Throws Error if one is missing.
+ */
+export async function* archivedRecords(
   blocks: FrameReader,
   { runs }: TrimmedContexts,
-): AsyncGenerator<{ table: 'message'; context: string; key: number; value: Uint8Array }> {
+): AsyncGenerator<SavedPage | StoredRow> {
   const left = new Map([...runs.values()].map((run) => [run, countOf(run.ranges)]));
+  const unread = new Set([...runs.values()].flatMap(({ image }) => image ?? []));
   let run: Run | undefined;
   let last = 0;
   while (await blocks.hasMore()) {
@@ -220,6 +301,7 @@ export async function* archivedRows(
     if (record[0] === RUN) {
       run = runs.get(record.toString('utf8', 1));
       last = 0;
+      if (run?.image && unread.delete(run.image)) yield* savedPages(blocks, run.image);
       continue;
     }
     if (run === undefined) continue;
@@ -237,6 +319,8 @@ export async function* archivedRows(
     left.set(run, (left.get(run) ?? 0) - 1);
     yield { table: 'message', context, key, value };
   }
+  const [lost] = unread;
+  if (lost !== undefined) throw new Error(`the image of ${quotedId(lost.context)} is missing`);
   for (const [{ context }, count] of left) {
     if (count !== 0)
       throw new Error(`${count} archived messages of ${quotedId(context)} are missing`);

@@ -6,16 +6,15 @@
 import { Readable } from 'node:stream';
 import type { FastifyInstance } from 'fastify';
 import { Agent, request } from 'undici';
-import type { ColdReads } from '../../archiver/index.ts';
 import type { GroupId } from '../../raft/types.ts';
-import { ARCHIVED_HEADER, END, frame, WITH_ARCHIVED, type RoundEnd } from '../base/backup-stream.ts';
+import { archiveChoiceOf, CHOICE_HEADERS, END, frame, WITH_ARCHIVED, type ArchiveChoice, type RoundEnd } from '../base/backup-stream.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { ApiError, messageOf } from '../base/errors.ts';
 import type { Rows } from '../contexts/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { rowsOfChunk, type Storage } from '../storage/index.ts';
 import type { PeerDialer } from '../transport/index.ts';
-import { ArchivedCopy, CopyError, TrimmedContexts } from './archived-copy.ts';
+import { ArchivedCopy, CopyError, TrimmedContexts, type CopySource } from './archived-copy.ts';
 import type { Router } from './router.ts';
 import type { SnapshotSender } from './snapshots.ts';
 
@@ -31,7 +30,7 @@ const ROUNDS_MAX = 8;
 
 type Chunk = Awaited<ReturnType<SnapshotSender['answer']>>;
 
-interface GroupBackupsOptions {
+interface GroupBackupsOptions extends Pick<CopySource, 'cold' | 'images'> {
   readonly storage: Pick<Storage, 'isPurgeHeldUp'>;
   readonly sender: SnapshotSender;
   readonly router: Pick<Router, 'hosts' | 'barrier'>;
@@ -39,7 +38,8 @@ interface GroupBackupsOptions {
   /** host:port of the other nodes with a replica of the group, best first. */
   readonly addresses: (group: GroupId) => readonly string[];
   readonly dialer: Pick<PeerDialer, 'connector'>;
-  readonly cold: Pick<ColdReads, 'page'>;
+  /** Whether a context of the group has ever become cold. */
+  readonly hasCooled: (group: GroupId) => boolean;
   readonly rowsOf: (context: string) => Rows;
   readonly timeoutMs: number;
 }
@@ -55,9 +55,9 @@ export class GroupBackups {
   }
 
   /** Throws ApiError. A stream that fails later ends without END. */
-  async open(group: GroupId, client: ClientName, withArchived = false): Promise<Readable> {
+  async open(group: GroupId, client: ClientName, choice: ArchiveChoice = 'unstated'): Promise<Readable> {
     if (group >= GROUP_COUNT) throw new ApiError('not_found', `There is no group ${group} with contexts: their numbers are 0 to ${GROUP_COUNT - 1}.`);
-    return (await this.#openHere(group, client, withArchived)) ?? this.#relay(group, withArchived);
+    return (await this.#openHere(group, client, choice)) ?? this.#relay(group, choice);
   }
 
   close(): Promise<void> {
@@ -67,7 +67,7 @@ export class GroupBackups {
   /** Serves the groups of this node to other nodes. */
   mount(app: FastifyInstance): void {
     app.get<{ Querystring: { group?: string } }>(PATH, async ({ query, ip, headers }, reply) => {
-      const body = await this.#openHere(Number(query.group), () => ip, ARCHIVED_HEADER in headers);
+      const body = await this.#openHere(Number(query.group), () => ip, archiveChoiceOf(headers));
       if (body === null) throw gone();
       reply.raw.setTimeout(STALLED_MS, () => reply.raw.destroy());
       return reply.type('application/octet-stream').send(body);
@@ -75,7 +75,7 @@ export class GroupBackups {
   }
 
   /** Null if this node has no intact replica of the group. */
-  async #openHere(group: GroupId, client: ClientName, withArchived: boolean): Promise<Readable | null> {
+  async #openHere(group: GroupId, client: ClientName, choice: ArchiveChoice): Promise<Readable | null> {
     const { storage, sender, timeoutMs } = this.#options;
     // Before the queue: waiting for the disk holds no snapshot open.
     const index = await this.#durableIndex(group);
@@ -85,7 +85,12 @@ export class GroupBackups {
       // A long backup always has a snapshot open, and erasures need a moment without one.
       if (storage.isPurgeHeldUp) throw new ApiError('overloaded', 'An erasure on this node goes first. Retry.');
       const first = await this.#firstChunk(group, index);
-      const body = Readable.from(withArchived ? this.#rounds(group, first) : this.#snapshot(group, first, null), { objectMode: false });
+      // The first releases would report such a backup as complete.
+      if (choice === 'unstated' && this.#options.hasCooled(group)) {
+        await sender.end(first.headers['x-session'] ?? '');
+        throw new ApiError('conflict', 'This backup would lack the cold conversations. Upgrade the fastpaca command to the version of the nodes.');
+      }
+      const body = Readable.from(choice === 'with' ? this.#rounds(group, first) : this.#snapshot(group, first, null), { objectMode: false });
       // Also if nothing was ever read.
       body.once('close', () => {
         leave();
@@ -137,12 +142,12 @@ export class GroupBackups {
   }
 
   async *#rounds(group: GroupId, first: Chunk): AsyncGenerator<Uint8Array> {
-    const { sender, router, cold, rowsOf } = this.#options;
+    const { sender, router, cold, images, rowsOf } = this.#options;
     const currentRows = async (context: string): Promise<Rows> => {
       if (!router.hosts(group) || !(await router.barrier(group))) throw gone();
       return rowsOf(context);
     };
-    const copy = new ArchivedCopy({ cold, currentRows });
+    const copy = new ArchivedCopy({ cold, images, currentRows });
     yield frame(Buffer.from(WITH_ARCHIVED));
     for (let round = 1, chunk = first; ; round++) {
       const trimmed = new TrimmedContexts();
@@ -165,10 +170,10 @@ export class GroupBackups {
     }
   }
 
-  async #relay(group: GroupId, withArchived: boolean): Promise<Readable> {
+  async #relay(group: GroupId, choice: ArchiveChoice): Promise<Readable> {
     const [address] = this.#options.addresses(group);
     if (address === undefined) throw gone();
-    const response = await request(`http://${address}${PATH}?group=${group}`, { dispatcher: this.#agent, headers: withArchived ? { [ARCHIVED_HEADER]: 'true' } : {} }).catch((error: unknown) => {
+    const response = await request(`http://${address}${PATH}?group=${group}`, { dispatcher: this.#agent, headers: CHOICE_HEADERS[choice] }).catch((error: unknown) => {
       throw new ApiError('raft_unavailable', `The node at ${address}, which has group ${group}, cannot be reached (${messageOf(error)}). Retry.`);
     });
     if (response.statusCode === 200) return response.body;

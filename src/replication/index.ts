@@ -2,9 +2,10 @@
  * From command to applied state: router, replicated state machine, snapshots and the context cache. Knows nothing of
  * the API.
  */
-export { archivedRows, TrimmedContexts } from './archived-copy.ts';
+export { archivedRecords, TrimmedContexts } from './archived-copy.ts';
 export { GroupBackups } from './backups.ts';
 export { StateComparison } from './comparison.ts';
+export type { SavedPage } from './image-copy.ts';
 export { Machine } from './machine.ts';
 export type { Urgency } from './proposal-codec.ts';
 export { Router } from './router.ts';

@@ -8,7 +8,7 @@ import { dirname, join, resolve } from 'node:path';
 import { messageOf } from '../base/errors.ts';
 import { EntryType } from '../../raft/types.ts';
 import type { GroupId, ReplicaId } from '../../raft/types.ts';
-import { decodeHeader, formatOf, isVisible, stampOf, writtenAt, type Write } from '../contexts/index.ts';
+import { decodeHeader, formatOf, isCold, isVisible, stampOf, writtenAt, type Write } from '../contexts/index.ts';
 import { openDatabase, readRange } from './database.ts';
 import type { Database } from './database.ts';
 import { sealKey } from './derived-rows.ts';
@@ -39,6 +39,8 @@ export interface SoundGroup {
   /** Contexts that were not purged, and the messages ever appended to them, as of the applied state. */
   readonly contexts: number;
   readonly messages: number;
+  /** Those of the contexts that are cold. */
+  readonly cold: number;
   /** Time of the newest write, applied or not, in milliseconds since the epoch; 0 without one. */
   readonly newestAt: number;
 }
@@ -219,8 +221,8 @@ export class OfflineStore {
     return { unapplied, damagedFrom: end > lastIndex ? null : end, commandFormat, newestAt };
   }
 
-  private async countContexts(group: GroupId, slot: number): Promise<Pick<SoundGroup, 'contexts' | 'messages' | 'newestAt'>> {
-    const counts = { contexts: 0, messages: 0, newestAt: 0 };
+  private async countContexts(group: GroupId, slot: number): Promise<Pick<SoundGroup, 'contexts' | 'messages' | 'cold' | 'newestAt'>> {
+    const counts = { contexts: 0, messages: 0, cold: 0, newestAt: 0 };
     const { gte, lt } = tableRange(group, slot, 'header');
     for await (const rows of readRange(this.db, gte, lt)) {
       for (const [, value] of rows) {
@@ -229,6 +231,7 @@ export class OfflineStore {
         counts.newestAt = Math.max(counts.newestAt, writtenAt(header));
         if (!isVisible(header)) continue;
         counts.contexts++;
+        if (isCold(header)) counts.cold++;
         counts.messages += header.lastSeq;
       }
     }

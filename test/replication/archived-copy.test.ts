@@ -13,7 +13,11 @@ async function copyWhile(header: ContextHeader): Promise<boolean> {
   const trimmed = new TrimmedContexts();
   trimmed.add([{ table: 'header', context: 'c', value: encodeHeader(saved) }]);
   const rows = { header: () => header, config: () => undefined, get: () => undefined };
-  const copy = new ArchivedCopy({ cold: new ColdReads(null), currentRows: async () => rows });
+  const copy = new ArchivedCopy({
+    images: null,
+    cold: new ColdReads(null),
+    currentRows: async () => rows,
+  });
   await Array.fromAsync(copy.blocks(trimmed));
   return copy.covers(trimmed);
 }

@@ -23,7 +23,7 @@ describe('streams of groups for backups', () => {
     const rows = Array.from({ length: 30 }, (_, key) => ({ table: 'message' as const, context: 'c', key, value: Buffer.alloc(100_000, key) }));
     await storage.createGroups([0, 1, 2, 3, 4].map((group) => ({ group, replica: 1, conf: CONF, index: 1, term: 1, rows })));
     sender = new SnapshotSender(storage, () => performance.now());
-    backups = new GroupBackups({ storage, sender, router, appliedIndex: () => 1, addresses: () => [], dialer: { connector: (timeout) => buildConnector({ timeout }) }, cold: new ColdReads(null), rowsOf: () => assert.fail('nothing is archived'), timeoutMs: 100 });
+    backups = new GroupBackups({ storage, sender, router, appliedIndex: () => 1, addresses: () => [], dialer: { connector: (timeout) => buildConnector({ timeout }) }, cold: new ColdReads(null), images: null, hasCooled: () => false, rowsOf: () => assert.fail('nothing is archived'), timeoutMs: 100 });
   });
   afterEach(async () => {
     await backups.close();

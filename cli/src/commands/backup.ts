@@ -18,7 +18,7 @@ export function backupCommand(program: Command): void {
     .summary('copy the cluster to a folder')
     .description('Copy every conversation to a folder while the cluster serves.')
     .argument('<folder>', 'a new one', localPath('the folder'))
-    .option('--without-archive', 'leave out the messages that only Postgres has')
+    .option('--without-archive', 'leave out what only Postgres has, cold conversations too')
     .addOption(thenOption())
     .addHelpText('after', '\nRun it again after an interruption: within an hour it continues, later it begins again.\n\nExample:\n  fastpaca backup /backup/2026-12-23\n\ndocs/backup.md explains how to restore it.')
     .action(reported(async (folder) => {

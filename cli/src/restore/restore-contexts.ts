@@ -2,7 +2,7 @@
 import { createHash, randomInt } from 'node:crypto';
 import type { Client } from '../../../sdk/src/index.ts';
 import { inTurns } from '../../../src/base/in-turns.ts';
-import { quotedId, trimmedRanges } from '../../../src/contexts/index.ts';
+import { isCold, quotedId, trimmedRanges } from '../../../src/contexts/index.ts';
 import { describe, TENANTS_NOTE } from '../commands/erase.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { Progress } from '../progress.ts';
@@ -112,8 +112,9 @@ export class ContextsRestore {
     const { folder } = this.#options;
     const uploads = new Map<string, Upload>();
     for (const [context, saved] of page) {
-      const isWhole = folder.hasArchivedMessages || trimmedRanges(saved.header).length === 0;
-      if (isWhole) uploads.set(context, this.#uploadOf(context, saved));
+      const needsArchive = isCold(saved.header) || trimmedRanges(saved.header).length > 0;
+      if (folder.hasArchivedMessages || !needsArchive)
+        uploads.set(context, this.#uploadOf(context, saved));
       else this.#report(saved, 'incomplete');
     }
     const each = (work: (upload: Upload) => Promise<void>): Promise<void> =>

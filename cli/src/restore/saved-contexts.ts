@@ -3,11 +3,13 @@ import { GROUP_COUNT, groupOf } from '../../../src/base/constants.ts';
 import {
   decodeConfig,
   decodeHeader,
+  encodeHeader,
   indexedFields,
   isVisible,
   plainId,
   storedId,
   tenantOf,
+  unarchivedHeader,
   type ContextHeader,
   type StoredRow,
 } from '../../../src/contexts/index.ts';
@@ -41,7 +43,7 @@ export interface SavedContext {
   /** Without the tenant. */
   readonly id: string;
   readonly header: ContextHeader;
-  /** The stored rows of header and settings. */
+  /** The rows of header and settings. A cold context is restored hot. */
   readonly rows: { readonly header: Uint8Array; readonly config: Uint8Array };
 }
 
@@ -71,9 +73,11 @@ export async function* savedContexts(
       if (table !== 'header') break;
       const config = configs.get(context);
       if (config === undefined) continue;
-      const rows = { header: Uint8Array.from(value), config };
-      const header = decodeHeader(rows.header) ?? undefined;
-      if (isVisible(header)) page.set(context, { id: plainId(context), header, rows });
+      const stored = Uint8Array.from(value);
+      const header = decodeHeader(stored) ?? undefined;
+      if (!isVisible(header)) continue;
+      const hot = header.cold === undefined ? stored : encodeHeader(unarchivedHeader(header));
+      page.set(context, { id: plainId(context), header, rows: { header: hot, config } });
     }
     skip += configs.size;
     hasMore = skip < seen;

@@ -41,8 +41,8 @@ export function trimmedRanges({ trimmedSeq, untrimmed }: Pick<ContextHeader, 'tr
   return gaps(untrimmed, 1, trimmedSeq + 1);
 }
 
-/** The header of a context whose messages are all in hot storage, and of which the archive has nothing. List it in `unarchived`. */
-export function unarchivedHeader(header: ContextHeader): ContextHeader {
+/** The header of a context whose rows are all in hot storage, and of which the archive has nothing. List it in `unarchived`. */
+export function unarchivedHeader({ cold: _, ...header }: ContextHeader): ContextHeader {
   const { callMarks } = header;
   const marks = { archivedSeq: 0, archivedVersion: 0, archivedRevision: -1, trimmedSeq: 0, untrimmed: [], restoredAt: 0 };
   return { ...header, ...marks, ...(callMarks && { callMarks: { ...callMarks, archivedKey: 0 } }) };

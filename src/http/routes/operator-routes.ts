@@ -1,6 +1,6 @@
 /** Calls for operators: cluster changes under /v1; probes and metrics of this node outside it. */
 import type { FastifyRequest } from 'fastify';
-import { ARCHIVED_HEADER } from '../../base/backup-stream.ts';
+import { archiveChoiceOf } from '../../base/backup-stream.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { parseFields, parseRestoreStep, RESTORE_BODY } from '../../ingest/index.ts';
 import type { ErrorCode } from '../../base/errors.ts';
@@ -151,10 +151,10 @@ export function mountClusterRoutes(api: Api, { cluster, backups, store, sender, 
     params: { group: { type: 'integer', minimum: 0 } },
     success: { 200: { type: 'string', format: 'binary' } },
     mediaTypes: ['application/octet-stream'],
-    errors: ['not_found'],
+    errors: ['not_found', 'conflict'],
   });
   api.get('/cluster/groups/:group/backup', { schema: backupGroup, exposeHeadRoute: false }, async (request, reply) => {
-    const body = await backups.open(groupIn(request.params), () => clientOf(request), ARCHIVED_HEADER in request.headers);
+    const body = await backups.open(groupIn(request.params), () => clientOf(request), archiveChoiceOf(request.headers));
     metrics.requestAnswered(200);
     limitStalls(reply);
     return reply.code(200).headers({ 'content-type': 'application/octet-stream', 'cache-control': 'no-store' }).send(body);
