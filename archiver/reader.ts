@@ -132,7 +132,7 @@ export class ArchiveReader {
     return this.attempt(() => findImageMarks(this.pool, marks));
   }
 
-  /** Deletes the images up to this one, and refuses late writes of them. May be repeated. */
+  /** Deletes the images up to this one, and refuses late writes of them. Also deletes those of former clusters. May be repeated. */
   eraseImages(context: string, image: number): Promise<ArchiveRead<unknown>> {
     return this.attempt(async () => {
       await this.checkOwner?.(this.pool);

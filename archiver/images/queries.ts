@@ -70,17 +70,23 @@ export async function findImageMarks(
 const IMAGES =
   'SELECT context_id AS context, image::float8 FROM fastpaca_images WHERE context_id = $1';
 
-/** For an erasure of messages, which need not make a version. */
+/** A restored cluster may have taken over an archive with images that its headers never knew. */
+const IS_INHERITED = 'cluster_id IS DISTINCT FROM (SELECT cluster_id FROM fastpaca_archive)';
+
+/**
+ * For an erasure of messages, which need not make a version. It has made the context hot, so no
+ * header names an inherited image any more.
+ */
 export async function eraseImagesUpto(
   client: Queryable,
   context: string,
   image: number,
 ): Promise<void> {
   await client.query(
-    'UPDATE contexts SET erased_image = greatest(erased_image, $2) WHERE id = $1',
+    'UPDATE contexts SET erased_image = $2 WHERE id = $1 AND coalesce(erased_image, 0) < $2',
     [context, image],
   );
-  await deleteImages(client, `${IMAGES} AND image <= $2`, [context, image]);
+  await deleteImages(client, `${IMAGES} AND (image <= $2 OR ${IS_INHERITED})`, [context, image]);
 }
 
 /** For a context that the archive has as purged. Spares a life that was restored since. */

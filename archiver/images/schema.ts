@@ -8,12 +8,14 @@ CREATE TABLE fastpaca_images (
   version bigint NOT NULL,
   outdated_at timestamptz,
   context_id text COLLATE "C" NOT NULL,
+  cluster_id text,
   manifest bytea,
   PRIMARY KEY (context_id, image)
 );
 ALTER TABLE fastpaca_images ALTER manifest SET STATISTICS 0;
 CREATE INDEX fastpaca_images_outdated ON fastpaca_images (context_id, image) WHERE outdated_at IS NOT NULL;
 COMMENT ON TABLE fastpaca_images IS 'Cold contexts. The nodes have no other copy: never change or delete a row';
+COMMENT ON COLUMN fastpaca_images.cluster_id IS 'The cluster that made it. NULL if it comes from a backup';
 COMMENT ON COLUMN fastpaca_images.manifest IS 'NULL until all pages are stored';
 COMMENT ON COLUMN fastpaca_images.outdated_at IS 'When a later image of the context was begun';
 

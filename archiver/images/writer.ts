@@ -1,7 +1,8 @@
 /**
  * Stores the images of some contexts, in statements that each commit by themselves:
  *
- *   1. a row for each image, if the archive has exactly that version of its context
+ *   1. a row for each image, if the archive has that version of its context or a later one, as it
+ *      may after a restore
  *   2. the pages
  *   3. manifests and marks, which make the images complete
  *
@@ -31,9 +32,10 @@ export interface NewImage {
 
 const BEGIN = `
 WITH begun AS (
-  INSERT INTO fastpaca_images (context_id, image, incarnation, version)
-  SELECT n.* FROM unnest($1::text[], $2::int8[], $3::int8[], $4::int8[]) AS n(id, image, incarnation, version), LATERAL (
-    SELECT FROM contexts c WHERE c.id = n.id AND c.status <> 'purged' AND (c.incarnation, c.version) = (n.incarnation, n.version)
+  INSERT INTO fastpaca_images (context_id, image, incarnation, version, cluster_id)
+  SELECT n.*, (SELECT cluster_id FROM fastpaca_archive)
+  FROM unnest($1::text[], $2::int8[], $3::int8[], $4::int8[]) AS n(id, image, incarnation, version), LATERAL (
+    SELECT FROM contexts c WHERE c.id = n.id AND c.status <> 'purged' AND c.incarnation = n.incarnation AND c.version >= n.version
       AND n.image > coalesce(c.erased_image, 0) FOR SHARE SKIP LOCKED) AS alive
   RETURNING context_id, image
 ), outdated AS (

@@ -266,7 +266,7 @@ export class Erasure {
       }
       if (ranges === undefined && !(await archive.erase(context, incarnation)).ok) return false;
       // No former image has a higher number, and every later one has.
-      if (header.warmedAt !== undefined && !(await archive.eraseImages(context, header.warmedAt)).ok) return false;
+      if (header.erasing && !(await archive.eraseImages(context, header.warmedAt ?? 0)).ok) return false;
       let isDone = true;
       for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {
         if (sinceVersion === 0 && header.costKeys !== undefined && !(await archive.eraseCalls(context, version, incarnation)).ok) return false;

@@ -287,3 +287,28 @@ test('a backup fails at once if an image has other bytes, or is missing', async 
   await postgres.query(`DELETE FROM fastpaca_images WHERE context_id = 'last'`);
   await assert.rejects(save('lacking'), failure);
 });
+
+test('with a later state of the archive, erasures reach its newer images, and cooling goes on', async () => {
+  await talk('hot');
+  const { path } = await save('bare', { withoutArchive: true });
+  assert.match((await fastpaca('restore', path, '--context', 'keyed')).err, /left in Postgres/);
+  const former = await answers(source, ['hot', 'cold']);
+  for (const id of ['hot', 'cold'])
+    await send('POST', `${id}/messages`, { message: said('later') });
+  await source.restart('SIGTERM', COOLING);
+  await until('newer images', async () => (await imagesOf('hot')) + (await imagesOf('cold')) === 3);
+  await source.kill('SIGKILL');
+
+  const node = await cluster.add('dumped');
+  const { out } = await restoreCommand(path, node.env);
+  assert.match(out, /except archived ones/);
+  await postgres.query(/UPDATE .*/.exec(out)?.[0] ?? '');
+  await node.startReady();
+  assert.deepEqual(await answers(node, ['hot', 'cold']), former);
+  // The message is removed already, so its erasure makes no version.
+  await send('DELETE', 'hot/messages/2?erase=true', undefined, node);
+  await erasureOf('hot', node);
+  assert.equal(await imagesOf('hot'), 0);
+  await node.restart('SIGTERM', COOLING);
+  await until('a new image', async () => (await imagesOf('hot')) === 1);
+});
