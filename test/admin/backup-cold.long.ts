@@ -136,7 +136,7 @@ async function enterPhases(saved: BackupFolder): Promise<void> {
 }
 
 const fastpaca = (...args: string[]) =>
-  execute('cli/fastpaca.js', [...args, '--url', source.url], { cwd: cluster.dir });
+  execute('cli/fastpaca.js', [...args, '--url', source.url], { cwd: cluster.dir, env: {} });
 
 before(async () => {
   const talks = [...PHASES, 'cold', recooled, erased];
@@ -188,7 +188,7 @@ test('the previous release saves every phase, and refuses to restore it', async 
     PREVIOUS_RELEASE,
   );
   const run = (...args: string[]) =>
-    execute(relative(ROOT, join(released, 'cli/fastpaca.js')), args, { cwd: cluster.dir });
+    execute(relative(ROOT, join(released, 'cli/fastpaca.js')), args, { cwd: cluster.dir, env: {} });
   assert.equal((await run('backup', folder, '--url', source.url)).err, '');
   const saved = await BackupFolder.open(folder);
   for (const id of [...PHASES, 'cold']) assert.equal(await phaseIn(saved, id), id);
