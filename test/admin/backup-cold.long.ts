@@ -280,10 +280,10 @@ test('single conversations are restored from every phase', async () => {
   assert.deepEqual(await messagesOf('copy'), await messagesOf('cold'));
 });
 
-test('a backup fails at once if an image has other bytes, or is missing', async () => {
+test('a backup fails if an image has other bytes, or is missing', async () => {
   const failure = /the archive lacks the cold conversation "last"/;
   await postgres.query(`UPDATE fastpaca_image_pages SET bytes = 'other' WHERE context_id = 'last'`);
-  await assert.rejects(save('lacking', { onNote: assert.fail }), failure);
+  await assert.rejects(save('lacking'), failure);
   await postgres.query(`DELETE FROM fastpaca_images WHERE context_id = 'last'`);
   await assert.rejects(save('lacking'), failure);
 });

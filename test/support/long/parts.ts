@@ -38,6 +38,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   drills: {
     files: [
       'admin/backup',
+      'admin/backup-cold',
       'admin/ledger',
       'admin/marks',
       'admin/start',
