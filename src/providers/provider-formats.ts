@@ -68,7 +68,13 @@ function addTo(builder: TurnBuilder, element: Shown, history: History): void {
   const first = element.shrunk?.[0];
   // Thinking behind a result in its own message may have been written with all of that result.
   const valid = first === undefined ? unchanged : new Set([...unchanged].filter((index) => index < first.index));
-  builder.add(element, valid, history.read);
+  try {
+    builder.add(element, valid, history.read);
+  } catch (error) {
+    // It reads files while it adds their message, so it may have a part of that.
+    builder.isStale = true;
+    throw error;
+  }
 }
 
 /** A window in one provider's format. Elements are added as the log grows; messages that cannot change are rendered once. */
@@ -91,7 +97,7 @@ export class ProviderWindow {
     return this.builder.format.members;
   }
 
-  /** Throws what reading rows throws, before anything is added. */
+  /** Throws what reading rows throws. The element can then be added again. */
   add(element: WindowElement, history = APPENDED): void {
     const shown = shownIn(this.builder, element);
     const message = shown.spelt?.message;

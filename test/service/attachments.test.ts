@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
-import { COMMAND_FORMAT, decodeCommand, DEFAULT_CONFIG, encodeCommand, findReferences, PIECE_BYTES, readAttachment, type Command, type CommandOf, type Reply } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, decodeCommand, DEFAULT_CONFIG, encodeCommand, findReferences, PIECE_BYTES, readAttachment, windowNow, type Command, type CommandOf, type Reply, type Rows } from '../../src/contexts/index.ts';
 import { unpackCommand, type MadeCommand } from '../../src/ingest/index.ts';
 import { ColdPages } from '../../archiver/index.ts';
+import { ContextCache } from '../../src/replication/context-cache.ts';
 import { Attachments } from '../../src/service/attachments.ts';
 import { fork } from '../../src/service/fork.ts';
 import { read } from '../../src/service/replica-reads.ts';
@@ -114,4 +115,17 @@ it('a fork whose source loses a file meanwhile is erased', async () => {
   const access = store.forkAccess;
   await assert.rejects(fork(access, 'c', { id: 'copy', atSeq: null, metadata: null }, () => ''), { code: 'conflict' });
   assert.equal(store.rows.header('copy')?.status, 'purged');
+});
+
+it('a cached window has its message once after the read of its file was interrupted', async () => {
+  const { rows, attachments } = new Store();
+  rows.run(put());
+  await attachments.store('c', write(photo(1)), UNTOUCHED);
+  rows.run(append([message('user', [text(), { type: 'image', mediaType: 'image/png', image: `AQEB\u0001${photo(1).sha}` }])]));
+  const view = windowNow(rows, 'c') ?? assert.fail();
+  const shown = (cache: RenderCache, from: Rows): string => String(cache.window(from, 'c', view, 'anthropic')?.members);
+  const get: Rows['get'] = (table, id, key) => (table === 'attachment' ? assert.fail('interrupted') : rows.get(table, id, key));
+  const cache = new RenderCache(new ContextCache());
+  assert.throws(() => shown(cache, { header: (id) => rows.header(id), config: (id) => rows.config(id), get }), /interrupted/);
+  assert.equal(shown(cache, rows), shown(new RenderCache(), rows));
 });
