@@ -9,7 +9,7 @@ import { splitRow, type ArchivedMessage } from './archived-rows.ts';
 import { Connector } from './connection.ts';
 import { readPages, type StoredPage } from './images/copies.ts';
 import type { ImageName } from './images/image.ts';
-import { eraseImagesUpto, erasePurgedImages, findImageMarks, readImage, type ImageMark, type ImagePart, type PageRange } from './images/queries.ts';
+import { eraseImagesUpto, erasePurgedImages, findImageMarks, isImageErased, readImage, type ImageMark, type ImagePart, type PageRange } from './images/queries.ts';
 import { IndexCleaner } from './index-cleaner.ts';
 import { eraseCallsBefore } from './model-calls.ts';
 import type { ArchiveOptions } from './options.ts';
@@ -120,6 +120,10 @@ export class ArchiveReader {
     const read = await this.attempt(() => readImage(this.pool, name, range));
     if (!read.ok) return read;
     if (read.value !== null) return { ok: true, value: read.value };
+    // The context has returned since this read began, or this replica lags.
+    const erased = await this.attempt(() => isImageErased(this.pool, name));
+    if (!erased.ok) return erased;
+    if (erased.value) return unavailable('An erasure has changed this conversation while it was read from the archive. Retry.', 1);
     if (!(await this.isPurged(name.context))) this.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the image of a cold context is missing from the archive, or damaged');
     return unavailable('This conversation is cold, and the archive lacks it or has other bytes. A retry does not help. Correct DATABASE_URL, or recover Postgres to a later point.', PERMANENT_SECONDS);
   }

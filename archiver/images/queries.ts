@@ -89,6 +89,11 @@ export async function eraseImagesUpto(
   await deleteImages(client, `${IMAGES} AND (image <= $2 OR ${IS_INHERITED})`, [context, image]);
 }
 
+export async function isImageErased(client: Queryable, name: ImageName): Promise<boolean> {
+  const erased = 'SELECT FROM contexts WHERE id = $1 AND erased_image >= $2';
+  return (await client.query(erased, [name.context, name.image])).rows.length > 0;
+}
+
 /** For a context that the archive has as purged. Spares a life that was restored since. */
 export function erasePurgedImages(
   client: Queryable,
