@@ -62,6 +62,7 @@ export class PostgresServer {
   private readonly bin: string;
   private readonly identity: { uid?: number; gid?: number };
   private settings: readonly string[] = [];
+  private frozen: number[] = [];
   private child: ChildProcess | null = null;
   private readonly killAtExit = (): void => void this.child?.kill('SIGQUIT');
 
@@ -108,6 +109,23 @@ export class PostgresServer {
     return [parent, ...readFileSync(`/proc/${parent}/task/${parent}/children`, 'latin1').trim().split(' ').map(Number)];
   }
 
+  /** Suspends all its processes. The parent goes first, so that none begins or is reaped meanwhile. */
+  freeze(): void {
+    this.child?.kill('SIGSTOP');
+    this.frozen = this.pids();
+    this.signalFrozen('SIGSTOP');
+  }
+
+  wake(): void {
+    this.signalFrozen('SIGCONT');
+    this.frozen = [];
+  }
+
+  private signalFrozen(signal: NodeJS.Signals): void {
+    // The parent wakes last. 0 stands for an empty list of children.
+    for (const pid of this.frozen.toReversed()) if (pid > 0) process.kill(pid, signal);
+  }
+
   /** Starts the server on its data and waits until it answers. */
   async run(): Promise<void> {
     const log = openSync(join(this.dir, 'log'), 'a');
@@ -131,6 +149,7 @@ export class PostgresServer {
   async stop(how: 'fast' | 'crash'): Promise<void> {
     const child = this.child;
     if (child === null) return;
+    this.wake();
     this.child = null;
     const exited = once(child, 'exit');
     child.kill(how === 'fast' ? 'SIGINT' : 'SIGQUIT');

@@ -88,6 +88,7 @@ export class ArchiveRelay {
   /** Of each statement. */
   delayMs = 0;
   readonly #traps = new Set<(statement: string, deliver: () => Promise<unknown>) => boolean>();
+  readonly #watches = new Set<(statement: string) => Promise<void> | null>();
 
   connect(target: number): Promise<string> {
     return relay(target, (from, to) => {
@@ -103,9 +104,27 @@ export class ArchiveRelay {
           text.endsWith('S\0\0\0\x04') && [...this.#traps].some((t) => t(text, deliver));
         if (isHeld) return void from.off('close', close).destroy();
         const due = this.delayMs > 0 ? delay(this.delayMs) : null;
-        queue = queue.then(() => due).then(() => to.write(bytes));
+        const holds = [...this.#watches].map((watch) => watch(text));
+        queue = queue.then(() => Promise.all([due, ...holds])).then(() => to.write(bytes));
       });
     });
+  }
+
+  /** Notices statements with all these texts until `end`. `holds`: they wait until then. */
+  watch(texts: readonly string[], { holds = false } = {}) {
+    const ended = Promise.withResolvers<void>();
+    let hasArrived = false;
+    const watch = (statement: string): Promise<void> | null => {
+      if (!texts.every((text) => statement.includes(text))) return null;
+      hasArrived = true;
+      return holds ? ended.promise : null;
+    };
+    this.#watches.add(watch);
+    const end = (): void => {
+      this.#watches.delete(watch);
+      ended.resolve();
+    };
+    return { hasArrived: () => hasArrived, end };
   }
 
   /** Holds back the next statement with all these texts. Its node loses the connection. */

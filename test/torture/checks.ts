@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
+import { zstdDecompressSync } from 'node:zlib';
 import { storedId } from '../../src/contexts/index.ts';
 import type { Answer } from '../support/processes.ts';
 import type { Client } from './client.ts';
@@ -16,6 +17,7 @@ const CURRENT = `SELECT convert_from(body, 'UTF8') AS text FROM messages
   WHERE context_id = $1 AND replaced_at_version IS NULL ORDER BY seq`;
 const ALL_TEXTS = `SELECT encode(body, 'escape') || coalesce(parts::text, '') AS text FROM messages
   UNION ALL SELECT words::text FROM message_words`;
+const IMAGE_PAGES = `SELECT encode(bytes, 'base64') AS text FROM fastpaca_image_pages`;
 
 type Read = [Event, path: string, shows: (json: Answer['json'], state: State) => boolean];
 
@@ -142,7 +144,7 @@ export async function checkReplicas(client: Client, chat: Conversation): Promise
   }
 }
 
-/** Searches all files of all nodes, and the rows of Postgres. The kept markers prove the search. */
+/** Searches all files of all nodes, and Postgres with its images. The kept markers prove the search. */
 export async function checkStorage({ nodes, markers, journal, query }: Site): Promise<void> {
   const since = performance.now();
   for (const { dir } of nodes) {
@@ -159,6 +161,13 @@ export async function checkStorage({ nodes, markers, journal, query }: Site): Pr
   for (const { word, marker } of markers.find(JSON.stringify(await query(ALL_TEXTS)))) {
     assert.ok(!marker.isErased(since), `erased content in Postgres: ${word}`);
     journal.count('kept text in Postgres');
+  }
+  for (const { text } of (await query(IMAGE_PAGES)) ?? []) {
+    const page = zstdDecompressSync(Buffer.from(text, 'base64')).toString('latin1');
+    for (const { word, marker } of markers.find(page)) {
+      assert.ok(!marker.isErased(since), `erased content in an image: ${word}`);
+      journal.count(word === marker.text ? 'kept text in an image' : 'kept file in an image');
+    }
   }
   const sought = [...markers.values()].filter((marker) => marker.isOffDisks(marker.text, since));
   journal.counts.set('erased marker sought', sought.length);

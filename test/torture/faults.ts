@@ -124,6 +124,13 @@ const INJECT = {
     await postgres.stop('crash').then(last);
     await postgres.run();
   },
+  /** Connections stay open, and their statements run when it wakes. */
+  async 'frozen-postgres'({ postgres, last }) {
+    postgres.freeze();
+    // Twice as long, so that requests reach their timeout.
+    await last().then(last);
+    postgres.wake();
+  },
   async 'late-flush'({ archive, journal, last }) {
     const flush = archive.trap('INSERT INTO messages');
     await journal.until('a flush', flush.isHeld).then(last);

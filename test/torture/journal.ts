@@ -15,7 +15,9 @@ const OPERATIONS = [
   ...(['retry after an erasure', 'erase a message', 'rewind with erase', 'keep_id'] as const),
   ...(['purge', 'erase a user', 'backup and restore', 'erasure arrives after a restore'] as const),
   ...(['summary', 'slow summary', 'upstream away', 'piece too long'] as const),
-  ...(['erase a recalled message'] as const),
+  ...(['erase a recalled message', 'cold conversation returns'] as const),
+  ...(['erasure in a cold conversation', 'purge of a cold conversation'] as const),
+  ...(['write overtakes an image', 'erasure overtakes an image'] as const),
 ];
 const GATEWAY_OPERATIONS = [
   ...(['Chat Completions', 'Responses', 'whole answer', 'streamed answer'] as const),
@@ -40,6 +42,7 @@ const CHECKS = [
   ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
   ...(['erased marker sought', 'kept text on a disk', 'kept file on a disk'] as const),
   ...(['kept text in Postgres', 'summary covers the rest', 'recalled passages'] as const),
+  ...(['cold conversation read', 'kept text in an image', 'kept file in an image'] as const),
   ...(['chat equals log', 'answers have their bills', 'call has its record'] as const),
   ...(['erasure ends a call', 'purged calls stay in the costs'] as const),
   ...([

@@ -119,6 +119,8 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
   for (const writer of writers) await compareAtEnd(writer);
   await checkFiles(site);
   for (const { url } of nodes) await history.check(url);
+  const hasReturned = !journal.missing.includes('cold conversation returns');
+  assert.ok(hasReturned, 'no conversation has become cold and returned; is the round too short?');
 }
 
 export async function runRound(round: Round, signal: AbortSignal) {

@@ -48,7 +48,9 @@ export async function createSite(count: number, seed: number) {
     journal.ended.signal.throwIfAborted();
     stopped.delete(node);
     const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
-    node.start(model, main);
+    // The previous release does not know this setting.
+    const cooling = main === undefined && { FASTPACA_COLD_AFTER_MS: '1000' };
+    node.start({ ...model, ...cooling }, main);
     void node.exited().then(async () => {
       if (!stopped.has(node)) journal.fail(`${node.name} ended by itself: ${await node.logTail()}`);
     });

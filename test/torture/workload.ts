@@ -11,13 +11,16 @@ import {
   checkRead,
   checkSummary,
 } from './checks.ts';
+import { becomesCold, editWhileCooling, eraseInCold, eraseWhileCooling } from './cold.ts';
 import type { Event } from './journal.ts';
 import { hasVersion, passagesIn, type Conversation } from './model.ts';
 import type { Writer } from './writer.ts';
 
 /** A backup reads all groups, so only one user restores. One seldom waits for an erasure. */
 const [RESTORER, STEADY] = ['ann', 'sue'];
-export const USERS = [RESTORER, STEADY, 'bob', 'eve', 'joe'];
+/** Leaves each conversation alone until it cools. */
+const IDLE = 'ida';
+export const USERS = [RESTORER, STEADY, IDLE, 'bob', 'eve', 'joe'];
 /** These bound a round's data, however long it runs. */
 const CONVERSATIONS_MAX = 3;
 const STATES_MAX = 30;
@@ -137,6 +140,16 @@ async function retryAny(writer: Writer, chat: Conversation): Promise<void> {
   await writer.retry(chat, writer.dice.pick(chat.state.keyed));
 }
 
+/** Reads the files of a cold conversation, and takes any step in it. */
+async function resumeCold(writer: Writer, chat: Conversation): Promise<void> {
+  if (!(await becomesCold(writer, chat))) return;
+  await readFiles(writer, chat);
+  const [, step] = pickStep(writer, chat);
+  await step(writer, chat);
+  await append(writer, chat);
+  writer.journal.count('cold conversation returns');
+}
+
 /** Steps for a conversation with messages, by their weight. */
 const STEADY_STEPS: readonly (readonly [number, Event, Step])[] = [
   [14, 'append', append],
@@ -158,10 +171,30 @@ const STEPS: typeof STEADY_STEPS = [
   [2, 'refused edit', (writer, chat) => writer.refusedEdit(chat)],
   [4, 'append', retryAny],
   [5, 'append', eraseRecalled],
+  [1, 'append', resumeCold],
 ];
+
+const COLD_STEPS = [editWhileCooling, eraseInCold, eraseWhileCooling, resumeCold];
+
+/** Each conversation takes all these steps, and is purged when it is cold again. */
+async function writeSeldom(writer: Writer, isOver: () => boolean): Promise<void> {
+  const { journal, dice } = writer;
+  while (!isOver()) {
+    const chat = await writer.create(false);
+    await writer.append(chat, Array(6).fill(false));
+    for (const step of COLD_STEPS) {
+      await step(writer, chat);
+      if (isOver()) return;
+    }
+    const isCold = await becomesCold(writer, chat);
+    await retire(writer, chat, writer.followers.size > 1 || dice.chance(0.5));
+    if (isCold) journal.count('purge of a cold conversation');
+  }
+}
 
 export async function write(writer: Writer, isOver: () => boolean): Promise<void> {
   const { journal, dice, followers, user } = writer;
+  if (user === IDLE) return writeSeldom(writer, isOver);
   const [restores, isSteady] = [user === RESTORER, user === STEADY];
   const statesMax = isSteady ? STEADY_STATES_MAX : STATES_MAX;
   for (let turn = 0, purges = 0; !isOver(); await journal.sleep(dice.between(0, 150))) {

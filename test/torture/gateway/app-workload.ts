@@ -1,5 +1,6 @@
 /** The users of an application. Each has several chats at once under one URL, and is then erased. */
 import assert from 'node:assert/strict';
+import { storedId } from '../../../src/contexts/index.ts';
 import type { Event } from '../journal.ts';
 import type { AppProgram } from './app-program.ts';
 import { Caller } from './caller.ts';
@@ -11,6 +12,7 @@ const STYLES = APIS.flatMap((api) =>
   (['whole history', 'last turns'] as const).map((history) => ({ api, history })),
 );
 const STEPS_OF_A_CHAT = 10;
+const IMAGES = 'SELECT FROM fastpaca_images WHERE context_id = $1';
 
 /** Resolves to the turn whose answer ends the chat. */
 type Step = (program: AppProgram, chat: Chat) => Promise<Turn>;
@@ -76,6 +78,12 @@ function isUntroubled({ turns, messages }: Chat): boolean {
   return isPlain && messages.length === 2 * turns.length;
 }
 
+/** A cold chat goes on in a new context if Postgres is down or slow. */
+async function mayHaveCooled({ site, tenant }: AppProgram, context: string): Promise<boolean> {
+  const images = await site.query(IMAGES, storedId(tenant, context));
+  return images?.length !== 0;
+}
+
 async function talk(program: AppProgram, chat: Chat, isOver: () => boolean): Promise<void> {
   const { journal, dice } = program;
   const first = await program.checkHistory(await ask(program, chat));
@@ -83,11 +91,11 @@ async function talk(program: AppProgram, chat: Chat, isOver: () => boolean): Pro
     const { event, step } = steps === 1 ? NEXT_TURN : dice.pick(WEIGHTED_STEPS);
     const context = await program.checkHistory(await step(program, chat));
     journal.count(event);
-    if (isUntroubled(chat)) {
+    if (isUntroubled(chat) && (context === first || !(await mayHaveCooled(program, first)))) {
       assert.ok(context === first, `needless copy: ${chat.name} has left ${first} for ${context}`);
       journal.count('chat stays in its context');
     }
-    await journal.sleep(dice.between(0, 300));
+    await program.pause();
   }
 }
 

@@ -160,7 +160,7 @@ async function talk(program: Program, chat: Chat, isOver: () => boolean): Promis
     await program.settle();
     log = await checkChat(program, chat);
     await program.confirmErasures();
-    await journal.sleep(dice.between(0, 300));
+    await program.pause();
   }
 }
 

@@ -18,6 +18,12 @@ export class Program extends Client {
     return this.#erasing.size > 0;
   }
 
+  /** Waits between two steps, at times so long that the chat becomes cold. */
+  pause(): Promise<void> {
+    const { journal, dice } = this;
+    return journal.sleep(dice.chance(0.1) ? dice.between(2000, 4000) : dice.between(0, 300));
+  }
+
   question(chat: Chat): Message {
     const marker = this.site.markers.create(this.tenant, false);
     chat.hold(marker);
