@@ -1,0 +1,73 @@
+/** Runs a store's own cooling, and stops it for each context in a random phase. */
+import assert from 'node:assert/strict';
+import { groupOf } from '../../../src/base/constants.ts';
+import { ApiError } from '../../../src/base/errors.ts';
+import {
+  COLD_FORMAT,
+  decodeCommand,
+  encodeCommand,
+  isCold,
+  type Command,
+} from '../../../src/contexts/index.ts';
+import { unpackCommand } from '../../../src/ingest/index.ts';
+import type { Dice } from '../../providers/simulation/dice.ts';
+import type { Store } from './store.ts';
+
+export const PHASES = ['hot', 'copying', 'leaving', 'cold', 'returning'] as const;
+type Phase = (typeof PHASES)[number];
+
+export class Cooler {
+  readonly #store: Store;
+  readonly #dice: Dice;
+  readonly #late: Command[] = [];
+
+  constructor(store: Store, dice: Dice) {
+    this.#store = store;
+    this.#dice = dice;
+  }
+
+  /** Contexts other than `ids` become cold. */
+  async pass(ids: readonly string[]): Promise<void> {
+    const { router, services, headerOf, machine } = this.#store;
+    const goals = new Map(
+      ids.map((id) => [id, this.#dice.pick<Phase>([...PHASES, 'cold', 'returning'])]),
+    );
+    const propose = router.propose.bind(router);
+    router.propose = async (group, bytes, ...rest) => {
+      const command = decodeCommand(unpackCommand(bytes) ?? bytes);
+      if (command === null) return propose(group, bytes, ...rest);
+      const allowed = upTo(goals.get(command.context) ?? 'cold', command);
+      if (allowed === command) return propose(group, bytes, ...rest);
+      this.#late.push(command);
+      if (allowed !== null) await propose(group, encodeCommand(allowed, COLD_FORMAT), ...rest);
+      throw new ApiError('raft_unavailable', 'The test holds this command back.');
+    };
+    await (services.cooling ?? assert.fail()).pass();
+    for (const [id, goal] of goals) {
+      const header = headerOf(id);
+      if (goal !== 'returning' || !isCold(header)) continue;
+      const waiting = { urgency: 'normal', deadline: performance.now() + 60_000 } as const;
+      await services.store.thaws.thaw(id, header.cold, waiting).catch(() => undefined);
+    }
+    router.propose = propose;
+    if (this.#dice.chance(0.5)) machine.cache.clear();
+  }
+
+  /** Proposes the commands that were held back, as a former leader would. */
+  async deliverLate(): Promise<void> {
+    for (const command of this.#late.splice(0)) {
+      const bytes = encodeCommand(command, COLD_FORMAT);
+      await this.#store.router.propose(groupOf(command.context), bytes, 'essential');
+    }
+  }
+}
+
+/** As much of the command as does not lead past this phase. */
+function upTo(goal: Phase, command: Command): Command | null {
+  if (command.type === 'cool_begin' && goal === 'hot') return null;
+  if (command.type === 'thaw' && goal === 'returning' && command.isLast) return null;
+  if (command.type !== 'cool') return command;
+  if (goal === 'copying') return null;
+  const half = command.rows.filter((_, i) => i % 2 === 0);
+  return goal === 'leaving' ? { ...command, rows: half, isLast: false } : command;
+}
