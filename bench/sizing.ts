@@ -131,7 +131,7 @@ for (const kind of options.kinds) {
     DATABASE_URL: postgres.url,
   });
   const node = cluster.node(0);
-  process.once('exit', () => void node.kill('SIGKILL'));
+  process.once('exit', () => node.running && void node.kill('SIGKILL'));
   await node.startReady();
   const cells = await measure(node, kind).finally(() => cluster.stop());
   console.log(`| ${kind.name} | ${cells.join(' | ')} |`);
