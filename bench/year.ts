@@ -78,6 +78,16 @@ async function medianMs(items: readonly string[], work: (item: string) => Promis
   return median(times) ?? NaN;
 }
 
+/** Prints figures at once, so that an interrupted run keeps them. */
+function noted(figures: Figures): Figures {
+  for (const [title, value] of Object.entries(figures)) progress(`${title}: ${value.toFixed(1)}`);
+  return figures;
+}
+
+function progress(text: string): void {
+  console.error(`${process.uptime().toFixed(0).padStart(4)} s  ${text}`);
+}
+
 /** Any failed turn ends the benchmark. */
 async function whileBuilding(node: RunningSubject, directory: string): Promise<Figures> {
   const start = performance.now();
@@ -88,11 +98,11 @@ async function whileBuilding(node: RunningSubject, directory: string): Promise<F
     times.push(await timed(() => application.perform('busy', 0)));
     await sleep(100);
   } while (!fs.readFileSync(join(directory, 'node-1.log'), 'utf8').includes('indexes_built'));
-  return {
+  return noted({
     'Build of the indexes, s': (performance.now() - start) / 1000,
     'Turn during the build: median, ms': median(times) ?? NaN,
     'Turn during the build: slowest, ms': Math.max(...times),
-  };
+  });
 }
 
 async function afterStart(node: RunningSubject, count: number): Promise<Figures> {
@@ -105,7 +115,7 @@ async function afterStart(node: RunningSubject, count: number): Promise<Figures>
   };
   assert.equal(JSON.parse(await get(node, BILL)).total.calls, count);
   assert.equal(JSON.parse(await get(node, NEWEST_PAGE)).contexts.length, 50);
-  return figures;
+  return noted(figures);
 }
 
 async function turnCosts(node: RunningSubject): Promise<Figures> {
@@ -119,12 +129,12 @@ async function turnCosts(node: RunningSubject): Promise<Figures> {
   const cpuMs = (sample(node.pids()).cpuSeconds - before.cpuSeconds) * 1000;
   const first = async (id: string) => assert.equal(await application.perform(id, 0), MESSAGES + 1);
   const status = fs.readFileSync(`/proc/${node.pids()[0]}/status`, 'latin1');
-  return {
+  return noted({
     'CPU of a turn, ms': cpuMs / (ids.length * TURNS_PER_CONVERSATION),
     'First turn in a hot conversation, ms': await medianMs(idsOf('hot'), first),
     'First turn in a cold conversation, ms': await medianMs(idsOf('cold'), first),
     'Allocated memory, MiB': Number(/RssAnon:\s+(\d+)/.exec(status)?.[1]) / 1024,
-  };
+  });
 }
 
 function optionsOf(directory: string, env: Record<string, string> = {}) {
@@ -146,6 +156,7 @@ async function measureYear(directory: string, count: number): Promise<Figures> {
       await sleep(2000);
     });
     await fillYear(join(directory, 'node-1'), count, 'cold');
+    progress(`${count} conversations are stored`);
     const options = coolingAfter(3_600_000);
     const build = await withNode(options, (node) => whileBuilding(node, directory));
     return await withNode(options, async (node) => ({
@@ -167,6 +178,7 @@ async function measureUpgrade(directory: string, count: number, root: string): P
   });
   await withNode({ ...options, root }, (node) => create(node, ['first']));
   await fillYear(join(directory, 'node-1'), count, 'released');
+  progress(`${count} conversations are stored`);
   const released = await withNode({ ...options, root }, answers);
   const compare = async (node: RunningSubject) => assert.deepEqual(await answers(node), released);
   const build = await withNode(options, async (node) => {
@@ -175,7 +187,7 @@ async function measureUpgrade(directory: string, count: number, root: string): P
       timed(() => compare(node)),
     ]);
     await compare(node);
-    return { ...figures, 'A page and the bill during the build, s': ms / 1000 };
+    return { ...figures, ...noted({ 'A page and the bill during the build, s': ms / 1000 }) };
   });
   return { ...build, ...(await withNode(options, (node) => afterStart(node, count))) };
 }
