@@ -30,6 +30,8 @@ const PAGES_WAITING_MAX = 128;
 export const PAGES_WAITING_PER_CLIENT_MAX = 64;
 /** Contexts rendered in one turn of the event loop. */
 const RENDER_ROWS = 16;
+/** Cold contexts of a page that are read together. It divides RENDER_ROWS, and all pages fit into the archive's queue. */
+const IMAGES_AT_ONCE = 4;
 
 export interface ListingOptions {
   readonly rows: ListedRows;
@@ -117,17 +119,23 @@ export class Listing {
   private async rendered(positions: readonly Position[], through: Position | null, query: PageQuery): Promise<Page> {
     const contexts: { position: Position; json: Buffer }[] = [];
     let bytes = 0;
-    for (const [i, position] of positions.entries()) {
-      if (i % RENDER_ROWS === RENDER_ROWS - 1) await new Promise<void>((resolve) => setImmediate(resolve));
-      const calls = query.preview ? await this.options.bill?.ofContext(position.id) : undefined;
-      const deadline = performance.now() + this.options.timeoutMs;
-      const json = await this.cold.withImage(this.rowsOf(position.id), (rows) => this.render(rows, position.id, query, calls), deadline);
-      if (json === null) continue;
-      bytes += json.length;
-      if (bytes > PAGE_BYTES_MAX && contexts.length > 0) return { contexts, through: contexts.at(-1)?.position ?? null };
-      contexts.push({ position, json });
+    for (let i = 0; i < positions.length; i += IMAGES_AT_ONCE) {
+      if (i > 0 && i % RENDER_ROWS === 0) await new Promise<void>((resolve) => setImmediate(resolve));
+      const loading = positions.slice(i, i + IMAGES_AT_ONCE).map(async (position) => ({ position, json: await this.load(position.id, query) }));
+      for (const { position, json } of await Promise.all(loading)) {
+        if (json === null) continue;
+        bytes += json.length;
+        if (bytes > PAGE_BYTES_MAX && contexts.length > 0) return { contexts, through: contexts.at(-1)?.position ?? null };
+        contexts.push({ position, json });
+      }
     }
     return { contexts, through };
+  }
+
+  private async load(id: string, query: PageQuery): Promise<Buffer | null> {
+    const calls = query.preview ? await this.options.bill?.ofContext(id) : undefined;
+    const deadline = performance.now() + this.options.timeoutMs;
+    return this.cold.withImage(this.rowsOf(id), (rows) => this.render(rows, id, query, calls), deadline);
   }
 
   /** Past the cache, which a listing would fill with contexts that nobody uses. */

@@ -394,6 +394,28 @@ describe('listing', () => {
     assert.deepEqual(refused, Array.from({ length: 4 }, () => 'overloaded'));
     await list('greedy');
   });
+
+  test('a page waits for four images at a time, and keeps its order', async () => {
+    const waiting = { now: 0, most: 0 };
+    const listing = new Listing({
+      rows: storage,
+      cold: {
+        async withImage(rows, read) {
+          waiting.most = Math.max(waiting.most, ++waiting.now);
+          // Later ones arrive first.
+          for (let turn = waiting.now; turn <= 4; turn++) await new Promise(setImmediate);
+          waiting.now--;
+          return read(rows);
+        },
+      },
+      router: { hosts: () => true, hostsOf: () => [], barrier: async () => true },
+      network: { request: () => assert.fail(), handle: () => undefined },
+      timeoutMs: 5000,
+    });
+    const query = { prefix: 'user-', limit: 10, lastMessage: true };
+    assert.deepEqual(await page(listing, query), await page(node(), query));
+    assert.equal(waiting.most, 4);
+  });
 });
 
 test('ids compare as their UTF-8 bytes do', () => {
