@@ -13,7 +13,7 @@
  *   s  tenant span app         sums of an application's calls in SPAN_DAYS days
  *
  * Every cold context leaves an entry and about four rows of lists, so each byte counts. No erasure
- * compacts these rows: they must have nothing but what a purged header and the ledger keep.
+ * compacts these rows: they must have no content, and no metadata but the application's name.
  */
 import { hash } from 'node:crypto';
 import { BOOL, list, oneOf, record, row, STRING, UINT, UINT_OR_NONE } from '../../base/codec.ts';

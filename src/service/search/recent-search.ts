@@ -119,7 +119,7 @@ export class RecentSearch {
     return isLastPage ? null : page.next_cursor;
   }
 
-  /** Null where the listing by time ends before the oldest context. */
+  /** Null where a node of command format 7 ends the listing by time before the oldest context. */
   private async list(): Promise<{ contexts: Listed[]; next_cursor: string | null } | null> {
     const { cursor, target } = this.query;
     const query = { ...this.selection, cursor, limit: CONTEXTS_MAX[target], lastMessage: false };
