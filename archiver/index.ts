@@ -4,11 +4,12 @@
  */
 import type { ArchiveFiller } from './filler.ts';
 import type { FlushLoop } from './flush-loop.ts';
+import { checkNewestImages } from './images/losses.ts';
 import type { ImageStore } from './images/store.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { ArchiveReader } from './reader.ts';
 import type { ArchiveSearch } from './search.ts';
-import { connectionWarnings, ownerCheck } from './setup-checks.ts';
+import { connectionWarnings, ownerCheck, type OwnerCheck } from './setup-checks.ts';
 
 export { Backlog } from './backlog.ts';
 export type { ContextSlice } from './backlog.ts';
@@ -42,8 +43,13 @@ export async function openArchive(options: ArchiveOptions): Promise<Archive> {
   const checkOwner = ownerCheck(() => flushes.clusterId);
   const search = new ArchiveSearch(options, checkOwner);
   const flushes: FlushLoop = new FlushLoop(options, () => search.index());
-  const reader = new ArchiveReader(options, checkOwner);
-  const images = new ImageStore(options, checkOwner);
+  // An empty database is claimed too. An erasure there would leave the content in the right one.
+  const checkArchive: OwnerCheck = async (pool) => {
+    await checkOwner(pool);
+    await checkNewestImages(pool, options.backlog.newestImages());
+  };
+  const reader = new ArchiveReader(options, checkArchive);
+  const images = new ImageStore(options, checkArchive);
   return {
     images,
     reader,

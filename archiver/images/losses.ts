@@ -20,6 +20,7 @@ export async function checkNewestImages(
   client: Queryable,
   newest: ReadonlyMap<number, number>,
 ): Promise<void> {
+  if ([...newest.values()].every((image) => image === 0)) return;
   const values = [[...newest.keys()], [...newest.values()]];
   const [lost] = (await client.query<{ image: number | null }>(LOST_IMAGE, values)).rows;
   if (typeof lost?.image === 'number')

@@ -5,7 +5,7 @@ import { Connector } from '../connection.ts';
 import type { ArchiveOptions } from '../options.ts';
 import type { OwnerCheck } from '../setup-checks.ts';
 import type { ImageName } from './image.ts';
-import { archivedAmong, checkNewestImages } from './losses.ts';
+import { archivedAmong } from './losses.ts';
 import { deleteImage } from './queries.ts';
 import { writeImages, type NewImage } from './writer.ts';
 
@@ -52,7 +52,6 @@ export class ImageStore {
     begin: (context: string) => Promise<NewImage | null>,
   ): Promise<ImageName[]> {
     return this.#connected(async (client) => {
-      await checkNewestImages(client, this.#backlog.newestImages());
       const isFilling = (await client.query(IS_FILLING)).rows.length > 0;
       const ready = isFilling ? [] : await archivedAmong(client, contexts);
       const images = await Promise.all(ready.map(({ context }) => begin(context)));

@@ -128,8 +128,19 @@ test('nothing leaves for another database', async () => {
   assert.equal((await api('/contexts/new')).json['archived_seq'], 0);
 });
 
-test('nothing leaves after a rollback, until the operator accepts the loss', async () => {
+test('an erasure waits for the right database', async () => {
+  const purge = async () => (await api('/contexts/again?purge=true', 'DELETE')).status;
+  await until(
+    'the erasure to end or wait',
+    async () => (await purge()) === 204 || (await node.log()).includes('erasure_waits'),
+    60_000,
+  );
   await node.restart('SIGTERM', { FASTPACA_COLD_AFTER_MS: '0' });
+  await until('the erasure', async () => (await purge()) === 204);
+  assert.deepEqual(await imagesOf('again'), []);
+});
+
+test('nothing leaves after a rollback, until the operator accepts the loss', async () => {
   await until('the flush', async () => (await api('/contexts/new')).json['archived_seq'] === 1);
   await postgres.query(`DELETE FROM contexts WHERE id = 'new'`);
   await say('newer');
