@@ -143,6 +143,8 @@ test('days later, only sums and the ids that clients chose are left', async () =
   for (const { name } of tables)
     assert.equal(await countOf(`${name} WHERE context_id !~ '^named'`), 0, name);
 
+  // A changed context keeps a mark until the indexes are updated, as they are for a bill.
+  await send('GET', '/costs?by=day');
   await node.kill('SIGTERM');
   const db = new Level<Buffer>(join(node.dir, 'db'), { keyEncoding: 'buffer' });
   // Without the topology, which is group 256.
