@@ -63,8 +63,12 @@ export class ImageStore {
   }
 
   /** Deletes the outdated images of the contexts led here. After a restore, a header may name one again. */
-  deleteOutdated(): Promise<void> {
-    return this.#connected((client) => this.#deleteOutdated(client));
+  async deleteOutdated(): Promise<void> {
+    const hasImages = this.#backlog
+      .newestImages()
+      .values()
+      .some((image) => image > 0);
+    if (hasImages) await this.#connected((client) => this.#deleteOutdated(client));
   }
 
   async #deleteOutdated(client: pg.Client): Promise<void> {

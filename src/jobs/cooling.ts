@@ -65,7 +65,7 @@ export interface CoolingOptions {
 export class Cooling {
   readonly job: Job;
   readonly #options: CoolingOptions;
-  #outdatedDueAt = 0;
+  #outdatedDueAt = performance.now() + RETRY_MS;
   /** Bytes that have left in this pass. */
   #passBytes = 0;
 
@@ -88,6 +88,7 @@ export class Cooling {
       try {
         await this.#resumeNode();
         await this.pass();
+        await this.#deleteOutdated();
         this.job.succeeded();
       } catch (error) {
         if (this.job.isClosed) return;
@@ -159,7 +160,6 @@ export class Cooling {
       if (keys !== undefined) await this.#sweep(name, keys, 'cool');
     });
     await Promise.all(leaving);
-    await this.#deleteOutdated();
   }
 
   /** Null if the context has changed. */

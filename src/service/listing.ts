@@ -5,6 +5,7 @@
 import { ColdReads } from '../../archiver/index.ts';
 import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextHeader, type Rows } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
+import { nullOn } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/constants.ts';
@@ -135,7 +136,10 @@ export class Listing {
   private async load(id: string, query: PageQuery): Promise<Buffer | null> {
     const calls = query.preview ? await this.options.bill?.ofContext(id) : undefined;
     const deadline = performance.now() + this.options.timeoutMs;
-    return this.cold.withImage(this.rowsOf(id), (rows) => this.render(rows, id, query, calls), deadline);
+    const stored = this.rowsOf(id);
+    const whole = await this.cold.withImage(stored, (rows) => this.render(rows, id, query, calls), deadline).catch(nullOn('archive_unavailable'));
+    // One cold context must not fail the page. Its field is absent, since null would say that it has no message.
+    return whole ?? this.render(stored, id, { ...query, lastMessage: false, preview: false }, undefined);
   }
 
   /** Past the cache, which a listing would fill with contexts that nobody uses. */

@@ -79,7 +79,14 @@ test('without Postgres, content is unavailable, and bills, purges and programs g
 test('other bytes are never served', async () => {
   await postgres.query(`UPDATE fastpaca_image_pages SET bytes = (SELECT bytes FROM fastpaca_image_pages WHERE context_id = 'kept')
     WHERE context_id = 'damaged'`);
-  await assertUnavailable('damaged', /has other bytes/);
+  await assertUnavailable('damaged', /"damaged" is cold.*has other bytes/);
+  const listed: { id: string }[] = JSON.parse(
+    (await api('/contexts?include=preview')).text,
+  ).contexts;
+  assert.deepEqual(
+    listed.filter((entry) => !('preview' in entry)).map(({ id }) => id),
+    ['damaged'],
+  );
 });
 
 test('an erasure that makes no version deletes the image, and a late write does not bring it back', async (t) => {
@@ -105,7 +112,6 @@ test('an outdated image goes after a day, unless a header names it', async () =>
   const [, current] = await imagesOf('again');
   await postgres.query(`UPDATE fastpaca_images SET outdated_at = now() - interval '25 hours'`);
   await node.restart('SIGTERM');
-  await allCold();
   await untilRows(
     postgres,
     `SELECT image::float8 FROM fastpaca_images WHERE context_id = 'again'`,
