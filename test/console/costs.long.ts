@@ -127,7 +127,10 @@ test('the section "Costs"', async (t) => {
       const ofUser = february.filter(({ user }) => user === '<b>u&2');
       await assertTable(page, 'By conversation', byId(ofUser));
       await page.getByRole('link', { name: 'Days' }).click();
+      // The month has as many calls of this user as the day, so their number does not tell the views apart.
+      const ofMonth = await page.locator('.cost-totals').elementHandle();
       await page.getByRole('link', { name: '2026-02-01' }).click();
+      await ofMonth?.waitForElementState('hidden');
       await assertTotals(
         page,
         ofUser.filter(({ day }) => day === '2026-02-01'),
