@@ -20,6 +20,8 @@ export interface DiskSpaceOptions {
 
 const POLL_MS = 1000;
 const STEP_BYTES = 1024 * 1024;
+/** However small its tables are set, one compaction of LevelDB can write 25 MiB before it deletes any. */
+const WANTED_BYTES_MIN = 56 * 1024 * 1024;
 
 export class DiskSpace {
   state: SpaceState = 'ok';
@@ -92,7 +94,7 @@ export class DiskSpace {
 
   /** Above 0 while the disk is short: less than a quarter is free, or less than a sixteenth is usable. */
   get missingBytes(): number {
-    const wanted = Math.max(this.totalBytes / 4, this.options.freeSoftBytes + this.totalBytes / 16);
+    const wanted = Math.max(this.totalBytes / 4, this.options.freeSoftBytes + this.totalBytes / 16, WANTED_BYTES_MIN);
     return Math.max(0, wanted - this.freeBytes);
   }
 

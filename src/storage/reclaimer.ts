@@ -94,7 +94,6 @@ export class Reclaimer {
   /** A compaction that fills the disk would end the process. */
   #hasRoom(): boolean {
     const { db, disk, limits } = this.#parts;
-    if (disk.state === 'ok') return true;
     const upperBytes = upperLevelBytes(db) + limits.writeBufferBytes;
     const neededBytes = Math.max(upperBytes, COMPACTION_TABLES * limits.tableBytes);
     return disk.freeBytes >= Math.min(disk.dataBytes, neededBytes);
@@ -140,7 +139,7 @@ export class Reclaimer {
   /** A compaction writes its new tables before it deletes the old ones, so a slice must fit. */
   async #sliceEnd(space: GroupSpace, from: GroupId, end: GroupId): Promise<GroupId> {
     const { db, disk, limits } = this.#parts;
-    const roomBytes = Math.max(SLICE_TABLES_MIN * limits.tableBytes, disk.writableBytes / 2);
+    const roomBytes = Math.max(SLICE_TABLES_MIN * limits.tableBytes, disk.writableBytes / 4);
     const bytesMax = Math.min(SLICE_BYTES_MAX, roomBytes);
     const bytesBefore = (group: GroupId): Promise<number> =>
       db.approximateSize(slotKey(space, from, 0), slotKey(space, group, 0));

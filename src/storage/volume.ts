@@ -4,7 +4,7 @@ import { statfs } from 'node:fs/promises';
 const MIB = 1024 * 1024;
 
 export interface VolumeLimits {
-  /** LevelDB holds several buffers in level 0, and twice that while it compacts them. */
+  /** LevelDB holds up to 12 buffers in level 0. Their compaction must fit well into a quarter of the volume. */
   readonly writeBufferBytes: number;
   /** One compaction rewrites up to 25 tables. */
   readonly tableBytes: number;
@@ -22,7 +22,7 @@ export function limitsOf(totalBytes: number): VolumeLimits {
   const share = (parts: number, bytesMax: number): number =>
     Math.max(MIB, Math.min(bytesMax, Math.floor(totalBytes / parts)));
   return {
-    writeBufferBytes: share(64, 64 * MIB),
+    writeBufferBytes: share(256, 64 * MIB),
     tableBytes: share(512, 8 * MIB),
     logBytes: share(16, 1024 * MIB),
   };

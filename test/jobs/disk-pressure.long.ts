@@ -148,7 +148,7 @@ test('three nodes take five times the size of a volume, and refuse no write', as
     await site.write(perHour);
     await site.passMinutes(60);
     // In a real hour, the nodes would have had the time for this.
-    await site.untilFree(site.volumeBytes / 5);
+    await site.untilFree(site.volumeBytes * 0.3);
   }
   const count = hours * perHour;
   const hotShare = ((count - (await site.cold()).length) * FILE_BYTES) / site.volumeBytes;
