@@ -64,10 +64,7 @@ export class ImageStore {
 
   /** Deletes the outdated images of the contexts led here. After a restore, a header may name one again. */
   async deleteOutdated(): Promise<void> {
-    const hasImages = this.#backlog
-      .newestImages()
-      .values()
-      .some((image) => image > 0);
+    const hasImages = [...this.#backlog.newestImages().values()].some((image) => image > 0);
     if (hasImages) await this.#connected((client) => this.#deleteOutdated(client));
   }
 
