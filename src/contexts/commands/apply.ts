@@ -50,7 +50,10 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   if (isCoolingCommand(command)) return applyCooling(stored, validStamp(stampMs), command);
   const before = stored.header(context);
   if (before?.cold === undefined) return applyToRows(stored, stampMs, command, format);
-  return refusalOfCold(before, command) ?? endingCopy(applyToRows(stored, stampMs, command, format), context, { before, stampMs: validStamp(stampMs) });
+  const refusal = refusalOfCold(before, command);
+  if (refusal) return refusal;
+  const outcome = applyToRows(stored, stampMs, command, format);
+  return endingCopy(outcome, context, { before, stampMs: validStamp(stampMs) });
 }
 
 function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand>, format: number): Outcome {
