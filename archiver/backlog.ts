@@ -208,8 +208,8 @@ export class Backlog {
   }
 
   /**
-   * Tells whether this node is to add the missing facts of a context, and has all that was archived of it before this call. That is
-   * its leader's work, and during an upgrade any replica's, because a leader of the previous release would not do it.
+   * Returns a check of whether this node backfills a context. The check first waits for the group to catch up.
+   * The leader backfills. During an upgrade every replica does, because a leader of the previous release cannot.
    */
   fillShare(): (context: string) => Promise<boolean> {
     const { groupOf, leads, hosts, catchUp, isUpgraded } = this.node;

@@ -2,7 +2,7 @@
  * Migration 8: tables for the facts that nodes write beside messages and calls, so that SQL derives
  * nothing from JSON. They begin empty, so the migration takes no longer for a large archive.
  *
- *   1. A fact that exists is true. Triggers delete those that a change outdates, whoever makes it.
+ *   1. Stored facts are never stale. Triggers delete them when any client changes their source row.
  *   2. A fact that is missing is listed in `fastpaca_unfilled`, or its context comes after
  *      `fastpaca_backfill.listed_upto`. backfill.ts adds it.
  *   3. Views of facts raise an error while facts are missing (`fastpaca_filled`).

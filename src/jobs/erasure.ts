@@ -265,7 +265,7 @@ export class Erasure {
         continue;
       }
       if (ranges === undefined && !(await archive.erase(context, incarnation)).ok) return false;
-      // No former image has a higher number, and every later one has.
+      // Images numbered up to `warmedAt` are obsolete. Newer images have higher numbers.
       if (header.erasing && !(await archive.eraseImages(context, header.warmedAt ?? 0)).ok) return false;
       let isDone = true;
       for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {

@@ -102,7 +102,7 @@ class GroupRows implements Rows {
     if (table === 'mark' && this.marks.lacks(this.group, key)) return undefined;
     if (table === 'keyedRing') return this.ringRow(context, key);
     const row = this.storage.get(this.group, table, context, key);
-    // Only a context that has this row asks for it.
+    // This row is read only for contexts that must have it, so its absence is damage.
     if (row === undefined && table === 'packedCalls') throw this.missing(table, context, key);
     return row;
   }

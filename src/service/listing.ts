@@ -142,7 +142,7 @@ export class Listing {
     return whole ?? this.render(stored, id, { ...query, lastMessage: false, preview: false }, undefined);
   }
 
-  /** Past the cache, which a listing would fill with contexts that nobody uses. */
+  /** Bypasses the cache, so that a listing does not fill it with idle contexts. */
   private rowsOf(id: string): Rows {
     const get: Rows['get'] = (table, owner, key) => this.options.rows.get(groupOf(id), table, owner, key);
     const read = <T>(row: Uint8Array | undefined, decode: (row: Uint8Array) => T | null): T | undefined => row && decoded(decode(row));

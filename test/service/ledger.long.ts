@@ -208,7 +208,7 @@ function withManyCalls() {
   return opened;
 }
 
-test('a purge that overtakes the steps of a purge with keep_id keeps the application', async () => {
+test('a second purge during a purge with keep_id keeps the application', async () => {
   const { rows, ofApp } = withManyCalls();
   rows.run({ type: 'clear', context: 'c' });
   rows.run({ type: 'purge', context: 'c' });

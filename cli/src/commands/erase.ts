@@ -136,7 +136,7 @@ export async function idsOf(
   const order = idle === undefined ? {} : ({ order: 'updated_at', direction: 'asc' } as const);
   for await (const { id, updated_at } of eachContext(session, { ...query, ...order })) {
     if (idle === undefined || Date.parse(updated_at) < Date.parse(idle)) ids.push(id);
-    // With several prefixes, the order begins anew for each.
+    // Ids are sorted within each prefix, not across prefixes.
     else if (coversAll(session.access)) break;
   }
   return ids;

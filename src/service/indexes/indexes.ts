@@ -3,7 +3,7 @@
  * orders by time, sums of calls, queues of jobs, and counts (layout.ts). A write only marks its
  * context as changed. The indexes follow every UPDATE_MS, and before a read that needs them.
  *
- * A group's indexes are built anew after a snapshot, damage, a run of an earlier release, or a change
+ * A group's indexes are rebuilt after a snapshot, damage, a run of an earlier release, or a change
  * of prices. Until then `of` returns null, and readers get the same answers from the contexts' rows.
  */
 import { crc32 } from 'node:zlib';
@@ -181,6 +181,6 @@ export class Indexes {
   #logFailure(group: number, error: unknown): void {
     if (error instanceof VoidRowsError) return;
     const fields = { type: 'index_failed', group, reason: messageOf(error) };
-    this.#options.logger.warn(fields, 'could not index a group, will build its indexes anew');
+    this.#options.logger.warn(fields, 'could not index a group, will rebuild its indexes');
   }
 }

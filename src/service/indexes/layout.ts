@@ -23,7 +23,7 @@ import { metadataTerm, plainId, storedId, tenantOf } from '../../contexts/index.
 import { dayOf, type Run } from '../bill/runs.ts';
 import type { Position } from '../cursor.ts';
 
-/** Raise it with any change to these rows, or to how calls are priced: nodes then derive them anew. */
+/** Raise it with any change to these rows, or to how calls are priced: nodes then rebuild them. */
 export const LAYOUT_VERSION = 1;
 export const APP_FIELD = 'app';
 export const SUMMARY_KEY = 'M';

@@ -146,7 +146,7 @@ test("an application's turns, regenerations and edits go on in the same conversa
   assert.ok(coldCount > 0);
 });
 
-test('a read that an erasure overtakes is told to retry, and reports no loss', async () => {
+test('an erasure during a read causes a retryable error, not a report of lost data', async () => {
   const chat = await newChat();
   await letCool([]);
   const cold = cooling.headerOf(chat.id)?.cold ?? assert.fail();
