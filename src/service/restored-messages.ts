@@ -5,7 +5,7 @@
 import { joinRow, type ColdReads } from '../../archiver/index.ts';
 import { countOf } from '../base/seq-ranges.ts';
 import type { CommandOf, Reply } from '../contexts/index.ts';
-import { ApiError } from '../base/errors.ts';
+import { ApiError, PERMANENT_SECONDS } from '../base/errors.ts';
 import { notApplied } from './reply-errors.ts';
 
 type Restored = Omit<CommandOf<'restore_messages'>, 'type' | 'context'>;
@@ -31,13 +31,21 @@ interface RestoreOptions {
 /** Runs `propose`, again after each restore. Throws ApiError; the change is then not applied. */
 export async function proposeRestoring(id: string, propose: () => Promise<Reply>, options: RestoreOptions): Promise<Reply> {
   const { deadline } = options;
+  let hasMissed = false;
   for (let attempt = 1; ; attempt++) {
     const reply = await propose();
     if (reply.ok || attempt === ATTEMPTS || performance.now() > deadline) return reply;
-    if (reply.code === 'image_needed') await options.thaw(reply);
-    else if (reply.code !== 'rows_needed') return reply;
-    else if (reply.isOptional === true) await restoreOrPostpone(id, reply, options);
-    else await restoreAll(id, reply, options);
+    try {
+      if (reply.code === 'image_needed') await options.thaw(reply);
+      else if (reply.code !== 'rows_needed') return reply;
+      else if (reply.isOptional === true) await restoreOrPostpone(id, reply, options);
+      else await restoreAll(id, reply, options);
+    } catch (error) {
+      // A purge may have taken the rows since the reply. They are lost only if the next one needs them too.
+      const isMissing = error instanceof ApiError && error.retryAfterSeconds === PERMANENT_SECONDS;
+      if (hasMissed || !isMissing) throw error;
+      hasMissed = true;
+    }
   }
 }
 

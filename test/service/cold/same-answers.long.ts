@@ -157,3 +157,23 @@ test('an erasure during a read causes a retryable error, not a report of lost da
   assert.equal(read.ok || read.retryAfterSeconds, 1);
   assert.deepEqual(cooling.errors, []);
 });
+
+test('a write that a purge overtakes is told of the purge, not of a lost image', async (t) => {
+  const { id } = await newChat();
+  await letCool([]);
+  const url = `${cooling.url}/v1/contexts/${id}`;
+  const { reader } = cooling.services.archive ?? assert.fail();
+  const readImage = reader.readImage.bind(reader);
+  t.mock.method(reader, 'readImage', async (...query: Parameters<typeof readImage>) => {
+    await fetch(`${url}?purge=true`, { method: 'DELETE' });
+    await cooling.settle();
+    return readImage(...query);
+  });
+  const response = await fetch(`${url}/messages`, {
+    method: 'POST',
+    headers: { 'content-type': 'application/json' },
+    body: JSON.stringify({ message: { role: 'user', parts: [{ type: 'text', text: 'Late' }] } }),
+  });
+  assert.match(await response.text(), /context_purged/);
+  assert.deepEqual(cooling.errors, []);
+});
