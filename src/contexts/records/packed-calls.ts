@@ -35,7 +35,8 @@ const SHAPE = record({ usage: USAGE, model: STRING, ttlSeconds: UINT });
 const PACKED = row(
   record({
     shapes: list(SHAPE),
-    calls: list(record({ shape: UINT, stampMs: UINT, counts: COUNTS })),
+    oldestMs: UINT,
+    calls: list(record({ shape: UINT, afterMs: UINT, counts: COUNTS })),
   }),
 );
 
@@ -64,17 +65,17 @@ export function billedCalls(rows: Rows, context: string): BilledCalls {
   const stored = new CostRows(rows, context);
   const { first, end } = stored;
   if (first === end || !hasLeft(rows.header(context), 'cost')) return stored;
-  const { shapes, calls } = decoded(PACKED.decode(rows.get('packedCalls', context, '')));
+  const { shapes, oldestMs, calls } = decoded(PACKED.decode(rows.get('packedCalls', context, '')));
   const at: BilledCalls['at'] = (key) => {
     const packed = calls[key - first];
     if (packed === undefined) return null;
     const { usage, model, ttlSeconds } = decoded(shapes[packed.shape] ?? null);
-    const { stampMs, counts } = packed;
+    const { afterMs, counts } = packed;
     return {
       call: {
         ...NO_WINDOW,
         usage: withCounts(usage, counts),
-        stampMs,
+        stampMs: oldestMs + afterMs,
         ttlSeconds,
         contextModel: model,
       },
@@ -101,7 +102,10 @@ export function packedCallsWrites(rows: Rows, context: string): Write[] {
     calls.push({ shape, stampMs, counts: countsOf(usage) });
   }
   if (stored.first === stored.end) return [];
-  return [{ table: 'packedCalls', context, key: '', value: PACKED.encode({ shapes, calls }) }];
+  const oldestMs = Math.min(Number.MAX_SAFE_INTEGER, ...calls.map(({ stampMs }) => stampMs));
+  const timed = calls.map((call) => ({ ...call, afterMs: call.stampMs - oldestMs }));
+  const value = PACKED.encode({ shapes, oldestMs, calls: timed });
+  return [{ table: 'packedCalls', context, key: '', value }];
 }
 
 function countsOf(usage: Usage): Counts {
