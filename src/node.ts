@@ -268,7 +268,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: indexedIdle(storage, indexes), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
   const { summaries = null, gateway = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
   const reportArchive = () => archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive');
-  const jobs = () => [reportArchive(), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth()];
+  const jobs = () => [reportArchive(), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth(indexes.job)];
   metrics.jobsFrom(jobs);
   const reportCooling = () => coolingReport({
     counts: host.groups().map((group) => indexes.counts(group)),

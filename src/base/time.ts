@@ -63,7 +63,7 @@ export function scanTime(given: string, order?: DateOrder): WrittenTime | null {
   const clock = CLOCK.exec(text);
   const zone = clock?.[6] ?? '';
   const offset = ZONE.exec(zone || 'z');
-  const day = dayOf(text.slice(0, clock?.index), order);
+  const day = parseDay(text.slice(0, clock?.index), order);
   if (day === null || offset === null) return null;
   const date = new Date(0);
   date.setUTCFullYear(day[0], day[1] - 1, day[2]);
@@ -87,7 +87,7 @@ function timeOfDay(clock: RegExpExecArray): Pick<WrittenTime, 'ms' | 'micros'> |
   return ms > UNIT_MS.d ? null : { ms, micros: micros % 1000 };
 }
 
-function dayOf(text: string, order?: DateOrder): Day | null {
+function parseDay(text: string, order?: DateOrder): Day | null {
   const sorted =
     /^(\d{4})[-/.](\d\d?)[-/.](\d\d?)$/.exec(text) ?? /^(\d{4})(\d\d)(\d\d)$/.exec(text);
   if (sorted !== null) return [Number(sorted[1]), Number(sorted[2]), Number(sorted[3])];
@@ -116,4 +116,9 @@ function namedDay(text: string): Day | null {
 
 function fullYear(year: number): number {
   return year < 100 ? year + (year < 70 ? 2000 : 1900) : year;
+}
+
+/** Days since the epoch. */
+export function dayOf(ms: number): number {
+  return Math.floor(ms / DAY_MS);
 }

@@ -9,7 +9,6 @@ import { policyText, Prices, renderMessage, type Indexes } from '../service/inde
 /** null where no archive is configured; nothing of Postgres is loaded then. */
 export async function openNodeArchive({ config, storage, metrics, logger, prices, indexes }: NodeParts & { readonly prices: OwnPrices; readonly indexes: Indexes }, { host, machine, router }: ClusterNode): Promise<Archive | null> {
   if (config.archiver === null) return null;
-  let loaded: Promise<Prices> | undefined;
   const backlog = new Backlog({
     storage,
     withWork: indexes.withWork,
@@ -21,7 +20,7 @@ export async function openNodeArchive({ config, storage, metrics, logger, prices
     hosts: (group) => router.hosts(group),
     catchUp: (group) => router.barrier(group).catch(() => false),
     isUpgraded: () => router.hasFormat(FACTS_FORMAT),
-    prices: () => (loaded ??= Prices.load(prices)),
+    prices: Prices.loader(prices),
     propose: (group, command) => router.proposeLed(group, command),
     renderMessage,
     renderPolicy: policyText,

@@ -82,6 +82,11 @@ export class DiskSpace {
     return this.freeBytes >= freeHardBytes + Math.max(STEP_BYTES, ballastBytes / 4);
   }
 
+  /** True if deriving rows cannot halt the node. That holds after a start to delete rows, which needs them. */
+  get hasRoomToIndex(): boolean {
+    return this.state === 'ok' || this.writableBytes > this.options.ballastBytes / 4;
+  }
+
   /** Free space until new data is refused. */
   get usableBytes(): number {
     return Math.max(0, this.freeBytes - this.options.freeSoftBytes);

@@ -25,7 +25,7 @@ import type { GroupChange, StateMark } from './group-store.ts';
 import { StoredFacts } from './node-facts.ts';
 import { scanAllRows, scanContexts, scanKeys, scanListed, scanRows, scanTerm } from './row-scans.ts';
 import type { ContextRow, IdRange, ListTable, StateRow } from './row-scans.ts';
-import type { JobLog, JobReport } from '../base/job.ts';
+import type { JobLog, Job, JobReport } from '../base/job.ts';
 import { Reclaimer } from './reclaimer.ts';
 import { Scrubber } from './scrubber.ts';
 import { StagedSnapshot, StateSnapshot } from './snapshot-chunks.ts';
@@ -452,12 +452,16 @@ export class Storage implements HostStorage {
     return this.space.hasRoomToDelete && this.reclaimer.isReady;
   }
 
+  get hasRoomToIndex(): boolean {
+    return this.space.hasRoomToIndex;
+  }
+
   releaseBallast(): Promise<void> {
     return this.space.releaseBallast();
   }
 
-  scrubberHealth(): JobReport {
-    return this.scrubber.job.report();
+  scrubberHealth(...parts: Job[]): JobReport {
+    return this.scrubber.job.reportWith(...parts);
   }
 
   stats(): StorageStats {

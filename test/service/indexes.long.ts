@@ -7,13 +7,12 @@ import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import fc from 'fast-check';
 import { groupOf } from '../../src/base/constants.ts';
-import { DAY_MS } from '../../src/base/time.ts';
+import { DAY_MS, dayOf } from '../../src/base/time.ts';
 import { parsePrices } from '../../src/config/prices-file.ts';
 import * as contexts from '../../src/contexts/index.ts';
 import { metadataTerm, storedId, type Command } from '../../src/contexts/index.ts';
 import { indexedIdle } from '../../src/jobs/index.ts';
 import { GroupCalls, type CallFilter } from '../../src/service/bill/group-calls.ts';
-import { dayOf } from '../../src/service/bill/runs.ts';
 import { Sums } from '../../src/service/bill/sums.ts';
 import { timeOf } from '../../src/service/context-scan.ts';
 import { comparePositions, type Position } from '../../src/service/cursor.ts';
@@ -430,4 +429,19 @@ test('a snapshot voids the indexes of its group', async (t) => {
   await replica.indexes.build();
   await assertBill(replica, ALL_CALLS);
   await assertQueues(replica, replica.now);
+});
+
+test('a build waits for room on the disk, and reports that', async (t) => {
+  const replica = await filled(t);
+  replica.rate = 2;
+  await replica.restart();
+  const room = t.mock.getter(replica.storage, 'hasRoomToIndex', () => false);
+  await replica.indexes.build();
+  assert.equal(replica.indexes.of(0), null);
+  assert.match(replica.indexes.job.report().error?.reason ?? '', /disk is too full/);
+  await assertBill(replica, ALL_CALLS);
+  room.mock.restore();
+  await replica.indexes.build();
+  assert.notEqual(replica.indexes.of(0), null);
+  assert.equal(replica.indexes.job.report().state, 'ok');
 });

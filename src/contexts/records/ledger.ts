@@ -13,7 +13,7 @@
  */
 import { BOOL, decoded, list, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
 import type { ValueOf } from '../../base/codec.ts';
-import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
+import { dayOf, HOUR_SECONDS } from '../../base/time.ts';
 import { PASS, type Pass, type Usage } from './budget.ts';
 import type { CommandOf } from './commands.ts';
 import { indexedFields } from './metadata-index.ts';
@@ -141,10 +141,6 @@ function indexWrite(rows: Rows, name: string, days: readonly number[]): Write {
   }
   const spans = [...counts].map(([firstDay, calls]) => ({ firstDay, calls }));
   return { table: 'ledger', context: name, key: INDEX_KEY, value: INDEX_ROW.encode(spans) };
-}
-
-function dayOf(ms: number): number {
-  return Math.floor(ms / DAY_MS);
 }
 
 function readDay(rows: Rows, name: string, day: number) {

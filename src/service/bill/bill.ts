@@ -3,6 +3,7 @@ import { groupOf } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { asObject } from '../../base/json.ts';
+import { dayOf } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import {
   indexedFields,
@@ -22,7 +23,7 @@ import { GroupCalls } from './group-calls.ts';
 import type { CallFilter, GroupCallsOptions, Share } from './group-calls.ts';
 import { LedgerSums, type LedgerQuery, type LedgerRows } from './ledger-sums.ts';
 import { Prices } from './prices.ts';
-import { dayOf, type Run } from './runs.ts';
+import type { Run } from './runs.ts';
 import {
   addTo,
   noCalls,
@@ -78,11 +79,12 @@ export class Bill {
   readonly #options: BillOptions;
   readonly #requests: PeerRequests<PartQuery, Part>;
   readonly #queue = new FairQueue({ ...QUEUE, ...WAITING });
-  #prices: Promise<Prices> | null = null;
+  readonly #loadPrices: () => Promise<Prices>;
   #readers: Promise<Readers> | null = null;
 
   constructor(options: BillOptions) {
     this.#options = options;
+    this.#loadPrices = Prices.loader(options.prices);
     this.#requests = new PeerRequests(options.network, RequestKind.costs, (query, timeoutMs) =>
       this.#partHere(query, performance.now() + timeoutMs),
     );
@@ -139,10 +141,6 @@ export class Bill {
   async priced(body: Buffer): Promise<Buffer> {
     const prices = await this.#loadPrices();
     return withPrices(body, ({ model, call }) => prices.usdOf(model, call));
-  }
-
-  #loadPrices(): Promise<Prices> {
-    return (this.#prices ??= Prices.load(this.#options.prices));
   }
 
   #loadReaders(): Promise<Readers> {

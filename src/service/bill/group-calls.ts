@@ -9,7 +9,7 @@
 import { decoded } from '../../base/codec.ts';
 import { groupOf } from '../../base/constants.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
-import { DAY_MS } from '../../base/time.ts';
+import { DAY_MS, dayOf } from '../../base/time.ts';
 import { billedCalls, decodeConfig, plainId, storedId, tenantOf } from '../../contexts/index.ts';
 import type { BilledCalls, ContextConfig, ModelCall } from '../../contexts/index.ts';
 import { contextsWithin, GroupTerms, type ListedRows } from '../context-scan.ts';
@@ -19,7 +19,7 @@ import type { IndexReader } from '../indexes/indexes.ts';
 import * as layout from '../indexes/layout.ts';
 import type { TimeRange } from '../queries.ts';
 import type { Prices } from './prices.ts';
-import { dayOf, isCut, meets, readRuns, type Pricing, type Run } from './runs.ts';
+import { isCut, meets, readRuns, type Pricing, type Run } from './runs.ts';
 
 const READ_ROWS = 256;
 /** Work between two turns of the event loop. */

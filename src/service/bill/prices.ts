@@ -77,6 +77,12 @@ export class Prices {
     return new Prices(own, await loadPricePackage());
   }
 
+  /** Loads at the first call. */
+  static loader(own: OwnPrices): () => Promise<Prices> {
+    let prices: Promise<Prices> | undefined;
+    return () => (prices ??= Prices.load(own));
+  }
+
   /** null if the product had no known price at that time. */
   ratesOf(product: Product, ms: number): Rates | null {
     const key = `${product.provider}\n${product.tier}\n${product.model}`;

@@ -1,6 +1,6 @@
 /** Runs: the priced sums of a context's model calls with one day and one model. */
 import type { TimeSlices } from '../../base/time-slices.ts';
-import { DAY_MS } from '../../base/time.ts';
+import { dayOf } from '../../base/time.ts';
 import { isMeasured, isRefused, type BilledCalls, type ModelCall } from '../../contexts/index.ts';
 import type { TimeRange } from '../queries.ts';
 import type { Prices } from './prices.ts';
@@ -17,11 +17,6 @@ export interface Run extends Required<Sum> {
   /** No call is older or newer. Both are of the same day. */
   oldestMs: number;
   newestMs: number;
-}
-
-/** Days since the epoch. */
-export function dayOf(ms: number): number {
-  return Math.floor(ms / DAY_MS);
 }
 
 /** Accumulator of runs. It never changes those that it is given. */

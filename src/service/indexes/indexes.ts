@@ -10,7 +10,7 @@ import { crc32 } from 'node:zlib';
 import { GROUP_COUNT } from '../../base/constants.ts';
 import { messageOf } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
-import type { JobLog } from '../../base/job.ts';
+import { Job, reasonOf, type JobLog } from '../../base/job.ts';
 import { pause } from '../../base/pause.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
@@ -35,7 +35,10 @@ const FIRST_DUE_ROWS = 8;
 const QUIET_BUILD_CONTEXTS = 1000;
 
 export interface IndexesOptions {
-  readonly storage: Pick<Storage, 'get' | 'contexts' | 'groups' | 'derived' | 'spaceState'>;
+  readonly storage: Pick<
+    Storage,
+    'get' | 'contexts' | 'groups' | 'derived' | 'spaceState' | 'hasRoomToIndex'
+  >;
   readonly prices: OwnPrices;
   readonly logger: JobLog & { readonly info: JobLog['warn'] };
 }
@@ -44,6 +47,8 @@ export interface IndexesOptions {
 export type IndexReader = Pick<Indexes, 'of' | 'update'>;
 
 export class Indexes {
+  /** Only keeps their health. */
+  readonly job: Job;
   readonly #options: IndexesOptions;
   readonly #parts: IndexParts;
   readonly #groups = new Map<number, GroupIndex>();
@@ -52,11 +57,11 @@ export class Indexes {
 
   constructor(options: IndexesOptions) {
     this.#options = options;
-    let prices: Promise<Prices> | undefined;
+    this.job = new Job('scrubber', options.logger);
     this.#parts = {
       storage: options.storage,
       basis: crc32(JSON.stringify([LAYOUT_VERSION, priceTableVersion(), [...options.prices]])),
-      loadPrices: () => (prices ??= Prices.load(options.prices)),
+      loadPrices: Prices.loader(options.prices),
       slices: new TimeSlices(SLICE_MS),
       mayWrite: () => !this.#closing.signal.aborted && options.storage.spaceState !== 'hard',
     };
@@ -117,6 +122,7 @@ export class Indexes {
     let contexts = 0;
     await inTurns([...missing, ...storage.derived.orphans()], BUILDS_AT_ONCE, async (group) => {
       if (!this.#parts.mayWrite()) return;
+      if (!storage.hasRoomToIndex) return this.job.failed('the disk is too full to build indexes');
       try {
         const rows = await storage.derived.reset(group);
         if (rows !== null) await new GroupIndex(group, rows, this.#parts).build();
@@ -126,6 +132,7 @@ export class Indexes {
         this.#logFailure(group, error);
       }
     });
+    if (missing.every((group) => this.of(group) !== null)) this.job.succeeded();
     if (contexts < QUIET_BUILD_CONTEXTS || !this.#parts.mayWrite()) return;
     logger.info({ type: 'indexes_built', groups: missing.length, contexts }, 'indexes built');
   }
@@ -180,6 +187,7 @@ export class Indexes {
 
   #logFailure(group: number, error: unknown): void {
     if (error instanceof VoidRowsError) return;
+    this.job.failed(`group ${group} cannot be indexed: ${reasonOf(error)}`);
     const fields = { type: 'index_failed', group, reason: messageOf(error) };
     this.#options.logger.warn(fields, 'could not index a group, will rebuild its indexes');
   }

@@ -18,9 +18,9 @@
 import { hash } from 'node:crypto';
 import { BOOL, list, oneOf, record, row, STRING, UINT, UINT_OR_NONE } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
-import { DAY_MS } from '../../base/time.ts';
+import { DAY_MS, dayOf } from '../../base/time.ts';
 import { metadataTerm, plainId, storedId, tenantOf } from '../../contexts/index.ts';
-import { dayOf, type Run } from '../bill/runs.ts';
+import type { Run } from '../bill/runs.ts';
 import type { Position } from '../cursor.ts';
 
 /** Raise it with any change to these rows, or to how calls are priced: nodes then rebuild them. */
