@@ -3,11 +3,11 @@
  * what is archived. Keeps nothing, so a restart or a new leader continues from the same rows.
  */
 import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
-import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, encodeCommand, FLOOR_FORMAT, isCold, isEdit, lacksCalls, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type ForkOrigin, type MessageRow, type ModelCall, type Policy, type Rows } from '../src/contexts/records/index.ts';
+import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, encodeCommand, FLOOR_FORMAT, isCold, isEdit, lacksCalls, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type ForkOrigin, type MessageRow, type Policy, type Rows } from '../src/contexts/records/index.ts';
 import { decoded } from '../src/base/codec.ts';
 import { gaps, withRange, type SeqRanges } from '../src/base/seq-ranges.ts';
 import { splitRow, type ArchiveMessage } from './archived-rows.ts';
-import { callsFrom, unarchivedCalls, type CallSlice, type PricedCall } from './model-calls.ts';
+import { callsFrom, unarchivedCalls, withPrices, type CallPrices, type CallSlice, type PricedCall } from './model-calls.ts';
 
 const PAGE = 500;
 /** Message rows read in one turn of the event loop. */
@@ -43,7 +43,7 @@ export interface ArchiveNode {
   readonly catchUp: (group: number) => Promise<boolean>;
   /** Whether every member writes facts, and none can go back to a release that does not. */
   readonly isUpgraded: () => boolean;
-  readonly prices: () => Promise<{ usdOf(model: string, call: ModelCall): number | null }>;
+  readonly prices: () => Promise<CallPrices>;
   /** Commits a command in a group led here; true once it is applied here. Never rejects. */
   readonly propose: (group: number, command: Uint8Array) => Promise<boolean>;
   /** A message and a policy as the API returns them. */
@@ -111,6 +111,14 @@ interface AckCommand {
   readonly acks: readonly ArchiveAck[];
   /** Messages that it trims. */
   readonly rows: number;
+}
+
+/** Undefined if readers do not find the context. */
+export function contextState(rows: Rows, context: string, renderPolicy: ArchiveNode['renderPolicy']): ArchiveContext | undefined {
+  const header = rows.header(context);
+  const config = rows.config(context);
+  if (!isVisible(header) || config === undefined) return undefined;
+  return { ...header, ...config, policyText: renderPolicy(config.policy), windowTokens: header.window.tokens };
 }
 
 export class Backlog {
@@ -181,16 +189,11 @@ export class Backlog {
     const compacted = compactions.length < COMPACTIONS_MAX ? header.version : (compactions.at(-1)?.version ?? header.version);
     const state = { ...current, version: Math.min(compacted, upto) };
     const next = reader.isFull && (upto < header.version || seq <= header.lastSeq) ? { fromSeq: seq, afterVersion: upto } : null;
-    return { context, state, messages: reader.messages.sort((a, b) => a.seq - b.seq), removed, compactions, calls: calls && (await this.priced(calls)), next };
+    return { context, state, messages: reader.messages.sort((a, b) => a.seq - b.seq), removed, compactions, calls: calls && withPrices(calls, await this.node.prices()), next };
   }
 
-  /** Undefined if readers do not find the context. */
   stateOf(context: string): ArchiveContext | undefined {
-    const rows = this.node.rowsOf(context);
-    const header = rows.header(context);
-    const config = rows.config(context);
-    if (!isVisible(header) || config === undefined) return undefined;
-    return { ...header, ...config, status: header.status, policyText: this.node.renderPolicy(config.policy), windowTokens: header.window.tokens };
+    return contextState(this.node.rowsOf(context), context, this.node.renderPolicy);
   }
 
   /** Slices with the state and every call of a context, archived or not, and no messages. */
@@ -203,7 +206,7 @@ export class Backlog {
       const calls = callsFrom(rows, context, key);
       key = calls.ack.upto;
       end = rows.header(context)?.costKeys?.end ?? 0;
-      yield { context, state, messages: [], removed: [], compactions: [], calls: await this.priced(calls), next: null };
+      yield { context, state, messages: [], removed: [], compactions: [], calls: withPrices(calls, await this.node.prices()), next: null };
     }
   }
 
@@ -231,11 +234,6 @@ export class Backlog {
 
   isUpgraded(): boolean {
     return this.node.isUpgraded();
-  }
-
-  private async priced({ rows, ack }: CallSlice): Promise<CallSlice<PricedCall>> {
-    const prices = await this.node.prices();
-    return { rows: rows.map((call) => ({ ...call, usd: prices.usdOf(call.model, call) })), ack };
   }
 
   /** Proposes marks and trims what they allow. A context whose command fails stays pending, as does one with messages left to trim. */

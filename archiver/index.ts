@@ -11,7 +11,7 @@ import type { ArchiveReader } from './reader.ts';
 import type { ArchiveSearch } from './search.ts';
 import { connectionWarnings, ownerCheck, type OwnerCheck } from './setup-checks.ts';
 
-export { Backlog } from './backlog.ts';
+export { Backlog, contextState } from './backlog.ts';
 export type { ContextSlice } from './backlog.ts';
 export { joinRow, splitRow } from './archived-rows.ts';
 export type { ArchivedMessage } from './archived-rows.ts';
@@ -23,7 +23,7 @@ export type { RestoredPage, StoredPage } from './images/copies.ts';
 export type { NewImage } from './images/writer.ts';
 export { parseDatabase, postgresVariables } from './database-url.ts';
 export { ArchiveSetupError, errorText, publicText } from './postgres.ts';
-export { callsFrom } from './model-calls.ts';
+export { callsFrom, withPrices } from './model-calls.ts';
 export type { SearchHit, SearchQuery } from './search.ts';
 export { connectionWarnings, type ArchiveFiller, type ArchiveOptions };
 

@@ -122,6 +122,14 @@ export function callsFrom(rows: Rows, context: string, fromKey: number): CallSli
   };
 }
 
+export interface CallPrices {
+  usdOf(model: string, call: ModelCall): number | null;
+}
+
+export function withPrices({ rows, ack }: CallSlice, prices: CallPrices): CallSlice<PricedCall> {
+  return { rows: rows.map((call) => ({ ...call, usd: prices.usdOf(call.model, call) })), ack };
+}
+
 /** A row of `fastpaca_calls`. */
 export function callRow(call: PricedCall): object {
   const { usage } = call;

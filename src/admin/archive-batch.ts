@@ -1,7 +1,9 @@
 /** Batch of a restore's writes to the archive: turns stored rows into those that a flush writes. */
 import {
   callsFrom,
+  contextState,
   splitRow,
+  withPrices,
   type ArchiveFiller,
   type ContextSlice,
   type RestoredPage,
@@ -10,7 +12,6 @@ import { decoded } from '../base/codec.ts';
 import {
   CostRows,
   decodeCompaction,
-  isVisible,
   quotedId,
   Removals,
   type CompactionRecord,
@@ -52,11 +53,10 @@ export class ArchiveBatch {
     for (let key = first; key < end;) {
       // A slice has one range of calls.
       if (key > first) await this.flush();
-      const { rows: calls, ack } = callsFrom(rows, context, key);
-      const priced = calls.map((call) => ({ ...call, usd: this.#prices.usdOf(call.model, call) }));
-      this.#sliceOf(rows, context).calls = { rows: priced, ack };
-      await this.#added(calls.length, 0);
-      key = ack.upto;
+      const calls = withPrices(callsFrom(rows, context, key), this.#prices);
+      this.#sliceOf(rows, context).calls = calls;
+      await this.#added(calls.rows.length, 0);
+      key = calls.ack.upto;
     }
   }
 
@@ -107,12 +107,8 @@ export class ArchiveBatch {
 }
 
 function emptySlice(rows: Rows, context: string): OpenSlice {
-  const header = rows.header(context);
-  const config = rows.config(context);
-  if (!isVisible(header) || config === undefined)
-    throw new Error(`${quotedId(context)} has no settings`);
-  const derived = { policyText: policyText(config.policy), windowTokens: header.window.tokens };
-  const state = { ...header, ...config, ...derived };
+  const state = contextState(rows, context, policyText);
+  if (state === undefined) throw new Error(`${quotedId(context)} has no settings`);
   const removals = new Removals(rows, context);
   return { context, state, removals, messages: [], removed: [], compactions: [], next: null };
 }
