@@ -15,6 +15,7 @@ import type { ContextSlice, PendingContext, SliceStart } from './backlog.ts';
 import { checkNewestImages } from './images/losses.ts';
 import { prepareArchive } from './migrations.ts';
 import { ArchiveSetupError, Breaker, errorText, isTimeout, publicText } from './postgres.ts';
+import type { Repair } from './repair/repair.ts';
 import { checkSearchPath } from './setup-checks.ts';
 import { stopSampling } from './statistics.ts';
 import { writeBatch } from './writer.ts';
@@ -46,6 +47,18 @@ interface Batch {
   calls: number;
 }
 
+/** Work for the pauses between flushes. */
+interface Task {
+  readonly name: 'repair' | 'upgrade';
+  /** False if there is nothing more to do for now. */
+  step(client: pg.Client): Promise<boolean>;
+}
+
+const TASK_FAILURES = {
+  repair: { type: 'archive_repair_failed', text: 'the archive cannot be repaired' },
+  upgrade: { type: 'archive_upgrade_failed', text: 'the archive cannot be upgraded' },
+};
+
 export class FlushLoop {
   /** Its backlog counts the messages that are not archived. */
   readonly job: Job;
@@ -55,9 +68,9 @@ export class FlushLoop {
   private readonly flushed: () => string | null;
   private readonly breaker: Breaker;
   private readonly connector: Connector;
-  private readonly backfill: Backfill;
-  /** Why the last steps of the backfill failed, or null. */
-  private backfillFailure: string | null = null;
+  private readonly tasks: Task[];
+  /** Why the last steps of a task failed, or null. */
+  private taskFailure: string | null = null;
   private readonly cancel = new AbortController();
   private client: pg.Client | null = null;
   private batchRows: number;
@@ -75,11 +88,13 @@ export class FlushLoop {
   private pausing: AbortController | null = null;
 
   /** `flushed` is called when all pending contexts are flushed. It returns why the work that follows a flush fails, or null. */
-  constructor(options: ArchiveOptions, flushed: () => string | null = () => null) {
+  constructor(options: ArchiveOptions, flushed: () => string | null = () => null, repair?: Repair) {
     this.job = new Job('archive', options.log);
     this.options = options;
     this.flushed = flushed;
-    this.backfill = new Backfill(options);
+    const backfill = new Backfill(options);
+    this.tasks = [{ name: 'upgrade', step: (client) => backfill.step(client) }];
+    if (repair !== undefined) this.tasks.push({ name: 'repair', step: (client) => repair.step(client) });
     this.connector = new Connector(options.config, { role: 'writer', statementMs: STATEMENT_MS });
     this.batchRows = options.config.batchSize;
     this.breaker = new Breaker({ stepMs: RETRY_MS, stepMsMax: RETRY_MS_MAX, random: options.random, now: () => performance.now() });
@@ -160,27 +175,31 @@ export class FlushLoop {
     } finally {
       await Promise.allSettled([next, acked]);
     }
-    const failure = this.flushed() ?? this.backfillFailure;
+    const failure = this.flushed() ?? this.taskFailure;
     if (this.rejections > 0) this.job.failed('Postgres rejects some contexts, which the log names (archive_rejected)');
     else if (failure !== null) this.job.failed(failure);
     else this.job.succeeded();
   }
 
-  /** Adds missing facts in place of the pause. True if the next flush came due before their end. */
+  /** Runs the tasks in place of the pause. True if the next flush came due before their end. */
   private async fill(): Promise<boolean> {
     const { client, options: { config, log } } = this;
     if (client === null || this.job.isClosed) return false;
     const dueAt = performance.now() + config.flushIntervalMs;
-    this.backfillFailure = null;
-    try {
-      while (await this.watched(() => this.backfill.step(client))) {
-        if (this.job.isClosed || this.isBatchDue || performance.now() >= dueAt) return true;
+    this.taskFailure = null;
+    for (const { name, step } of this.tasks) {
+      try {
+        while (await this.watched(() => step(client))) {
+          if (this.job.isClosed || this.isBatchDue || performance.now() >= dueAt) return true;
+        }
+      } catch (error) {
+        this.disconnect();
+        if (this.job.isClosed) return false;
+        const { type, text } = TASK_FAILURES[name];
+        this.taskFailure = `${text}: ${publicText(error)}`;
+        log.warn({ type, reason: errorText(error) }, `${text}, will retry`);
+        return false;
       }
-    } catch (error) {
-      this.disconnect();
-      if (this.job.isClosed) return false;
-      this.backfillFailure = `the archive cannot be upgraded: ${publicText(error)}`;
-      log.warn({ type: 'archive_upgrade_failed', reason: errorText(error) }, 'rows of an earlier release could not be filled in, will retry');
     }
     return false;
   }

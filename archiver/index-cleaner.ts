@@ -1,14 +1,16 @@
 /**
  * Rebuilds the index of words after erasures: VACUUM takes rows out of a GIN index, but never their
  * words. A rebuild reads the whole table and blocks searches, so it serves all erasures since the
- * last one, and a large index is left to deploy/postgres/fastpaca-scrub.sql.
+ * last one, and a large index is left to deploy/postgres/fastpaca-scrub.sql. A request stays in
+ * `fastpaca_reindex` until its rebuild, so any node can resume it.
  */
 import { pause, within } from '../src/base/pause.ts';
 import type pg from 'pg';
 import { Connector } from './connection.ts';
 import type { DatabaseConfig } from './database-url.ts';
+import type { Queryable } from './images/writer.ts';
 import type { ArchiveOptions } from './options.ts';
-import { errorText, isBlocked } from './postgres.ts';
+import { DURABLE, errorText, isBlocked } from './postgres.ts';
 
 /** Size of `message_words` up to which a rebuild takes about a second. */
 const TABLE_BYTES_MAX = 16 * 1024 * 1024;
@@ -18,11 +20,20 @@ const REST_BYTES_PER_MS = 100;
 const RETRY_MS = 60_000;
 /** An erasure waits this long for the rebuild, which then follows in the background. */
 const WAIT_MS = 10_000;
+/** A node looks for abandoned requests at its start, and then this often. */
+const RESUME_MS = 3_600_000;
 const POLL_MS = 200;
 const STATEMENT_MS = 4000;
 
+const REQUEST = `
+INSERT INTO fastpaca_reindex DEFAULT VALUES
+ON CONFLICT (only_row) DO UPDATE SET requested_by = excluded.requested_by RETURNING ${DURABLE}`;
+/** A request since the survey stays. */
+const COMPLETE = 'DELETE FROM fastpaca_reindex WHERE requested_by = $1::xid8';
 /** All deletions so far have a lower transaction id. */
-const SURVEY = `SELECT pg_current_xact_id()::text AS horizon, pg_table_size('message_words')::float8 AS bytes`;
+const SURVEY = `
+SELECT pg_current_xact_id()::text AS horizon, pg_table_size('message_words')::float8 AS bytes,
+  (SELECT requested_by::text FROM fastpaca_reindex) AS request`;
 /** A rebuild includes deleted rows while an older transaction can still see them. */
 const IS_PAST = `
 SELECT WHERE pg_snapshot_xmin(pg_current_snapshot()) > $1::xid8 AND NOT EXISTS (
@@ -37,6 +48,12 @@ const REBUILD = `
 SET LOCAL lock_timeout = '1500ms';
 SET LOCAL statement_timeout = '3s';
 REINDEX INDEX message_words_words`;
+
+interface Survey {
+  readonly horizon: string;
+  readonly bytes: number;
+  readonly request: string | null;
+}
 
 interface IndexCleanerOptions {
   readonly config: DatabaseConfig;
@@ -54,6 +71,7 @@ export class IndexCleaner {
   /** True until the newest rebuild begins: it then covers every erasure that has asked. */
   private isQueued = false;
   private restsUntil = 0;
+  private resumesAt = 0;
 
   constructor(options: IndexCleanerOptions) {
     this.options = options;
@@ -61,7 +79,18 @@ export class IndexCleaner {
     this.pool = new Connector(options.config, purpose).pool(1);
   }
 
-  /** Call it after an erasure. Resolves after the rebuild, or without it if that is not near. */
+  /** Call it after an erasure, and before `clean`. Not over this pool, which a rebuild may occupy. */
+  async request(client: Queryable): Promise<void> {
+    await client.query(REQUEST);
+  }
+
+  async resume(client: Queryable): Promise<void> {
+    if (performance.now() < this.resumesAt) return;
+    if ((await client.query('SELECT FROM fastpaca_reindex')).rows.length > 0) void this.clean();
+    this.resumesAt = performance.now() + RESUME_MS;
+  }
+
+  /** Resolves after the rebuild, or without it if that is not near. */
   async clean(): Promise<void> {
     const { waitMs = WAIT_MS } = this.options;
     if (!this.isQueued) this.last = this.last.then(() => this.run());
@@ -92,12 +121,15 @@ export class IndexCleaner {
   }
 
   private async rebuild(): Promise<void> {
-    const [table] = (await this.pool.query<{ horizon: string; bytes: number }>(SURVEY)).rows;
-    if (table === undefined || table.bytes > TABLE_BYTES_MAX) return;
-    while ((await this.pool.query(IS_PAST, [table.horizon])).rows.length === 0) {
-      if (!(await pause(POLL_MS, this.closing.signal))) return;
+    const [table] = (await this.pool.query<Survey>(SURVEY)).rows;
+    if (table === undefined) return;
+    if (table.bytes <= TABLE_BYTES_MAX) {
+      while ((await this.pool.query(IS_PAST, [table.horizon])).rows.length === 0) {
+        if (!(await pause(POLL_MS, this.closing.signal))) return;
+      }
+      await this.pool.query(REBUILD);
+      this.restsUntil = performance.now() + table.bytes / REST_BYTES_PER_MS;
     }
-    await this.pool.query(REBUILD);
-    this.restsUntil = performance.now() + table.bytes / REST_BYTES_PER_MS;
+    await this.pool.query(COMPLETE, [table.request]);
   }
 }

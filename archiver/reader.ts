@@ -34,6 +34,12 @@ export interface ArchiveUnavailable {
 
 export type ArchiveRead<T> = { readonly ok: true; readonly value: T } | ArchiveUnavailable;
 
+/** For background work, which a failure ends. */
+export function valueOf<T>(read: ArchiveRead<T>): T {
+  if (!read.ok) throw new Error(read.code);
+  return read.value;
+}
+
 /** Archived messages only: a missing one is an error. */
 export interface RangeQuery {
   readonly from: number;
@@ -204,8 +210,23 @@ export class ArchiveReader {
   }
 
   /** Takes erased words out of the index of words, as far as IndexCleaner does. Ends within seconds, and never rejects. */
-  cleanIndex(): Promise<void> {
-    return this.indexCleaner.clean();
+  async cleanIndex(): Promise<void> {
+    await this.attempt(() => this.indexCleaner.request(this.pool));
+    await this.indexCleaner.clean();
+  }
+
+  /** As `cleanIndex`, but waits only until Postgres has the request, which no restart then loses. */
+  requestIndexCleaning(): Promise<ArchiveRead<unknown>> {
+    return this.attempt(async () => {
+      await this.checkOwner?.(this.pool);
+      await this.indexCleaner.request(this.pool);
+      void this.indexCleaner.clean();
+    });
+  }
+
+  /** Takes up a request that was left unfinished. Cheap to repeat. */
+  resumeIndexCleaning(client: pg.Client): Promise<void> {
+    return this.indexCleaner.resume(client);
   }
 
   async close(): Promise<void> {

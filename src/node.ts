@@ -285,6 +285,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
       if (event.type === 'call_lost' && leads(group)) metrics.modelCalled({ model: event.model, status: 'lost', inputTokens: 0, cachedTokens: 0, outputTokens: 0, firstTokenMs: null });
       if ((event.type === 'purged' || event.type === 'erasing' || event.type === 'hastened') && leads(group)) erasure.check(group);
       if (event.type === 'purged' && leads(group)) expiredRows.check(group);
+      if (event.type === 'hastened' && leads(group)) archive?.repair?.checkPurged(event.context);
       if (event.type === 'purged') webhook?.cancel(event.context);
       if (event.type !== 'context' || event.compactionTriggered === undefined || !leads(group)) return;
       webhook?.notify(group, { context: event.context, version: event.version, usedTokens: event.usedTokens, tokenBudget: event.compactionTriggered.tokenBudget });

@@ -27,7 +27,7 @@ export async function checkNewestImages(
     throw lossOf(`conversations that became cold until ${new Date(lost.image).toISOString()}`);
 }
 
-/** Leaves out the contexts whose loss an operator has accepted, so they stay hot. Throws ArchiveSetupError at any other loss. */
+/** Leaves out the contexts whose loss an operator has accepted, so they stay hot until their repair. Throws ArchiveSetupError at any other loss. */
 export async function archivedAmong<
   T extends { readonly context: string; readonly header: ContextHeader },
 >(client: Queryable, contexts: readonly T[]): Promise<T[]> {

@@ -1,4 +1,5 @@
 /** Reads, finds and deletes images. */
+import { incarnationOf, type ContextHeader } from '../../src/contexts/records/index.ts';
 import { BY_INDEX } from '../postgres.ts';
 import {
   decodeManifest,
@@ -87,6 +88,20 @@ export async function eraseImagesUpto(
     [context, image],
   );
   await deleteImages(client, `${IMAGES} AND (image <= $2 OR ${IS_INHERITED})`, [context, image]);
+}
+
+/** After a rollback: the images from before the last erasure. One that the header names is newer than `warmedAt`. */
+export function eraseFormerImages(
+  client: Queryable,
+  context: string,
+  header: ContextHeader,
+): Promise<void> {
+  const values = [context, header.warmedAt ?? 0, header.erasedVersion, incarnationOf(header)];
+  return deleteImages(
+    client,
+    `${IMAGES} AND image <= $2 AND version <= $3 AND incarnation = $4`,
+    values,
+  );
 }
 
 export async function isImageErased(client: Queryable, name: ImageName): Promise<boolean> {

@@ -52,4 +52,16 @@ COMMENT ON COLUMN contexts.erased_image IS 'An erasure has deleted the images up
 
 ALTER TABLE fastpaca_archive ADD loss_accepted_at timestamptz;
 COMMENT ON COLUMN fastpaca_archive.loss_accepted_at IS 'An operator has given up what the archive lost before this time';
-${grantToWriters('fastpaca_images, fastpaca_image_pages, fastpaca_image_marks, fastpaca_newest_images')}`;
+
+CREATE TABLE fastpaca_repairs (
+  raft_group integer PRIMARY KEY,
+  loss_accepted_at timestamptz NOT NULL
+);
+COMMENT ON TABLE fastpaca_repairs IS 'The last loss after which each group has completed its repair';
+
+CREATE TABLE fastpaca_reindex (
+  only_row boolean PRIMARY KEY DEFAULT true CHECK (only_row),
+  requested_by xid8 NOT NULL DEFAULT pg_current_xact_id()
+);
+COMMENT ON TABLE fastpaca_reindex IS 'Has a row while the index of words awaits its rebuild after an erasure';
+${grantToWriters('fastpaca_images, fastpaca_image_pages, fastpaca_image_marks, fastpaca_newest_images, fastpaca_repairs, fastpaca_reindex')}`;

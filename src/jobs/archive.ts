@@ -1,5 +1,5 @@
 /** Connects the archive to this node: its groups, rows and proposals. */
-import { Backlog, openArchive, type Archive } from '../../archiver/index.ts';
+import { Backlog, openArchive, type Archive, type ArchiveNode } from '../../archiver/index.ts';
 import type { ClusterNode, NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
@@ -9,7 +9,7 @@ import { policyText, Prices, renderMessage, type Indexes } from '../service/inde
 /** null where no archive is configured; nothing of Postgres is loaded then. */
 export async function openNodeArchive({ config, storage, metrics, logger, prices, indexes }: NodeParts & { readonly prices: OwnPrices; readonly indexes: Indexes }, { host, machine, router }: ClusterNode): Promise<Archive | null> {
   if (config.archiver === null) return null;
-  const backlog = new Backlog({
+  const node: ArchiveNode = {
     storage,
     withWork: indexes.withWork,
     groupOf,
@@ -26,6 +26,6 @@ export async function openNodeArchive({ config, storage, metrics, logger, prices
     renderPolicy: policyText,
     tailKeep: config.tailKeep,
     trimmed: metrics.archive.trimmed,
-  });
-  return openArchive({ config: config.archiver, backlog, metrics: metrics.archive, log: logger, random: Math.random });
+  };
+  return openArchive({ config: config.archiver, backlog: new Backlog(node), metrics: metrics.archive, log: logger, random: Math.random }, node);
 }

@@ -38,7 +38,7 @@ export interface SweeperOptions {
   readonly router: Pick<Router, 'propose'>;
   readonly erasure: Pick<Erasure, 'checkReplicas'>;
   /** null where no archive is configured. */
-  readonly archive: Pick<Archive['reader'], 'cleanIndex' | 'forget'> | null;
+  readonly archive: Pick<Archive['reader'], 'requestIndexCleaning' | 'forget'> | null;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
   readonly now: () => number;
 }
@@ -89,12 +89,15 @@ export class Sweeper {
 
   /** True once nothing is left of the expiries before this time. Throws if that is overdue. */
   async #cleanFiles(group: GroupId, expiredBefore: number): Promise<boolean> {
-    const { erasure, logger, now } = this.#options;
+    const { erasure, archive, logger, now } = this.#options;
     const batch = this.#batches.get(group) ?? (await this.#begin(group, expiredBefore));
     if (batch === null) return true;
     this.#batches.set(group, batch);
     const { isClean, reasons } = await erasure.checkReplicas(batch);
     if (isClean) {
+      // First, because after `purge_done` nothing else tells that the index has their words.
+      const requested = await archive?.requestIndexCleaning();
+      if (requested?.ok === false) throw new Error(requested.code);
       await this.#proposeEach(group, 'purge_done', batch.contexts);
       this.#batches.delete(group);
       const fields = { type: 'swept', group, contexts: batch.contexts.length };
@@ -107,13 +110,11 @@ export class Sweeper {
   }
 
   async #begin(group: GroupId, expiredBefore: number): Promise<Batch | null> {
-    const { host, archive } = this.#options;
+    const { host } = this.#options;
     const isDue = ({ incarnation }: Purged): boolean => incarnation < expiredBefore;
     const contexts = await this.#find(group, 'uncleaned', isDue);
     const upTo = host.status(group)?.applied;
     if (contexts.length === 0 || upTo === undefined) return null;
-    // Not awaited, so that many groups share one rebuild.
-    void archive?.cleanIndex();
     const trace = { group, upTo, contexts: contexts.map(({ context }) => context), isSweep: true };
     return { contexts, trace, startedAt: performance.now() };
   }

@@ -16,7 +16,7 @@ test('a change of the schema needs a new migration', () => {
       '51ae850e',
       'fdb94cd4',
       '8835793b',
-      '5c12818d',
+      'a0c106c2',
       '78315e0b',
     ],
   );

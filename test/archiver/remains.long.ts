@@ -180,6 +180,21 @@ describe('the index of words', () => {
     await until('the rebuild', async () => !(await isIndexed()));
   });
 
+  test('is rebuilt by another node if the one that erased stops first', async (t) => {
+    const { owner, reader, options, connect, isIndexed, has } = await openArchive(t);
+    const dump = await connect('postgres');
+    await dump.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
+    const stopping = new ArchiveReader(options);
+    await stopping.erase('gone');
+    await stopping.requestIndexCleaning();
+    await stopping.close();
+    await dump.query('COMMIT');
+    assert.equal(await isIndexed(), true);
+    await reader.resumeIndexCleaning(owner);
+    await until('the rebuild', async () => !(await has('fastpaca_reindex')));
+    assert.equal(await isIndexed(), false);
+  });
+
   test('of a large archive is left to the maintenance', async (t) => {
     const { owner, reader, isIndexed } = await openArchive(t);
     await owner.query(`

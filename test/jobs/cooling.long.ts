@@ -157,5 +157,8 @@ test('nothing leaves after a rollback, until the operator accepts the loss', asy
     'DELETE FROM fastpaca_newest_images; UPDATE fastpaca_archive SET loss_accepted_at = now()',
   );
   await until('cooling to go on', async () => (await imagesOf('newer')).length > 0);
-  assert.deepEqual(await imagesOf('new'), []);
+  await until('the repaired one to cool', async () => (await imagesOf('new')).length > 0);
+  const lost = /archive_incomplete.*"damaged".*cannot be repaired|cannot be repaired.*"damaged"/;
+  await until('the lost one to be named', async () => lost.test(await node.log()));
+  assert.equal((await imagesOf('damaged')).length, 1);
 });

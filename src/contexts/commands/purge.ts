@@ -29,7 +29,9 @@ export function purge(rows: Rows, context: string, header: ContextHeader, propos
   if (header.status !== 'purged') return erase(rows, context, header, proposal, { ok: true, type: 'purge', complete: false });
   const hastened = hasten(rows, context);
   const complete = hastened === null && rows.get('purging', context, '') === undefined;
-  return { ...answer({ ok: true, type: 'purge', complete }), ...hastened };
+  // A rollback of the archive may have undone a complete purge, so the leader checks it.
+  const events = complete ? [{ type: 'hastened', context } as const] : [];
+  return { ...answer({ ok: true, type: 'purge', complete }), events, ...hastened };
 }
 
 export function purgeIdle(rows: Rows, { context, updatedBefore }: CommandOf<'purge_idle'>, header: ContextHeader, proposal: Proposal): Outcome {

@@ -43,6 +43,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'admin/marks',
       'admin/start',
       'admin/upstream-check',
+      'archiver/repair',
       'cli/cluster',
       'cli/import-again',
       'cli/large-files',

@@ -1,0 +1,120 @@
+/** A real node whose archive goes back to an earlier copy of itself. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { GROUP_COUNT } from '../../src/base/constants.ts';
+import { startArchivedCluster } from '../support/archived-cluster.ts';
+import { queryOnce } from '../support/postgres.ts';
+import { call, until } from '../support/processes.ts';
+import { execute } from '../support/programs.ts';
+
+const COOLING = { FASTPACA_COLD_AFTER_MS: '1000' };
+const { cluster, postgres } = await startArchivedCluster(1, { FASTPACA_TAIL_KEEP: '2' });
+const node = cluster.node(0);
+const DATABASE_URL = postgres.url.replace(/postgres$/, 'earlier');
+
+const has = async (rows: string, url = DATABASE_URL): Promise<boolean> =>
+  (await queryOnce(url, `SELECT FROM ${rows}`)).length > 0;
+
+async function send(method: string, path: string, body?: object) {
+  const answer = await call(`${node.url}/v1/contexts/${path}`, method, body);
+  assert.ok(answer.status < 300, `${method} ${path}: ${answer.text}`);
+  return answer;
+}
+
+const said = (content: string) => ({ role: 'user', content });
+const say = (id: string, content: string, count = 1) =>
+  send('POST', `${id}/messages`, {
+    create: true,
+    messages: Array.from({ length: count }, () => said(content)),
+  });
+const purge = (id: string, query = '') =>
+  until(
+    `the purge of ${id}`,
+    async () => (await send('DELETE', `${id}?purge=true${query}`)).status === 204,
+  );
+
+async function fastpaca(...args: string[]): Promise<void> {
+  const options = { cwd: cluster.dir, env: { FASTPACA_URL: node.url } };
+  const { code, err } = await execute('cli/fastpaca.js', args, options);
+  assert.equal(code, 0, err);
+}
+
+const untilCold = (count: number) =>
+  until(`${count} cold conversations`, async () => {
+    const { text } = await call(`${node.url}/metrics`);
+    return text.includes(`fastpaca_contexts_cold ${count}\n`);
+  });
+
+async function writeBeforeTheCopy(): Promise<void> {
+  for (const id of ['kept', 'restored', 'continued']) await say(id, 'early');
+  await say('edited', 'early', 2);
+  await fastpaca('backup', 'saved');
+  for (const id of ['purged', 'repeated', 'erased', 'restored']) await say(id, 'secret');
+  await say('cleared', 'secret', 9);
+  await send('POST', 'cleared/usage', { version: 9, input_tokens: 90 });
+  await send('DELETE', 'erased/messages/1');
+  await node.restart('SIGTERM', COOLING);
+  await untilCold(8);
+}
+
+async function writeAfterTheCopy(): Promise<void> {
+  await say('new', 'late', 300);
+  await send('POST', 'new/usage', { version: 300, input_tokens: 900 });
+  await say('continued', 'late');
+  await send('PUT', 'edited/messages/1', { message: said('late') });
+  await send('DELETE', 'edited/messages/2');
+  await send('POST', 'edited/compact', { replacement: [said('summary')] });
+  await send('DELETE', 'erased/messages/1?erase=true');
+  await Promise.all([
+    purge('purged'),
+    purge('repeated'),
+    purge('restored'),
+    purge('cleared', '&keep_id=true'),
+  ]);
+  await fastpaca('restore', 'saved', '--context', 'restored');
+  await until('the erasure', async () => !(await send('GET', 'erased')).json['erasing']);
+  await until('the flush', async () => (await send('GET', 'restored')).json['archived_seq'] === 1);
+}
+
+await writeBeforeTheCopy();
+await node.kill('SIGTERM');
+await postgres.query('CREATE DATABASE earlier TEMPLATE postgres');
+await node.startReady({ FASTPACA_COLD_AFTER_MS: '0' });
+await writeAfterTheCopy();
+await node.restart('SIGTERM', { DATABASE_URL, FASTPACA_COLD_AFTER_MS: '0' });
+
+test('a repeated purge deletes what has returned', async () => {
+  const messages = `messages WHERE context_id = 'repeated'`;
+  assert.equal(await has(messages), true);
+  await purge('repeated');
+  await until('the deletion', async () => !(await has(messages)), 10_000);
+});
+
+test('an accepted loss is repaired, and rows that the nodes do not know stay', async () => {
+  // Its row in `contexts` is current again, and hides the gap.
+  await say('continued', 'afterwards');
+  await until('the flush', () => has(`messages WHERE context_id = 'continued' AND seq = 3`));
+  await queryOnce(
+    DATABASE_URL,
+    `INSERT INTO contexts (id, status, version, config_revision, last_seq) VALUES ('unknown', 'active', 0, 0, 0);
+    DELETE FROM messages WHERE context_id = 'kept';
+    UPDATE fastpaca_archive SET loss_accepted_at = now()`,
+  );
+  await until('the repair', () => has(`fastpaca_repairs HAVING count(*) = ${GROUP_COUNT}`));
+  await until('the words', async () => !(await has('fastpaca_unindexed')));
+  for (const rows of [
+    `messages t WHERE (context_id, seq) <> ('continued', 3)`,
+    `message_words t WHERE (context_id, seq) <> ('continued', 3)`,
+    'compactions t',
+    'calls t',
+    'context_labels t',
+    'fastpaca_image_pages t',
+  ]) {
+    const query = `SELECT to_jsonb(t) AS row FROM ${rows} ORDER BY 1`;
+    const expected = await postgres.query(query);
+    assert.notDeepEqual(expected, []);
+    assert.deepEqual(await queryOnce(DATABASE_URL, query), expected);
+  }
+  assert.equal(await has(`contexts WHERE id = 'unknown' AND status = 'active'`), true);
+  assert.doesNotMatch(await node.log(), /archive_(rejected|incomplete|repair_failed)/);
+});
