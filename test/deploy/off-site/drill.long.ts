@@ -1,6 +1,7 @@
 /**
  * The drill: three nodes with an archive are backed up to S3 under writes. A purged conversation
- * comes back alone, then everything after the loss of all disks. The commands are those of the docs.
+ * comes back alone, then everything after the loss of all disks. The idle conversations are cold.
+ * The commands are those of the docs.
  */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
@@ -28,7 +29,12 @@ const CONVERSATIONS = [
   { id: 'neighbour', word: 'narwhal', tenant: null },
   { id: LOST, word: 'pelican', tenant: 'acme' },
 ] as const;
-type Conversation = (typeof CONVERSATIONS)[number];
+
+interface Conversation {
+  readonly id: string;
+  readonly tenant: string | null;
+  readonly word: string;
+}
 
 const bucket = new Bucket();
 let postgres: PostgresServer;
@@ -134,6 +140,7 @@ before(async () => {
     DATABASE_URL: postgres.url,
     FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
     FASTPACA_TAIL_KEEP: '5',
+    FASTPACA_COLD_AFTER_MS: '2000',
   });
   await bucket.start(join(cluster.dir, 's3'));
   terminal = new Terminal(join(cluster.dir, 'operator'), { FASTPACA_URL: urls().join() });
@@ -149,6 +156,10 @@ before(async () => {
   await until('the nodes to trim', async () => {
     const infos = await Promise.all(CONVERSATIONS.map((of) => send(of, 'GET ~')));
     return infos.every((info) => Number(info['trimmed_seq']) > MESSAGES / 2);
+  });
+  await until('the conversations to cool', async () => {
+    const metrics = await call(`${cluster.node(0).url}/metrics`);
+    return metrics.text.includes(`fastpaca_contexts_cold ${CONVERSATIONS.length}\n`);
   });
 });
 after(async () => {
@@ -199,6 +210,23 @@ test('a purged conversation comes back alone, from the backup before the mistake
   await searchFinds(lost, lost.word, MESSAGES - 1);
 });
 
+test('a cold tenant is copied by its export, and comes back from the backup', async () => {
+  const of = CONVERSATIONS[2];
+  await type(line('docs/backup.md', 'export --all --tenant'));
+  await type(line('docs/backup.md', 'import acme.jsonl').replace(/acme$/, 'copy'));
+  const partsIn = async (tenant: string) => {
+    const { messages } = await send({ ...of, tenant }, 'GET ~/messages');
+    assert.ok(Array.isArray(messages) && messages.length === MESSAGES);
+    return messages.map(({ parts }) => parts);
+  };
+  assert.deepEqual(await partsIn('copy'), await partsIn('acme'));
+
+  await send(of, 'DELETE ~?purge=true');
+  await searchFinds(of, of.word, 0);
+  await type(`fastpaca restore ${NIGHT} --tenant acme`);
+  assert.deepEqual(await readAll(), original);
+});
+
 test('a trial reads an earlier backup beside the running cluster, and changes nothing', async () => {
   acknowledged = structuredClone(writers.acked);
   await backUp();
@@ -211,6 +239,7 @@ test('a trial reads an earlier backup beside the running cluster, and changes no
   const untouched = await state();
   const report = await type(documented(PAGE, '--trial'), cluster.node(0).env);
   assert.match(report, /every message was read back.*archived +[1-9]/s);
+  assert.match(report, /\ncold +[1-9]/);
   assert.deepEqual(await state(), untouched);
 });
 
