@@ -41,6 +41,12 @@ export class ContextRepair {
     this.#options = options;
   }
 
+  /** Whether anything under this id was ever erased or purged. */
+  hasErasures(): boolean {
+    const header = this.#header();
+    return header !== undefined && (header.erasedVersion > 0 || incarnationOf(header) > 0);
+  }
+
   /** True if the context is purged, and the archive had something of it. */
   async erasePurged(): Promise<boolean> {
     const header = this.#header();

@@ -61,7 +61,7 @@ export class Repair {
 
   /** True if it has completed a group. */
   async *#repairGroup(client: Client): AsyncGenerator<void, boolean> {
-    const { node, reader, random, log } = this.#options;
+    const { node, random, log } = this.#options;
     const { rows } = await client.query<DueGroup>(DUE, [node.groups().filter(node.leads)]);
     // At random, so that a group that fails holds up no other.
     const due = rows[Math.floor(random() * rows.length)];
@@ -73,7 +73,6 @@ export class Repair {
       if (!node.leads(group)) return false;
     }
     if (!(await node.catchUp(group)) || !node.leads(group)) return false;
-    valueOf(await reader.requestIndexCleaning());
     await client.query(DONE, [group, acceptedAt]);
     if (rows.length === 1)
       log.info({ type: 'archive_repaired' }, 'archive is repaired for the groups led here');
@@ -81,16 +80,20 @@ export class Repair {
   }
 
   async *#repairContexts(client: Client, group: number): AsyncGenerator<void> {
+    const { node, reader } = this.#options;
+    let hasErasures = false;
     for (let from = {}; ;) {
-      const page = await this.#options.node.storage.contexts(group, { ...from, limit: PAGE });
+      const page = await node.storage.contexts(group, { ...from, limit: PAGE });
       for (const { context } of page) {
         const repair = new ContextRepair(client, context, this.#options);
         await repair.erasePurged();
         yield* repair.rewrite();
+        hasErasures ||= repair.hasErasures();
         yield;
       }
-      if (page.length < PAGE) return;
+      if (page.length < PAGE) break;
       from = { after: page.at(-1)?.context };
     }
+    if (hasErasures) valueOf(await reader.requestIndexCleaning());
   }
 }

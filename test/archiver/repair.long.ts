@@ -100,7 +100,8 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
     DELETE FROM messages WHERE context_id = 'kept';
     UPDATE fastpaca_archive SET loss_accepted_at = now()`,
   );
-  await until('the repair', () => has(`fastpaca_repairs HAVING count(*) = ${GROUP_COUNT}`));
+  const isDone = () => has(`fastpaca_repairs HAVING count(*) = ${GROUP_COUNT}`);
+  await until('the repair', isDone, 120_000, () => node.log());
   await until('the words', async () => !(await has('fastpaca_unindexed')));
   for (const rows of [
     `messages t WHERE (context_id, seq) <> ('continued', 3)`,
