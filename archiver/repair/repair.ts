@@ -29,6 +29,8 @@ interface DueGroup {
 export class Repair {
   readonly #options: RepairOptions;
   readonly #purged = new Set<string>();
+  /** Outlasts a failed request, after which the check finds no rows any more. */
+  #owesRebuild = false;
   /** A pass ends with its connection, since the next may reach another state of the archive. */
   #pass: { readonly client: Client; readonly steps: AsyncGenerator<void, boolean> } | null = null;
 
@@ -43,12 +45,10 @@ export class Repair {
 
   /** False if this node has nothing more to do for now. Throws errors of Postgres. */
   async step(client: Client): Promise<boolean> {
-    const { reader } = this.#options;
-    await reader.resumeIndexCleaning(client);
+    await this.#options.reader.resumeIndexCleaning(client);
     const [purged] = this.#purged;
     if (purged !== undefined) {
-      const hadRemains = await new ContextRepair(client, purged, this.#options).erasePurged();
-      if (hadRemains) valueOf(await reader.requestIndexCleaning());
+      await this.#eraseAgain(client, purged);
       this.#purged.delete(purged);
       return true;
     }
@@ -57,6 +57,15 @@ export class Repair {
     if (step.done !== true) return true;
     this.#pass = null;
     return step.value;
+  }
+
+  async #eraseAgain(client: Client, context: string): Promise<void> {
+    const { node, reader } = this.#options;
+    const repair = new ContextRepair(client, context, this.#options);
+    // The group may have moved away since the purge.
+    if (node.hosts(node.groupOf(context)) && (await repair.erasePurged())) this.#owesRebuild = true;
+    if (this.#owesRebuild) valueOf(await reader.requestIndexCleaning());
+    this.#owesRebuild = false;
   }
 
   /** True if it has completed a group. */
