@@ -46,15 +46,18 @@ const untilCold = (count: number) =>
   });
 
 async function writeBeforeTheCopy(): Promise<void> {
-  for (const id of ['kept', 'restored', 'continued']) await say(id, 'early');
+  for (const id of ['kept', 'restored', 'continued', 'lost']) await say(id, 'early');
   await say('edited', 'early', 2);
+  // Its only image has the version of its erasure.
+  await say('spared', 'early', 2);
+  await send('DELETE', 'spared/messages/1?erase=true');
   await fastpaca('backup', 'saved');
   for (const id of ['purged', 'repeated', 'erased', 'restored']) await say(id, 'secret');
   await say('cleared', 'secret', 9);
   await send('POST', 'cleared/usage', { version: 9, input_tokens: 90 });
   await send('DELETE', 'erased/messages/1');
   await node.restart('SIGTERM', COOLING);
-  await untilCold(8);
+  await untilCold(10);
 }
 
 async function writeAfterTheCopy(): Promise<void> {
@@ -81,7 +84,13 @@ await node.kill('SIGTERM');
 await postgres.query('CREATE DATABASE earlier TEMPLATE postgres');
 await node.startReady({ FASTPACA_COLD_AFTER_MS: '0' });
 await writeAfterTheCopy();
-await node.restart('SIGTERM', { DATABASE_URL, FASTPACA_COLD_AFTER_MS: '0' });
+await node.restart('SIGTERM', {
+  DATABASE_URL,
+  FASTPACA_COLD_AFTER_MS: '0',
+  // The repair runs between flushes, and each flush scans all groups. With a short interval, a busy
+  // machine repairs only one group for each scan.
+  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '1000',
+});
 
 test('a repeated purge deletes what has returned', async () => {
   const messages = `messages WHERE context_id = 'repeated'`;
@@ -98,10 +107,11 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
     DATABASE_URL,
     `INSERT INTO contexts (id, status, version, config_revision, last_seq) VALUES ('unknown', 'active', 0, 0, 0);
     DELETE FROM messages WHERE context_id = 'kept';
+    DELETE FROM fastpaca_images WHERE context_id = 'lost';
     UPDATE fastpaca_archive SET loss_accepted_at = now()`,
   );
   const isDone = () => has(`fastpaca_repairs HAVING count(*) = ${GROUP_COUNT}`);
-  await until('the repair', isDone, 120_000, () => node.log());
+  await until('the repair', isDone, 60_000, () => node.log());
   await until('the words', async () => !(await has('fastpaca_unindexed')));
   for (const rows of [
     `messages t WHERE (context_id, seq) <> ('continued', 3)`,
@@ -109,7 +119,7 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
     'compactions t',
     'calls t',
     'context_labels t',
-    'fastpaca_image_pages t',
+    `fastpaca_image_pages t WHERE context_id <> 'lost'`,
   ]) {
     const query = `SELECT to_jsonb(t) AS row FROM ${rows} ORDER BY 1`;
     const expected = await postgres.query(query);
@@ -117,5 +127,6 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
     assert.deepEqual(await queryOnce(DATABASE_URL, query), expected);
   }
   assert.equal(await has(`contexts WHERE id = 'unknown' AND status = 'active'`), true);
-  assert.doesNotMatch(await node.log(), /archive_(rejected|incomplete|repair_failed)/);
+  const complaints = (await node.log()).match(/archive_(rejected|incomplete|repair_failed).*/g);
+  assert.match(complaints?.join('\n') ?? '', /^archive_incomplete.*"lost".*$/);
 });
