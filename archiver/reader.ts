@@ -209,18 +209,15 @@ export class ArchiveReader {
     });
   }
 
-  /** Takes erased words out of the index of words, as far as IndexCleaner does. Ends within seconds, and never rejects. */
-  async cleanIndex(): Promise<void> {
-    await this.attempt(() => this.indexCleaner.request(this.pool));
-    await this.indexCleaner.clean();
-  }
-
-  /** As `cleanIndex`, but waits only until Postgres has the request, which no restart then loses. */
-  requestIndexCleaning(): Promise<ArchiveRead<unknown>> {
+  /**
+   * Takes erased words out of the index of words, as far as IndexCleaner does. Waits only until Postgres has the request, which no
+   * restart then loses. `cleaning` ends within seconds, and never rejects.
+   */
+  requestIndexCleaning(): Promise<ArchiveRead<{ readonly cleaning: Promise<void> }>> {
     return this.attempt(async () => {
       await this.checkOwner?.(this.pool);
       await this.indexCleaner.request(this.pool);
-      void this.indexCleaner.clean();
+      return { cleaning: this.indexCleaner.clean() };
     });
   }
 

@@ -45,7 +45,7 @@ export interface ErasureOptions {
   /** Nodes whose disks may have traces of former replicas. */
   readonly mayHaveHosted: (group: GroupId) => readonly NodeId[];
   /** null where no archive is configured. */
-  readonly archive: Pick<Archive['reader'], 'erase' | 'eraseMessages' | 'eraseCalls' | 'eraseImages' | 'cleanIndex'> | null;
+  readonly archive: Pick<Archive['reader'], 'erase' | 'eraseMessages' | 'eraseCalls' | 'eraseImages' | 'requestIndexCleaning'> | null;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
   /** For tests. */
   readonly retryMs?: number;
@@ -157,9 +157,10 @@ export class Erasure {
     if (this.fresh.delete(group)) await this.takeLater(group, round);
     await this.eraseArchive(group, round.later);
     if (!round.isArchiveErased && (await this.eraseArchive(group, round.inArchive))) {
-      round.isArchiveErased = true;
+      const request = await this.options.archive?.requestIndexCleaning();
+      round.isArchiveErased = request?.ok ?? true;
       // Not awaited, so that many groups share one rebuild.
-      void this.options.archive?.cleanIndex().then(() => (round.isIndexClean = true));
+      if (request?.ok === true) void request.value.cleaning.then(() => (round.isIndexClean = true));
     }
     const { isClean, reasons } = await this.checkReplicas(round);
     this.setObstacle(group, round.isArchiveErased ? reasons : [...reasons, 'the archive']);

@@ -4,7 +4,7 @@ import { after, describe, test, type TestContext } from 'node:test';
 import pg from 'pg';
 import { splitRow } from '../../archiver/archived-rows.ts';
 import { IndexCleaner } from '../../archiver/index-cleaner.ts';
-import { ArchiveReader } from '../../archiver/reader.ts';
+import { ArchiveReader, valueOf } from '../../archiver/reader.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { stopSampling } from '../../archiver/statistics.ts';
 import { writeBatch } from '../../archiver/writer.ts';
@@ -152,6 +152,9 @@ describe('statistics of content', () => {
 });
 
 describe('the index of words', () => {
+  const cleanIndex = async (reader: ArchiveReader) =>
+    valueOf(await reader.requestIndexCleaning()).cleaning;
+
   test('is rebuilt without erased words, also by two nodes at once', async (t) => {
     const { reader, search, options, log, isIndexed, superuser } = await openArchive(t);
     const other = new IndexCleaner(options);
@@ -160,7 +163,7 @@ describe('the index of words', () => {
     await reader.erase('gone');
     await superuser.query('VACUUM');
     assert.equal(await isIndexed(), true);
-    await Promise.all([reader.cleanIndex(), other.clean()]);
+    await Promise.all([cleanIndex(reader), other.clean()]);
     await until('the rebuild', async () => !(await isIndexed()));
     const query = { phrases: ['other'], prefix: '', metadata: [], after: null, limit: 100 };
     assert.equal((await search.find(query)).length, 50);
@@ -201,7 +204,7 @@ describe('the index of words', () => {
       ALTER TABLE message_words ADD filler text, ALTER filler SET STORAGE EXTERNAL;
       UPDATE message_words SET filler = repeat('x', 200000)`);
     await reader.erase('gone');
-    await reader.cleanIndex();
+    await cleanIndex(reader);
     assert.equal(await isIndexed(), true);
   });
 
@@ -209,7 +212,7 @@ describe('the index of words', () => {
     const { superuser, reader, log } = await openArchive(t);
     await superuser.query('ALTER TABLE message_words OWNER TO postgres');
     await superuser.query('ALTER SCHEMA public OWNER TO postgres');
-    await reader.cleanIndex();
+    await cleanIndex(reader);
     assert.match(JSON.stringify(log.lines), /archive_reindex_failed.*message_words/);
   });
 });

@@ -22,6 +22,7 @@ const GROUP = groupOf('c');
 const SECRET = 'heron-on-the-seventh-pier';
 
 const DOWN = { ok: false, code: 'archive_unavailable', message: 'down', retryAfterSeconds: 1 } as const;
+const REQUESTED = { ok: true, value: { cleaning: Promise.resolve() } } as const;
 const outcome = (isDone: boolean) => (isDone ? ({ ok: true, value: 0 } as const) : DOWN);
 
 describe('erasure', () => {
@@ -135,7 +136,7 @@ describe('erasure', () => {
 
   it('takes single messages and their summaries from every disk, and all else stays', async () => {
     const ranges: unknown[] = [];
-    const archive = { eraseImages: async () => ({ ok: true as const, value: 0 }), cleanIndex: async () => undefined, eraseCalls: async () => outcome(true), erase: async () => assert.fail('the context goes on'), eraseMessages: async (...[context, range]: [string, object, unknown]) => outcome(ranges.push([context, range]) > 0) };
+    const archive = { eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED, eraseCalls: async () => outcome(true), erase: async () => assert.fail('the context goes on'), eraseMessages: async (...[context, range]: [string, object, unknown]) => outcome(ranges.push([context, range]) > 0) };
     const leader = await start(archive);
     await leader.store.put('c', {});
     for (let i = 1; i <= 6; i++) await leader.store.append('c', Buffer.from(JSON.stringify({ message: { id: `${SECRET}-${i}-`, role: 'user', parts: [{ type: 'text', text: `${SECRET}-${i}-` }, { type: 'tool_call', toolCallId: `${SECRET}-${i}-` }] } })), null);
@@ -162,7 +163,7 @@ describe('erasure', () => {
   it('completes a purge that comes while the erasure of a message waits for a flush', async () => {
     const asked = new Set<string>();
     const ask = (name: string) => async () => outcome(asked.add(name).size > 0);
-    const leader = await start({ eraseImages: async () => ({ ok: true as const, value: 0 }), cleanIndex: async () => undefined, eraseCalls: ask('calls'), eraseMessages: ask('messages'), erase: ask('context') });
+    const leader = await start({ eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED, eraseCalls: ask('calls'), eraseMessages: ask('messages'), erase: ask('context') });
     await converse(leader);
     await leader.router.propose(GROUP, encodeCommand({ type: 'edit', context: 'c', seq: 3, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: true }), 'normal');
     erasures.get(leader.name)?.check(GROUP);
@@ -175,7 +176,7 @@ describe('erasure', () => {
     const asked: string[] = [];
     let failures = 2;
     const leader = await start({
-      eraseImages: async () => ({ ok: true as const, value: 0 }), cleanIndex: async () => undefined,
+      eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED,
       eraseCalls: async () => outcome(true),
       eraseMessages: async (_, { from }) => outcome(asked.push(`message ${from}`) > 0),
       erase: async () => outcome(failures-- <= 0 && asked.push('context') > 0),
@@ -214,7 +215,7 @@ describe('erasure', () => {
 
   it('frees the id of an unfinished fork, which the archive never had', async () => {
     const archived: string[] = [];
-    const leader = await start({ eraseImages: async () => ({ ok: true as const, value: 0 }), cleanIndex: async () => undefined, eraseCalls: async () => outcome(true), erase: async (context) => outcome(archived.push(context) > 0), eraseMessages: async () => outcome(true) });
+    const leader = await start({ eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED, eraseCalls: async () => outcome(true), erase: async (context) => outcome(archived.push(context) > 0), eraseMessages: async () => outcome(true) });
     await converse(leader);
     const rows = leader.machine.rowsOf('c');
     const [header, config] = [rows.header('c') ?? assert.fail(), rows.config('c') ?? assert.fail()];
@@ -286,6 +287,16 @@ describe('erasure', () => {
     assert.deepEqual(await nodesWith(SECRET), []);
   });
 
+  it('waits until the archive has stored the request to rebuild its index', async () => {
+    let requests = 0;
+    const done = async () => outcome(true);
+    const requestIndexCleaning = async () => (++requests < 3 ? DOWN : REQUESTED);
+    const leader = await start({ erase: done, eraseMessages: done, eraseImages: done, eraseCalls: done, requestIndexCleaning });
+    await leader.store.put('c', {});
+    await until('the purge', isPurged);
+    assert.equal(requests, 3);
+  });
+
   it('waits for the archive, which is asked until it has erased, and then no more', async () => {
     let isDown = true;
     let erased = 0;
@@ -296,7 +307,7 @@ describe('erasure', () => {
         return outcome(!isDown);
       },
       eraseMessages: async () => assert.fail('no message was erased'),
-      eraseImages: async () => ({ ok: true as const, value: 0 }), cleanIndex: async () => undefined, eraseCalls: async () => outcome(true),
+      eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED, eraseCalls: async () => outcome(true),
     });
     await converse(leader);
     await isPurged();

@@ -43,7 +43,7 @@ export async function openStore(settings: Record<string, string>, now: () => num
   clock.now = now;
   // Cleaning files and index takes seconds, and changes no answer.
   services.erasure['cleaner'].answer = () => true;
-  reader.cleanIndex = async () => undefined;
+  reader.requestIndexCleaning = async () => ({ ok: true, value: { cleaning: Promise.resolve() } });
   // The test writes the summaries, so that both stores get them at the same version.
   await services.summaries?.close();
   const url = `http://127.0.0.1:${config.port}`;
