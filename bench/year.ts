@@ -22,6 +22,7 @@ import type { RunningSubject } from './subjects/types.ts';
 import { fillYear } from './year/fill.ts';
 
 const MESSAGES = 40;
+const STARTS = 5;
 const WORKERS = 16;
 const TURNS_PER_CONVERSATION = 10;
 /** Conversations that really become cold, and as many that stay hot. */
@@ -105,10 +106,19 @@ async function whileBuilding(node: RunningSubject, directory: string): Promise<F
   });
 }
 
+async function firstPages(options: ReturnType<typeof optionsOf>): Promise<Figures> {
+  const times: number[] = [];
+  while (times.length < STARTS)
+    times.push(await withNode(options, (node) => timed(() => get(node, NEWEST_PAGE))));
+  return noted({
+    "An application's newest page after a start: median, ms": median(times) ?? NaN,
+    "An application's newest page after a start: slowest, ms": Math.max(...times),
+  });
+}
+
 async function afterStart(node: RunningSubject, count: number): Promise<Figures> {
   const repeated = (path: string) => medianMs([path, path, path], () => get(node, path));
   const figures = {
-    "An application's newest page after a start, ms": await timed(() => get(node, NEWEST_PAGE)),
     'The same page later, ms': await repeated(NEWEST_PAGE),
     'Bill of all time by day after a start, ms': await timed(() => get(node, BILL)),
     'The same bill later, ms': await repeated(BILL),
@@ -159,7 +169,9 @@ async function measureYear(directory: string, count: number): Promise<Figures> {
     progress(`${count} conversations are stored`);
     const options = coolingAfter(3_600_000);
     const build = await withNode(options, (node) => whileBuilding(node, directory));
+    const pages = await firstPages(options);
     return await withNode(options, async (node) => ({
+      ...pages,
       ...(await afterStart(node, count)),
       ...(await turnCosts(node)),
       ...build,
@@ -189,7 +201,8 @@ async function measureUpgrade(directory: string, count: number, root: string): P
     await compare(node);
     return { ...figures, ...noted({ 'A page and the bill during the build, s': ms / 1000 }) };
   });
-  return { ...build, ...(await withNode(options, (node) => afterStart(node, count))) };
+  const pages = await firstPages(options);
+  return { ...build, ...pages, ...(await withNode(options, (node) => afterStart(node, count))) };
 }
 
 const sizes = values.contexts.split(',').map((text) => atLeast(CONTEXTS_MIN, 'contexts', text));

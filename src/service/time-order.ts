@@ -13,6 +13,7 @@ import { comparePositions, type Position } from './cursor.ts';
 import type { GroupIndex } from './indexes/group-index.ts';
 import type { IndexReader } from './indexes/indexes.ts';
 import {
+  DELETED_BIT,
   ORDER_BITS,
   orderList,
   positionOf,
@@ -102,11 +103,8 @@ class TimeSearch {
     match: GroupTerms | null,
   ): AsyncGenerator<Position> {
     const { rows } = this.#sources;
-    const { prefix, status } = this.#query;
-    const isListed = (id: string): boolean => {
-      if (!id.startsWith(prefix) || match?.has(id) === false) return false;
-      return status !== 'active' || hasStatus(headerOf(rows, group, id), status);
-    };
+    const { prefix } = this.#query;
+    const isListed = (id: string): boolean => id.startsWith(prefix) && match?.has(id) !== false;
     const missesMax = Math.min(MISSES_MAX, match?.count ?? MISSES_MAX);
     let { after } = this.#query;
     let misses = 0;
@@ -126,7 +124,8 @@ class TimeSearch {
   }
 
   async *#walk(index: GroupIndex): AsyncGenerator<Position> {
-    const { order, descending, after } = this.#query;
+    const { order, descending, after, status } = this.#query;
+    const skipped = ORDER_BITS[order] | (status === 'active' ? DELETED_BIT : 0);
     const tenant = tenantOf(this.#query.prefix);
     const prefix = orderList(order, tenant, this.#scope);
     const from = after && {
@@ -134,7 +133,7 @@ class TimeSearch {
     };
     for await (const page of index.pages({ ...from, prefix, descending, limit: this.#firstRows })) {
       for (const { key, value } of page) {
-        if (((value[0] ?? 0) & ORDER_BITS[order]) !== 0) continue;
+        if (((value[0] ?? 0) & skipped) !== 0) continue;
         const { time, id } = positionOf(key);
         yield { time, id: storedId(tenant, id) };
       }

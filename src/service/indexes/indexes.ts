@@ -122,7 +122,8 @@ export class Indexes {
     let contexts = 0;
     await inTurns([...missing, ...storage.derived.orphans()], BUILDS_AT_ONCE, async (group) => {
       if (!this.#parts.mayWrite()) return;
-      if (!storage.hasRoomToIndex) return this.job.failed('the disk is too full to build indexes');
+      if (missing.includes(group) && !storage.hasRoomToIndex)
+        return this.job.failed('the disk is too full to build indexes');
       try {
         const rows = await storage.derived.reset(group);
         if (rows !== null) await new GroupIndex(group, rows, this.#parts).build();

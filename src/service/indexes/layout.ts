@@ -24,7 +24,7 @@ import type { Run } from '../bill/runs.ts';
 import type { Position } from '../cursor.ts';
 
 /** Raise it with any change to these rows, or to how calls are priced: nodes then rebuild them. */
-export const LAYOUT_VERSION = 1;
+export const LAYOUT_VERSION = 2;
 export const APP_FIELD = 'app';
 export const SUMMARY_KEY = 'M';
 export const ENTRIES = 'e';
@@ -32,6 +32,7 @@ export const QUEUES = { idle: 'i', expiry: 't', work: 'w' } as const;
 /** Further scopes are the results of `appScope`. No scope begins with another. */
 export const SCOPES = { all: '*', deleted: '!' } as const;
 export const ORDER_BITS = { created_at: 0, updated_at: 1, last_message_at: 2 } as const;
+export const DELETED_BIT = 4;
 export type TimeOrder = keyof typeof ORDER_BITS;
 
 const SPAN_DAYS = 16;
@@ -150,7 +151,7 @@ export function positionOf(key: string): Position {
   return { time, id: key.slice(TIME_LENGTH) };
 }
 
-/** The keys of a context in all lists, with the orders that are to skip each: ORDER_BITS. */
+/** The keys of a context in all lists, each with the bits of the listings that skip it. */
 export function listRows(context: string, entry: Entry | null): Map<string, number> {
   const rows = new Map<string, number>();
   if (entry === null) return rows;
@@ -163,12 +164,14 @@ export function listRows(context: string, entry: Entry | null): Map<string, numb
   const at = (time: number): string => timeKey(time) + plainId(context);
   const created = at(updatedAt - creationAge);
   const updated = at(updatedAt);
+  const status = entry.status === 'active' ? 0 : DELETED_BIT;
   for (const scope of [SCOPES.all, entry.app, entry.status === 'active' ? '' : SCOPES.deleted]) {
     if (scope === '') continue;
-    rows.set(orderList('created_at', tenant, scope) + created, 0);
+    rows.set(orderList('created_at', tenant, scope) + created, status);
     const changes = orderList('updated_at', tenant, scope);
-    rows.set(changes + updated, messageAge === 0 ? 0 : ORDER_BITS.last_message_at);
-    if (messageAge > 0) rows.set(changes + at(updatedAt - messageAge), ORDER_BITS.updated_at);
+    rows.set(changes + updated, messageAge === 0 ? status : status | ORDER_BITS.last_message_at);
+    if (messageAge > 0)
+      rows.set(changes + at(updatedAt - messageAge), status | ORDER_BITS.updated_at);
   }
   for (const { oldestMs } of entry.calls.runs) {
     const day = dayOf(oldestMs);

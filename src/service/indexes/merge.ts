@@ -3,7 +3,7 @@ import { firstWhere } from '../../base/binary-search.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { comparePositions, type Position } from '../cursor.ts';
 
-const LISTS_AT_ONCE = 16;
+const LISTS_AT_ONCE = 64;
 
 /** Reads a list further only when its last position was taken. */
 export async function* mergeLists(
