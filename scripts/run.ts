@@ -19,6 +19,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'bill',
       'console',
       'cost',
+      'cpu',
       'erasure',
       'footprint',
       'gateway',

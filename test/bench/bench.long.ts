@@ -84,6 +84,12 @@ test('scale fills a folder, measures a copy of it, and keeps only the folder', a
   assert.deepEqual(await readdir(dir), ['20']);
 });
 
+test('cpu measures appends, turns and calls', async () => {
+  const args = ['--nodes', '1', '--contexts', '32', '--warmup', '0', '--runs', '1', '--seconds', '1'];
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'cpu', ...args]);
+  assert.deepEqual(stdout.match(/\w+(?= \| this \| [\d.]+ \| 1\.000 )/g), ['append', 'turn', 'call']);
+});
+
 test('app-url compares the disk of a chat, and continues conversations among copies', async () => {
   const args = ['--turns', '3', '--contexts', '20', '--calls', '4', '--runs', '1'];
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'app-url', ...args]);
