@@ -128,7 +128,7 @@ export class ContextRepair {
       }
     }
     log.error(
-      { type: 'archive_incomplete', context_id: context },
+      { type: 'context_lost', context_id: context },
       'a cold context is lost, and cannot be repaired',
     );
     return null;

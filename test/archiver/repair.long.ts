@@ -127,6 +127,8 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
     assert.deepEqual(await queryOnce(DATABASE_URL, query), expected);
   }
   assert.equal(await has(`contexts WHERE id = 'unknown' AND status = 'active'`), true);
-  const complaints = (await node.log()).match(/archive_(rejected|incomplete|repair_failed).*/g);
-  assert.match(complaints?.join('\n') ?? '', /^archive_incomplete.*"lost".*$/);
+  const complaints = (await node.log()).match(
+    /(context_lost|archive_(rejected|incomplete|repair_failed)).*/g,
+  );
+  assert.match(complaints?.join('\n') ?? '', /^context_lost.*"lost".*$/);
 });

@@ -158,7 +158,7 @@ test('nothing leaves after a rollback, until the operator accepts the loss', asy
   );
   await until('cooling to go on', async () => (await imagesOf('newer')).length > 0);
   await until('the repaired one to cool', async () => (await imagesOf('new')).length > 0);
-  const lost = /archive_incomplete.*"damaged".*cannot be repaired|cannot be repaired.*"damaged"/;
+  const lost = /context_lost.*"damaged".*cannot be repaired|cannot be repaired.*"damaged"/;
   await until('the lost one to be named', async () => lost.test(await node.log()));
   assert.equal((await imagesOf('damaged')).length, 1);
 });

@@ -61,3 +61,10 @@ describe('the log', () => {
     assert.match(JSON.stringify(sink.lines()[7]?.['err']), /"stack":"Error: another/);
   });
 });
+
+test('each lost context has a line of its own', () => {
+  const sink = captured();
+  const logger = createLogger({ level: 'info', node: 'n1' }, sink);
+  for (const id of ['a', 'b', 'c', 'a']) logger.error({ type: 'context_lost', context_id: id }, 'lost');
+  assert.deepEqual(sink.lines().map((line) => line['context_id']), ['a', 'b', 'c']);
+});
