@@ -15,6 +15,7 @@ import { Bill, ContextService, Indexes, Listing, LongReads, messageExporter, Rec
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Cooling, coolingReport, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
+import type { Gateway } from './gateway/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
 import type { Config } from './config/config.ts';
 import { readPricesFile, type OwnPrices } from './config/prices-file.ts';
@@ -323,14 +324,15 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
 }
 
-type OpenModels = (parts: Models.Parts) => ReturnType<typeof Models.openModels>;
+type OpenModels = (parts: Models.Parts) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway };
 
 /** A node without an upstream does not load the code that calls models. */
 async function loadModels({ upstream: settings }: Config): Promise<OpenModels | null> {
   if (settings === null) return null;
   const { openModels, openUpstreams } = await import('./models/index.ts');
+  const { Gateway } = await import('./gateway/index.ts');
   const upstreams = await openUpstreams(settings);
-  return (parts) => openModels(settings, parts, upstreams);
+  return (parts) => ({ ...openModels(settings, upstreams, parts), gateway: new Gateway({ ...parts, upstreams, callsMax: settings.callsMax }) });
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */

@@ -1,6 +1,6 @@
 /** The node's summariser on contexts in memory, with a dummy model whose calls are billed. */
 import { reportReader } from '../../src/service/index.ts';
-import { Summariser, type SummariserOptions } from '../../src/models/summariser.ts';
+import { Summariser, type SummariserOptions } from '../../src/models/summaries/summariser.ts';
 import type { Piece, Summaries } from '../../src/service/index.ts';
 import { pieceAnswer } from '../../src/service/summary-piece.ts';
 import { densityOf, withMark } from '../../src/service/summary-prompt.ts';

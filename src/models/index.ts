@@ -1,25 +1,34 @@
 /**
- * The only room that calls a model: the client of the operator's upstream, the job that writes
- * summaries, and the gateway. Nothing below it waits for a model, and a node without an upstream does not load it.
+ * The only room that calls a model: the client of the operator's upstream, the records of its calls,
+ * and summaries. Nothing below it waits for a model, and a node without an upstream does not load it.
  */
 import type { Config } from '../config/config.ts';
 import { ECHO, endpointsOf } from '../config/upstream-settings.ts';
 import { EchoUpstream } from './echo/echo-upstream.ts';
-import { Gateway, type GatewayOptions } from './gateway/gateway.ts';
-import { Summariser } from './summariser.ts';
-import { SummaryJob, type SummaryJobOptions } from './summary-job.ts';
-import { SummaryRouter } from './summary-router.ts';
+import type { CallParts } from './open-call.ts';
+import { Summariser } from './summaries/summariser.ts';
+import { SummaryJob, type SummaryJobOptions } from './summaries/summary-job.ts';
+import { SummaryRouter } from './summaries/summary-router.ts';
 import { checkUpstreams } from './upstream-check.ts';
 import { Upstream, type UpstreamSettings } from './upstream.ts';
 
-export type { App, Call, Turn } from './gateway/call.ts';
-export type { Protocol } from './gateway/protocols/protocol.ts';
-export type { UpstreamReport } from './upstream-check.ts';
-export type { Gateway };
+export { withReaders } from './answer-body.ts';
+export { brokenOff, CallMeter, completed, refused, type CallOutcome } from './call-meter.ts';
+export { listModels, type ListedModel } from './model-list.ts';
+export { OpenCall, warnUnrecorded, type CallParts } from './open-call.ts';
+export { persist } from './persist.ts';
+export { SHRINK, withoutQuotes, type Refusal, type TooLong } from './refusal.ts';
+export { type UpstreamReport } from './upstream-check.ts';
+export {
+  errorWithin,
+  failureOf,
+  UpstreamError,
+  type Upstream,
+  type UpstreamAnswer,
+} from './upstream.ts';
 
 type Settings = NonNullable<Config['upstream']>;
-export type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> &
-  Omit<GatewayOptions, 'upstream' | 'anthropic' | 'callsMax'>;
+export type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> & Omit<CallParts, 'upstream'>;
 
 /** Makes a client for each upstream, and starts the stand-in where the settings name it. */
 export function openUpstreams(config: Settings): Promise<Upstream[]> {
@@ -28,20 +37,16 @@ export function openUpstreams(config: Settings): Promise<Upstream[]> {
   return Promise.all(settingsOfEach(config).map(open));
 }
 
-/** Close the summaries first: the gateway closes the upstreams' connections. */
 export function openModels(
-  config: Settings,
+  config: Pick<Settings, 'summaryModel' | 'summaryConcurrency'>,
+  upstreams: Upstream[],
   parts: Parts,
-  upstreams = settingsOfEach(config).map((each) => new Upstream(each)),
 ) {
-  const { summaryModel: model, callsMax } = config;
+  const { summaryModel: model } = config;
   const router = new SummaryRouter(upstreams, model);
   const writer = new Summariser({ ...parts, router, model });
-  const upstream = upstreams.find(({ api }) => api === 'openai') ?? null;
-  const anthropic = upstreams.find(({ api }) => api === 'anthropic') ?? null;
   return {
     summaries: new SummaryJob({ ...parts, writer, concurrency: config.summaryConcurrency }),
-    gateway: new Gateway({ ...parts, upstream, anthropic, callsMax }),
     checkUpstream: () => checkUpstreams(upstreams),
   };
 }

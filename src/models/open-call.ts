@@ -30,7 +30,7 @@ interface CallOptions {
   readonly abort: AbortController;
 }
 
-type Plan = Omit<Beginning, keyof CallName | 'report'>;
+type Opening = Omit<Beginning, keyof CallName | 'report'>;
 
 /** The changes with which a call ends. */
 export interface Closing extends Partial<Pick<Ending, 'messages' | 'key' | 'takeBack' | 'marks'>> {
@@ -63,7 +63,7 @@ export class OpenCall {
   }
 
   /** After `begun`, `end` or `cancel` must follow. Throws ApiError. */
-  async begin(plan: Plan): Promise<BeginOutcome> {
+  async begin(plan: Opening): Promise<BeginOutcome> {
     const report = await this.meter.unmeasured();
     try {
       const outcome = await this.#writes.begin({ ...this.#name, ...plan, report });

@@ -1,6 +1,6 @@
 /**
  * Reads what an upstream means by an error. No other file matches an error's text.
- * test/models/refusals.ts has the words of real servers.
+ * test/models/sizes/refusals.ts has the words of real servers.
  */
 import { isObject, parseOr } from '../base/json.ts';
 

@@ -137,7 +137,7 @@ export type AssistantItem = Answered<Content | ReasoningContent | VerbatimConten
 
 interface AnyTurn {
   /** In a window that keeps spellings: the messages that it is made of. */
-  passage?: Passage | undefined;
+  passage?: MessageRun | undefined;
 }
 
 export interface SystemTurn extends AnyTurn {
@@ -213,7 +213,7 @@ export interface Source extends SpeltMessage {
 }
 
 /** A run of turns with the stored messages that it is made of (spelling/passages.ts). */
-export interface Passage {
+export interface MessageRun {
   readonly turns: Turn[];
   readonly sources: Source[];
   /** The sources are all its messages, with all their parts. */
@@ -233,7 +233,7 @@ export interface Speller {
   /** Whether a message holds only for the request that it ends. */
   readonly isTransient?: (message: JsonObject) => boolean;
   /** The messages of a whole passage. Null if the API would refuse them in this place. */
-  readonly messagesOf: (passage: Passage, sent: Sent, dialect: Dialect) => string[] | null;
+  readonly messagesOf: (passage: MessageRun, sent: Sent, dialect: Dialect) => string[] | null;
 }
 
 /** One provider's request format. */

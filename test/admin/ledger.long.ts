@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
 import { outputOf } from '../cli/setup.ts';
-import { user } from '../models/gateway/setup.ts';
+import { user } from '../gateway/calls/setup.ts';
 import { startModel } from '../support/model/index.ts';
 import { call, startCluster, until } from '../support/processes.ts';
 import { execute } from '../support/programs.ts';

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { groupOf } from '../../src/base/constants.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { outputOf } from '../cli/setup.ts';
-import { storedTexts } from '../models/gateway/setup.ts';
+import { storedTexts } from '../gateway/calls/setup.ts';
 import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { startModel } from '../support/model/index.ts';
 import { call, startCluster, until, type NodeProcess } from '../support/processes.ts';

@@ -1,7 +1,7 @@
 /** Calls that the upstream refused stay out of `model_calls`, and hold up none of the others. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { user } from '../models/gateway/setup.ts';
+import { user } from '../gateway/calls/setup.ts';
 import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { json, startModel } from '../support/model/index.ts';
 import { queryOnce } from '../support/postgres.ts';

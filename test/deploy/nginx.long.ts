@@ -8,7 +8,7 @@ import { Agent, fetch as fetchWith } from 'undici';
 import { WebSocket } from 'ws';
 import { VARIABLES } from '../../src/config/config.ts';
 import { CLIENT_HEARTBEAT } from '../../src/streams/sinks.ts';
-import { user } from '../models/gateway/setup.ts';
+import { user } from '../gateway/calls/setup.ts';
 import { delta, endChat, startModel, type Seen } from '../support/model/index.ts';
 import { freePort } from '../support/ports.ts';
 import { ClusterProcesses } from '../support/processes.ts';

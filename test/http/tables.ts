@@ -11,7 +11,7 @@
  */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import type { Gateway } from '../../src/models/index.ts';
+import type { Gateway } from '../../src/gateway/index.ts';
 import type { ContextService } from '../../src/service/index.ts';
 import { isDeepStrictEqual } from 'node:util';
 import type { FastifyInstance } from 'fastify';

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { isObject } from '../../src/base/json.ts';
-import { chatCompletions } from '../../src/models/gateway/protocols/chat-completions.ts';
-import { responses } from '../../src/models/gateway/protocols/responses.ts';
+import { chatCompletions } from '../../src/gateway/protocols/chat-completions.ts';
+import { responses } from '../../src/gateway/protocols/responses.ts';
 import { SPELLING, speltMessageOf } from '../../src/providers/index.ts';
 import '../support/seed.ts';
 

@@ -278,7 +278,7 @@ export function unlistCallAside(tx: Transaction, call: string): void {
   if (others.length < listed.length) tx.add({ writes: [asideWrite(tx.context, others)] });
 }
 
-interface Ending {
+interface ForcedEnd {
   readonly status: CallResult['status'];
   /** For a call that ends with its context's costs. See `appLedgerOf`. */
   readonly appLedger?: string | undefined;
@@ -288,7 +288,7 @@ interface Ending {
 export function recordUnfinished(
   tx: Transaction,
   report: Usage,
-  { status, appLedger }: Ending,
+  { status, appLedger }: ForcedEnd,
 ): void {
   const { context, header, stampMs } = tx;
   const usage = withResult(report, {

@@ -3,7 +3,7 @@ import type { FastifyRequest } from 'fastify';
 import { isTenantName, TENANT_NAMES, TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { invalid } from '../../base/validation.ts';
 import { TERM_LENGTH_MAX } from '../../contexts/index.ts';
-import type { App, Call, Turn } from '../../models/index.ts';
+import type { App, Call, Turn } from '../../gateway/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import type { ApiRouteDeps } from '../operation.ts';

@@ -16,7 +16,7 @@ import {
   PUT_BODY,
   type ModelBody,
 } from '../../ingest/index.ts';
-import type { Call, Gateway, Protocol, Turn } from '../../models/index.ts';
+import type { Call, Gateway, Protocol, Turn } from '../../gateway/index.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
 import { clip } from '../hooks/audit-details.ts';
 import { grantedId } from '../hooks/callers.ts';

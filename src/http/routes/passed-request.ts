@@ -4,7 +4,7 @@ import type { FastifyRequest } from 'fastify';
 import { splitAtBase } from '../../base/base-urls.ts';
 import { invalid } from '../../base/validation.ts';
 import type { Config } from '../../config/config.ts';
-import type { Call } from '../../models/index.ts';
+import type { Call } from '../../gateway/index.ts';
 import { credentialOf } from '../hooks/callers.ts';
 
 /** A list, because a proxy in front of the store adds its users' identities and tokens. */

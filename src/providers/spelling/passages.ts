@@ -5,7 +5,7 @@
  */
 import type { Dialect } from '../../base/dialects.ts';
 import { isBlank } from '../conversation.ts';
-import type { AssistantItem, Content, Passage, Source, Speller, Turn } from '../conversation.ts';
+import type { AssistantItem, Content, MessageRun, Source, Speller, Turn } from '../conversation.ts';
 import { LAYOUT } from '../items.ts';
 import { isObject, stringOf, type JsonObject } from '../json.ts';
 import { thoughtSignatureOf } from '../native.ts';
@@ -49,8 +49,8 @@ function parse(json: Uint8Array): unknown {
 }
 
 /** Makes one passage of the turns that a message has added to. */
-export function joinPassages(turns: Iterable<Turn>): Passage {
-  let joined: Passage | undefined;
+export function joinPassages(turns: Iterable<Turn>): MessageRun {
+  let joined: MessageRun | undefined;
   for (const turn of turns) {
     const own = turn.passage ?? { turns: [turn], sources: [], isWhole: true, isShortened: false };
     joined ??= own;
@@ -68,7 +68,7 @@ export function joinPassages(turns: Iterable<Turn>): Passage {
 }
 
 /** Whether `shown`, the turns of a passage after its dialect, still say what was spelt. */
-export function isIntact(passage: Passage, shown: readonly Turn[], dialect: Dialect): boolean {
+export function isIntact(passage: MessageRun, shown: readonly Turn[], dialect: Dialect): boolean {
   const { turns, isWhole } = passage;
   if (!isWhole || turns.length !== shown.length) return false;
   return turns.every((turn, i) => isSameTurn(turn, shown[i] as Turn, dialect));
@@ -91,7 +91,7 @@ function itemsOf(turn: Turn): readonly Item[] {
 }
 
 /** Whether it has thinking whose signature no longer holds. */
-export function hasOutdated({ turns }: Passage): boolean {
+export function hasOutdated({ turns }: MessageRun): boolean {
   return turns.flatMap(itemsOf).some((item) => item.type === 'reasoning' && item.isOutdated);
 }
 

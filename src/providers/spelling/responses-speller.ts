@@ -1,7 +1,7 @@
 /** Items of the Responses API as they were spelt. */
 import {
   isClientCall,
-  type Passage,
+  type MessageRun,
   type Sent,
   type Source,
   type Speller,
@@ -39,7 +39,7 @@ function itemOf({ message, isAnswer }: Source): string {
 }
 
 /** Null if a call lacks an output that cannot be made here. */
-function missingOutputs({ turns }: Passage): string[] | null {
+function missingOutputs({ turns }: MessageRun): string[] | null {
   const outputs: string[] = [];
   for (const call of turns.flatMap((turn) => (turn.role === 'assistant' ? turn.items : []))) {
     if (!isClientCall(call) || call.results.length > 0) continue;

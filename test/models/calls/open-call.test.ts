@@ -5,11 +5,11 @@ import { test, type TestContext } from 'node:test';
 import { ApiError } from '../../../src/base/errors.ts';
 import { resultOf } from '../../../src/contexts/index.ts';
 import { brokenOff, completed, type CallOutcome } from '../../../src/models/call-meter.ts';
-import { chatCompletions } from '../../../src/models/gateway/protocols/chat-completions.ts';
-import type { Protocol } from '../../../src/models/gateway/protocols/protocol.ts';
-import { receiptOf } from '../../../src/models/gateway/receipt.ts';
-import { storeEnd } from '../../../src/models/gateway/turn-end.ts';
-import type { OpenTurn } from '../../../src/models/gateway/turn-start.ts';
+import { chatCompletions } from '../../../src/gateway/protocols/chat-completions.ts';
+import type { Protocol } from '../../../src/gateway/protocols/protocol.ts';
+import { receiptOf } from '../../../src/gateway/end/receipt.ts';
+import { storeEnd } from '../../../src/gateway/end/turn-end.ts';
+import type { OpenTurn } from '../../../src/gateway/begin/turn.ts';
 import type { Ending } from '../../../src/service/index.ts';
 import { PLAN, prepareCall } from './setup.ts';
 

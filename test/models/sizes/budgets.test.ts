@@ -1,10 +1,10 @@
 /** The budget that a model's size leaves a context. A request without tools has two tokens of other input. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { budgetWithin, fitOf } from '../../../src/models/gateway/budgets.ts';
-import { chatCompletions as protocol } from '../../../src/models/gateway/protocols/chat-completions.ts';
-import { ModelSizes } from '../../../src/models/gateway/sizes.ts';
-import { madeRequest } from '../turns/made-request.ts';
+import { budgetWithin, fitOf } from '../../../src/gateway/plan/budgets.ts';
+import { chatCompletions as protocol } from '../../../src/gateway/protocols/chat-completions.ts';
+import { ModelSizes } from '../../../src/gateway/send/sizes.ts';
+import { madeRequest } from '../../gateway/turns/made-request.ts';
 
 const requestOf = (fields: object) => ({
   protocol,

@@ -1,7 +1,7 @@
 /** The check of a new summary against the last one, and the length that a prompt asks for. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { losesMuch, withExcerpts } from '../../../src/models/summary-check.ts';
+import { losesMuch, withExcerpts } from '../../../src/models/summaries/summary-check.ts';
 import { densityOf, lengthFor, promptOf } from '../../../src/service/summary-prompt.ts';
 
 const TEXTS: Record<string, [last: string, reworded: string, refusal: string]> = {

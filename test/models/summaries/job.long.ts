@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { groupOf } from '../../../src/base/constants.ts';
 import { openModels } from '../../../src/models/index.ts';
+import { Upstream } from '../../../src/models/upstream.ts';
 import { startApi, talk } from '../../http/tables.ts';
 import { until } from '../../support/mesh.ts';
 import { serveModel } from '../../support/model/index.ts';
@@ -83,32 +84,22 @@ async function startJob(
     return out.writeHead(status, headers).end(JSON.stringify(json));
   });
   const logs: object[] = [];
-  const { summaries: job, gateway } = openModels(
-    {
-      url: `${model.url}/`,
-      key: KEY,
-      headers: [],
-      summaryModel: null,
-      summaryConcurrency,
-      timeoutMs: 60_000,
-      callsMax: 1,
-    },
-    {
-      store: node.store,
-      metrics: { modelCalled() {} },
-      leads: () => true,
-      configOf: (context) => node.machine.rowsOf(context).config(context),
-      headers: (group, range) => node.storage.contexts(group, range),
-      logger: { warn: (fields) => logs.push(fields) },
-      bounds: { settleMs: 0, backoffMs: 5 },
-    },
-  );
+  const upstream = new Upstream({ url: `${model.url}/`, key: KEY, timeoutMs: 60_000 });
+  const { summaries: job } = openModels({ summaryModel: null, summaryConcurrency }, [upstream], {
+    store: node.store,
+    metrics: { modelCalled() {} },
+    leads: () => true,
+    configOf: (context) => node.machine.rowsOf(context).config(context),
+    headers: (group, range) => node.storage.contexts(group, range),
+    logger: { warn: (fields) => logs.push(fields) },
+    bounds: { settleMs: 0, backoffMs: 5 },
+  });
   node.machine.subscribe({
     applied: (group, context, header) => job.notice(group, context, header),
   });
   t.after(async () => {
     await job.close();
-    await gateway.close();
+    await upstream.close();
     model.close();
   });
   return { job, requests, logs, state: () => job.job.report() };

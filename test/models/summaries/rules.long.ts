@@ -4,11 +4,11 @@ import { test, type TestContext } from 'node:test';
 import { setImmediate as settled } from 'node:timers/promises';
 import { ApiError } from '../../../src/base/errors.ts';
 import type { ContextConfig, ContextHeader } from '../../../src/contexts/index.ts';
-import { Summariser, type SummariserOptions } from '../../../src/models/summariser.ts';
-import { SUMMARY_APIS, type SummaryRequest } from '../../../src/models/summary-apis.ts';
-import { SummaryFaults } from '../../../src/models/summary-faults.ts';
-import { SummaryJob } from '../../../src/models/summary-job.ts';
-import { SummaryRouter } from '../../../src/models/summary-router.ts';
+import { Summariser, type SummariserOptions } from '../../../src/models/summaries/summariser.ts';
+import { SUMMARY_APIS, type SummaryRequest } from '../../../src/models/summaries/summary-apis.ts';
+import { SummaryFaults } from '../../../src/models/summaries/summary-faults.ts';
+import { SummaryJob } from '../../../src/models/summaries/summary-job.ts';
+import { SummaryRouter } from '../../../src/models/summaries/summary-router.ts';
 import { UpstreamError, type Upstream } from '../../../src/models/upstream.ts';
 import { reportReader, type Piece } from '../../../src/service/index.ts';
 

@@ -6,7 +6,7 @@ import { text as textOf } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { toFile } from 'openai';
 import { call } from '../../support/processes.ts';
-import { startGateway, UPSTREAM_KEY } from '../gateway/setup.ts';
+import { startGateway, UPSTREAM_KEY } from '../../gateway/calls/setup.ts';
 import { answering, CHAT, JSON_HEADERS, SSE_HEADERS, startRawUpstream } from './raw-upstream.ts';
 
 const upstream = await startRawUpstream();

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encode, json, say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
-import { startGateway, user } from '../gateway/setup.ts';
+import { startGateway, user } from '../../gateway/calls/setup.ts';
 
 const { model, url, client, get } = await startGateway();
 const TOKENS = { input_tokens: 1000, output_tokens: 100 };

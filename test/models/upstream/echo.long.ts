@@ -8,7 +8,7 @@ import { generateText, streamText } from 'ai';
 import OpenAI from 'openai';
 import { serve } from '../../support/http-server.ts';
 import { call, startCluster, until } from '../../support/processes.ts';
-import { user } from '../gateway/setup.ts';
+import { user } from '../../gateway/calls/setup.ts';
 
 const model = 'gpt-5-mini';
 const [FACT, QUESTION] = ['My dog is called Rex.', 'What is my dog called?'];

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import zlib from 'node:zlib';
-import { startGateway } from '../gateway/setup.ts';
+import { startGateway } from '../../gateway/calls/setup.ts';
 import { CHAT, COMPLETION, JSON_HEADERS, SSE_HEADERS, startRawUpstream } from './raw-upstream.ts';
 
 const upstream = await startRawUpstream();

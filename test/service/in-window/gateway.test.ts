@@ -10,7 +10,7 @@ import {
   use,
   user,
   type Json,
-} from '../../models/claude/setup.ts';
+} from '../../gateway/claude/setup.ts';
 import { DOG, filler, OPENING, QUESTION, said, startStore } from './setup.ts';
 
 const { got, post, client, create, send, contextsOf } = await startStore();

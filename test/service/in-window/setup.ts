@@ -1,7 +1,7 @@
 /** A store with a stand-in model, and conversations whose first messages have left their windows. */
 import assert from 'node:assert/strict';
 import { clock } from '../../http/tables.ts';
-import { startClaude, type Json } from '../../models/claude/setup.ts';
+import { startClaude, type Json } from '../../gateway/claude/setup.ts';
 import { call } from '../../support/processes.ts';
 
 export const OPENING = '<earlier_messages>';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DIALECTS } from '../../../src/base/dialects.ts';
 import { quotedText } from '../../../src/base/parts/quoted-text.ts';
-import { blocksOf, result, text, use, type Json } from '../../models/claude/setup.ts';
+import { blocksOf, result, text, use, type Json } from '../../gateway/claude/setup.ts';
 import { requestIn, RULES } from '../../providers/rules/index.ts';
 import { call } from '../../support/processes.ts';
 import { DOG, filler, OPENING, passagesIn, QUESTION, said, startStore } from './setup.ts';

@@ -1,0 +1,87 @@
+/** A program's call, as the routes hand it to the gateway. */
+import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { ModelApi } from '../base/base-urls.ts';
+import type { ClientName } from '../base/fair-queue.ts';
+import type { Right } from '../base/rights.ts';
+import type { ModelBody, ModelRequest } from '../ingest/index.ts';
+import type { Protocol } from './protocols/protocol.ts';
+
+/** Begins the answer to the program. Errors that are thrown before it become its answer. */
+export type Respond = (status: number, headers: OutgoingHttpHeaders) => ServerResponse;
+
+export interface Call {
+  readonly api: ModelApi;
+  readonly client: ClientName;
+  /** '': none. */
+  readonly tenant: string;
+  /** Of the application in its URL. */
+  readonly appName?: string;
+  /** Null for a GET. */
+  readonly body: ModelBody | null;
+  /** Those of the request that the upstream gets. */
+  readonly headers: Readonly<Record<string, string>>;
+  /** Parameters of the request that the upstream gets, as they were written. */
+  readonly query: readonly string[];
+  /** Calls `left` if the program leaves before the end of its answer. */
+  readonly onLeave: (left: () => void) => void;
+  /** Resolves to true if the program has closed its connection by now, even if the node has not noticed. */
+  readonly hasLeft: () => Promise<boolean>;
+  readonly respond: Respond;
+}
+
+/** The part of a call that concerns its conversation. */
+export interface Turn {
+  readonly protocol: Protocol;
+  readonly body: ModelRequest;
+  /** A stored id. */
+  readonly context: string;
+  /** The path or a header names the context. Else a branch gets a context of its own. */
+  readonly isNamed: boolean;
+  readonly mustExist: boolean;
+  /** The id of the response that the request goes on from. */
+  readonly previous: string | null;
+  /** `new`: all its messages are. `whole`: it has the whole history. `any`: the log must tell. */
+  readonly mode: 'new' | 'whole' | 'any';
+  /** The metadata of its application, if it names its conversation at an application's URL. */
+  readonly owner?: Readonly<Record<string, string>>;
+  /** By `Fastpaca-Task`; null without that header. */
+  readonly isAside: boolean | null;
+  readonly settings: {
+    readonly token_budget?: number;
+    readonly policy?: { readonly strategy: string };
+    readonly recall_tokens?: number;
+  };
+  /** When a request with its own history is cut: `never`, once the model has shown that it is too long, or also above the budget. */
+  readonly cuts: 'never' | 'ifTooLong' | 'aboveBudget';
+  readonly isRetry: boolean;
+  readonly idempotencyKey: string | null;
+  readonly rights: readonly Right[];
+  /** A free stored id that the caller may use. */
+  readonly newContext: () => string;
+  /** The ids that the store has chosen for this call so far. */
+  readonly ownIds: string[];
+  /** Runs `create` within the tenant's limit of contexts. Rejects with ApiError rate_limited. */
+  readonly creating: <T>(id: string, create: () => Promise<T>) => Promise<T>;
+}
+
+export type ModelCall = Call & Turn;
+
+/** The application of a call whose conversation is yet to be found. */
+export interface App {
+  /** Conversations of different scopes never meet. */
+  readonly scope: string;
+  /** Whose Idempotency-Key the call has. */
+  readonly caller: string;
+  /** Of a new context. */
+  readonly metadata: Readonly<Record<string, string>>;
+  /** The store may refuse the call for a limit, so the model must wait for it. */
+  readonly isLimited: boolean;
+  /** The answer's headers wait for the context, which its audit line names. */
+  readonly isAudited: boolean;
+  /** The stored id of a new context. */
+  readonly contextNamed: (name: string) => string;
+  readonly noteContext: (id: string) => void;
+}
+
+/** Its `context` is ''. */
+export type AppCall = ModelCall & { readonly app: App };

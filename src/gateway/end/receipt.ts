@@ -1,0 +1,102 @@
+/** The receipt: metadata of the last message of an answer, by which the answer is found and given again. */
+import { hash } from 'node:crypto';
+import type { JsonObject } from '../../base/json.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import type { ContextInfo, StoredMessage } from '../../service/index.ts';
+import type { Answer } from '../protocols/protocol.ts';
+
+const RECEIPT = 'fastpaca_answer';
+const DIGEST_CHARS = 16;
+
+/** A member of a response that repeats the request, such as its tools. It is stored when it changes. */
+interface RepeatedField {
+  readonly digest: string;
+  /** One of the two: the value, or the message whose receipt has it. */
+  readonly value?: unknown;
+  readonly seq?: number;
+}
+
+export type RepeatedFields = Readonly<Record<string, RepeatedField>>;
+
+export interface Receipt {
+  /** Digest of the request. */
+  readonly request: string;
+  /** Of its Idempotency-Key. */
+  readonly key?: string | undefined;
+  /** The request said that it was a retry, and had no key. */
+  readonly isRetry?: true | undefined;
+  /** Messages of the request, if it had the whole history. */
+  readonly history?: number | undefined;
+  /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
+  readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
+  /** The bytes of its program's history that the model did not take. A request with as many is cut at once. */
+  readonly tooLongAt?: number | undefined;
+  /** The model that refused `tooLongAt` bytes. Another model may accept more. */
+  readonly tooLongFor?: string | undefined;
+  /** Present once a cut or a refusal may have outdated thinking: that of so many of the newest answers holds. */
+  readonly freshCount?: number | undefined;
+  /** A digest of the history up to here, while the log equals that of its program (app/trail.ts). */
+  readonly chain?: string | undefined;
+  /** Messages of the answer. */
+  readonly count: number;
+  readonly isComplete: boolean;
+  readonly head: JsonObject;
+  /** By member. Among the facts of a new answer: the places of those that the log has. */
+  readonly echo?: RepeatedFields | undefined;
+}
+
+/** The facts of a receipt that its prompt knows. */
+export type PromptFacts = Pick<Receipt, 'differs' | 'tooLongAt' | 'tooLongFor' | 'freshCount'>;
+
+export function receiptOf(message: ItemMessage | undefined): Receipt | undefined {
+  return message?.metadata?.[RECEIPT] as Receipt | undefined;
+}
+
+/** The messages to store. An answer that broke off before its first word has none. */
+export function withReceipt(
+  { messages, head, echo }: Answer,
+  facts: Omit<Receipt, 'count' | 'head'>,
+): ItemMessage[] {
+  if (!facts.isComplete && messages.every(({ parts }) => parts.length === 0)) return [];
+  const last = messages.at(-1) ?? { role: 'assistant', parts: [] };
+  const { isComplete, echo: stored, ...names } = facts;
+  const count = Math.max(1, messages.length);
+  const receipt: Receipt = {
+    ...names,
+    count,
+    isComplete,
+    head,
+    echo: stored && echoOf(echo ?? {}, stored),
+  };
+  return [
+    ...messages.slice(0, -1),
+    { ...last, metadata: { ...last.metadata, [RECEIPT]: receipt } },
+  ];
+}
+
+function echoOf(members: JsonObject, stored: RepeatedFields): RepeatedFields | undefined {
+  const entries = Object.entries(members).map(([name, value]): [string, RepeatedField] => {
+    const digest = hash('sha256', JSON.stringify(value), 'base64url').slice(0, DIGEST_CHARS);
+    const known = stored[name];
+    return [name, known?.digest === digest ? known : { digest, value }];
+  });
+  return entries.length === 0 ? undefined : Object.fromEntries(entries);
+}
+
+/** The places of the values that the newest of these answers has or refers to. */
+export function echoPlaces(messages: readonly StoredMessage[]): RepeatedFields {
+  const newest = messages.findLast((message) => receiptOf(message)?.echo);
+  const entries = Object.entries(receiptOf(newest)?.echo ?? {});
+  return Object.fromEntries(
+    entries.map(([name, { digest, seq = newest?.seq ?? 0 }]) => [name, { digest, seq }]),
+  );
+}
+
+/**
+ * Drops the places that a fork may have inherited. They are seqs of its source, and a fork
+ * renumbers its messages. The next answer then stores those values itself.
+ */
+export function ownPlaces(places: RepeatedFields, info: ContextInfo | null): RepeatedFields {
+  const forkedSeq = info?.forked_from?.seq ?? 0;
+  return Object.fromEntries(Object.entries(places).filter(([, { seq = 0 }]) => seq > forkedSeq));
+}

@@ -1,0 +1,65 @@
+/** Ends a turn: stores its answer with its record, or takes its question back. */
+import { ApiError } from '../../base/errors.ts';
+import type { Usage } from '../../contexts/index.ts';
+import { headOf } from '../../service/index.ts';
+import type { CallOutcome } from '../../models/index.ts';
+import type { Answer, Protocol } from '../protocols/protocol.ts';
+import { withReceipt, type PromptFacts } from './receipt.ts';
+import type { OpenTurn } from '../begin/turn.ts';
+
+/** They fit the default limit of a message in any script. */
+const PLAIN_CHARS_MAX = 100_000;
+
+interface End {
+  readonly outcome: CallOutcome;
+  readonly report: Usage;
+  readonly facts: PromptFacts;
+}
+
+/** Resolves to the error for the program if there is an answer, and it was not stored. */
+export async function storeEnd(
+  protocol: Protocol,
+  turn: OpenTurn,
+  end: End,
+): Promise<ApiError | undefined> {
+  try {
+    await store(protocol.answerOf(end.outcome.response), turn, end);
+    return undefined;
+  } catch (error) {
+    const { code, message, fields } =
+      error instanceof ApiError
+        ? error
+        : new ApiError('upstream_failed', 'It has an unknown form.');
+    return new ApiError(code, `The model's answer could not be stored. ${message}`, fields);
+  }
+}
+
+function store(
+  answer: Answer | null,
+  turn: OpenTurn,
+  { outcome: { status }, report, facts }: End,
+): Promise<void> {
+  const isComplete = status === 'completed';
+  const { marks = [], chain } = (answer && turn.marksOf?.(answer.messages)) ?? {};
+  const receipt = { ...turn.receipt, ...facts, isComplete };
+  const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain });
+  if (answer === null || messages.length === 0) {
+    // The question may be the cause, and would then spoil all later turns.
+    return turn.open.endWith(report, { takeBack: status === 'stopped' ? null : turn.question });
+  }
+  return turn.open.endWith(report, {
+    messages,
+    marks,
+    key: isComplete ? turn.key : null,
+    plainer: () => withReceipt(textOnly(answer), { ...receipt, isComplete: false }),
+  });
+}
+
+/** For an answer that is beyond the limits of messages. */
+function textOnly({ messages, head: { id } }: Answer): Answer {
+  const texts = messages.flatMap(({ parts }) =>
+    parts.filter(({ type }) => /^(?:output_)?text$/.test(String(type))),
+  );
+  const text = headOf(texts.map((part) => part['text']).join(''), PLAIN_CHARS_MAX);
+  return { messages: [{ role: 'assistant', parts: [{ type: 'text', text }] }], head: { id } };
+}

@@ -1,0 +1,170 @@
+/**
+ * The digests by which a request finds its conversation. Each answer leaves three marks, and a
+ * later request that has this answer computes the same ones:
+ *
+ *   exact   the system prompt and all messages up to the answer's end
+ *   said    the answer alone, with as many answers before it as make it telling
+ *   asked   all messages before the answer, for programs that rewrite or only name it;
+ *           or the id of its last item, while these messages are too few to tell
+ */
+import { createHash, hash, type Hash } from 'node:crypto';
+import { speakerNamed } from '../../base/roles.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import { itemsOf } from '../plan/history.ts';
+import { namedId } from '../plan/item-references.ts';
+import { promptOf } from '../plan/named.ts';
+
+const MARK_CHARS = 22;
+const CHAIN_CHARS = 8;
+/** Shorter answers, such as "Done.", and shorter histories are equal in many conversations. */
+const TELLING = { answerChars: 32, historyChars: 64 };
+const SAID_ANSWERS_MAX = 4;
+/** A request is looked up by so many of its newest answers, and by its first. */
+const NEWEST_MAX = 3;
+const ROLE = 'assistant: ';
+const ITEM = 'item: ';
+
+export interface Marks {
+  readonly exact: string;
+  /** Null if they would not be telling. */
+  readonly said: string | null;
+  readonly asked: string | null;
+  /** The history is long enough for `exact` to tell whose it is. */
+  readonly isTelling: boolean;
+  /** As `exact`, without the system prompt. A receipt has it while the log equals the program's history. */
+  readonly chain: string;
+}
+
+/** An answer in a request. */
+export interface Step extends Marks {
+  /** Index of the message after it. */
+  readonly end: number;
+}
+
+/** The keys of an answer, or of the messages between two answers. */
+interface Run {
+  readonly isAnswer: boolean;
+  readonly keys: string[];
+  end: number;
+}
+
+interface Said {
+  readonly digest: string;
+  readonly chars: number;
+}
+
+export class Trail {
+  /** Newest first. */
+  readonly steps: Step[] = [];
+  readonly #scope: string;
+  readonly #prompt: string;
+  readonly #history: Hash = createHash('sha256');
+  #chars = 0;
+  /** The newest answers, oldest first. */
+  #said: Said[] = [];
+
+  /** `scope`: marks of different scopes never meet. */
+  constructor(scope: string, messages: readonly ItemMessage[]) {
+    const prompt = promptOf(messages);
+    this.#scope = scope;
+    this.#prompt = hash('sha256', JSON.stringify(itemsOf(prompt).map(({ key }) => key)));
+    const runs = runsOf(messages, prompt.length);
+    const answers = runs.filter(({ isAnswer }) => isAnswer);
+    const sought = new Set([answers[0], ...answers.slice(-NEWEST_MAX)]);
+    const recent = new Set(answers.slice(-NEWEST_MAX - SAID_ANSWERS_MAX));
+    for (const run of runs) {
+      if (sought.has(run)) this.steps.unshift({ ...this.#addAnswer(run.keys), end: run.end });
+      else if (recent.has(run)) this.#addAnswer(run.keys);
+      else this.#add(run.keys);
+    }
+  }
+
+  /** The marks of the answer to the whole request. Call it once. */
+  answeredBy(messages: readonly ItemMessage[]): Marks {
+    const id = messages.at(-1)?.id;
+    const keys = runsOf(messages, 0).flatMap((run) => run.keys);
+    return this.#addAnswer(keys, id === undefined ? undefined : `${ITEM}${id}`);
+  }
+
+  #add(keys: readonly string[]): void {
+    for (const key of keys) {
+      this.#history.update(`${key.length}:`).update(key);
+      this.#chars += key.length;
+    }
+  }
+
+  #addAnswer(keys: readonly string[], item = keys.findLast((key) => key.startsWith(ITEM))): Marks {
+    const asking = this.#isTelling ? this.#digest : item;
+    const asked = asking === undefined ? null : this.#mark('asked', asking);
+    this.#add(keys);
+    const chars = keys.reduce(
+      (sum, key) => sum + key.length - (key.startsWith(ROLE) ? ROLE.length : 0),
+      0,
+    );
+    const said = { digest: hash('sha256', JSON.stringify(keys)), chars };
+    this.#said = [...this.#said.slice(1 - SAID_ANSWERS_MAX), said];
+    const digest = this.#digest;
+    return {
+      exact: this.#mark('exact', this.#prompt + digest),
+      said: this.#saidMark(),
+      asked,
+      isTelling: this.#isTelling,
+      chain: digest.slice(0, CHAIN_CHARS),
+    };
+  }
+
+  #saidMark(): string | null {
+    let digests = '';
+    let chars = 0;
+    for (const said of this.#said.toReversed()) {
+      digests += said.digest;
+      chars += said.chars;
+      if (chars >= TELLING.answerChars) return this.#mark('said', digests);
+    }
+    return null;
+  }
+
+  get #isTelling(): boolean {
+    return this.#chars >= TELLING.historyChars;
+  }
+
+  get #digest(): string {
+    return this.#history.copy().digest('base64url');
+  }
+
+  #mark(kind: string, digest: string): string {
+    return hash('sha256', `${kind} ${digest} ${this.#scope}`, 'base64url').slice(0, MARK_CHARS);
+  }
+}
+
+export function marksIn({ exact, said, asked }: Marks): string[] {
+  return [exact, said, asked].filter((mark) => mark !== null);
+}
+
+/** The only mark of an exchange that is stored without its history. No request goes on there. */
+export function besideMark({ exact }: Marks): string {
+  return `+${exact}`;
+}
+
+/** Reasoning has no keys, because programs drop it. */
+function runsOf(messages: readonly ItemMessage[], from: number): Run[] {
+  const runs: Run[] = [];
+  for (const [index, message] of messages.entries()) {
+    const keys = index < from ? [] : keysOf(message);
+    if (keys.length === 0) continue;
+    const isAnswer = speakerNamed(message.role) === 'assistant';
+    const last = runs.at(-1);
+    if (last?.isAnswer === isAnswer) {
+      for (const key of keys) last.keys.push(key);
+      last.end = index + 1;
+    } else {
+      runs.push({ isAnswer, keys, end: index + 1 });
+    }
+  }
+  return runs;
+}
+
+function keysOf(message: ItemMessage): string[] {
+  if (message.parts[0]?.['type'] === 'item_reference') return [`${ITEM}${namedId(message)}`];
+  return itemsOf([message]).map(({ key }) => key);
+}

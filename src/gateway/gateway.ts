@@ -1,0 +1,158 @@
+/** The gateway: calls for models, with the conversation in the store. It bounds and ends them. */
+import type { ModelApi } from '../base/base-urls.ts';
+import { MODEL_ANSWERS_MS } from '../base/constants.ts';
+import { ApiError, stopping } from '../base/errors.ts';
+import { FairQueue, type ClientName } from '../base/fair-queue.ts';
+import type { JsonObject } from '../base/json.ts';
+import { within } from '../base/pause.ts';
+import { contextNotFound } from '../service/index.ts';
+import type { Upstream } from '../models/index.ts';
+import type { AppCall, Call, ModelCall } from './call.ts';
+import { chatCompletions } from './protocols/chat-completions.ts';
+import { messages } from './protocols/messages.ts';
+import { Exchange } from './exchange.ts';
+import { programLeft, type GatewayParts } from './parts.ts';
+import { passOn } from './pass-on.ts';
+import type { Protocol } from './protocols/protocol.ts';
+import { receiptOf } from './end/receipt.ts';
+import { responses, WITHOUT_STATE } from './protocols/responses.ts';
+import { Sender } from './send/sender.ts';
+import { ModelSizes } from './send/sizes.ts';
+import { StoredConversation } from './find/stored-conversation.ts';
+import { prependWindow } from './prompts/unkept.ts';
+
+const PROTOCOLS = [chatCompletions, responses, messages];
+/** A call may last this many times as long as the upstream may be silent. */
+const TOTAL_FACTOR = 6;
+/** Time to store what was shown of the answers that a stop has ended. */
+const LAST_WRITES_MS = 1500;
+
+export interface GatewayOptions extends Omit<GatewayParts, 'upstream' | 'sender' | 'sizes'> {
+  /** One for each API. That of OpenAI's serves Anthropic's too if it is alone. */
+  readonly upstreams: readonly Upstream[];
+  readonly callsMax: number;
+}
+
+export class Gateway {
+  readonly #store: GatewayParts['store'];
+  readonly #parts: Readonly<Record<ModelApi, GatewayParts | null>>;
+  readonly #queue: FairQueue;
+  readonly #calls = new Set<AbortController>();
+  /** Calls, and the writes that follow them. */
+  readonly #work = new Set<Promise<unknown>>();
+
+  constructor(options: GatewayOptions) {
+    const { callsMax: running, upstreams } = options;
+    const bounds = { running, runningPerClient: Math.ceil(running / 2) };
+    const noWaiting = { waiting: 0, waitingPerClient: 0 };
+    this.#queue = new FairQueue({ what: 'calls of the model', ...bounds, ...noWaiting });
+    this.#store = options.store;
+    const parts = new Map(upstreams.map((upstream) => [upstream.api, partsAt(upstream, options)]));
+    const openai = parts.get('openai') ?? null;
+    this.#parts = { openai, anthropic: parts.get('anthropic') ?? openai };
+  }
+
+  /** Lets calls finish, ends those that take too long, and closes the upstreams. Never rejects. */
+  async close(): Promise<void> {
+    const settled = async (): Promise<void> => {
+      while (this.#work.size > 0) await Promise.allSettled(this.#work);
+    };
+    await within(MODEL_ANSWERS_MS - LAST_WRITES_MS, settled(), undefined);
+    for (const abort of this.#calls) abort.abort(stopping());
+    await within(LAST_WRITES_MS, settled(), undefined);
+    for (const parts of new Set(Object.values(this.#parts))) await parts?.upstream.close();
+  }
+
+  /** Whether the calls of this API get a key of the operator. Throws ApiError not_found. */
+  hasKey(api: ModelApi): boolean {
+    return this.#partsOf({ api }).upstream.hasKey;
+  }
+
+  /** Null for a path whose calls have no conversation. */
+  protocolAt(path: string): Protocol | null {
+    return PROTOCOLS.find((protocol) => protocol.path === path) ?? null;
+  }
+
+  /** A call without a conversation. */
+  passOn(path: string, call: Call, changes: JsonObject = {}): Promise<void> {
+    const later = (work: Promise<unknown>) => void this.#track(work);
+    return this.#run(call, ({ signal }) =>
+      passOn(this.#partsOf(call), call, {
+        path,
+        protocol: this.protocolAt(path),
+        changes,
+        signal,
+        later,
+      }),
+    );
+  }
+
+  /** A call such as for a count of tokens that names a stored conversation. The upstream gets its window. */
+  async passOnAfter(path: string, call: ModelCall): Promise<void> {
+    const conversation = new StoredConversation(this.#store, call.context, call.client);
+    const info = await conversation.info();
+    if (info === null) throw contextNotFound(call.context);
+    await prependWindow(call, { conversation, info }, this.#partsOf(call).sizes);
+    return this.passOn(path, call, WITHOUT_STATE);
+  }
+
+  answer(call: ModelCall): Promise<void> {
+    return this.#run(call, (abort) => new Exchange(this.#partsOf(call), call, abort).run());
+  }
+
+  /** A call at an application's URL. */
+  answerInApp(call: AppCall): Promise<void> {
+    return this.#run(call, (abort) =>
+      new Exchange(this.#partsOf(call), call, abort).runInApp(call),
+    );
+  }
+
+  /** A stored response of the Responses API. `remove` takes its input too. Throws ApiError not_found. */
+  async response(context: string, id: string, client: ClientName) {
+    const store = this.#store;
+    const conversation = new StoredConversation(store, context, client);
+    const { last, seqs } = await conversation.response(id);
+    const response = responses.responseOf(await conversation.answerEndingWith(last));
+    // Oldest first, so that a repeated call still finds the receipt.
+    const remove = async (): Promise<void> => {
+      for (const seq of seqs)
+        await store.removeMessage(context, { seq, id: '' }, { ifVersion: -1, erase: false });
+    };
+    return { response, outputSeq: seqs.at(-(receiptOf(last)?.count ?? 1)) ?? 0, remove };
+  }
+
+  async #run(call: Call, work: (abort: AbortController) => Promise<void>): Promise<void> {
+    const ms = TOTAL_FACTOR * this.#partsOf(call).upstream.timeoutMs;
+    const leave = await this.#queue.enter(call.client);
+    const abort = new AbortController();
+    const late = `The upstream did not end its answer within ${ms / 1000} s.`;
+    const timer = setTimeout(() => abort.abort(new ApiError('upstream_timeout', late)), ms);
+    call.onLeave(() => abort.abort(programLeft()));
+    this.#calls.add(abort);
+    try {
+      await this.#track(work(abort));
+    } finally {
+      clearTimeout(timer);
+      this.#calls.delete(abort);
+      leave();
+    }
+  }
+
+  #partsOf({ api }: Pick<Call, 'api'>): GatewayParts {
+    const parts = this.#parts[api];
+    if (parts !== null) return parts;
+    throw new ApiError(
+      'not_found',
+      "This node serves only Anthropic's API. An operator must set FASTPACA_UPSTREAM_URL.",
+    );
+  }
+
+  #track(work: Promise<unknown>): Promise<unknown> {
+    this.#work.add(work);
+    return work.finally(() => this.#work.delete(work));
+  }
+}
+
+function partsAt(upstream: Upstream, options: GatewayOptions): GatewayParts {
+  return { ...options, upstream, sender: new Sender(upstream), sizes: new ModelSizes(upstream) };
+}

@@ -1,0 +1,22 @@
+/** The parts that all calls of the gateway share. */
+import { ApiError } from '../base/errors.ts';
+import type { CallParts, Upstream } from '../models/index.ts';
+import type { Call } from './call.ts';
+import type { Sender } from './send/sender.ts';
+import type { ModelSizes } from './send/sizes.ts';
+
+export interface GatewayParts extends CallParts {
+  readonly upstream: Upstream;
+  readonly sender: Sender;
+  readonly sizes: ModelSizes;
+}
+
+export function programLeft(): ApiError {
+  return new ApiError('invalid_request', 'The client left before the end of its answer.');
+}
+
+/** Throws ApiError if the call has been ended, or its program has left. */
+export async function assertWaiting(call: Call, signal: AbortSignal): Promise<void> {
+  if (await call.hasLeft()) throw programLeft();
+  signal.throwIfAborted();
+}

@@ -1,0 +1,163 @@
+/** A call without a conversation. The gateway only asks for its usage, and keeps only its numbers. */
+import { randomInt } from 'node:crypto';
+import { createParser } from 'eventsource-parser';
+import { ApiError } from '../base/errors.ts';
+import { isObject, membersOf, parseOr, type JsonObject } from '../base/json.ts';
+import { within } from '../base/pause.ts';
+import { isMeasured } from '../contexts/index.ts';
+import {
+  CallMeter,
+  persist,
+  warnUnrecorded,
+  type CallOutcome,
+  type UpstreamAnswer,
+} from '../models/index.ts';
+import type { Call } from './call.ts';
+import { maskedAnswer } from './relay/masked-answer.ts';
+import { openai } from './protocols/openai.ts';
+import { assertWaiting, type GatewayParts } from './parts.ts';
+import type { Protocol } from './protocols/protocol.ts';
+import {
+  isStream,
+  relayBytes,
+  relayFailure,
+  relayRefusal,
+  relayStream,
+  type Relay,
+  type Relayed,
+} from './relay/relay.ts';
+
+/** The end of an answer waits so long for its record. These calls are answered without a quorum too. */
+export const RECORD_WAIT_MS = 1000;
+/** The members of a response that its record is made of. Embeddings beside them can take megabytes. */
+const RECORDED = ['model', 'service_tier', 'usage', 'error'];
+const BEGINNING_BYTES = 4096;
+const TAG_MAX = 2 ** 47;
+
+export interface Passing {
+  readonly path: string;
+  /** Null: a call that has no conversation anywhere, such as for embeddings. */
+  readonly protocol: Protocol | null;
+  /** Members that the upstream gets otherwise. */
+  readonly changes: JsonObject;
+  readonly signal: AbortSignal;
+  /** Takes the write of a record that outlasts the answer. */
+  readonly later: (work: Promise<unknown>) => void;
+}
+
+export async function passOn(parts: GatewayParts, call: Call, passing: Passing): Promise<void> {
+  const { path, protocol, changes, signal, later } = passing;
+  const vendor = protocol ?? openai;
+  const meter = new CallMeter(parts, {
+    prefix: 'passed-',
+    model: vendor.modelOf(call.body?.fields ?? {}),
+    isAside: true,
+  });
+  const stream = protocol && {
+    protocol,
+    accumulator: protocol.accumulator(call.body?.fields ?? {}, {}),
+  };
+  const usageRequest = protocol?.usageRequestOf(call.body?.fields ?? {}) ?? {};
+  await assertWaiting(call, signal);
+  meter.start();
+  const sending = {
+    path,
+    vendor,
+    changes,
+    usageRequest,
+    isNeeded: () => false,
+    mayBeRefusedUnnamed: true,
+    signal,
+  };
+  const answer = await parts.sender.send(call, sending);
+  if (!(answer instanceof ApiError)) meter.noteCharge(answer);
+  const relay = { vendor, respond: call.respond, meter, signal };
+  const { outcome, finish } =
+    answer instanceof ApiError ? relayFailure(answer) : await relayAnswer(answer, relay, stream);
+  // A GET, such as for the list of models, makes nothing.
+  if (call.body !== null) {
+    const recording = recordWithoutContext(parts, {
+      call,
+      meter,
+      outcome,
+      mayBeFree: protocol === null,
+    });
+    later(recording);
+    await within(RECORD_WAIT_MS, recording, undefined);
+  }
+  finish();
+}
+
+type StreamReader = Pick<Parameters<typeof relayStream>[1], 'protocol' | 'accumulator'>;
+
+async function relayAnswer(
+  answer: UpstreamAnswer,
+  relay: Relay,
+  stream: StreamReader | null,
+): Promise<Relayed> {
+  const refusal = relayRefusal(answer, relay);
+  if (refusal !== null) return refusal;
+  if (stream !== null && isStream(answer))
+    return relayStream(answer, { ...relay, ...stream, isVerbatim: true });
+  return relayBytes(maskedAnswer(answer), relay, (body) =>
+    withInputTokens(isStream(answer) ? lastUsageEvent(body) : recordedMembers(body)),
+  );
+}
+
+function lastUsageEvent(body: Buffer): JsonObject {
+  let last: JsonObject = {};
+  const parser = createParser({
+    onEvent: ({ data }) => {
+      const event = /"(?:usage|error)"/.test(data) ? parseOr(data, null) : null;
+      if (isObject(event) && (event['usage'] || event['error'])) last = { ...last, ...event };
+    },
+  });
+  parser.feed(`${String(body)}\n\n`);
+  return last;
+}
+
+/** Servers that rerank or embed may count only a total, all of which is input. */
+function withInputTokens(response: JsonObject): JsonObject {
+  const { usage } = response;
+  if (!isObject(usage)) return response;
+  const counts = Object.keys(usage).filter((name) => name.endsWith('_tokens'));
+  if (counts.join() !== 'total_tokens') return response;
+  return { ...response, usage: { ...usage, prompt_tokens: usage['total_tokens'] } };
+}
+
+/** Empty for a body that is no JSON object, such as audio. */
+function recordedMembers(body: Buffer): JsonObject {
+  if (!/^\s*\{/.test(body.toString('latin1', 0, BEGINNING_BYTES))) return {};
+  const spans = membersOf(body, { start: 0, end: body.length });
+  return Object.fromEntries(
+    RECORDED.map((name) => {
+      const span = spans.get(name);
+      return [name, span && parseOr(body.toString('utf8', span.start, span.end), null)];
+    }),
+  );
+}
+
+interface Recording {
+  readonly call: Pick<Call, 'tenant' | 'appName'>;
+  readonly meter: CallMeter;
+  readonly outcome: CallOutcome;
+  /** Without a usage or a charge it is not billed, such as a count of tokens. */
+  readonly mayBeFree: boolean;
+}
+
+/** Never rejects. */
+export async function recordWithoutContext(
+  { store, logger }: GatewayParts,
+  { call, meter, outcome, mayBeFree }: Recording,
+): Promise<void> {
+  try {
+    const report = await meter.report(outcome, null);
+    meter.count(report);
+    const hasUsage = isObject(outcome.response['usage']) || isMeasured(report);
+    if (outcome.isRefused || (mayBeFree && !hasUsage)) return;
+    const entry = { report, atMs: Date.now(), tag: randomInt(TAG_MAX) };
+    await persist(() => store.addToLedger(call.tenant, entry, call.appName));
+  } catch (error) {
+    warnUnrecorded(logger, error);
+  }
+}

@@ -1,0 +1,91 @@
+/** Fits a context to the model of a request: its budget is the model's size, less the answer and the tools. */
+import { isDeepStrictEqual } from 'node:util';
+import type { ModelFit } from '../../contexts/index.ts';
+import type { ContextInfo } from '../../service/index.ts';
+import type { Turn } from '../call.ts';
+import type { Receipt } from '../end/receipt.ts';
+import type { ModelSizes } from '../send/sizes.ts';
+
+type Request = Pick<Turn, 'protocol' | 'body'>;
+
+const ANSWER_TOKENS_MAX = 16_384;
+/** A request that names no length for its answer leaves it this share of the size. */
+const ANSWER_SHARE = 1 / 6;
+export const CHARS_PER_TOKEN = 4;
+const MODEL_CHARS_MAX = 256;
+/** A budget that differs by less than this share stays, so that instructions with a date change none. */
+const SLACK = 0.02;
+/** A provider that shortens the history itself gets so many budgets of it. */
+const EDITED_FACTOR = 4;
+const BUDGET_MAX = 100_000_000;
+/** The size of these models includes room for an answer, which their input may never use. */
+const KEEPS_ROOM = { models: /(?:^|\/)gpt-[5-9]/, fromSize: 400_000, tokens: 128_000 };
+
+/** `info` null: the context does not exist. */
+export async function fitOf(
+  request: Request,
+  info: ContextInfo | null,
+  sizes: ModelSizes,
+  { wasRefused = false } = {},
+): Promise<ModelFit> {
+  const model = sizedName(request);
+  const stored = storedFit(info);
+  const isKept = stored?.model === model && stored.learntAt > 0;
+  const kept = isKept ? { tokens: stored.size, learntAt: stored.learntAt } : null;
+  const { tokens, source, learntAt } = await sizes.of(model, kept);
+  const size = source === 'learnt' || source === 'listed' ? tokens : 0;
+  const within = budgetWithin(tokens, request, info?.fixed_tokens ?? 0);
+  // A refusal shows that the provider frees too little, and the context then keeps the plain budget.
+  const mayExceed =
+    !wasRefused && source !== 'default' && (stored?.budget ?? BUDGET_MAX) > 2 * within;
+  const isEdited = mayExceed && request.protocol.isEditedByProvider(request.body.fields);
+  const budget = isEdited ? EDITED_FACTOR * within : within;
+  const fit = { model, size, learntAt, budget: Math.min(BUDGET_MAX, budget) };
+  if (stored === null) return fit;
+  // A name that nobody knows may be mistyped, and must not cut a long conversation.
+  const isTooVague = source === 'default' && fit.budget < stored.budget;
+  const isNear = Math.abs(fit.budget - stored.budget) <= SLACK * fit.budget;
+  return isTooVague || isNear ? { ...fit, budget: stored.budget } : fit;
+}
+
+export function hasFit(info: ContextInfo, fit: ModelFit): boolean {
+  return isDeepStrictEqual(storedFit(info), fit);
+}
+
+/** The name under which the size of a request's model is known. */
+export function sizedName({ protocol, body }: Request): string {
+  return protocol.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
+}
+
+/** The size of a history that this request's model has refused, if the last receipt records one. */
+export function refusedBytes(request: Request, last: Receipt | undefined): number | undefined {
+  return last?.tooLongFor === sizedName(request) ? last.tooLongAt : undefined;
+}
+
+function storedFit(info: ContextInfo | null): ModelFit | null {
+  if (info?.model_fit === undefined) return null;
+  const { model, size, learnt_at: at, budget } = info.model_fit;
+  return { model, size: size ?? 0, learntAt: at === null ? 0 : Date.parse(at), budget };
+}
+
+/** `fixedTokens`: of the context. Once it has learnt them, its windows count the tools themselves. */
+export function budgetWithin(
+  size: number,
+  { protocol, body }: Request,
+  fixedTokens: number,
+): number {
+  const { answerTokens, fixedChars } = protocol.roomOf(body.fields);
+  // Some programs ask for more than any model gives.
+  const isMeant = answerTokens !== null && answerTokens < size;
+  const answer = isMeant ? answerTokens : Math.min(ANSWER_TOKENS_MAX, size * ANSWER_SHARE);
+  const keepsRoom =
+    size >= KEEPS_ROOM.fromSize && KEEPS_ROOM.models.test(protocol.modelOf(body.fields));
+  const input = keepsRoom
+    ? Math.min(size - answer, size - KEEPS_ROOM.tokens - ANSWER_TOKENS_MAX)
+    : size - answer;
+  const tools = fixedChars / CHARS_PER_TOKEN;
+  const messages = input - tools;
+  // The fixed part gets half of a budget at most.
+  const budget = messages + Math.min(fixedTokens, tools, Math.max(0, messages));
+  return Math.ceil(Math.min(BUDGET_MAX, Math.max(size / 4, budget)));
+}

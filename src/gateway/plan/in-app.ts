@@ -1,0 +1,89 @@
+/**
+ * Decides what a request at an application's URL changes in the conversation that has one of its
+ * answers, the anchor. What the program did to the messages before that answer changes nothing:
+ *
+ *   log       1 "Hi"   2 "Hello"   3 "A title?"   4 "Greetings"
+ *   request              "Hello"     "Book it"
+ *   plan      rewind to the anchor 2, and append "Book it"
+ */
+import type { StoredMessage } from '../../service/index.ts';
+import { copiesAmong } from './copies.ts';
+import { itemsOf, overlapFrom } from './history.ts';
+import { promptEdits, promptOf, type LogEnd, type Plan, type WritePlan } from './named.ts';
+import { echoPlaces } from '../end/receipt.ts';
+import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
+
+/** More steps are work that a rewind should not hide. */
+const STEPS_MAX = 4;
+
+export interface AnchoredRequest {
+  readonly messages: readonly SentMessage[];
+  /** The anchor's last message in the log, and the index of the message after it in the request. */
+  readonly seq: number;
+  readonly end: number;
+}
+
+export interface AppPlan extends WritePlan {
+  /** The log then has the request's system prompt. */
+  readonly hasPrompt: boolean;
+}
+
+/** For a conversation that has no messages. */
+export function planOpening(messages: readonly SentMessage[]): AppPlan {
+  const unchanged = { edits: [], rewindTo: null, copies: [], echo: {}, wholeCount: null };
+  const added = { messages: messages.map(withSpelling), questionCount: messages.length };
+  return { kind: 'write', ...unchanged, ...added, hasPrompt: true };
+}
+
+/** `log` has all messages from the anchor on. */
+export function planAfter(
+  log: LogEnd,
+  request: AnchoredRequest & { readonly mayWrite: boolean },
+): AppPlan | Extract<Plan, { kind: 'branch' }> {
+  const { keptSeq, removed, added } = overlapAfter(log, request);
+  if (removed.length > 0 && (!request.mayWrite || !isOneExchange(removed))) {
+    return { kind: 'branch', atSeq: keptSeq };
+  }
+  const prompt = promptOf(request.messages);
+  const edits = promptEdits(log.prompt, prompt);
+  // A longer prompt would move all other messages.
+  const mayEdit = request.mayWrite && prompt.length > 0;
+  return {
+    kind: 'write',
+    edits: mayEdit ? edits : [],
+    rewindTo: removed.length === 0 ? null : keptSeq,
+    messages: added.map(withSpelling),
+    copies: copiesAmong(removed, added),
+    questionCount: added.length,
+    echo: echoPlaces(log.messages.filter(({ seq }) => seq <= keptSeq)),
+    wholeCount: null,
+    hasPrompt: prompt.length <= log.prompt.length && (mayEdit || edits.length === 0),
+  };
+}
+
+/** The last message that log and request share, and those that only the one or the other has. */
+export function overlapAfter(log: LogEnd, request: AnchoredRequest) {
+  const later = log.messages.filter(({ seq }) => seq > request.seq);
+  const sent = request.messages.slice(request.end);
+  const storedItems = itemsOf(later);
+  const sentItems = itemsOf(sent);
+  const { kept, known } = overlapFrom(storedItems, sentItems, 0);
+  const keptCount = (storedItems[kept - 1]?.owner ?? -1) + 1;
+  const keptSeq = later[keptCount - 1]?.seq ?? request.seq;
+  const removed = later.slice(keptCount);
+  const added = sent.slice((sentItems[known - 1]?.owner ?? -1) + 1);
+  return { keptSeq, removed, added };
+}
+
+/** One question with its answer, which may take a few steps with tools. */
+function isOneExchange(messages: readonly StoredMessage[]): boolean {
+  const items = itemsOf(messages);
+  const steps = items.filter(({ isAnswer }, i) => isAnswer && items[i - 1]?.isAnswer !== true);
+  const first = items.findIndex(({ isAnswer }) => isAnswer);
+  const between = items.slice(
+    first,
+    items.findLastIndex(({ isAnswer }) => isAnswer),
+  );
+  const asksAgain = between.some(({ isAnswer, callId }) => !isAnswer && callId === undefined);
+  return steps.length <= STEPS_MAX && !asksAgain;
+}

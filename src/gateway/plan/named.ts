@@ -1,0 +1,356 @@
+/**
+ * Decides what a request changes in its conversation: a pure function of the log's end and the
+ * request. In this example a program that sends its whole history has edited its second question:
+ *
+ *   log       1 system   2 "Hi"   3 "Hello"   4 "Book it"     5 "Booked"
+ *   request     system     "Hi"     "Hello"     "Cancel it"
+ *   plan      rewind to 3, and append "Cancel it"
+ */
+import { ApiError } from '../../base/errors.ts';
+import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { speakerNamed } from '../../base/roles.ts';
+import { invalid } from '../../base/validation.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import type { StoredMessage, TurnWrite } from '../../service/index.ts';
+import type { Turn } from '../call.ts';
+import { copiesAmong, copyOf } from './copies.ts';
+import * as history from './history.ts';
+import { itemId, namedId } from './item-references.ts';
+import { echoPlaces, receiptOf, type RepeatedFields } from '../end/receipt.ts';
+import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
+
+/** A history that begins further back is not found. */
+export const SEARCHED_MAX = 50_000;
+export const PROMPT_MAX = 64;
+
+/** The part of a log that has been read. */
+export interface LogEnd {
+  /** The system messages that open the log. */
+  readonly prompt: readonly StoredMessage[];
+  /** The newest of the others. */
+  readonly messages: readonly StoredMessage[];
+  /** They are all others. */
+  readonly isWhole: boolean;
+}
+
+export interface TurnRequest {
+  readonly messages: readonly SentMessage[];
+  readonly mode: Turn['mode'];
+  /** The last message of the response that the request goes on from. */
+  readonly afterSeq: number | null;
+  /** If the log has gone on from there in another way, the request gets a fork. */
+  readonly mayBranch: boolean;
+  /** Digests of the request and of its Idempotency-Key. */
+  readonly digest: string;
+  readonly key: string | undefined;
+  /** It has a key, or says that it repeats an earlier request. */
+  readonly isRetry: boolean;
+  /** The log's last seq when the request arrived. */
+  readonly arrivalSeq: number;
+}
+
+export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages' | 'copies'> {
+  readonly kind: 'write';
+  /** So many of the last `messages` are taken back if the model refuses them. */
+  readonly questionCount: number;
+  /** The tools and instructions that an earlier answer has stored. */
+  readonly echo: RepeatedFields;
+  /** The request only names some of its items, and a window has them. */
+  readonly needsWindow?: boolean;
+  /** The request leaves out messages in the middle of the log. The model must not get them back. */
+  readonly isOwnHistory?: boolean;
+  /** Messages of the request after its system prompt. Null unless it has all that the log then has. */
+  readonly wholeCount: number | null;
+}
+
+/** The plan depends on older messages: ask again with at least `count`, or with all. */
+interface ReadMore {
+  readonly kind: 'readMore';
+  readonly count: number;
+}
+
+export type Plan =
+  | WritePlan
+  | ReadMore
+  /** The request was answered already, and this message ends the answer. */
+  | { readonly kind: 'replay'; readonly last: StoredMessage }
+  | { readonly kind: 'branch'; readonly atSeq: number };
+
+/** Throws ApiError: invalid_request, idempotency_conflict. */
+export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
+  const earlier = earlierAnswer(stored, request);
+  if (earlier !== undefined && receiptOf(earlier)?.isComplete === true)
+    return { kind: 'replay', last: earlier };
+  const log = withoutBrokenAnswer(stored, earlier);
+  const resolved = withReferencesResolved(log, request.messages);
+  if ('kind' in resolved) return resolved;
+  const { afterSeq } = request;
+  if (afterSeq !== null && !log.isWhole && (log.messages[0]?.seq ?? 0) > afterSeq) {
+    return { kind: 'readMore', count: 4 * stored.messages.length };
+  }
+  if (afterSeq !== null && request.mayBranch && branches(log, resolved.sent, afterSeq)) {
+    return { kind: 'branch', atSeq: afterSeq };
+  }
+
+  return planWrite({ stored, log }, resolved, request);
+}
+
+/** The retry of an answer that broke off takes its place. `earlier`: the end of that answer. */
+function withoutBrokenAnswer(log: LogEnd, earlier: StoredMessage | undefined): LogEnd {
+  const isNewest = earlier !== undefined && earlier === log.messages.at(-1);
+  const count = isNewest ? (receiptOf(earlier)?.count ?? 0) : 0;
+  return count > 0 ? { ...log, messages: log.messages.slice(0, -count) } : log;
+}
+
+/** `log`: `stored` without an answer that broke off. */
+function planWrite(
+  { stored, log }: Record<'stored' | 'log', LogEnd>,
+  { sent, isFilledIn }: Resolved,
+  request: TurnRequest,
+): WritePlan | ReadMore {
+  const prompt = request.mode === 'new' && log.messages.length > 0 ? [] : promptOf(sent);
+  const messages = sent.slice(prompt.length);
+  const shared = sharedMessages(log, messages, request);
+  if (shared === null) return { kind: 'readMore', count: SEARCHED_MAX };
+  const comparison = { stored, prompt, messages, ...shared };
+  const plan =
+    prompt.length > log.prompt.length ? withLongerPrompt(comparison) : withSamePlaces(comparison);
+  if (plan.kind === 'readMore') return plan;
+  const needsWindow = isFilledIn || request.messages.some(isReference);
+  const wholeCount = isFilledIn ? null : plan.wholeCount;
+  const isOwnHistory = shared.hasGap && !needsWindow;
+  return {
+    ...plan,
+    messages: plan.messages.map(withSpelling),
+    wholeCount,
+    needsWindow,
+    isOwnHistory,
+  };
+}
+
+/** A program that always sends its history, and now sends none, asks for something else, such as a title. */
+export function isSideRequest(
+  log: LogEnd,
+  { messages, digest, isRetry }: Pick<TurnRequest, 'messages' | 'digest' | 'isRetry'>,
+): boolean {
+  const sent = history.itemsOf(messages.filter((message) => !isSystem(message)));
+  if (sent.some(({ isAnswer }) => isAnswer)) return false;
+  if (isRetry && receiptOf(log.messages.at(-1))?.request === digest) return false;
+  return history.itemsOf(log.messages).some(({ key }, i) => key !== sent[i]?.key);
+}
+
+/** The last message of the answer to another attempt. Without a key, only the newest answer can be that. */
+export function earlierAnswer(
+  { messages }: LogEnd,
+  request: Pick<TurnRequest, 'digest' | 'key' | 'isRetry' | 'arrivalSeq'>,
+): StoredMessage | undefined {
+  const { digest, key, isRetry, arrivalSeq } = request;
+  if (key === undefined) {
+    const newest = messages.at(-1);
+    const receipt = receiptOf(newest);
+    if (newest === undefined || receipt?.request !== digest) return undefined;
+    // A question was taken back since that answer, and the retry is that question's.
+    if (newest.seq < arrivalSeq) return undefined;
+    // A retry can overtake its first attempt, which then finds an answer that is newer than itself.
+    const wasOvertaken = receipt.isRetry === true && newest.seq > arrivalSeq;
+    return isRetry || wasOvertaken ? newest : undefined;
+  }
+  const keyed = messages.findLast((message) => receiptOf(message)?.key === key);
+  if (keyed === undefined || receiptOf(keyed)?.request === digest) return keyed;
+  throw new ApiError(
+    'idempotency_conflict',
+    'This Idempotency-Key was used with another request. Use a new key for each call.',
+  );
+}
+
+interface Resolved {
+  readonly sent: readonly SentMessage[];
+  /** The log has filled in an item other than an `item_reference`. */
+  readonly isFilledIn: boolean;
+}
+
+/** Fills in the items that are named by their ids. The upstream may know one that the log lacks. */
+function withReferencesResolved(log: LogEnd, sent: readonly SentMessage[]): Resolved | ReadMore {
+  const ids = sent.map(namedId);
+  if (ids.every((id) => id === undefined)) return { sent, isFilledIn: false };
+  const byId = new Map(log.messages.map((message) => [itemId(message), message]));
+  const items = ids.map((id) => (id === undefined ? undefined : byId.get(id)));
+  const isMissing = (i: number) => ids[i] !== undefined && items[i] === undefined;
+  if (!isSearched(log) && ids.some((_, i) => isMissing(i)))
+    return { kind: 'readMore', count: SEARCHED_MAX };
+  const unknown = sent.findIndex((message, i) => isReference(message) && items[i] === undefined);
+  if (unknown !== -1) {
+    const path = `input[${unknown}]`;
+    throw invalid(path, `The item_reference ${path} names no item of this conversation.`);
+  }
+  const filled = sent.map((message, i) => {
+    const item = items[i];
+    const addsNothing =
+      item === undefined || (!isReference(message) && namedId(item) !== undefined);
+    return addsNothing ? message : copyOf(item);
+  });
+  const isFilledIn = sent.some((message, i) => message !== filled[i] && !isReference(message));
+  return { sent: filled, isFilledIn };
+}
+
+/** Whether the log has gone on from this message otherwise than the request does. */
+function branches(log: LogEnd, sent: readonly ItemMessage[], afterSeq: number): boolean {
+  const later = log.messages.filter(({ seq }) => seq > afterSeq);
+  const items = history.itemsOf(later);
+  return (
+    later.some(receiptOf) ||
+    history.overlapFrom(items, history.itemsOf(sent), 0).kept < items.length
+  );
+}
+
+interface Shared {
+  /** The log keeps so many of its `messages`. */
+  readonly keptCount: number;
+  /** So many of the request's first messages are stored. */
+  readonly knownCount: number;
+  /** The request has every message that the log keeps. */
+  readonly hasAllKept: boolean;
+  readonly hasGap: boolean;
+}
+
+/** Null if only a search of the whole log tells. */
+function sharedMessages(
+  log: LogEnd,
+  messages: readonly ItemMessage[],
+  request: TurnRequest,
+): Shared | null {
+  const stored = history.itemsOf(log.messages);
+  const sent = history.itemsOf(messages);
+  const overlap = overlapOf(log, { stored, sent }, request);
+  if (overlap === null) return null;
+  const { kept, known, hasGap = false } = overlap;
+  const keptCount = (stored[kept - 1]?.owner ?? -1) + 1;
+  const knownCount = (sent[known - 1]?.owner ?? -1) + 1;
+  const hasAllKept = log.isWhole && kept === known;
+  if (kept < stored.length) return { keptCount, knownCount, hasAllKept, hasGap };
+  // Reasoning and hosted calls are no items of a history, and the log may end with them.
+  const next = messages.slice(knownCount, sent[known]?.owner);
+  const repeated = repeatedCount(log.messages.slice(keptCount), next);
+  return { keptCount: log.messages.length, knownCount: knownCount + repeated, hasAllKept, hasGap };
+}
+
+/** So many of the first messages of `sent` are among `stored`. */
+function repeatedCount(stored: readonly ItemMessage[], sent: readonly ItemMessage[]): number {
+  const nameOf = (message: ItemMessage) => itemId(message) ?? JSON.stringify(message.parts);
+  const names = new Set(stored.map(nameOf));
+  const firstNew = sent.findIndex((message) => !names.has(nameOf(message)));
+  return firstNew === -1 ? sent.length : firstNew;
+}
+
+function overlapOf(
+  log: LogEnd,
+  { stored, sent }: Record<'stored' | 'sent', readonly history.Item[]>,
+  { mode, afterSeq }: TurnRequest,
+): history.Overlap | null {
+  if (afterSeq !== null) {
+    const from =
+      stored.findLastIndex(({ owner }) => (log.messages[owner]?.seq ?? 0) <= afterSeq) + 1;
+    return history.overlapFrom(stored, sent, from);
+  }
+  const hasAnswer = sent.some(({ isAnswer }) => isAnswer);
+  if (mode === 'new' || (mode === 'any' && !hasAnswer)) return history.overlapOfNew(stored, sent);
+  // A program that has sent its whole history, and now sends no more, has gone back in it.
+  const sentBefore = receiptOf(log.messages.findLast(receiptOf))?.history ?? 0;
+  const isBack = (sent.at(-1)?.owner ?? 0) + 1 <= sentBefore;
+  const tail = mode === 'whole' ? null : history.overlapOfTail(stored, sent);
+  if (tail !== null && !isBack) return tail;
+  if (!isSearched(log)) return null;
+  if (mode === 'any' && history.goesOn(stored, sent)) return { kept: stored.length, known: 0 };
+  if (mode === 'whole' || (isBack && history.opensLog(stored, sent)))
+    return history.overlapFrom(stored, sent, 0);
+  return tail ?? history.overlapOfChanged(stored, sent);
+}
+
+/** An answer that broke off may have been taken from the messages that were read. */
+function isSearched({ isWhole, messages }: LogEnd): boolean {
+  return isWhole || messages.length >= SEARCHED_MAX - MESSAGES_MAX;
+}
+
+interface Comparison extends Shared {
+  readonly stored: LogEnd;
+  /** The request's system prompt, and its other messages. */
+  readonly prompt: readonly ItemMessage[];
+  readonly messages: readonly ItemMessage[];
+}
+
+/** The request's system prompt fits into the places of the stored one. Without one, the stored one holds. */
+function withSamePlaces(comparison: Comparison): WritePlan {
+  const { stored, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
+  const added = messages.slice(knownCount);
+  const removed = stored.messages.slice(keptCount);
+  const hasPrompt = prompt.length > 0 || stored.prompt.length === 0;
+  return {
+    kind: 'write',
+    edits: prompt.length === 0 ? [] : promptEdits(stored.prompt, prompt),
+    rewindTo: removed.length === 0 ? null : lastKeptSeq(stored, keptCount),
+    messages: added,
+    copies: copiesAmong(removed, added),
+    questionCount: added.length,
+    echo: echoPlaces(stored.messages.slice(0, keptCount)),
+    wholeCount: hasAllKept && hasPrompt ? messages.length : null,
+  };
+}
+
+function lastKeptSeq({ prompt, messages, isWhole }: LogEnd, keptCount: number): number {
+  if (keptCount === 0 && !isWhole) return (messages[0]?.seq ?? 1) - 1;
+  return (messages[keptCount - 1] ?? prompt.at(-1))?.seq ?? 0;
+}
+
+export function promptEdits(
+  stored: readonly StoredMessage[],
+  sent: readonly ItemMessage[],
+): WritePlan['edits'] {
+  return stored.flatMap(({ seq, role, parts }, i) => {
+    const message = sent[i] ?? null;
+    const isSame =
+      message?.role === role && JSON.stringify(message.parts) === JSON.stringify(parts);
+    return isSame ? [] : [{ seq, message: message && withSpelling(message) }];
+  });
+}
+
+/** The log only grows at its end. To put messages before its first, the plan stores all others again. */
+function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
+  const { stored, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
+  if (!stored.isWhole && stored.messages.length <= MESSAGES_MAX)
+    return { kind: 'readMore', count: MESSAGES_MAX + 1 };
+  if (!hasAllKept && (!stored.isWhole || keptCount + prompt.length > MESSAGES_MAX)) {
+    throw invalid(
+      'messages',
+      `A system prompt cannot be added to a conversation of more than ${MESSAGES_MAX} messages.`,
+    );
+  }
+  const added = messages.slice(knownCount);
+  const kept = hasAllKept
+    ? messages.slice(0, knownCount)
+    : stored.messages.slice(0, keptCount).map(copyOf);
+  const all = [...prompt, ...kept, ...added];
+  const removed = [...stored.prompt, ...stored.messages];
+  return {
+    kind: 'write',
+    edits: [],
+    rewindTo: removed.length === 0 ? null : 0,
+    messages: all,
+    copies: copiesAmong(removed, all),
+    questionCount: removed.length === 0 ? all.length : added.length,
+    echo: {},
+    wholeCount: hasAllKept ? messages.length : null,
+  };
+}
+
+export function isSystem({ role }: ItemMessage): boolean {
+  return speakerNamed(role) === 'system';
+}
+
+export function promptOf<T extends ItemMessage>(messages: readonly T[]): T[] {
+  const end = messages.findIndex((message) => !isSystem(message));
+  return messages.slice(0, Math.min(PROMPT_MAX, end === -1 ? messages.length : end));
+}
+
+export function isReference({ parts }: ItemMessage): boolean {
+  return parts[0]?.['type'] === 'item_reference';
+}

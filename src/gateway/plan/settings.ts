@@ -1,0 +1,148 @@
+/** The settings that a call gives its context. */
+import {
+  DEFAULT_CONFIG,
+  fittedBudget,
+  NO_BUDGET,
+  POLICY_LIMIT_MAX,
+  type ModelFit,
+} from '../../contexts/index.ts';
+import { parsePut, type PutSettings } from '../../ingest/index.ts';
+import type { ContextInfo } from '../../service/index.ts';
+import { fitOf, hasFit } from './budgets.ts';
+import type { Turn } from '../call.ts';
+import type { ModelSizes } from '../send/sizes.ts';
+
+const MODEL_NAME = /^[!-~]{1,128}$/;
+/** The settings here are of our own making. */
+const LIMITS = { depthMax: 16 };
+/** Agents send their project's rules as a message of the user, before the task. */
+const PIN_FIRST = { pin_first_messages: true };
+
+export interface CallSettings {
+  /** For a context that does not exist. */
+  readonly create: PutSettings | null;
+  readonly change: PutSettings | null;
+  /** The context's model afterwards. */
+  readonly model: string;
+  /** Of this call's window. */
+  readonly budget: number;
+  /** The policy shows messages as they are. */
+  readonly isTransparent: boolean;
+}
+
+/** `info` null: the context does not exist. Throws ApiError invalid_request. */
+export async function settingsFor(
+  turn: Turn,
+  info: ContextInfo | null,
+  sizes: ModelSizes,
+  after = { wasRefused: false },
+): Promise<CallSettings> {
+  const fit = await fitOf(turn, info, sizes, after);
+  if (info === null) return firstSettings(turn, fit);
+  const mayWrite = turn.rights.includes('write');
+  const changes = mayWrite ? changesOf(turn, info) : {};
+  const given = changes.tokenBudget ?? givenBudgetOf(info);
+  const budget = fittedBudget(given, fit);
+  const hasChanges = Object.keys(changes).length > 0;
+  const needsFit = budget !== given || info.model_fit !== undefined;
+  // The fit is no setting of the caller's, so it needs no right.
+  const storesFit = needsFit && (hasChanges || !hasFit(info, fit));
+  const change = storesFit ? { ...changes, fit } : changes;
+  return {
+    create: null,
+    change: hasChanges || storesFit ? change : null,
+    model: changes.model ?? info.model ?? '',
+    budget,
+    isTransparent: isTransparent(mayWrite ? policyAfter(turn, info) : info.policy),
+  };
+}
+
+function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
+  const { protocol, body, settings } = turn;
+  const { token_budget: given = NO_BUDGET } = settings;
+  const policy = {
+    strategy: settings.policy?.strategy ?? 'last_n',
+    config: { ...PIN_FIRST, ...recallOf(turn) },
+  };
+  const user = protocol.userOf(body.fields);
+  const model = modelOf(turn);
+  const metadata = user === null ? {} : { user_id: user };
+  const budget = fittedBudget(given, fit);
+  const others = parse({ trigger_ratio: 1, model, metadata, policy });
+  return {
+    create: { ...others, tokenBudget: given, ...(budget !== given && { fit }) },
+    change: null,
+    model: model ?? '',
+    budget,
+    isTransparent: isTransparent(policy),
+  };
+}
+
+type Policy = { readonly strategy: string } & Pick<ContextInfo['policy'], 'config'>;
+
+function changesOf(turn: Turn, info: ContextInfo): PutSettings {
+  const isUnsized = lacksSize(turn, info);
+  const model = modelOf(turn);
+  const policy = policyAfter(turn, info);
+  const named = {
+    ...(isUnsized && { trigger_ratio: 1 }),
+    ...(model !== undefined && model !== info.model && { model }),
+    ...(policy !== info.policy && { policy }),
+  };
+  const changes = Object.keys(named).length === 0 ? {} : parse(named);
+  const { token_budget: budget = isUnsized ? NO_BUDGET : givenBudgetOf(info) } = turn.settings;
+  return budget === givenBudgetOf(info) ? changes : { ...changes, tokenBudget: budget };
+}
+
+/** The context's own object if the call does not change it. */
+function policyAfter(turn: Turn, info: ContextInfo): Policy {
+  const policy = strategyAfter(turn, info);
+  const stored = info.policy.config?.['recall_tokens'];
+  const { recall_tokens: tokens = policy.strategy === 'manual' ? 0 : stored } = turn.settings;
+  if ((tokens ?? 0) === (policy.config?.['recall_tokens'] ?? 0)) return policy;
+  return { ...policy, config: { ...policy.config, recall_tokens: tokens } };
+}
+
+function recallOf({ settings: { recall_tokens } }: Turn) {
+  return recall_tokens ? { recall_tokens } : {};
+}
+
+function strategyAfter(turn: Turn, info: ContextInfo): Policy {
+  const { policy } = turn.settings;
+  const { strategy, config } = info.policy;
+  const isUnsized = lacksSize(turn, info);
+  if (policy !== undefined && policy.strategy !== strategy) {
+    const pinsFirst = isUnsized || config?.['pin_first_messages'] === true;
+    return pinsFirst ? { ...policy, config: PIN_FIRST } : policy;
+  }
+  if (!isUnsized) return info.policy;
+  return { strategy: 'last_n', config: { ...config, ...PIN_FIRST, limit: POLICY_LIMIT_MAX } };
+}
+
+function givenBudgetOf({ token_budget, model_fit }: ContextInfo): number {
+  return model_fit?.is_budget_set === false ? NO_BUDGET : token_budget;
+}
+
+/** The Conversations API creates a context before its model is known. */
+function lacksSize(
+  { protocol, body }: Turn,
+  { model, token_budget, policy }: ContextInfo,
+): boolean {
+  if (model || token_budget !== DEFAULT_CONFIG.tokenBudget || policy.strategy !== 'last_n')
+    return false;
+  return protocol.stateOf(body.fields).conversation !== null;
+}
+
+/** Undefined for a name that a context cannot have. */
+function modelOf({ protocol, body }: Turn): string | undefined {
+  const model = protocol.modelOf(body.fields);
+  return MODEL_NAME.test(model) ? model : undefined;
+}
+
+function isTransparent({ strategy, config }: Policy): boolean {
+  return strategy !== 'skip_parts' && !config?.['mask'] && !config?.['max_result_tokens'];
+}
+
+function parse(settings: object): PutSettings {
+  return parsePut(Buffer.from(JSON.stringify(settings)), LIMITS);
+}

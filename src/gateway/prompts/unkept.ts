@@ -1,0 +1,28 @@
+/** A request that goes on from a stored conversation, and is not stored in it. */
+import type { ContextInfo } from '../../service/index.ts';
+import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
+import type { Turn } from '../call.ts';
+import { settingsFor } from '../plan/settings.ts';
+import type { ModelSizes } from '../send/sizes.ts';
+import type { StoredConversation } from '../find/stored-conversation.ts';
+
+interface Stored {
+  readonly conversation: StoredConversation;
+  readonly info: ContextInfo;
+}
+
+/** Puts the window before the request's messages: that of its previous response, or else the present one. Throws ApiError. */
+export async function prependWindow(
+  turn: Turn,
+  { conversation, info }: Stored,
+  sizes: ModelSizes,
+): Promise<void> {
+  const { protocol, body, previous } = turn;
+  const last = previous === null ? null : (await conversation.response(previous)).last;
+  const atVersion = last === null || last.seq === info.last_seq ? null : last.version;
+  const { budget } = await settingsFor(turn, info, sizes);
+  const ownTokens = JSON.stringify(body.fields[protocol.member] ?? '').length / CHARS_PER_TOKEN;
+  const room = Math.max(1, Math.floor(budget - ownTokens));
+  const window = await conversation.window(protocol.format, room, atVersion);
+  body.replace(protocol.afterWindow?.(body.fields, window) ?? {});
+}

@@ -1,0 +1,128 @@
+/** OpenAI's Chat Completions in the gateway. Of several choices, the first is stored. */
+import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
+import { chatParts, hasValue, isValidField } from '../../base/parts/chat-messages.ts';
+import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
+import { invalid } from '../../base/validation.ts';
+import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
+import { ChatAccumulator } from './chat-stream.ts';
+import { openai } from './openai.ts';
+import type { Protocol } from './protocol.ts';
+import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
+import { windowMessages } from './window-messages.ts';
+
+type Fields = Record<string, unknown>;
+
+const FORMAT = 'openai';
+
+export const chatCompletions: Protocol = {
+  ...openai,
+  path: '/chat/completions',
+  format: FORMAT,
+  member: 'messages',
+  messagesOf({ messages }) {
+    if (Array.isArray(messages) && messages.length > 0) {
+      return messages.map((message, i) => sentMessageOf(message, i));
+    }
+    throw invalid('messages', 'messages must be a list with at least one message.');
+  },
+  stateOf: () => ({ previous: null, conversation: null, isKept: false }),
+  changesOf: () => ({}),
+  usageRequestOf(request) {
+    if (!openai.isStreamed(request) || asksForUsage(request)) return {};
+    const { stream_options: options } = request;
+    return { stream_options: { ...(isObject(options) && options), include_usage: true } };
+  },
+  withWindow(request, window) {
+    const { messages: sent, ...others } = request;
+    return { messages: windowMessages(window, { sent, others, messageOf }) };
+  },
+  namesContext: false,
+  ownOf: () => ({}),
+  withOwn: (response) => response,
+  accumulator: (request) => new ChatAccumulator(asksForUsage(request)),
+  answerOf({ choices, ...head }) {
+    const { message, finish_reason } = firstChoice(choices);
+    if (!isObject(message)) return null;
+    const answer = { ...message, role: 'assistant' };
+    const stored = withSpelling({
+      ...messageOf({ ...answer, tool_call_id: null }),
+      spelt: isPlainMessage(answer) ? undefined : { for: FORMAT, message: answer, isAnswer: true },
+    });
+    if (finish_reason === 'content_filter' && stored.parts.length === 0) return null;
+    return { messages: [stored], head: { ...head, finish_reason } };
+  },
+  responseOf({ messages, head: { finish_reason, ...head } }) {
+    const parts = messages.flatMap((stored) => stored.parts);
+    const message = speltMessageOf(messages[0]?.metadata, parts)?.message ?? chatMessageOf(parts);
+    return { ...head, choices: [{ index: 0, message, finish_reason }] };
+  },
+  eventsOf({ choices, usage, ...head }, request) {
+    const { message: first, finish_reason } = firstChoice(choices);
+    const message = asObject(first);
+    const calls = message['tool_calls'];
+    const tool_calls = Array.isArray(calls)
+      ? calls.map((call: Fields, index) => ({ index, ...call }))
+      : undefined;
+    const chunks = [
+      { choices: [{ index: 0, delta: { ...message, tool_calls }, finish_reason: null }] },
+      { choices: [{ index: 0, delta: {}, finish_reason }] },
+      ...(usage && asksForUsage(request) ? [{ choices: [], usage }] : []),
+    ].map((chunk) => JSON.stringify({ ...head, object: 'chat.completion.chunk', ...chunk }));
+    return [...chunks, '[DONE]'].map((data) => ({ data }));
+  },
+  errorEvent: (error) => ({ data: JSON.stringify({ error: { ...error, type: 'server_error' } }) }),
+};
+
+function asksForUsage({ stream_options: options }: JsonObject): boolean {
+  return isObject(options) && options['include_usage'] === true;
+}
+
+function sentMessageOf(message: unknown, index: number): SentMessage {
+  if (!isObject(message) || typeof message['role'] !== 'string') {
+    throw invalid(`messages[${index}]`, `messages[${index}] must be an object with a role.`);
+  }
+  // Nearly all messages of a history are like this, and a request has all of them again.
+  if (isPlainMessage(message)) {
+    return { role: message['role'], parts: [{ type: 'text', text: message['content'] }] };
+  }
+  return { ...messageOf(message), spelt: { for: FORMAT, message } };
+}
+
+/** Takes any object: the upstream judges it. Fields that make no part are only in the spelling. */
+function messageOf(message: JsonObject): ItemMessage {
+  const { role, content, function_call: legacy } = message;
+  const fields: Fields = Object.fromEntries(
+    Object.entries(message).filter(([name, value]) => isValidField(name, value)),
+  );
+  if (!isValidField('content', content)) fields['content'] = [content];
+  // As a call without an id and a tool's message, the legacy pair stays together in a window.
+  if (isObject(legacy) && hasValue(legacy) && !hasValue(fields['tool_calls'])) {
+    fields['tool_calls'] = [{ type: 'function', function: { arguments: '', ...legacy } }];
+  }
+  if (Array.isArray(fields['content'])) fields['content'] = fields['content'].map(typedPart);
+  const parts = chatParts(fields, (field) => JSON.stringify(fields[field]), '');
+  return {
+    role: role === 'function' ? 'tool' : String(role),
+    parts: parts.map(({ json }) => typedPart(JSON.parse(json))),
+  };
+}
+
+function firstChoice(choices: unknown): JsonObject {
+  return asObject(listIn(choices)[0]);
+}
+
+/** The reverse of `chatParts`, for an answer that has no spelling. */
+function chatMessageOf(parts: readonly JsonObject[]): JsonObject {
+  const message: Fields = { role: 'assistant', content: null };
+  const calls: JsonObject[] = [];
+  for (const { [CHAT_FIELDS]: fields, ...part } of parts) {
+    const { type, text, refusal } = part;
+    for (const [name, value] of Object.entries(asObject(fields))) {
+      message[name] = type === 'reasoning' && value === true ? text : value;
+    }
+    if (type === 'text') message['content'] = `${message['content'] ?? ''}${text}`;
+    else if (type === 'refusal') message['refusal'] = `${message['refusal'] ?? ''}${refusal}`;
+    else if (type === 'function' || type === 'custom') calls.push(part);
+  }
+  return calls.length === 0 ? message : { ...message, tool_calls: calls };
+}

@@ -1,0 +1,145 @@
+/**
+ * Puts the answer of Chat Completions together from its chunks. The accumulator of the package
+ * openai would keep only the last piece of other servers' reasoning.
+ */
+import { asObject, isObject, type JsonObject } from '../../base/json.ts';
+import { hasValue } from '../../base/parts/chat-messages.ts';
+import type { Accumulator } from './protocol.ts';
+
+type Fields = Record<string, unknown>;
+
+/** Members of a delta that arrive in pieces. A later value replaces any other. */
+const GROWING =
+  /(?:^|_)(?:content|refusal|reasoning|arguments|input|text|summary|thinking|thoughts?|transcript|data)$/;
+/** Members of a delta that describe the chunk, and are no part of the message. */
+const OF_CHUNK: readonly string[] = ['role', 'index', 'channel', 'token_id'];
+
+export class ChatAccumulator implements Accumulator {
+  hasOutput = false;
+  readonly #showsUsage: boolean;
+  readonly #head: Fields = {};
+  readonly #message: Fields = {};
+  /** Some servers send the whole message so far, beside the deltas or in their place. */
+  #whole: JsonObject = {};
+  #finishReason: unknown = null;
+
+  constructor(showsUsage: boolean) {
+    this.#showsUsage = showsUsage;
+  }
+
+  get isComplete(): boolean {
+    return this.#finishReason !== null;
+  }
+
+  add(chunk: JsonObject): JsonObject | null {
+    const { choices, ...head } = chunk;
+    for (const [name, value] of Object.entries(head)) if (value) this.#head[name] = value;
+    const all: Fields[] = Array.isArray(choices) ? choices.filter(isObject) : [];
+    this.hasOutput ||= all.some(({ delta, message }) => hasValue([delta, message].map(ownFields)));
+    for (const { index, delta, message, finish_reason: reason } of all) {
+      if (index) continue;
+      merge(this.#message, ownFields(delta));
+      if (hasValue(ownFields(message))) this.#whole = ownFields(message);
+      this.#finishReason ??= reason || null;
+    }
+    return all.length === 0 && head['usage'] && !this.#showsUsage ? null : chunk;
+  }
+
+  response(isComplete: boolean): JsonObject {
+    const message: Fields = { role: 'assistant', content: null, ...this.#message };
+    for (const [name, value] of Object.entries(this.#whole)) {
+      if (!hasValue(message[name])) message[name] = value;
+    }
+    const { tool_calls: calls, function_call: _, ...words } = message;
+    if (Array.isArray(calls)) message['tool_calls'] = calls.filter(isObject).map(withoutIndex);
+    const choice = { index: 0, message: isComplete ? message : words };
+    const choices = [{ ...choice, finish_reason: this.#finishReason }];
+    return { ...this.#head, object: 'chat.completion', choices };
+  }
+}
+
+function ownFields(delta: unknown): JsonObject {
+  if (!isObject(delta)) return {};
+  const own: Fields = {};
+  for (const name in delta) {
+    if (!OF_CHUNK.includes(name) && name !== '__proto__') own[name] = delta[name];
+  }
+  return own;
+}
+
+function withoutIndex({ index: _, ...call }: JsonObject): JsonObject {
+  return call;
+}
+
+function merge(whole: Fields, delta: JsonObject): void {
+  for (const [name, value] of Object.entries(delta)) {
+    const before = Object.hasOwn(whole, name) ? whole[name] : undefined;
+    if (value == null || name === '__proto__' || (value === '' && before !== undefined)) continue;
+    whole[name] = merged(name, before, value);
+  }
+}
+
+function merged(name: string, before: unknown, value: unknown): unknown {
+  const isMixed = GROWING.test(name) && typeof value === 'string' && Array.isArray(before);
+  if (Array.isArray(value) || isMixed) {
+    const list = listOf(before);
+    for (const element of listOf(value)) {
+      if (name === 'tool_calls') addCall(list, element);
+      else addElement(list, element);
+    }
+    return list;
+  }
+  if (isObject(value)) {
+    const object = asObject(before);
+    merge(object, value);
+    return object;
+  }
+  if (typeof before !== 'string' || !GROWING.test(name)) return value;
+  return name === 'data' ? joinBase64(before, String(value)) : before + value;
+}
+
+/** Mistral streams `content` as lists of parts and as strings in turn. */
+function listOf(value: unknown): unknown[] {
+  if (Array.isArray(value)) return value;
+  return typeof value === 'string' && value !== '' ? [{ type: 'text', text: value }] : [];
+}
+
+/** Each piece of audio has its own padding. */
+function joinBase64(before: string, piece: string): string {
+  if (!before.endsWith('=')) return before + piece;
+  const bytes = [before.slice(-4), piece].map((text) => Buffer.from(text, 'base64'));
+  return before.slice(0, -4) + Buffer.concat(bytes).toString('base64');
+}
+
+/** Gemini sends no `index`. A piece that begins no call then continues the last one. */
+function addCall(calls: unknown[], piece: unknown): void {
+  const last = calls.at(-1);
+  if (!isObject(last) || !isObject(piece) || piece['index'] != null)
+    return addElement(calls, piece);
+  const called = piece['function'];
+  const begins = piece['id'] ? piece['id'] !== last['id'] : isObject(called) && called['name'];
+  if (begins) calls.push(structuredClone(piece));
+  else merge(last, piece);
+}
+
+function addElement(list: unknown[], element: unknown): void {
+  const known = isObject(element) ? continued(list, element) : undefined;
+  if (known === undefined) list.push(structuredClone(element));
+  else merge(known, element as JsonObject);
+}
+
+/** The element with the same `index` and no other id. Without an index, words go on after words of their type. */
+function continued(list: readonly unknown[], element: JsonObject): Fields | undefined {
+  const agrees = (other: JsonObject, name: string) =>
+    !element[name] || !other[name] || other[name] === element[name];
+  const isSame = (other: unknown): other is Fields =>
+    isObject(other) &&
+    other['index'] === element['index'] &&
+    agrees(other, 'id') &&
+    agrees(other, 'type');
+  if (element['index'] !== undefined) return list.findLast(isSame);
+  const last = list.at(-1);
+  const isWords = element['type'] === 'text' || element['type'] === 'thinking';
+  // A signature ends its thinking.
+  return isWords && isSame(last) && !last['signature'] ? last : undefined;
+}

@@ -1,0 +1,172 @@
+/**
+ * Puts an answer of the Messages API together from its events, and takes it apart again. The
+ * accumulator of Anthropic's package is private, and drops the deltas that it does not know.
+ */
+import { asObject, isObject, parseOr, type JsonObject } from '../../base/json.ts';
+import type { Accumulator, ServerEvent } from './protocol.ts';
+
+type Fields = Record<string, unknown>;
+type TypedEvent = JsonObject & { readonly type: string };
+
+interface OpenBlock {
+  readonly block: Fields;
+  /** The JSON of a call's input so far. */
+  json: string;
+}
+
+/** Blocks whose start is empty. */
+const GROWING: readonly unknown[] = ['text', 'thinking'];
+const WORDS: readonly unknown[] = [...GROWING, 'redacted_thinking'];
+
+export class MessageAccumulator implements Accumulator {
+  hasOutput = false;
+  #head: JsonObject = {};
+  #usage: JsonObject | undefined;
+  /** By their index. Some servers interleave the deltas of several. */
+  readonly #blocks = new Map<unknown, OpenBlock>();
+
+  get isComplete(): boolean {
+    return this.#head['stop_reason'] != null;
+  }
+
+  add(chunk: JsonObject): JsonObject {
+    const { type, ...event } = chunk;
+    if (type === 'message_start') this.#start(asObject(event['message']));
+    else if (type === 'message_delta') this.#update(event);
+    else if (type === 'content_block_start') this.#open(event['index'], event['content_block']);
+    else if (type === 'content_block_delta') this.#grow(event['index'], asObject(event['delta']));
+    else if (type === 'content_block_stop' && event['incomplete'] === true)
+      this.#blocks.delete(event['index']);
+    // The start of a stream counts the input, also of a request that is then refused.
+    else if (type === 'error' && !this.hasOutput) this.#usage = undefined;
+    return chunk;
+  }
+
+  response(isComplete: boolean): JsonObject {
+    const blocks = [...this.#blocks.values()].map(closed);
+    const content = isComplete ? blocks : blocks.filter(hasWords);
+    return { ...this.#head, content, usage: this.#usage };
+  }
+
+  /** A call by Claude's own code comes whole in the start. */
+  #start({ content, usage, ...head }: JsonObject): void {
+    this.#head = head;
+    this.#count(usage);
+    if (Array.isArray(content)) content.forEach((block, index) => this.#open(index, block));
+  }
+
+  #update({ delta, usage, ...others }: JsonObject): void {
+    this.#head = { ...this.#head, ...given(others), ...given(asObject(delta)) };
+    this.#count(usage);
+  }
+
+  /** Each count is the total so far. */
+  #count(usage: unknown): void {
+    if (isObject(usage)) this.#usage = { ...this.#usage, ...given(usage) };
+  }
+
+  #open(index: unknown, block: unknown): void {
+    if (!isObject(block)) return;
+    this.#blocks.set(index, { block: structuredClone(block), json: '' });
+    this.hasOutput ||= !GROWING.includes(block['type']) || hasWords(block);
+    const model = block['type'] === 'fallback' && asObject(block['to'])['model'];
+    if (model) this.#head = { ...this.#head, model };
+  }
+
+  #grow(index: unknown, { type, ...delta }: JsonObject): void {
+    const open = this.#blocks.get(index);
+    if (open === undefined) return;
+    this.hasOutput = true;
+    const { block } = open;
+    switch (type) {
+      case 'text_delta':
+        return append(block, 'text', delta['text']);
+      case 'thinking_delta':
+        return append(block, 'thinking', delta['thinking']);
+      case 'input_json_delta':
+        return void (open.json += delta['partial_json'] ?? '');
+      case 'citations_delta':
+        return void (block['citations'] = [block['citations'] ?? [], delta['citation']].flat());
+      case 'signature_delta':
+      case 'compaction_delta':
+        for (const [name, value] of membersOf(delta)) block[name] = value;
+        return;
+      default:
+        for (const [name, value] of membersOf(delta)) append(block, name, value);
+    }
+  }
+}
+
+/** In a later event, null means that nothing has changed. */
+function given(members: JsonObject): JsonObject {
+  return Object.fromEntries(Object.entries(members).filter(([, value]) => value !== null));
+}
+
+function membersOf(delta: JsonObject): [string, unknown][] {
+  return Object.entries(delta).filter(([name]) => name !== '__proto__');
+}
+
+function append(block: Fields, name: string, value: unknown): void {
+  const before = block[name];
+  const isText = typeof before === 'string' && typeof value === 'string';
+  block[name] = isText ? before + value : (value ?? before);
+}
+
+function hasWords({ type, text, thinking, signature, data }: JsonObject): boolean {
+  return WORDS.includes(type) && Boolean(text || thinking || signature || data);
+}
+
+/** `max_tokens` can end a call within its input, which must be an object in the next request. */
+function closed({ block, json }: OpenBlock): JsonObject {
+  if (json === '') return block;
+  const input = parseOr(json, null);
+  return { ...block, input: isObject(input) ? input : { INVALID_JSON: json } };
+}
+
+export function eventOf(event: TypedEvent): ServerEvent {
+  return { event: event.type, data: JSON.stringify(event) };
+}
+
+export function eventsOf(response: JsonObject): ServerEvent[] {
+  const { content, stop_reason, stop_sequence = null, stop_details, ...head } = response;
+  const usage = head['usage'] ?? { input_tokens: 0, output_tokens: 0 };
+  const message = { ...head, content: [], stop_reason: null, stop_sequence: null, usage };
+  const events: TypedEvent[] = [
+    { type: 'message_start', message },
+    ...[content].flat().filter(isObject).flatMap(eventsOfBlock),
+    { type: 'message_delta', delta: { stop_reason, stop_sequence, stop_details }, usage },
+    { type: 'message_stop' },
+  ];
+  return events.map(eventOf);
+}
+
+function eventsOfBlock(block: JsonObject, index: number): TypedEvent[] {
+  const [start, ...deltas] = piecesOf(block);
+  return [
+    { type: 'content_block_start', index, content_block: start },
+    ...deltas.map((delta) => ({ type: 'content_block_delta', index, delta })),
+    { type: 'content_block_stop', index },
+  ];
+}
+
+/** The start of a block, and its deltas. Programs read words and inputs only from deltas. */
+function piecesOf(block: JsonObject): JsonObject[] {
+  const { type, text, thinking, signature, input } = block;
+  if (type === 'text')
+    return [
+      { ...block, text: '' },
+      { type: 'text_delta', text },
+    ];
+  if (type === 'thinking') {
+    return [
+      { ...block, thinking: '', signature: '' },
+      { type: 'thinking_delta', thinking },
+      { type: 'signature_delta', signature: signature ?? '' },
+    ];
+  }
+  if (!isObject(input)) return [block];
+  return [
+    { ...block, input: {} },
+    { type: 'input_json_delta', partial_json: JSON.stringify(input) },
+  ];
+}

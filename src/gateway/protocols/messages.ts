@@ -1,0 +1,137 @@
+/** Anthropic's Messages API in the gateway. `system` is stored as the first message, and each block as a part. */
+import { elementTexts, isObject, parseOr, type JsonObject } from '../../base/json.ts';
+import { hasValue } from '../../base/parts/chat-messages.ts';
+import { invalid } from '../../base/validation.ts';
+import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
+import type { WindowParts } from '../../service/index.ts';
+import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
+import { withoutMarks } from './cache-marks.ts';
+import {
+  blocksOf,
+  validCut,
+  validWindow,
+  withNotesPlaced,
+  withFreshThinking,
+} from './messages-cuts.ts';
+import { eventOf, eventsOf, MessageAccumulator } from './messages-stream.ts';
+import { openai } from './openai.ts';
+import type { Protocol } from './protocol.ts';
+import { windowMessages } from './window-messages.ts';
+
+const FORMAT = 'anthropic';
+/** A quotation mark within a string has a backslash, so only members match. */
+const UNCOUNTED = /"type":\s*"(?:document|container_upload)"|"file_id":/;
+const COMPACTION = /"type":\s*"compaction"/;
+/** Claude Code's first block of `system`. It is for the provider's billing, and no model reads it. */
+const ATTRIBUTION = 'x-anthropic-billing-header:';
+/** Reasons for which an answer without content is none. `max_tokens: 0` only fills the cache. */
+const UNANSWERED: readonly unknown[] = ['refusal', 'max_tokens'];
+
+export const messages: Protocol = {
+  path: '/messages',
+  format: FORMAT,
+  member: 'messages',
+  // Servers that have both APIs often give OpenAI's errors and headers in this one too.
+  answerHeaders: openai.answerHeaders,
+  errorOf: openai.errorOf,
+  modelOf: openai.modelOf,
+  isStreamed: openai.isStreamed,
+  hasOutput: ({ content }) => hasValue(content),
+
+  messagesOf({ system, messages: sent }) {
+    if (!Array.isArray(sent) || sent.length === 0)
+      throw invalid('messages', 'messages must be a list with at least one message.');
+    const parts = promptBlocks(system).map(withoutMarks);
+    const prompt = parts.length === 0 ? [] : [{ role: 'system', parts }];
+    return [...prompt, ...sent.map((message, i) => sentMessageOf(message, i))];
+  },
+  stateOf: () => ({ previous: null, conversation: null, isKept: false }),
+  userOf({ metadata }) {
+    const id = isObject(metadata) ? metadata['user_id'] : null;
+    if (typeof id !== 'string') return null;
+    // Claude Code writes JSON, which has the id of its session too.
+    const ids = id.startsWith('{') ? parseOr(id, null) : null;
+    const own = isObject(ids) && (ids['account_uuid'] || ids['device_id']);
+    return typeof own === 'string' ? own : id;
+  },
+  roomOf: ({ max_tokens, tools }) => openai.roomOf({ max_tokens, tools }),
+  isEditedByProvider: openai.isEditedByProvider,
+
+  hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
+  leastTokensOf: (window) =>
+    COMPACTION.test(window.toString('latin1')) ? 0 : openai.leastTokensOf(window),
+
+  // A thread is a history that the provider keeps.
+  changesOf: () => ({ thread: undefined }),
+  usageRequestOf: () => ({}),
+  withWindow(fields, given) {
+    const { messages: sent, ...request } = fields;
+    const system = systemOf(request, given);
+    const others = system === null ? request : { ...request, system };
+    const shown = windowMessages(validWindow(given, fields), { sent, others, messageOf });
+    const list = shown.includes('"role":"system"')
+      ? Buffer.from(`[${withNotesPlaced(elementTexts(String(shown))).join(',')}]`)
+      : shown;
+    return { messages: list, ...(system && { system: Buffer.from(JSON.stringify(system)) }) };
+  },
+  validCut,
+  withFreshThinking,
+
+  namesContext: false,
+  ownOf: () => ({}),
+  withOwn: (response) => response,
+  accumulator: () => new MessageAccumulator(),
+  isOpening: ({ type }) => type === 'message_start' || type === 'ping',
+  isLast: ({ event, data }) => event === 'message_stop' || data === '[DONE]',
+  errorEvent({ code, message }) {
+    const type = code.endsWith('_error') ? code : 'api_error';
+    return eventOf({ type: 'error', error: { type, message, details: { error_code: code } } });
+  },
+
+  answerOf({ content, ...head }) {
+    if (!Array.isArray(content)) return null;
+    if (content.length === 0 && UNANSWERED.includes(head['stop_reason'])) return null;
+    const message = { role: 'assistant', content };
+    const spelt = { for: FORMAT, message, isAnswer: true } as const;
+    return { messages: [withSpelling({ ...messageOf(message), spelt })], head };
+  },
+  responseOf({ messages: [stored], head }) {
+    const parts = stored?.parts ?? [];
+    return {
+      ...head,
+      content: speltMessageOf(stored?.metadata, parts)?.message['content'] ?? parts,
+    };
+  },
+  eventsOf,
+};
+
+function sentMessageOf(message: unknown, index: number): SentMessage {
+  if (!isObject(message) || typeof message['role'] !== 'string')
+    throw invalid(`messages[${index}]`, `messages[${index}] must be an object with a role.`);
+  const stored = messageOf(message);
+  // Few models take the role system here, so only a spelling sends it as that.
+  const isPlain = isPlainMessage(message) && ['user', 'assistant'].includes(stored.role);
+  return isPlain ? stored : { ...stored, spelt: { for: FORMAT, message } };
+}
+
+/** Takes any object: the upstream judges it. Cache marks move, so only the spelling has them. */
+function messageOf({ role, content }: JsonObject): ItemMessage {
+  return { role: String(role), parts: blocksOf(content).map(typedPart).map(withoutMarks) };
+}
+
+/** The blocks of `system` that the model reads. */
+function promptBlocks(system: unknown): JsonObject[] {
+  const blocks = blocksOf(system).map(typedPart);
+  return blocks.filter(({ text }) => text !== '' && !isAttribution(text));
+}
+
+function isAttribution(text: unknown): boolean {
+  return typeof text === 'string' && text.startsWith(ATTRIBUTION) && !text.trim().includes('\n');
+}
+
+/** The window's system prompt; null if the request has the same, with its own marks. */
+function systemOf({ system }: JsonObject, { fields }: WindowParts): readonly JsonObject[] | null {
+  const stored = fields.system ?? null;
+  const textOf = (blocks: readonly JsonObject[]) => blocks.map(({ text }) => text).join('\n\n');
+  return stored === null || textOf(stored) === textOf(promptBlocks(system)) ? null : stored;
+}

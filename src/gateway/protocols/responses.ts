@@ -1,0 +1,204 @@
+/** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
+import { ApiError } from '../../base/errors.ts';
+import { asObject, elementTexts, isObject, listIn, type JsonObject } from '../../base/json.ts';
+import { hasValue } from '../../base/parts/chat-messages.ts';
+import { newResponseId, placeOfResponse } from '../../base/response-ids.ts';
+import { invalid } from '../../base/validation.ts';
+import {
+  isPlainMessage,
+  itemsOfMessage,
+  messageOfItem,
+  speltMessageOf,
+  type ItemMessage,
+} from '../../providers/index.ts';
+import { isAbridged } from '../plan/item-references.ts';
+import { openai } from './openai.ts';
+import type { Protocol, RequestState } from './protocol.ts';
+import { ResponseAccumulator, withOwn } from './responses-stream.ts';
+import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
+import { windowMessages } from './window-messages.ts';
+
+const FORMAT = 'openai-responses';
+/** Members of a response that repeat its request, each with its empty value. */
+const ECHOED = { tools: [], instructions: null };
+const REASONING = 'reasoning.encrypted_content';
+/** OpenAI refuses to include reasoning for its other models. */
+const THINKS = /^(?:o\d|gpt-[5-9])(?!.*chat)/;
+/** Removes the members that name a conversation of the store. */
+export const WITHOUT_STATE = { previous_response_id: undefined, conversation: undefined };
+
+type TypedEvent = JsonObject & { readonly type: string };
+
+export const responses: Protocol = {
+  ...openai,
+  path: '/responses',
+  format: FORMAT,
+  member: 'input',
+  messagesOf({ input = [] }) {
+    const items = typeof input === 'string' ? [{ role: 'user', content: input }] : input;
+    if (!Array.isArray(items)) throw invalid('input', 'input must be a string or a list of items.');
+    const odd = items.findIndex(
+      (item) => !isObject(item) || !(item['type'] ?? item['role'] ?? item['id']),
+    );
+    if (odd === -1) return messagesOf(items, { isAnswer: undefined });
+    throw invalid(`input[${odd}]`, `input[${odd}] must have a role and content, or another type.`);
+  },
+  stateOf,
+  changesOf({ model, include }) {
+    const given = Array.isArray(include) ? include : [];
+    const needsReasoning = THINKS.test(String(model)) && !given.includes(REASONING);
+    const stateless = { store: false, ...WITHOUT_STATE };
+    return needsReasoning ? { ...stateless, include: [...given, REASONING] } : stateless;
+  },
+  usageRequestOf: () => ({}),
+  withWindow({ input: items, ...others }, window) {
+    const { fields } = window;
+    const given = others['instructions'];
+    // The window has the whole of an item that the request only names.
+    const sent = Array.isArray(items) && items.some(isAbridged) ? undefined : items;
+    const input = windowMessages(window, { sent, others, messageOf });
+    if (!fields.instructions) return { input };
+    const both = typeof given === 'string' ? [given, fields.instructions] : [fields.instructions];
+    return { input, instructions: Buffer.from(JSON.stringify(both.join('\n\n'))) };
+  },
+  afterWindow({ input = [], ...others }, window) {
+    const added: JsonObject[] =
+      typeof input === 'string'
+        ? [{ role: 'user', content: input }]
+        : [input].flat().filter(isObject);
+    const answered = new Set(added.filter(isOutput).map((item) => item['call_id']));
+    // A window has a stand-in for the output of each call that is still open.
+    const earlier = elementTexts(String(window.messages)).filter((text) => {
+      const item: JsonObject = JSON.parse(text);
+      return !isOutput(item) || !answered.has(item['call_id']);
+    });
+    const messages = Buffer.from(
+      `[${[...earlier, ...added.map((item) => JSON.stringify(item))].join(',')}]`,
+    );
+    return responses.withWindow(others, { ...window, messages });
+  },
+  namesContext: true,
+  ownOf({ previous_response_id = null, conversation, store = true }, { context, seq }) {
+    const named = conversation == null ? {} : { conversation: { id: context } };
+    return { id: newResponseId(context, seq), previous_response_id, store, ...named };
+  },
+  accumulator: ({ model }, own) => new ResponseAccumulator(model, own),
+  errorOf(chunk) {
+    const { type, response } = chunk;
+    if (type === 'error') return openai.errorOf(chunk) ?? chunk;
+    if (type === 'response.failed') return (isObject(response) && openai.errorOf(response)) || {};
+    return openai.errorOf(chunk);
+  },
+  withOwn,
+  answerOf({ output, ...head }) {
+    if (!Array.isArray(output)) return null;
+    const messages = messagesOf(output.filter(isObject), { isAnswer: true }).map(withSpelling);
+    const echoed = Object.entries(ECHOED).filter(([name]) => hasValue(head[name]));
+    const echo = Object.fromEntries(echoed.map(([name]) => [name, head[name]]));
+    return { messages, head: { ...head, ...Object.fromEntries(echoed), output: [] }, echo };
+  },
+  responseOf: ({ messages, head, echo }) => ({
+    ...head,
+    ...echo,
+    // Earlier releases kept the order of each item's members here, and its id.
+    output: messages
+      .flatMap(itemsOf)
+      .map((item, i) => ({ ...asObject(listIn(head['output'])[i]), ...item })),
+  }),
+  eventsOf(response) {
+    const started = { ...response, status: 'in_progress', output: [], usage: null };
+    const events = [
+      { type: 'response.created', response: started },
+      ...(response['output'] as JsonObject[]).flatMap(eventsOfItem),
+      { type: `response.${response['status'] ?? 'completed'}`, response },
+    ];
+    return events.map((event, sequence_number) => ({
+      event: event.type,
+      data: JSON.stringify({ ...event, sequence_number }),
+    }));
+  },
+  errorEvent: (error) => ({
+    event: 'error',
+    data: JSON.stringify({ type: 'error', ...error, error: { ...error, type: 'server_error' } }),
+  }),
+};
+
+function isOutput({ type }: JsonObject): boolean {
+  return String(type).endsWith('_output');
+}
+
+function stateOf(request: JsonObject): RequestState {
+  const { previous_response_id: previous = null, conversation: given, store, background } = request;
+  const conversation = (isObject(given) ? given['id'] : given) ?? null;
+  if (background === true) {
+    throw invalid(
+      'background',
+      'background is not supported. Stream the response, and follow its draft to resume it.',
+    );
+  }
+  if (conversation !== null && typeof conversation !== 'string') {
+    throw invalid('conversation', 'conversation must be the id of a conversation.');
+  }
+  if (previous !== null && conversation !== null) {
+    throw invalid('conversation', 'Send either conversation or previous_response_id, not both.');
+  }
+  if (previous !== null && (typeof previous !== 'string' || placeOfResponse(previous) === null)) {
+    throw new ApiError('not_found', 'previous_response_id names no response of this store.', {
+      path: 'previous_response_id',
+    });
+  }
+  return { previous, conversation, isKept: store !== false };
+}
+
+function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {
+  const parts: JsonObject[] =
+    item['type'] === 'message' ? [item['content']].flat().filter(isObject) : [];
+  const texts = parts.flatMap((part, content_index): TypedEvent[] => {
+    const at = { item_id: item['id'], output_index, content_index };
+    if (part['type'] !== 'output_text')
+      return [{ type: 'response.content_part.added', ...at, part }];
+    return [
+      { type: 'response.content_part.added', ...at, part: { ...part, text: '' } },
+      { type: 'response.output_text.delta', ...at, delta: part['text'] },
+    ];
+  });
+  const empty = parts.length > 0 ? { ...item, content: [] } : item;
+  const added = { type: 'response.output_item.added', output_index, item: empty };
+  const done = { type: 'response.output_item.done', output_index, item };
+  return [added, ...texts, done];
+}
+
+function messagesOf(
+  items: readonly JsonObject[],
+  { isAnswer }: { readonly isAnswer: true | undefined },
+): SentMessage[] {
+  let followsReasoning: true | undefined;
+  return items.map((item) => {
+    const stored = messageOf(item);
+    if (stored.role !== 'assistant') followsReasoning = undefined;
+    const spelt = { for: FORMAT, message: item, isAnswer, followsReasoning };
+    if (item['type'] === 'reasoning') followsReasoning = true;
+    return !isAnswer && isPlainMessage(item) ? stored : { ...stored, spelt };
+  });
+}
+
+function itemsOf(stored: ItemMessage): JsonObject[] {
+  const spelt = speltMessageOf(stored.metadata, stored.parts);
+  return spelt === null ? itemsOfMessage(stored) : [spelt.message];
+}
+
+/** Takes any object: the upstream judges it. */
+function messageOf(item: JsonObject): ItemMessage {
+  const { type, role, content } = item;
+  const stored = role === '' ? null : messageOfItem(item);
+  if (stored !== null) return { ...stored, parts: stored.parts.map(typedPart) };
+  if (type != null && type !== 'message') return { role: 'assistant', parts: [typedPart(item)] };
+  const speaker = typeof role === 'string' && role !== '' ? role : 'assistant';
+  const parts = [content ?? []].flat().map(typedPart);
+  return (
+    messageOfItem({ ...item, type: 'message', role: speaker, content: parts }) ?? {
+      role: speaker,
+      parts,
+    }
+  );
+}

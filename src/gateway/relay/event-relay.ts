@@ -1,0 +1,165 @@
+/**
+ * Sorts the events of one attempt's stream:
+ *
+ *   before the first output   held for a moment, because the attempt may be refused and repeated
+ *   from then on              shown at once
+ *   from the answer's end     held until the answer is stored
+ */
+import { StringDecoder } from 'node:string_decoder';
+import { createParser } from 'eventsource-parser';
+import { isObject, parseOr, type JsonObject } from '../../base/json.ts';
+import type { CallMeter } from '../../models/index.ts';
+import type { ProgramStream } from './program-stream.ts';
+import type { Accumulator, Protocol, ServerEvent } from '../protocols/protocol.ts';
+
+export interface EventRelayOptions {
+  readonly protocol: Protocol;
+  readonly accumulator: Accumulator;
+  readonly meter: Pick<CallMeter, 'noteOutput'>;
+  readonly stream: ProgramStream;
+  readonly withoutSecrets: (text: string) => string;
+  /** No answer is stored: chunks are shown as they came and when they came, or not at all. */
+  readonly isVerbatim?: boolean;
+  /** Takes each chunk that is not held for a refusal. */
+  readonly onChunk?: (json: string) => void;
+}
+
+type StreamEnd = { kind: 'none' } | { kind: 'complete' } | { kind: 'error'; error: JsonObject };
+
+/** An event or a comment, as the program gets it. */
+interface Piece {
+  readonly text: string;
+  /** Null unless it is a chunk. */
+  readonly json: string | null;
+  readonly kind: 'comment' | 'opening' | 'other';
+}
+
+export class EventRelay {
+  ending: StreamEnd = { kind: 'none' };
+  /** No further event is due. */
+  isOver = false;
+  /** Null once the events before the first output are released. */
+  #early: Piece[] | null;
+  #due = '';
+  #last = '';
+  readonly #options: EventRelayOptions;
+  /** An earlier attempt has opened the answer. */
+  readonly #skipsOpening: boolean;
+  readonly #decoder = new StringDecoder();
+  readonly #parser = createParser({
+    onComment: (comment) => this.#show({ text: `: ${comment}\n\n`, json: null, kind: 'comment' }),
+    onEvent: (event) => this.#add(event),
+    // Older llama.cpp writes an error as a field of its own.
+    onError: ({ field, value }) => {
+      if (field === 'error')
+        this.#add({ data: `{"error":${objectIn(value ?? '') ? value : JSON.stringify(value)}}` });
+    },
+  });
+
+  constructor(options: EventRelayOptions) {
+    this.#options = options;
+    this.#early = options.isVerbatim === true ? null : [];
+    this.#skipsOpening = options.stream.shown === 'opening';
+  }
+
+  /** Returns the text that the program gets now. */
+  read(bytes: Buffer): string {
+    this.#parser.feed(this.#decoder.write(bytes));
+    return this.#take();
+  }
+
+  /** The last event of a body may lack its blank line. */
+  readEnd(): void {
+    if (!this.isOver) this.#parser.feed(`${this.#decoder.end()}\n\n`);
+  }
+
+  /** Stops holding the events before the first output, and returns them. */
+  release(): string {
+    this.#release();
+    return this.#take();
+  }
+
+  /** All that the program has not got. */
+  rest(): string {
+    return this.release() + this.#last;
+  }
+
+  #take(): string {
+    const text = this.#due;
+    this.#due = '';
+    return text;
+  }
+
+  #release(): void {
+    const early = this.#early ?? [];
+    this.#early = null;
+    for (const piece of early) this.#show(piece);
+  }
+
+  #show(piece: Piece): void {
+    const { stream, onChunk } = this.#options;
+    if (this.#early !== null) return void this.#early.push(piece);
+    if (piece.kind === 'opening' && this.#skipsOpening) return;
+    if (piece.kind === 'other') stream.shown = 'more';
+    else if (piece.kind === 'opening' && stream.shown === 'nothing') stream.shown = 'opening';
+    this.#due += piece.text;
+    if (piece.json !== null) onChunk?.(piece.json);
+  }
+
+  #add(given: ServerEvent): void {
+    const { protocol, accumulator, meter, isVerbatim, onChunk } = this.#options;
+    this.isOver ||= protocol.isLast(given);
+    const { event, chunk, error } = this.#read(given);
+    const shown = chunk && accumulator.add(chunk);
+    if (accumulator.hasOutput) {
+      meter.noteOutput();
+      this.#release();
+    }
+    this.#noteEnding(error);
+    if (chunk !== null && shown === null) return;
+    const data = shown === chunk || isVerbatim === true ? event.data : JSON.stringify(shown);
+    const text = eventText({ event: event.event, data });
+    const json = chunk && data.replaceAll('\n', ' ');
+    const isHeld = this.isOver || (isVerbatim !== true && this.ending.kind !== 'none');
+    if (isHeld) {
+      this.#last += text;
+      if (json !== null && this.#early === null) onChunk?.(json);
+    } else {
+      const isOpening = chunk !== null && !accumulator.hasOutput && protocol.isOpening(chunk);
+      this.#show({ text, json, kind: isOpening ? 'opening' : 'other' });
+    }
+  }
+
+  /** An error may quote the upstream's key. */
+  #read(given: ServerEvent) {
+    const { protocol, withoutSecrets } = this.#options;
+    const chunk = this.isOver ? null : objectIn(given.data);
+    const isError = given.event === 'error' || (chunk !== null && protocol.errorOf(chunk) !== null);
+    if (!isError) return { event: given, chunk, error: null };
+    const data = withoutSecrets(given.data);
+    const masked = objectIn(data);
+    const error = (masked && protocol.errorOf(masked)) ?? masked ?? { message: data };
+    return { event: { ...given, data }, chunk: masked, error };
+  }
+
+  /** The first error counts: it says the most. */
+  #noteEnding(error: JsonObject | null): void {
+    const { isComplete, hasOutput } = this.#options.accumulator;
+    if (this.ending.kind === 'error') return;
+    if (error !== null) {
+      this.ending = { kind: 'error', error };
+    } else if (isComplete || (this.isOver && hasOutput)) {
+      this.ending = { kind: 'complete' };
+      this.#release();
+    }
+  }
+}
+
+export function eventText({ event, data }: ServerEvent): string {
+  return `${event === undefined ? '' : `event: ${event}\n`}data: ${data.replaceAll('\n', '\ndata: ')}\n\n`;
+}
+
+export function objectIn(text: string): JsonObject | null {
+  const value = parseOr(text, null);
+  return isObject(value) ? value : null;
+}

@@ -1,0 +1,249 @@
+/** Passes an answer of the upstream on to the program, and holds back its end until it is stored. */
+import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import { finished } from 'node:stream';
+import { ApiError } from '../../base/errors.ts';
+import { isObject, type JsonObject } from '../../base/json.ts';
+import {
+  brokenOff,
+  completed,
+  errorWithin,
+  failureOf,
+  refused,
+  type CallMeter,
+  type CallOutcome,
+  type Refusal,
+  type UpstreamAnswer,
+} from '../../models/index.ts';
+import type { Respond } from '../call.ts';
+import { EventRelay, eventText, type EventRelayOptions } from './event-relay.ts';
+import { ProgramStream, STREAM_HEADERS } from './program-stream.ts';
+import type { Protocol, Vendor } from '../protocols/protocol.ts';
+
+/** The events before the first output wait so long for a refusal. */
+const HOLD_MS = 2000;
+/** Time for the upstream to end its response after the last event, which keeps its connection usable. */
+const LINGER_MS = 1000;
+
+/** An answer of which the program has all but the end. */
+export interface Relayed {
+  readonly outcome: CallOutcome;
+  /** Present if the upstream has refused the request before any output. */
+  readonly refusal?: Refusal;
+  /** Gives the program the end, or `failure` in its place. Throws an error that is to be the whole answer. */
+  readonly finish: (failure?: ApiError) => void;
+}
+
+export interface Relay {
+  readonly vendor: Vendor;
+  readonly respond: Respond;
+  readonly meter: Pick<CallMeter, 'noteOutput'>;
+  readonly signal: AbortSignal;
+}
+
+/** For a call that got no answer. */
+export function relayFailure(failure: ApiError, response: JsonObject | null = null): Relayed {
+  return {
+    outcome: brokenOff(failure, response),
+    finish: () => {
+      throw failure;
+    },
+  };
+}
+
+/** Null unless the answer is an error. */
+export function relayRefusal(answer: UpstreamAnswer, { vendor, respond }: Relay): Relayed | null {
+  if (answer.error === null) return null;
+  if (answer.status < 400) {
+    const advice = `An operator must set ${answer.names.url} to the address that it redirects to.`;
+    return relayFailure(
+      new ApiError(
+        'upstream_failed',
+        `The upstream at ${answer.address} answered ${answer.status}. ${advice}`,
+      ),
+    );
+  }
+  const finish = () => void respond(answer.status, headersOf(answer, vendor)).end(answer.text);
+  return { outcome: refused(answer.error), refusal: answer.error.refusal, finish };
+}
+
+/** `read` returns the response in a body, and the body that the program gets. It throws ApiError. */
+export async function relayWhole(
+  answer: UpstreamAnswer,
+  relay: Relay,
+  read: (body: Buffer) => { response: JsonObject; shown: Buffer | string },
+): Promise<Relayed> {
+  const { vendor, respond, meter, signal } = relay;
+  try {
+    const body = Buffer.from(await answer.body.arrayBuffer());
+    const given = read(body);
+    // An error may quote the upstream's key.
+    const isError = vendor.errorOf(given.response) !== null;
+    const { response, shown } = isError
+      ? read(Buffer.from(answer.withoutSecrets(String(body))))
+      : given;
+    if (!isError) meter.noteOutput();
+    const finish = (failure?: ApiError): void => {
+      if (failure !== undefined) throw failure;
+      const headers = { ...headersOf(answer, vendor), 'content-length': Buffer.byteLength(shown) };
+      respond(answer.status, headers).end(shown);
+    };
+    return { ...outcomeOf(vendor, response), finish };
+  } catch (error) {
+    return relayFailure(error instanceof ApiError ? error : failureOf(error, signal), {});
+  }
+}
+
+/** Passes a body of any form on as it comes. `read` returns the response in it. */
+export async function relayBytes(
+  answer: UpstreamAnswer,
+  relay: Relay,
+  read: (body: Buffer) => JsonObject,
+): Promise<Relayed> {
+  const { vendor, respond, meter, signal } = relay;
+  const out = respond(answer.status, headersOf(answer, vendor));
+  if (answer.body.readableLength === 0) out.flushHeaders();
+  const pieces: Buffer[] = [];
+  const reader = {
+    isOver: false,
+    read(bytes: Buffer): Buffer {
+      meter.noteOutput();
+      pieces.push(bytes);
+      return bytes;
+    },
+  };
+  try {
+    await pump(answer.body, reader, (bytes) => (out.write(bytes) ? null : out));
+  } catch (error) {
+    // Only a broken connection tells the program that a body is incomplete.
+    return { outcome: brokenOff(failureOf(error, signal), {}), finish: () => void out.destroy() };
+  }
+  return {
+    ...outcomeOf(vendor, read(Buffer.concat(pieces))),
+    finish: () => void out.end(),
+  };
+}
+
+function outcomeOf(vendor: Vendor, response: JsonObject): Omit<Relayed, 'finish'> {
+  const error = vendor.errorOf(response);
+  if (error === null) return { outcome: completed(response) };
+  return failedWithin(error, response, { hasOutput: vendor.hasOutput(response) });
+}
+
+interface StreamRelay
+  extends Omit<EventRelayOptions, 'withoutSecrets' | 'stream'>, Pick<Relay, 'respond' | 'signal'> {
+  /** Absent: the call has this attempt alone. */
+  readonly stream?: ProgramStream;
+}
+
+export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): Promise<Relayed> {
+  const { protocol, accumulator, respond, signal, stream = new ProgramStream(respond) } = relay;
+  const events = new EventRelay({ ...relay, stream, withoutSecrets: answer.withoutSecrets });
+  const out = () => stream.begin(headersOf(answer, protocol));
+  const write = (text: Buffer | string): ServerResponse | null => {
+    const response = out();
+    if (text.length === 0) response.flushHeaders();
+    return text.length === 0 || stream.write(text) ? null : response;
+  };
+  const holding = setTimeout(
+    () => {
+      if (events.ending.kind === 'none') write(events.release());
+    },
+    relay.isVerbatim === true ? 0 : HOLD_MS,
+  );
+  const failure = await pump(answer.body, events, write).catch((error: unknown) =>
+    failureOf(error, signal),
+  );
+  clearTimeout(holding);
+  if (failure === undefined) events.readEnd();
+  const { ending } = events;
+  const response = accumulator.response(ending.kind === 'complete');
+  const finish = (error?: ApiError): void => {
+    out();
+    stream.end(error === undefined ? events.rest() : events.release() + errorText(protocol, error));
+  };
+  if (ending.kind === 'complete') return { outcome: completed(response), finish };
+  if (ending.kind === 'error') {
+    const { hasOutput } = accumulator;
+    return { ...failedWithin(ending.error, response, { hasOutput }), finish };
+  }
+  const broken =
+    failure ??
+    new ApiError('upstream_failed', 'The upstream ended its stream before the end of the answer.');
+  return {
+    outcome: brokenOff(broken, response),
+    finish: (notStored) => finish(notStored ?? broken),
+  };
+}
+
+interface BodyReader {
+  /** Nothing more is due. */
+  readonly isOver: boolean;
+  readonly ending?: { readonly kind: string };
+  /** Returns what the program gets now. */
+  read(bytes: Buffer): Buffer | string;
+}
+
+/**
+ * Resolves at the last event or at the end of the body. `write` returns the response of a program
+ * that is behind, whose pace then holds the upstream back.
+ */
+function pump(
+  body: UpstreamAnswer['body'],
+  reader: BodyReader,
+  write: (text: Buffer | string) => ServerResponse | null,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    let linger: NodeJS.Timeout | undefined;
+    const onData = (bytes: Buffer): void => {
+      try {
+        const text = reader.read(bytes);
+        const behind = text.length === 0 ? null : write(text);
+        behind?.once('drain', () => body.resume());
+        if (behind !== null) body.pause();
+      } catch (error) {
+        body.destroy(error as Error);
+      }
+      if (!reader.isOver && reader.ending?.kind !== 'error') return;
+      linger ??= setTimeout(() => body.destroy(), LINGER_MS);
+      if (!reader.isOver) return;
+      body.off('data', onData).resume();
+      resolve();
+    };
+    finished(body.on('data', onData), (error) => {
+      clearTimeout(linger);
+      if (error) reject(error);
+      else resolve();
+    });
+  });
+}
+
+/** For an error that came with status 200. Before the first output it is a refusal. */
+function failedWithin(
+  given: JsonObject,
+  response: JsonObject,
+  { hasOutput }: { hasOutput: boolean },
+): Omit<Relayed, 'finish'> {
+  const { usage } = response;
+  const isBilled = isObject(usage) && Object.values(usage).some((count) => Number(count) > 0);
+  const error = errorWithin(given, { mayHaveWorked: hasOutput || isBilled });
+  return {
+    outcome: { ...refused(error), response },
+    ...(!hasOutput && { refusal: error.refusal }),
+  };
+}
+
+export function errorText(
+  protocol: Protocol,
+  { code, message }: { code: string; message: string },
+): string {
+  return eventText(protocol.errorEvent({ code, message }));
+}
+
+export function isStream({ headers }: UpstreamAnswer): boolean {
+  return String(headers['content-type']).startsWith('text/event-stream');
+}
+
+export function headersOf(answer: UpstreamAnswer, { answerHeaders }: Vendor): OutgoingHttpHeaders {
+  const passed = Object.entries(answer.headers).filter(([name]) => answerHeaders.test(name));
+  return { ...Object.fromEntries(passed), ...(isStream(answer) && STREAM_HEADERS) };
+}

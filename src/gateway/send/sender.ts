@@ -1,0 +1,80 @@
+/** Sends a program's request to the upstream, and asks for its usage where the server allows that. */
+import { ApiError } from '../../base/errors.ts';
+import type { JsonObject } from '../../base/json.ts';
+import { LruCache } from '../../base/lru-cache.ts';
+import { failureOf, type Upstream, type UpstreamAnswer } from '../../models/index.ts';
+import type { Call } from '../call.ts';
+import type { Vendor } from '../protocols/protocol.ts';
+
+const INVALID = [400, 422];
+const MODELS_MAX = 1000;
+const MODEL_CHARS_MAX = 256;
+
+export interface Sending {
+  readonly path: string;
+  readonly vendor: Vendor;
+  /** Members that the upstream gets otherwise. */
+  readonly changes: JsonObject;
+  /** Further members, which are left out if the upstream refuses them. */
+  readonly usageRequest: JsonObject;
+  /** Any refusal may be of `usageRequest`, until the model has accepted one. Else only one that names it. */
+  readonly mayBeRefusedUnnamed?: boolean;
+  /** The members that the call still needs once the upstream has its body. Null: it needs all for now. */
+  readonly isNeeded: ((member: string) => boolean) | null;
+  readonly signal: AbortSignal;
+}
+
+export class Sender {
+  readonly #upstream: Upstream;
+  /** Models that have accepted a request for the usage. A body for them need not be kept for a second try. */
+  readonly #accepting = new LruCache<true>(MODELS_MAX, () => 1);
+
+  constructor(upstream: Upstream) {
+    this.#upstream = upstream;
+  }
+
+  /** Resolves to the answer's beginning, or to the error for a program that gets none. */
+  async send(call: Call, sending: Sending): Promise<UpstreamAnswer | ApiError> {
+    const { vendor, changes, usageRequest, isNeeded } = sending;
+    const { body } = call;
+    const shrink = () => void (isNeeded && body?.shrink(isNeeded));
+    if (body === null || Object.keys(usageRequest).length === 0)
+      return this.#open(call, sending, shrink);
+
+    const model = vendor.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
+    const hasAccepted = this.#accepting.get(model) === true;
+    const onSent = hasAccepted ? shrink : () => undefined;
+    const answer = await this.#open(
+      call,
+      { ...sending, changes: { ...changes, ...usageRequest } },
+      onSent,
+    );
+    if (answer instanceof ApiError) return answer;
+    if (answer.error === null) this.#accepting.keep(model, true);
+    const refusal = answer.error?.refusal;
+    const isNamed = refusal?.kind === 'unknownField' && refusal.field in usageRequest;
+    const isSuspect =
+      sending.mayBeRefusedUnnamed === true &&
+      !hasAccepted &&
+      refusal?.kind === 'refused' &&
+      INVALID.includes(answer.status);
+    if (isNamed || isSuspect) {
+      this.#accepting.delete(model);
+      if (body.isWhole) return this.#open(call, sending, shrink);
+    }
+    shrink();
+    return answer;
+  }
+
+  #open(
+    call: Call,
+    { path, changes, signal }: Sending,
+    onSent: () => void,
+  ): Promise<UpstreamAnswer | ApiError> {
+    const { api, headers, query } = call;
+    const body = call.body && { type: call.body.type, pieces: call.body.pieces(changes), onSent };
+    return this.#upstream
+      .open(path, { api, body, headers, query, signal })
+      .catch((error: unknown) => failureOf(error, signal));
+  }
+}

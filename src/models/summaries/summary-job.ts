@@ -1,0 +1,201 @@
+/**
+ * Schedules the summaries of the groups that this node leads. The headers tell what is due, so a
+ * new leader finds the same work by a scan. Tenants take turns, and so do the contexts of each, one
+ * piece at a time.
+ */
+import { backoffMs } from '../../base/backoff.ts';
+import type { GroupId } from '../../../raft/types.ts';
+import { ApiError } from '../../base/errors.ts';
+import { GroupScan, type HeaderReader } from '../../base/group-scan.ts';
+import { Job, reasonOf, type JobLog } from '../../base/job.ts';
+import {
+  aheadTokens,
+  decodeHeader,
+  tenantOf,
+  type ContextConfig,
+  type ContextHeader,
+} from '../../contexts/index.ts';
+import type { Summariser } from './summariser.ts';
+import { UpstreamError } from '../upstream.ts';
+
+const BOUNDS = {
+  /** Contexts that wait. Beyond it, a later scan finds the others. */
+  contexts: 50_000,
+  /** Before the first piece, so that one call covers a burst of appends. */
+  settleMs: 250,
+  /** After a first failure. It doubles up to the two limits below. */
+  backoffMs: 1000,
+};
+const OUTAGE_MS_MAX = 30_000;
+const REFUSAL_MS_MAX = 300_000;
+
+export interface SummaryJobOptions {
+  readonly writer: Pick<Summariser, 'step' | 'close' | 'complaint'>;
+  readonly concurrency: number;
+  readonly leads: (group: GroupId) => boolean;
+  readonly configOf: (context: string) => ContextConfig | undefined;
+  readonly headers: HeaderReader;
+  readonly logger: JobLog;
+  /** For tests. */
+  readonly bounds?: Partial<typeof BOUNDS>;
+}
+
+/** A context waits for its timer, stands in the queue of its tenant, or has a call under way. */
+interface Entry {
+  readonly group: GroupId;
+  readonly context: string;
+  model: string;
+  failures: number;
+  /** It was written to since its piece was read. */
+  isChanged: boolean;
+  timer?: NodeJS.Timeout | undefined;
+}
+
+export class SummaryJob {
+  /** Runs the scans. Its backlog counts the contexts that wait. */
+  readonly job: Job;
+  readonly #options: SummaryJobOptions;
+  readonly #bounds: typeof BOUNDS;
+  readonly #entries = new Map<string, Entry>();
+  /** By tenant, the next one first. No queue is empty. */
+  readonly #queues = new Map<string, Set<Entry>>();
+  readonly #scans: GroupScan;
+  #running = 0;
+  /** Contexts whose last piece has failed. */
+  #failing = 0;
+  /** Pauses of all calls since the last success. */
+  #outages = 0;
+  #pause: { readonly until: number; readonly timer: NodeJS.Timeout } | undefined;
+
+  constructor(options: SummaryJobOptions) {
+    this.#options = options;
+    this.#bounds = { ...BOUNDS, ...options.bounds };
+    this.job = new Job('summaries', options.logger);
+    this.#scans = new GroupScan({
+      job: this.job,
+      headers: options.headers,
+      leads: options.leads,
+      isFull: () => this.#entries.size > this.#bounds.contexts / 2,
+      visit: (group, context, row) => {
+        const header = decodeHeader(row);
+        if (header !== null) this.notice(group, context, header);
+      },
+    });
+  }
+
+  /** Ends the calls that are under way: the next leader repeats them. */
+  async close(): Promise<void> {
+    for (const { timer } of this.#entries.values()) clearTimeout(timer);
+    clearTimeout(this.#pause?.timer);
+    await Promise.all([this.job.close(), this.#options.writer.close()]);
+  }
+
+  /** Called while an entry is applied, with the header after it. */
+  notice(group: GroupId, context: string, header: ContextHeader): void {
+    const { leads, configOf } = this.#options;
+    if (header.summary === undefined || this.job.isClosed || !leads(group)) return;
+    const config = header.status === 'active' ? configOf(context) : undefined;
+    if (config?.policy.strategy !== 'summary') return;
+    if (!header.summary.isBehind && aheadTokens({ config, header }) === null) return;
+    const known = this.#entries.get(context);
+    if (known !== undefined) {
+      // Another model may mend what the context waits for.
+      if (known.timer !== undefined && known.model !== config.model) this.#schedule(known, 0);
+      Object.assign(known, { model: config.model, isChanged: true });
+    } else if (this.#entries.size >= this.#bounds.contexts) {
+      this.takeOver(group);
+    } else {
+      const entry = { group, context, model: config.model, failures: 0, isChanged: false };
+      this.#entries.set(context, entry);
+      this.job.setBacklog(this.#entries.size);
+      this.#schedule(entry, this.#bounds.settleMs);
+    }
+  }
+
+  /** This node became the leader of `group`. */
+  takeOver(group: GroupId): void {
+    this.#scans.add(group);
+  }
+
+  #schedule(entry: Entry, ms: number): void {
+    clearTimeout(entry.timer);
+    entry.timer = setTimeout(() => {
+      const tenant = tenantOf(entry.context);
+      entry.timer = undefined;
+      this.#queues.set(tenant, (this.#queues.get(tenant) ?? new Set()).add(entry));
+      this.#startCalls();
+    }, ms).unref();
+  }
+
+  #startCalls(): void {
+    for (const [tenant, queue] of this.#queues) {
+      if (this.#running >= this.#options.concurrency || this.#pause || this.job.isClosed) return;
+      const [entry] = queue;
+      this.#queues.delete(tenant);
+      if (entry === undefined) continue;
+      queue.delete(entry);
+      if (queue.size > 0) this.#queues.set(tenant, queue);
+      this.#running++;
+      void this.#run(entry).finally(() => {
+        this.#running--;
+        this.#startCalls();
+      });
+    }
+  }
+
+  async #run(entry: Entry): Promise<void> {
+    const { writer, leads, configOf } = this.#options;
+    entry.isChanged = false;
+    let hasWorked = false;
+    try {
+      // Pieces are also handed out under `manual`, where they are the application's to write.
+      const isOurs = leads(entry.group) && configOf(entry.context)?.policy.strategy === 'summary';
+      hasWorked = isOurs && (await writer.step(entry.context, entry.model));
+    } catch (error) {
+      // The context was erased or deleted, or has another policy now.
+      const isOver = error instanceof ApiError && [400, 404, 409].includes(error.status);
+      if (!isOver && !this.job.isClosed) return this.#retry(entry, error);
+    }
+    if (entry.failures > 0) this.#failing--;
+    entry.failures = 0;
+    if (hasWorked) this.#outages = 0;
+    if (writer.complaint !== null) this.job.failed(writer.complaint);
+    else if (this.#failing === 0) this.job[hasWorked ? 'succeeded' : 'resumed']();
+    if (hasWorked || entry.isChanged)
+      return this.#schedule(entry, hasWorked ? 0 : this.#bounds.settleMs);
+    this.#entries.delete(entry.context);
+    this.job.setBacklog(this.#entries.size);
+  }
+
+  #retry(entry: Entry, error: unknown): void {
+    const reason = reasonOf(error);
+    this.job.failed(reason);
+    if (entry.failures++ === 0) this.#failing++;
+    const fields = { type: 'summary_failed', context_id: entry.context, reason };
+    if (entry.failures === 1) this.#options.logger.warn(fields, 'summary failed, will retry');
+    const isOutage = error instanceof UpstreamError && error.isOutage;
+    const isPassing = isOutage || error instanceof ApiError;
+    this.#schedule(
+      entry,
+      this.#backoff(entry.failures, isPassing ? OUTAGE_MS_MAX : REFUSAL_MS_MAX),
+    );
+    if (!isOutage) return;
+    // Calls that fail together count as one outage.
+    const ms = Math.max(
+      error.retryAfterMs,
+      this.#pause ? 0 : this.#backoff(++this.#outages, OUTAGE_MS_MAX),
+    );
+    const until = performance.now() + ms;
+    if (until <= (this.#pause?.until ?? 0)) return;
+    clearTimeout(this.#pause?.timer);
+    const resume = (): void => {
+      this.#pause = undefined;
+      this.#startCalls();
+    };
+    this.#pause = { until, timer: setTimeout(resume, ms).unref() };
+  }
+
+  #backoff(failures: number, msMax: number): number {
+    return backoffMs(failures, { firstMs: this.#bounds.backoffMs, msMax }, Math.random());
+  }
+}

@@ -1,0 +1,69 @@
+/**
+ * Chooses the upstream that writes a summary. A conversation must not reach a provider that does
+ * not have its model, so a node with two upstreams does not find out by trying.
+ */
+import { listModels } from '../model-list.ts';
+import { UpstreamError, type Upstream } from '../upstream.ts';
+
+/** Anthropic's list lacks aliases such as claude-haiku-4-5. */
+const CLAUDE = /^claude/i;
+const LIST_MS = 60_000;
+
+interface ModelList {
+  readonly ids: readonly string[];
+  readonly expiresAt: number;
+}
+
+export class SummaryRouter {
+  readonly #openai: Upstream;
+  readonly #anthropic: Upstream;
+  readonly #summaryModel: string | null;
+  readonly #lists = new Map<Upstream, ModelList>();
+
+  /** One upstream, or OpenAI's and then Anthropic's. */
+  constructor([first, second]: readonly Upstream[], summaryModel: string | null) {
+    if (first === undefined) throw new Error('summaries need an upstream');
+    this.#openai = first;
+    this.#anthropic = second ?? first;
+    this.#summaryModel = summaryModel;
+  }
+
+  /** `model` '': the context has none. Throws if no upstream is known to have the model. */
+  async upstreamOf(model: string): Promise<Upstream> {
+    if (this.#openai === this.#anthropic || model === '') return this.#openai;
+    const isClaude = CLAUDE.test(model);
+    const failures: unknown[] = [];
+    for (const upstream of isClaude
+      ? [this.#anthropic, this.#openai]
+      : [this.#openai, this.#anthropic]) {
+      try {
+        if ((await this.#idsAt(upstream)).includes(model)) return upstream;
+      } catch (error) {
+        failures.push(error);
+      }
+    }
+    if (failures.length > 0) throw failures[0];
+    if (isClaude) return this.#anthropic;
+    // Lists lack some names that work, such as those of Azure's deployments.
+    if (model === this.#summaryModel) return this.#openai;
+    throw new Error(`no upstream lists the model ${model}: set FASTPACA_SUMMARY_MODEL`);
+  }
+
+  async #idsAt(upstream: Upstream): Promise<readonly string[]> {
+    const known = this.#lists.get(upstream);
+    if (known !== undefined && known.expiresAt > Date.now()) return known.ids;
+    const models = await listModels(upstream).catch((error) => {
+      if (hasNoList(upstream, error)) return [];
+      throw error;
+    });
+    const ids = models.map(({ id }) => id);
+    this.#lists.set(upstream, { ids, expiresAt: Date.now() + LIST_MS });
+    return ids;
+  }
+}
+
+/** A server may have no list, or give it only to callers with a key of their own. */
+function hasNoList({ hasKey }: Upstream, error: unknown): boolean {
+  if (!(error instanceof UpstreamError)) return false;
+  return [404, 405].includes(error.status) || (!hasKey && [401, 403].includes(error.status));
+}

@@ -1,0 +1,45 @@
+/** The messages of a request that stand for a window. A word's first letter is its role; `c` is a call and `r` its result. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { chooseMessages } from '../../../src/gateway/prompts/cut-request.ts';
+import { messagesOf } from './words.ts';
+
+// prettier-ignore
+const CASES: [name: string, request: string, window: string, chosen: string, options?: object][] = [
+  ['a chat', 'S Q1 A1 Q2 A2 Q3 A3 Q4', 'S Q1 Q3 A3 Q4', 'S Q1 Q3 A3 Q4'],
+  ['a window with more answers', 'S Q3 A3 Q4', 'S Q2 A2 Q3 A3 Q4', 'S Q3 A3 Q4'],
+  ['a window with only the question', 'S Q1 A1 Q2', 'S Q2', 'S Q2'],
+  ['one long turn', 'S Qrules Qtask t1 c1 r1 t2 c2 c3 r2 r3 t4 c4 r4', 'Qrules Qtask c2 c3 r2 r3 c4 r4', 'S Qrules Qtask t2 c2 c3 r2 r3 t4 c4 r4'],
+  ['a later task', 'Q1 A1 Q2 c1 r1 c2 r2', 'Q1 Q2 c2 r2', 'Q1 Q2 c2 r2'],
+  ['a question that the window has lost', 'Q1 A1 Q2 A2 Q3', 'Q1 A2 Q3', 'Q1 A2 Q3'],
+  ['a question that the program has changed', 'Q1 A1 Q2 A2 Q3', 'Q1 Q2+document A2 Q3', 'Q1 Q2 A2 Q3', { isExact: false }],
+  ['results that a question follows', 'Q1 c1 r1 c2 r2 Q2', 'Q2', 'Q2'],
+  ['a template that alternates', 'S Q1 A1 Q2 A2 Q3', 'S Q1 Q2 A2 Q3', 'S Q2 A2 Q3', { alternates: true }],
+  ['a window with as many answers', 'Q1 A1 Q2 A2 Q3', 'A1 Q2 A2 Q3', 'Q1 A1 Q2 A2 Q3'],
+  ['a window without the newest step', 'Q1 c1 r1 c2 r2', 'Q1', 'Q1 c2 r2'],
+  ['a newest question that the window has lost', 'Q1 A1 Q2 c1 r1 c2 r2', 'c2 r2', 'Q2 c2 r2'],
+  ['an opening that is just small enough', 'S Q1 A1 Q2 A2 Q3', 'S Q3', 'S Q1 Q3', { openingChars: 8 }],
+  ['an opening that is too large', 'S Q1 A1 Q2 A2 Q3', 'S Q3', 'S Q3', { openingChars: 7 }],
+  ['a changed history of which only the question fits', 'Q1 A1 Q2 A2 Q3', 'Q3', 'Q3', { isExact: false }],
+  ['a changed turn of two questions', 'Q1 A1 Q2 Q3 A2 Q4', 'A2 Q4', 'Q3 A2 Q4', { isExact: false }],
+  ['a turn of two questions', 'Q1 A1 Q2 Q3 A2 Q4', 'Q2 Q3 A2 Q4', 'Q2 Q3 A2 Q4'],
+  ['a question that was asked before', 'Q1 A1 Qgo A2 Qgo A3 Q4', 'Qgo A3 Q4', 'Qgo A3 Q4'],
+  ['a lost question in a template that alternates', 'Q1 A1 Q2 A2 Q3', 'A2 Q3', 'Q2 A2 Q3', { alternates: true }],
+  ['one turn in a template that alternates', 'S Q1 Q2 c1 r1 c2 r2', 'c2 r2', 'S Q1 Q2 c2 r2', { alternates: true, openingChars: 99 }],
+  ['system messages after the prompt', 'Q1 S1 A1 Q2 S2 A2 Q3', 'Q3', 'S1 Q3'],
+  ['the same in a template that alternates', 'Q1 S1 A1 Q2 S2 A2 Q3', 'Q3', 'Q3', { alternates: true }],
+  ['answers that are only named', 'Q1 &1 Q2 &2 Q3', 'Q2 A2 Q3', 'Q2 &2 Q3'],
+  ['reasoning without an answer', 'Q1 A1 Q2 A2 Q3 t3 Q4', 'Q2 A2 Q3 Q4', 'Q2 A2 Q3 t3 Q4'],
+];
+
+for (const [name, request, window, chosen, options] of CASES) {
+  test(`the choice for ${name}`, () => {
+    const indexes = chooseMessages(messagesOf(request), messagesOf(window), {
+      isExact: true,
+      alternates: false,
+      openingChars: 0,
+      ...options,
+    });
+    assert.equal(indexes.map((i) => request.split(' ')[i]).join(' '), chosen);
+  });
+}

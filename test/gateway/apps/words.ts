@@ -1,0 +1,14 @@
+/** Histories in short. A word's first letter is its role; `c` is a call, `r` its result, `t` reasoning and `&` a reference. */
+import { responses } from '../../../src/gateway/protocols/responses.ts';
+
+function itemOf(word: string): object {
+  const call_id = word.slice(1);
+  if (word[0] === 'c') return { type: 'function_call', call_id, name: 'f', arguments: '{}' };
+  if (word[0] === 'r') return { type: 'function_call_output', call_id, output: word };
+  if (word[0] === 't') return { type: 'reasoning', id: word, summary: [], encrypted_content: word };
+  if (word[0] === '&') return { type: 'item_reference', id: word };
+  return { role: { S: 'system', Q: 'user', A: 'assistant' }[word[0] ?? ''], content: word };
+}
+
+export const messagesOf = (words: string) =>
+  responses.messagesOf({ input: words.split(' ').map(itemOf) });

@@ -1,0 +1,65 @@
+/** A store whose gateway calls the scripted model. */
+import OpenAI from 'openai';
+import { Gateway } from '../../../src/gateway/gateway.ts';
+import { Upstream } from '../../../src/models/upstream.ts';
+import type { CountedCall } from '../../../src/telemetry/metrics.ts';
+import { startApi } from '../../http/tables.ts';
+import { startModel } from '../../support/model/index.ts';
+import { call } from '../../support/processes.ts';
+
+export const UPSTREAM_KEY = 'the-key-of-the-upstream';
+
+export const user = (content: string) => ({ role: 'user' as const, content });
+
+/** Texts of Chat Completions' messages or of the Responses API's items. */
+export function textsOf(messages: unknown): string[] {
+  return (messages as { content?: string | { text?: string }[] | null }[]).map(({ content }) =>
+    typeof content === 'string' ? content : (content ?? []).map(({ text }) => text).join(''),
+  );
+}
+
+export async function storedTexts(url: string, id: string): Promise<string[]> {
+  const { json: page } = await call(`${url}/v1/contexts/${id}/messages?limit=1000`);
+  return (page['messages'] as { parts: { text?: string }[] }[]).map(({ parts }) =>
+    parts.map(({ text }) => text).join(''),
+  );
+}
+
+export async function startGateway({
+  env = {},
+  timeoutMs = 60_000,
+  callsMax = 100,
+  upstream = '',
+  hasKey = true,
+} = {}) {
+  const model = await startModel();
+  const config = { url: upstream || model.url, key: hasKey ? UPSTREAM_KEY : null, timeoutMs };
+  const counted: CountedCall[] = [];
+  const metrics = { modelCalled: (each: CountedCall) => void counted.push(each) };
+  const logger = { warn() {}, info() {}, error() {} };
+  const { app, node } = await startApi({
+    env,
+    gatewayOver: (store) =>
+      new Gateway({ store, logger, metrics, callsMax, upstreams: [new Upstream(config)] }),
+  });
+  const url = await app.listen({ host: '127.0.0.1', port: 0 });
+  return {
+    model,
+    url,
+    node,
+    counted,
+    /** `id` null: the base URL without a context. */
+    client: (id: string | null, options = {}) =>
+      new OpenAI({
+        baseURL: `${url}/v1${id === null ? '' : `/contexts/${id}`}`,
+        apiKey: 'none',
+        maxRetries: 0,
+        ...options,
+      }),
+    stored: (id: string) => storedTexts(url, id),
+    get: async (path: string) => (await call(`${url}/v1/contexts/${path}`)).json,
+  };
+}
+
+export const tooLong = (size: number, sent: number): string =>
+  `The maximum context length is ${size} tokens. Your messages resulted in ${sent} tokens.`;
