@@ -29,15 +29,22 @@ export interface Call {
   readonly respond: Respond;
 }
 
+/** How a call comes to its conversation. `context` is a stored id. */
+export type Destination =
+  /** The path or a header names it. It is created if it is missing. */
+  | { readonly kind: 'named'; readonly context: string }
+  /** The request goes on from it. It must exist, and a branch gets a context of its own. */
+  | { readonly kind: 'stored'; readonly context: string }
+  /** The request begins it, under an id of the store's choice. */
+  | { readonly kind: 'new'; readonly context: string }
+  /** The request's history must tell. */
+  | { readonly kind: 'sought'; readonly app: App };
+
 /** The part of a call that concerns its conversation. */
 export interface Turn {
   readonly protocol: Protocol;
   readonly body: ModelRequest;
-  /** A stored id. */
-  readonly context: string;
-  /** The path or a header names the context. Else a branch gets a context of its own. */
-  readonly isNamed: boolean;
-  readonly mustExist: boolean;
+  readonly destination: Destination;
   /** The id of the response that the request goes on from. */
   readonly previous: string | null;
   /** `new`: all its messages are. `whole`: it has the whole history. `any`: the log must tell. */
@@ -82,6 +89,3 @@ export interface App {
   readonly contextNamed: (name: string) => string;
   readonly noteContext: (id: string) => void;
 }
-
-/** Its `context` is ''. */
-export type AppCall = ModelCall & { readonly app: App };

@@ -1,13 +1,4 @@
-/**
- * One call in a conversation, from its request to the end of its answer:
- *
- *   begin.ts       plans the turn, and stores its question with the first command
- *   attempts.ts    leaves the request as it came or gives it a window, and again after a refusal
- *   reply.ts       gives the program the answer, but for its end
- *   turn-end.ts    stores the answer and its record with the second command
- *
- * Only then does the program see the end.
- */
+/** Runs the steps of one call in a conversation (index.ts), from its request to its answer's end. */
 import type { OutgoingHttpHeaders } from 'node:http';
 import { setImmediate } from 'node:timers/promises';
 import { ApiError } from '../base/errors.ts';
@@ -15,29 +6,27 @@ import { reasonOf } from '../base/job.ts';
 import type { JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
 import { plainId, type Usage } from '../contexts/index.ts';
-import type { CallMeter, CallOutcome, OpenCall, UpstreamAnswer } from '../models/index.ts';
-import { AppStart } from './find/in-app.ts';
-import { Attempts } from './send/attempts.ts';
-import { beginCall, type Beginning } from './find/named.ts';
-import { sizedName } from './plan/budgets.ts';
-import type { AppCall, ModelCall } from './call.ts';
+import { CallMeter } from '../models/index.ts';
+import type { CallOutcome, OpenCall, UpstreamAnswer } from '../models/index.ts';
+import { TURN_PREFIX } from '../service/index.ts';
+import { beginCall, type OpenAside } from './begin/begin.ts';
+import type { OpenTurn } from './begin/turn.ts';
+import type { ModelCall } from './call.ts';
+import { storeEnd } from './end/turn-end.ts';
+import type { Replay } from './find/finding.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
+import { sizedName } from './plan/budgets.ts';
 import { eventText } from './relay/event-relay.ts';
 import { STREAM_HEADERS } from './relay/program-stream.ts';
 import type { Relayed } from './relay/relay.ts';
 import { Reply } from './relay/reply.ts';
-import { StoredConversation } from './find/stored-conversation.ts';
-import { storeEnd } from './end/turn-end.ts';
-import { turnMeter, type OpenTurn, type Replay } from './begin/turn.ts';
+import { Attempts } from './send/attempts.ts';
 
-interface FirstAttempt {
-  readonly attempts: Attempts;
-  readonly reply: Reply;
-  /** Members of the response that are ours. */
-  readonly own: JsonObject;
-  readonly first: Relayed;
-}
+type AttemptedTurn = OpenTurn & { readonly attempts: Attempts };
+
+/** How the store has taken a call that goes to the model. */
+type Start = AttemptedTurn | OpenAside | { readonly kind: 'unstored'; readonly error: ApiError };
 
 /** A large request with its own history is kept so long for a cut, unless it is known to need one. */
 const REFUSAL_WAIT_MS = 10_000;
@@ -59,85 +48,62 @@ export class Exchange {
     this.#abort = abort;
   }
 
-  /** For a call that names its conversation. Throws ApiError, unless the answer has begun. */
+  /** Throws ApiError, unless the answer has begun. */
   async run(): Promise<void> {
-    return this.#answer(await beginCall(this.#parts, this.#call, this.#abort));
+    const model = this.#call.protocol.modelOf(this.#call.body.fields);
+    const meter = new CallMeter(this.#parts, { prefix: TURN_PREFIX, model, isAside: false });
+    if (this.#mayAskFirst()) {
+      await assertWaiting(this.#call, this.#abort.signal);
+      this.#keepRequest();
+      return this.#answer(meter, this.#beginMeanwhile(meter));
+    }
+    const start = await this.#begin(meter);
+    if (start.kind === 'replay') return this.#replay(start);
+    if (start.kind === 'turn') await this.#preparePrompt(start);
+    return this.#answer(start.open.meter, Promise.resolve(start));
   }
 
-  /** The same at an application's URL. The model gets the request while the store finds its conversation. */
-  async runInApp(call: AppCall): Promise<void> {
-    const { protocol, body, isRetry, cuts, app } = call;
-    const meter = turnMeter(this.#parts, this.#call);
-    const running = { abort: this.#abort, meter };
-    const mayBeCut = cuts === 'aboveBudget' || (cuts === 'ifTooLong' && this.#mayBeTooLong);
-    // A retry may have its answer already.
-    if (isRetry || mayBeCut || app.isLimited) {
-      return this.#answer(await new AppStart(this.#parts, call, running).run());
-    }
-    await assertWaiting(this.#call, this.#abort.signal);
-    const beginning = this.#beginSoon(new AppStart(this.#parts, call, running));
-    this.#keepRequest();
-    await this.#replying(meter, async (reply) => {
-      const answer = this.#send();
-      const waits = protocol.namesContext || app.isAudited || !protocol.isStreamed(body.fields);
-      const placed = waits ? await beginning : null;
-      const own = placed === null || placed instanceof Error ? {} : this.#place(placed);
-      const first = await reply.relay(await answer, own);
-      const turn = await beginning;
-      if (turn instanceof Error) return this.#endWithoutContext(first, meter, turn);
-      const attempts = new Attempts(this.#parts, this.#call, turn);
-      await this.#conclude(turn, { attempts, reply, own, first });
-    }).finally(async () => {
-      const turn = await beginning;
-      if (!(turn instanceof Error)) turn.open.release();
-    });
+  /** Whether the model may get the request while the store finds its conversation. */
+  #mayAskFirst(): boolean {
+    const { destination, isRetry, cuts } = this.#call;
+    if (destination.kind !== 'sought' || destination.app.isLimited) return false;
+    // It may have its answer already.
+    if (isRetry) return false;
+    return cuts === 'never' || (cuts === 'ifTooLong' && !this.#mayBeTooLong);
+  }
+
+  /** Whether the answer must not begin before its conversation is known. */
+  #needsConversation(): boolean {
+    const { destination, protocol, body } = this.#call;
+    if (destination.kind !== 'sought' || destination.app.isAudited) return true;
+    return protocol.namesContext || !protocol.isStreamed(body.fields);
+  }
+
+  async #begin(meter: CallMeter): Promise<AttemptedTurn | OpenAside | Replay> {
+    const running = { parts: this.#parts, call: this.#call, abort: this.#abort };
+    const begun = await beginCall(running, meter);
+    this.#headers['fastpaca-context'] = encodeURI(plainId(begun.conversation.context));
+    if (begun.kind !== 'turn') return begun;
+    if (Array.isArray(this.#draft)) for (const json of this.#draft) begun.open.show(json);
+    this.#draft = begun.open;
+    return { ...begun, attempts: new Attempts(this.#parts, this.#call, begun) };
   }
 
   /** Begins once the request is on its way. A failure ends the call of the model. */
-  async #beginSoon(start: AppStart): Promise<OpenTurn | ApiError> {
+  async #beginMeanwhile(meter: CallMeter): Promise<Start> {
     try {
       await setImmediate();
-      const begun = await start.run();
-      if (begun.kind !== 'turn') throw new Error('a call that is no retry has an earlier answer');
-      if (Array.isArray(this.#draft)) for (const json of this.#draft) begun.open.show(json);
-      this.#draft = begun.open;
-      return begun;
-    } catch (error) {
-      const failure = asApiError(error, this.#parts);
-      this.#abort.abort(failure);
-      return failure;
+      const start = await this.#begin(meter);
+      if (start.kind === 'replay') throw new Error('a call that is no retry has an earlier answer');
+      return start;
+    } catch (cause) {
+      const error = asApiError(cause, this.#parts);
+      this.#abort.abort(error);
+      return { kind: 'unstored', error };
     }
   }
 
-  /** The model may have been paid, so the tenant's bill has the call. */
-  async #endWithoutContext(
-    { outcome, finish }: Relayed,
-    meter: CallMeter,
-    failure: ApiError,
-  ): Promise<void> {
-    const recording = { call: this.#call, meter, outcome, mayBeFree: false };
-    await within(RECORD_WAIT_MS, recordWithoutContext(this.#parts, recording), undefined);
-    finish(failure);
-  }
-
-  #answer(beginning: Beginning): Promise<void> {
-    switch (beginning.kind) {
-      case 'turn':
-        return this.#answerTurn(beginning).finally(() => beginning.open.release());
-      case 'aside':
-        return this.#answerAside(beginning.open, beginning.own).finally(() =>
-          beginning.open.release(),
-        );
-      case 'replay':
-        return this.#replay(beginning);
-      case 'branch':
-        return this.#branch(beginning.atSeq);
-    }
-  }
-
-  async #answerTurn(turn: OpenTurn): Promise<void> {
-    const { open, question } = turn;
-    const attempts = new Attempts(this.#parts, this.#call, turn);
+  async #preparePrompt({ open, question, attempts, version, own }: AttemptedTurn): Promise<void> {
     try {
       await attempts.prompt.prepare();
       this.#abort.signal.throwIfAborted();
@@ -145,46 +111,61 @@ export class Exchange {
       await open.cancel(question);
       throw error;
     }
-    const own = this.#place(turn);
-    this.#headers['fastpaca-version'] = attempts.prompt.version ?? turn.version;
-    this.#draft = open;
-    if (turn.own !== undefined) this.#keepRequest();
-    await this.#replying(open.meter, async (reply) => {
-      const first = await reply.relay(await this.#send(), own);
-      await this.#conclude(turn, { attempts, reply, own, first });
-    });
+    this.#headers['fastpaca-version'] = attempts.prompt.version ?? version;
+    if (own !== undefined) this.#keepRequest();
   }
 
-  /** Repeats a refused attempt, of which the program sees nothing, and then stores the end. */
-  async #conclude(turn: OpenTurn, { attempts, reply, own, first }: FirstAttempt): Promise<void> {
+  async #answer(meter: CallMeter, starting: Promise<Start>): Promise<void> {
+    const reply = this.#replyOf(meter);
+    meter.start();
+    try {
+      const answer = this.#send();
+      const members = this.#needsConversation() ? membersOf(await starting) : {};
+      const first = await reply.relay(await answer, members);
+      const start = await starting;
+      const last = start.kind === 'turn' ? await this.#repeat(start, reply, first) : first;
+      last.finish(await this.#end(start, meter, last.outcome));
+    } finally {
+      reply.close();
+      this.#dropRequest();
+      const start = await starting;
+      if (start.kind !== 'unstored') start.open.release();
+    }
+  }
+
+  /** Repeats a refused attempt, of which the program sees nothing. */
+  async #repeat({ attempts, members }: AttemptedTurn, reply: Reply, first: Relayed) {
     let relayed = first;
     while (relayed.refusal !== undefined && reply.mayRepeat) {
       this.#keeping?.refresh();
       if (!(await attempts.prepareNext(relayed.refusal, this.#abort.signal))) break;
-      relayed = await reply.relay(await this.#send(), own);
+      relayed = await reply.relay(await this.#send(), members);
     }
-    const { outcome, finish } = relayed;
-    const report = await this.#reportOf(outcome, turn.open, attempts);
-    finish(
-      await storeEnd(this.#call.protocol, turn, {
-        outcome,
-        report,
-        facts: attempts.prompt.facts(),
-      }),
-    );
+    return relayed;
   }
 
-  #answerAside(open: OpenCall, own: JsonObject): Promise<void> {
-    this.#name(this.#call.context);
-    return this.#replying(open.meter, async (reply) => {
-      const { outcome, finish } = await reply.relay(await this.#send(), own);
-      await open.end(outcome);
-      finish();
-    });
+  /** Resolves to the error for the program if the call was not stored. */
+  async #end(start: Start, meter: CallMeter, outcome: CallOutcome): Promise<ApiError | undefined> {
+    switch (start.kind) {
+      case 'turn': {
+        const report = await this.#reportOf(outcome, start.open, start.attempts);
+        const facts = start.attempts.prompt.facts();
+        return storeEnd(this.#call.protocol, start, { outcome, report, facts });
+      }
+      case 'aside':
+        await start.open.end(outcome);
+        return undefined;
+      case 'unstored': {
+        // The model may have been paid, so the tenant's bill has the call.
+        const recording = { call: this.#call, meter, outcome, mayBeFree: false };
+        await within(RECORD_WAIT_MS, recordWithoutContext(this.#parts, recording), undefined);
+        return start.error;
+      }
+    }
   }
 
-  async #replying(meter: CallMeter, work: (reply: Reply) => Promise<void>): Promise<void> {
-    const reply = new Reply(this.#call, {
+  #replyOf(meter: CallMeter): Reply {
+    return new Reply(this.#call, {
       respond: (status, headers) => this.#respond(status, headers),
       meter,
       signal: this.#abort.signal,
@@ -195,21 +176,12 @@ export class Exchange {
         else this.#draft.show(json);
       },
     });
-    meter.start();
-    try {
-      await work(reply);
-    } finally {
-      reply.close();
-      this.#dropRequest();
-    }
   }
 
-  async #replay({ context, last }: Replay): Promise<void> {
-    const { protocol, body, client } = this.#call;
-    const conversation = new StoredConversation(this.#parts.store, context, client);
+  async #replay({ conversation, last }: Replay): Promise<void> {
+    const { protocol, body } = this.#call;
     const response = protocol.responseOf(await conversation.answerEndingWith(last));
     const replayed = { 'idempotent-replayed': 'true' };
-    this.#name(context);
     if (protocol.isStreamed(body.fields)) {
       const events = protocol.eventsOf(response, body.fields);
       this.#respond(200, { ...replayed, ...STREAM_HEADERS }).end(events.map(eventText).join(''));
@@ -218,16 +190,6 @@ export class Exchange {
         JSON.stringify(response),
       );
     }
-  }
-
-  async #branch(atSeq: number): Promise<void> {
-    const call = this.#call;
-    await assertWaiting(call, this.#abort.signal);
-    const id = call.newContext();
-    await call.creating(id, () =>
-      this.#parts.store.fork(call.context, { id, atSeq, metadata: null }, call.client),
-    );
-    await new Exchange(this.#parts, { ...call, context: id, previous: null }, this.#abort).run();
   }
 
   /** Its usage calibrates the context only if the model has read the whole window. */
@@ -244,7 +206,7 @@ export class Exchange {
       path: protocol.path,
       vendor: protocol,
       // At an application's URL the upstream keeps what it would keep without the store.
-      changes: 'app' in this.#call ? {} : protocol.changesOf(body.fields),
+      changes: this.#call.destination.kind === 'sought' ? {} : protocol.changesOf(body.fields),
       usageRequest: protocol.usageRequestOf(body.fields),
       // A second try has a window in place of the messages.
       isNeeded: this.#keeping === null ? (member) => member !== protocol.member : null,
@@ -270,20 +232,13 @@ export class Exchange {
     body.shrink((member) => member !== protocol.member);
   }
 
-  /** Returns the members of the response that are ours. */
-  #place({ context, firstSeq: seq }: OpenTurn): JsonObject {
-    const { protocol, body } = this.#call;
-    this.#name(context);
-    return protocol.ownOf(body.fields, { context: plainId(context), seq });
-  }
-
-  #name(context: string): void {
-    this.#headers['fastpaca-context'] = encodeURI(plainId(context));
-  }
-
   #respond(status: number, headers: OutgoingHttpHeaders) {
     return this.#call.respond(status, { ...headers, ...this.#headers });
   }
+}
+
+function membersOf(start: Start): JsonObject {
+  return start.kind === 'unstored' ? {} : start.members;
 }
 
 function asApiError(error: unknown, { logger }: GatewayParts): ApiError {

@@ -7,7 +7,7 @@ import type { JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
 import { contextNotFound } from '../service/index.ts';
 import type { Upstream } from '../models/index.ts';
-import type { AppCall, Call, ModelCall } from './call.ts';
+import type { Call, ModelCall } from './call.ts';
 import { chatCompletions } from './protocols/chat-completions.ts';
 import { messages } from './protocols/messages.ts';
 import { Exchange } from './exchange.ts';
@@ -88,23 +88,16 @@ export class Gateway {
   }
 
   /** A call such as for a count of tokens that names a stored conversation. The upstream gets its window. */
-  async passOnAfter(path: string, call: ModelCall): Promise<void> {
-    const conversation = new StoredConversation(this.#store, call.context, call.client);
+  async passOnAfter(path: string, call: ModelCall, context: string): Promise<void> {
+    const conversation = new StoredConversation(this.#store, context, call.client);
     const info = await conversation.info();
-    if (info === null) throw contextNotFound(call.context);
+    if (info === null) throw contextNotFound(context);
     await prependWindow(call, { conversation, info }, this.#partsOf(call).sizes);
     return this.passOn(path, call, WITHOUT_STATE);
   }
 
   answer(call: ModelCall): Promise<void> {
     return this.#run(call, (abort) => new Exchange(this.#partsOf(call), call, abort).run());
-  }
-
-  /** A call at an application's URL. */
-  answerInApp(call: AppCall): Promise<void> {
-    return this.#run(call, (abort) =>
-      new Exchange(this.#partsOf(call), call, abort).runInApp(call),
-    );
   }
 
   /** A stored response of the Responses API. `remove` takes its input too. Throws ApiError not_found. */

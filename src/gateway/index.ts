@@ -13,6 +13,6 @@
  *
  * Only then does the program see the end.
  */
-export type { App, Call, Turn } from './call.ts';
+export type { App, Call, Destination, Turn } from './call.ts';
 export { Gateway } from './gateway.ts';
 export type { Protocol } from './protocols/protocol.ts';

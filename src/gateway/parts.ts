@@ -1,7 +1,7 @@
 /** The parts that all calls of the gateway share. */
 import { ApiError } from '../base/errors.ts';
 import type { CallParts, Upstream } from '../models/index.ts';
-import type { Call } from './call.ts';
+import type { Call, ModelCall } from './call.ts';
 import type { Sender } from './send/sender.ts';
 import type { ModelSizes } from './send/sizes.ts';
 
@@ -9,6 +9,12 @@ export interface GatewayParts extends CallParts {
   readonly upstream: Upstream;
   readonly sender: Sender;
   readonly sizes: ModelSizes;
+}
+
+export interface RunningCall {
+  readonly parts: GatewayParts;
+  readonly call: ModelCall;
+  readonly abort: AbortController;
 }
 
 export function programLeft(): ApiError {

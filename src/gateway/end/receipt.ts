@@ -3,6 +3,7 @@ import { hash } from 'node:crypto';
 import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
+import type { Turn } from '../call.ts';
 import type { Answer } from '../protocols/protocol.ts';
 
 const RECEIPT = 'fastpaca_answer';
@@ -35,7 +36,7 @@ export interface Receipt {
   readonly tooLongFor?: string | undefined;
   /** Present once a cut or a refusal may have outdated thinking: that of so many of the newest answers holds. */
   readonly freshCount?: number | undefined;
-  /** A digest of the history up to here, while the log equals that of its program (app/trail.ts). */
+  /** A digest of the history up to here, while the log equals that of its program (find/trail.ts). */
   readonly chain?: string | undefined;
   /** Messages of the answer. */
   readonly count: number;
@@ -47,6 +48,11 @@ export interface Receipt {
 
 /** The facts of a receipt that its prompt knows. */
 export type PromptFacts = Pick<Receipt, 'differs' | 'tooLongAt' | 'tooLongFor' | 'freshCount'>;
+
+/** The digest of a call's Idempotency-Key. */
+export function keyOf({ idempotencyKey: key }: Turn): string | undefined {
+  return key === null ? undefined : hash('sha256', key).slice(0, 32);
+}
 
 export function receiptOf(message: ItemMessage | undefined): Receipt | undefined {
   return message?.metadata?.[RECEIPT] as Receipt | undefined;

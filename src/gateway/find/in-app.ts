@@ -1,6 +1,6 @@
 /**
- * Begins a call at an application's URL in the conversation that it belongs to. It waits for no
- * other call, and a wrong guess costs only a copy:
+ * Finds the conversation of a call at an application's URL, and plans. The call waits for no
+ * other, and a wrong guess costs only a copy:
  *
  *   1. a conversation that ends with the request's history goes on
  *   2. else the one that its answers single out goes on, is rewound by one exchange, or is forked
@@ -9,22 +9,21 @@
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { groupOf, GROUP_COUNT } from '../../base/constants.ts';
-import { ApiError, nullOn } from '../../base/errors.ts';
+import { ApiError } from '../../base/errors.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { ContextInfo, MarkHit, StoredMessage } from '../../service/index.ts';
-import type { CallMeter } from '../../models/index.ts';
-import { refusedBytes } from '../plan/budgets.ts';
-import type { App, AppCall } from '../call.ts';
-import { assertWaiting, type GatewayParts } from '../parts.ts';
-import { earlierAnswer, SEARCHED_MAX, type LogEnd } from '../plan/named.ts';
-import { receiptOf } from '../end/receipt.ts';
-import type { SentMessage } from '../protocols/spelling.ts';
-import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
-import { keyOf, TurnStart, type OpenTurn, type OwnHistory, type Replay } from '../begin/turn.ts';
+import type { App, ModelCall } from '../call.ts';
+import { keyOf, receiptOf } from '../end/receipt.ts';
+import type { RunningCall } from '../parts.ts';
 import { markAnswered, markStored } from '../plan/copied.ts';
-import { answerSameQuestion, ownerOf, twinsOf, type Anchor, type Candidate } from './evidence.ts';
 import { planAfter, planOpening, type AppPlan } from '../plan/in-app.ts';
-import { besideMark, marksIn, Trail, type Step } from './trail.ts';
+import { earlierAnswer, SEARCHED_MAX } from '../plan/named.ts';
+import type { SentMessage } from '../protocols/spelling.ts';
+import { answerSameQuestion, ownerOf, twinsOf, type Anchor, type Candidate } from './evidence.ts';
+import { fork, isBusy } from './finding.ts';
+import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
+import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
+import { besideMark, marksIn, Trail } from './trail.ts';
 
 /** The conversations of one scope are in every eighth group, so that a search asks only those. */
 const GROUP_STRIDE = 8;
@@ -33,30 +32,18 @@ const COPIED_MAX = 32;
 const TRIES_MAX = 3;
 /** So far back the question of an answer is looked for. */
 const ANSWER_MESSAGES_MAX = 64;
-/** The conversation has ended since it was found. */
-const GONE = ['context_not_found', 'context_purged', 'context_tombstoned'];
-
-type Begun = OpenTurn | Replay;
 
 /** A conversation as it was read for one of its anchors. */
-interface Found {
-  readonly context: string;
-  readonly conversation: StoredConversation;
+interface Anchored extends Found {
   readonly info: ContextInfo;
-  readonly log: LogEnd;
   readonly anchor: Anchor;
   readonly last: StoredMessage;
 }
 
-interface Running {
-  readonly abort: AbortController;
-  readonly meter: CallMeter;
-}
-
-export class AppStart {
-  readonly #parts: GatewayParts;
-  readonly #call: AppCall;
-  readonly #running: Running;
+export class AppSearch {
+  readonly #running: RunningCall;
+  readonly #call: ModelCall;
+  readonly #app: App;
   readonly #messages: readonly SentMessage[];
   readonly #trail: Trail;
   readonly #firstGroup: number;
@@ -64,10 +51,10 @@ export class AppStart {
   #hits: readonly MarkHit[] = [];
 
   /** Throws ApiError invalid_request. */
-  constructor(parts: GatewayParts, call: AppCall, running: Running) {
-    const { protocol, body, app } = call;
-    this.#parts = parts;
-    this.#call = call;
+  constructor(running: RunningCall, app: App) {
+    const { protocol, body } = running.call;
+    this.#call = running.call;
+    this.#app = app;
     this.#running = running;
     this.#messages = protocol.messagesOf(body.fields);
     this.#trail = new Trail(app.scope, this.#messages);
@@ -75,29 +62,30 @@ export class AppStart {
   }
 
   /** Throws ApiError. */
-  async run(): Promise<Begun> {
+  async *find(): Findings {
+    try {
+      yield* this.#findStored();
+    } catch (error) {
+      // The request has its history, so it can do without a conversation that only the archive has.
+      if (!(error instanceof ApiError) || error.code !== 'archive_unavailable') throw error;
+    }
+    yield this.#opening(this.#messagesFor(null));
+  }
+
+  async *#findStored(): Findings {
     const { steps } = this.#trail;
     const [newest] = steps;
-    if (newest === undefined) return this.#open();
+    if (newest === undefined) return;
     // Nearly all calls end here, without asking a leader.
     const known = (await this.#find([newest.exact], 'stale')).filter(({ isLast }) => isLast);
-    const appended = await this.#append(twinsOf(newest, known)).catch(
-      nullOn('archive_unavailable'),
-    );
-    if (appended !== null) return appended;
+    yield* this.#append(twinsOf(newest, known));
 
     const marks = [...steps.flatMap(marksIn), ...steps.map(besideMark)];
     const hits = await this.#find(marks, 'linearizable');
     this.#hits = hits;
-    // The request has its history, so it can do without a conversation that only the archive has.
-    const begun = await this.#goOnAmong(newest, hits).catch(nullOn('archive_unavailable'));
-    return begun ?? this.#open();
-  }
-
-  async #goOnAmong(newest: Step, hits: readonly MarkHit[]): Promise<Begun | null> {
     const owner = await this.#ownerAmong(hits);
-    const twins = twinsOf(newest, hits).filter(({ context }) => context !== owner?.context);
-    return (await this.#append(twins)) ?? (owner && this.#goOn(owner));
+    yield* this.#append(twinsOf(newest, hits).filter(({ context }) => context !== owner?.context));
+    if (owner !== null) yield* this.#goOn(owner);
   }
 
   /** An answer that speaks for a conversation alone, and is not borne out by it, does not count. */
@@ -130,49 +118,42 @@ export class AppStart {
   #find(marks: readonly string[], consistency: 'stale' | 'linearizable') {
     const length = GROUP_COUNT / GROUP_STRIDE;
     const groups = Array.from({ length }, (_, i) => this.#firstGroup + i * GROUP_STRIDE);
-    return this.#parts.store.marks.find({ groups, marks }, consistency);
+    return this.#running.parts.store.marks.find({ groups, marks }, consistency);
   }
 
-  /** Null unless one of them ends with the request's newest answer. */
-  async #append(twins: readonly Candidate[]): Promise<Begun | null> {
+  /** Those of them that end with the request's newest answer. */
+  async *#append(twins: readonly Candidate[]): Findings {
     for (const twin of twins) {
       const found = await this.#read(twin);
       if (found === null) continue;
       // Without a key, the same request may be another chat's.
       const earlier = this.#call.idempotencyKey === null ? null : this.#earlierAnswer(found);
-      if (earlier !== null) return earlier;
+      if (earlier !== null) return yield earlier;
       if (found.log.messages.at(-1) !== found.last) continue;
       const plan = this.#planIn(found);
-      const begun = plan.kind === 'write' ? await this.#beginIn(found, plan, null) : null;
-      if (begun !== null) return begun;
+      if (plan.kind === 'write') yield this.#turnIn(found, plan);
     }
-    return null;
   }
 
-  /** Null if the conversation no longer has any of the anchors. */
-  async #goOn(owner: Candidate, tries = 1): Promise<Begun | null> {
-    const { body, isRetry } = this.#call;
-    const found = await this.#read(owner);
-    if (found === null) return null;
-    const earlier = this.#earlierAnswer(found);
-    if (earlier !== null) return earlier;
-    const [draft, other] = await found.conversation.openDrafts();
-    const isFirstAttempt =
-      isRetry && other === undefined && draft?.metadata['request'] === body.digest;
-    if ((draft !== undefined && !isFirstAttempt) || tries > TRIES_MAX)
-      return this.#openBeside(found);
-    const plan = this.#planIn(found);
-    if (plan.kind === 'branch') {
-      const context = await this.#fork(found.context, plan.atSeq);
-      const anchors = await this.#anchorsInFork(context, found);
-      return this.#goOn({ ...owner, context, anchors }, tries + 1);
+  /** Ends if the conversation no longer has any of the anchors. */
+  async *#goOn(first: Candidate): Findings {
+    let owner = first;
+    for (let tries = 1; ; tries++) {
+      const found = await this.#read(owner);
+      if (found === null) return;
+      const earlier = this.#earlierAnswer(found);
+      if (earlier !== null) return yield earlier;
+      const drafts = await found.conversation.openDrafts();
+      if (isBusy(drafts, this.#call) || tries > TRIES_MAX) return yield this.#openingBeside(found);
+      const plan = this.#planIn(found);
+      if (plan.kind === 'branch') owner = await this.#fork(found, plan.atSeq);
+      else yield { ...this.#turnIn(found, plan), replaces: drafts[0] };
     }
-    return (await this.#beginIn(found, plan, draft?.draft ?? null)) ?? this.#goOn(owner, tries + 1);
   }
 
   /** Reads the log from the first anchor that is still current, and `before` messages more. */
-  async #read({ context, anchors }: Candidate, before = 0): Promise<Found | null> {
-    const conversation = new StoredConversation(this.#parts.store, context, this.#call.client);
+  async #read({ context, anchors }: Candidate, before = 0): Promise<Anchored | null> {
+    const conversation = this.#conversation(context);
     const info = await conversation.info();
     if (info === null) return null;
     for (const anchor of anchors) {
@@ -180,7 +161,7 @@ export class AppStart {
       if (count < 1 || count > SEARCHED_MAX) continue;
       const log = await conversation.logEnd(count + before);
       const last = log.messages.find(({ seq }) => seq === anchor.seq);
-      if (last !== undefined) return { context, conversation, info, log, anchor, last };
+      if (last !== undefined) return { conversation, info, log, anchor, last };
     }
     return null;
   }
@@ -191,7 +172,7 @@ export class AppStart {
     return markAnswered(this.#messages, this.#trail.steps, elsewhere);
   }
 
-  #planIn({ context, log, anchor }: Found) {
+  #planIn({ conversation: { context }, log, anchor }: Anchored) {
     const mayWrite = this.#call.rights.includes('write');
     return planAfter(log, {
       messages: this.#messagesFor(context),
@@ -201,129 +182,103 @@ export class AppStart {
     });
   }
 
-  #earlierAnswer({ context, log, info }: Pick<Found, 'context' | 'log' | 'info'>): Replay | null {
+  #earlierAnswer({ conversation, log, info }: Found): Replay | null {
     const { body, isRetry } = this.#call;
     const request = {
       digest: body.digest,
       key: keyOf(this.#call),
       isRetry,
-      arrivalSeq: info.last_seq,
+      arrivalSeq: info?.last_seq ?? 0,
     };
     const last = earlierAnswer(log, request);
     return last !== undefined && receiptOf(last)?.isComplete === true
-      ? { kind: 'replay', context, last }
+      ? { kind: 'replay', conversation, last }
       : null;
   }
 
-  /** Null if the conversation has changed since it was read. */
-  async #beginIn(found: Found, plan: AppPlan, replaces: string | null): Promise<Begun | null> {
-    const { context, conversation, info, log, anchor, last } = found;
-    const hasHistory = receiptOf(last)?.chain === anchor.step.chain;
-    const start = this.#startIn(context, conversation);
-    try {
-      const copies = await start.copiesOf(plan, { log, lastSeq: info.last_seq });
-      const begun = await start.begin(
-        { ...plan, copies },
-        { info, replaces, arrivalVersion: info.version },
-      );
-      if (begun?.kind !== 'turn') return begun;
-      const own = this.#ownHistory(found, hasHistory && plan.hasPrompt);
-      const { freshCount } = receiptOf(last) ?? {};
-      return { ...begun, own, freshCount, marksOf: marking(this.#trail, hasHistory) };
-    } catch (error) {
-      if (error instanceof ApiError && GONE.includes(error.code)) return null;
-      throw error;
-    }
-  }
-
-  #ownHistory({ conversation, last }: Found, isExact: boolean): OwnHistory {
-    const tooLongAt = refusedBytes(this.#call, receiptOf(last));
-    return { isExact, count: this.#messages.length, tooLongAt, conversation };
-  }
-
-  async #fork(source: string, atSeq: number): Promise<string> {
-    const { client, creating } = this.#call;
-    await assertWaiting(this.#call, this.#running.abort.signal);
-    const id = this.#newContext(`fork of ${source}`);
-    await creating(id, () => this.#parts.store.fork(source, { id, atSeq, metadata: null }, client));
-    return id;
+  #turnIn(found: Anchored, plan: AppPlan): PlannedTurn {
+    const { conversation, anchor, last } = found;
+    const previous = receiptOf(last);
+    const hasHistory = previous?.chain === anchor.step.chain;
+    this.#app.noteContext(conversation.context);
+    return {
+      kind: 'turn',
+      ...found,
+      plan,
+      count: this.#messages.length,
+      previous,
+      own: { isExact: hasHistory && plan.hasPrompt, conversation },
+      marksOf: marking(this.#trail, hasHistory),
+      isGuess: true,
+    };
   }
 
   /** A fork leaves out removed messages, so the anchor may have another seq there. */
-  async #anchorsInFork(context: string, { anchor: { step }, last }: Found): Promise<Anchor[]> {
-    const fork = new StoredConversation(this.#parts.store, context, this.#call.client);
+  async #fork({ conversation, anchor: { step }, last }: Anchored, atSeq: number) {
+    const id = this.#newContext(`fork of ${conversation.context}`);
+    await fork(this.#running, conversation.context, { id, atSeq });
     // The first attempt of this call may have added its answer.
-    const log = await fork.logEnd(this.#messages.length - step.end + ANSWER_MESSAGES_MAX);
-    const copy = log.messages.findLast(
+    const count = this.#messages.length - step.end + ANSWER_MESSAGES_MAX;
+    const copy = (await this.#conversation(id).logEnd(count)).messages.findLast(
       ({ inserted_at, metadata }) =>
         inserted_at === last.inserted_at && isDeepStrictEqual(metadata, last.metadata),
     );
-    return copy === undefined ? [] : [{ step, seq: copy.seq }];
-  }
-
-  /** Stores the whole request in a conversation of its own. */
-  async #open(messages = this.#messagesFor(null)): Promise<Begun> {
-    const begun = await this.#create(messages, this.#call.app.metadata);
-    if (begun.kind !== 'turn') return begun;
-    const own = {
-      isExact: true,
-      count: this.#messages.length,
-      conversation: begun.conversation,
-    };
-    return { ...begun, own, marksOf: marking(this.#trail, true) };
+    return { context: id, anchors: copy ? [{ step, seq: copy.seq }] : [], isSure: true };
   }
 
   /**
    * Another call is under way in the conversation. A copy of a long history for each such call would
    * grow with the square, so only its own exchange is stored. The next request brings that back.
    */
-  async #openBeside(found: Found): Promise<Begun> {
-    const { context, log, anchor } = found;
+  #openingBeside({ conversation, log, anchor, last }: Anchored) {
+    const { context } = conversation;
     const request = { messages: this.#messagesFor(context), seq: anchor.seq, end: anchor.step.end };
     const messages = markStored(log, request);
-    if (messages.length <= COPIED_MAX) return this.#open(messages);
-    const metadata = { ...this.#call.app.metadata, continues: plainId(context) };
-    const begun = await this.#create(messages.slice(this.#trail.steps[0]?.end), metadata);
-    if (begun.kind !== 'turn') return begun;
-    return { ...begun, own: this.#ownHistory(found, false), marksOf: markingBeside(this.#trail) };
+    if (messages.length <= COPIED_MAX) return this.#opening(messages);
+    return this.#opening(messages.slice(this.#trail.steps[0]?.end), {
+      metadata: { ...this.#app.metadata, continues: plainId(context) },
+      previous: receiptOf(last),
+      own: { isExact: false, conversation },
+      marksOf: markingBeside(this.#trail),
+    });
   }
 
-  async #create(messages: readonly SentMessage[], metadata: App['metadata']): Promise<Begun> {
-    const context = this.#newContext('');
-    const conversation = new StoredConversation(this.#parts.store, context, this.#call.client);
+  /** Stores the messages in a conversation of their own. */
+  async #opening(
+    messages: readonly SentMessage[],
+    changes: Partial<PlannedTurn> = {},
+  ): Promise<PlannedTurn | Replay> {
+    const conversation = this.#conversation(this.#newContext(''));
     // Only a key names a context that may exist: that of the first attempt.
     const info = this.#call.idempotencyKey === null ? null : await conversation.info();
     const log = info === null ? EMPTY_LOG : await conversation.logEnd(1);
-    const earlier = info === null ? null : this.#earlierAnswer({ context, log, info });
+    const found = { conversation, info, log };
+    const earlier = this.#earlierAnswer(found);
     if (earlier !== null) return earlier;
     const [draft] = info === null ? [] : await conversation.openDrafts();
     const rewindTo = log.prompt.length + log.messages.length > 0 ? 0 : null;
-    const state = {
-      info,
-      replaces: draft?.draft ?? null,
-      arrivalVersion: info?.version ?? 0,
-      metadata,
+    this.#app.noteContext(conversation.context);
+    return {
+      kind: 'turn',
+      ...found,
+      plan: { ...planOpening(messages), rewindTo },
+      count: this.#messages.length,
+      replaces: draft,
+      metadata: this.#app.metadata,
+      own: { isExact: true, conversation },
+      marksOf: marking(this.#trail, true),
+      ...changes,
     };
-    const begun = await this.#startIn(context, conversation).begin(
-      { ...planOpening(messages), rewindTo },
-      state,
-    );
-    if (begun !== null) return begun;
-    throw new ApiError('conflict', 'Another call with this Idempotency-Key has just begun. Retry.');
   }
 
-  #startIn(context: string, conversation: StoredConversation): TurnStart {
-    this.#call.app.noteContext(context);
-    return new TurnStart(
-      this.#parts,
-      { ...this.#call, context },
-      { ...this.#running, conversation, replaysRemoved: true },
-    );
+  #conversation(context: string): StoredConversation {
+    return new StoredConversation(this.#running.parts.store, context, this.#call.client);
   }
 
   /** The same for each attempt of a call with a key. */
   #newContext(purpose: string): string {
-    const { app, idempotencyKey: key } = this.#call;
+    const app = this.#app;
+    const key = this.#call.idempotencyKey;
     const seed = key === null ? randomUUID() : `${app.scope} ${app.caller} ${key} ${purpose}`;
     for (let i = 0; ; i++) {
       const id = app.contextNamed(hash('sha256', `${i} ${seed}`).slice(0, 20));
@@ -335,13 +290,13 @@ export class AppStart {
 }
 
 /** Outside the class, so that a call that waits for its model keeps no message. */
-function marking(trail: Trail, hasHistory: boolean): NonNullable<OpenTurn['marksOf']> {
+function marking(trail: Trail, hasHistory: boolean): PlannedTurn['marksOf'] {
   return (answer) => {
     const marks = trail.answeredBy(answer);
     return { marks: marksIn(marks), chain: hasHistory ? marks.chain : undefined };
   };
 }
 
-function markingBeside(trail: Trail): NonNullable<OpenTurn['marksOf']> {
+function markingBeside(trail: Trail): PlannedTurn['marksOf'] {
   return (answer) => ({ marks: [besideMark(trail.answeredBy(answer))] });
 }

@@ -26,21 +26,21 @@ const SHORT_PROMPT = 4;
 export const EMPTY_LOG: LogEnd = { prompt: [], messages: [], isWhole: true };
 
 export class StoredConversation {
+  readonly context: string;
   readonly #reads: ContextService['typed'];
-  readonly #context: string;
   /** Once a version is known, any replica that has it may answer. */
   #reading: Reading;
 
   constructor(store: Pick<ContextService, 'typed'>, context: string, client: ClientName) {
     this.#reads = store.typed;
-    this.#context = context;
+    this.context = context;
     this.#reading = { freshness: 'linearizable', client };
   }
 
   /** Null if the context does not exist. Later reads see at least this state. */
   async info(): Promise<ContextInfo | null> {
     const info = await this.#reads
-      .info(this.#context, 'linearizable')
+      .info(this.context, 'linearizable')
       .catch(nullOn('context_not_found'));
     if (info !== null) this.reached(info.version);
     return info;
@@ -54,7 +54,7 @@ export class StoredConversation {
   /** `isPolling`: drafts change no version, so each poll must ask the leader. */
   openDrafts({ isPolling = false } = {}) {
     return this.#reads.openDrafts(
-      this.#context,
+      this.context,
       isPolling ? 'linearizable' : this.#reading.freshness,
     );
   }
@@ -76,7 +76,7 @@ export class StoredConversation {
     atVersion: number | null = null,
   ): Promise<WindowParts> {
     return this.#reads.windowParts(
-      this.#context,
+      this.context,
       { format, budgetTokens, atVersion },
       this.#reading,
     );
@@ -144,7 +144,7 @@ export class StoredConversation {
   async response(id: string): Promise<{ last: StoredMessage; seqs: number[] }> {
     const place = placeOfResponse(id);
     let seqs: number[] = [];
-    let fromSeq = place?.context === plainId(this.#context) ? place.seq : null;
+    let fromSeq = place?.context === plainId(this.context) ? place.seq : null;
     for (let limit = FIRST_PAGE; fromSeq !== null; limit = Math.min(MESSAGES_MAX, 4 * limit)) {
       const page = await this.#page({ fromSeq, limit, files: 'links' }).catch(
         nullOn('context_not_found'),
@@ -193,11 +193,11 @@ export class StoredConversation {
   }
 
   #page(range: Parameters<ContextService['typed']['page']>[1]) {
-    return this.#reads.page(this.#context, range, this.#reading);
+    return this.#reads.page(this.context, range, this.#reading);
   }
 
   #tail(range: Parameters<ContextService['typed']['tail']>[1]) {
-    return this.#reads.tail(this.#context, range, this.#reading);
+    return this.#reads.tail(this.context, range, this.#reading);
   }
 }
 

@@ -156,6 +156,6 @@ export class Attempts {
     const info = await this.#turn.conversation.info();
     if (info === null) return;
     const fit = (await settingsFor(this.#call, info, sizes, { wasRefused: true })).change?.fit;
-    if (fit !== undefined) await store.put(this.#turn.context, { fit });
+    if (fit !== undefined) await store.put(this.#turn.conversation.context, { fit });
   }
 }

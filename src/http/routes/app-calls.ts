@@ -8,6 +8,8 @@ import { grantedId } from '../hooks/callers.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import type { ApiRouteDeps } from '../operation.ts';
 
+export type Sent = Pick<Turn, 'protocol' | 'body'>;
+
 export const APP = {
   app: {
     type: 'string',
@@ -33,9 +35,9 @@ export function withoutApp(url: string): string {
 }
 
 /** Throws ApiError: invalid_request, forbidden. */
-export function appOf(request: FastifyRequest, turn: Turn, { record }: ApiRouteDeps): App {
+export function appOf(request: FastifyRequest, sent: Sent, { record }: ApiRouteDeps): App {
   const { grant } = request;
-  const metadata = metadataOf(request, turn);
+  const metadata = metadataOf(request, sent);
   const prefix = prefixToCreate(grant, `${metadata.app}-`);
   return {
     scope: JSON.stringify([grant.tenant, prefix, metadata]),
@@ -49,9 +51,9 @@ export function appOf(request: FastifyRequest, turn: Turn, { record }: ApiRouteD
 }
 
 /** For a call that names its conversation. Empty at the other base URLs. Throws ApiError invalid_request. */
-export function ownerOf(request: FastifyRequest, turn: Turn): Pick<Turn, 'owner'> {
+export function ownerOf(request: FastifyRequest, sent: Sent): Pick<Turn, 'owner'> {
   const { app } = request.params as { readonly app?: string };
-  return app === undefined ? {} : { owner: metadataOf(request, turn) };
+  return app === undefined ? {} : { owner: metadataOf(request, sent) };
 }
 
 /** A call that is only passed on is answered under any name, but only a valid one is billed. */
@@ -60,7 +62,7 @@ export function appNameOf(request: FastifyRequest): Pick<Call, 'appName'> {
   return app !== undefined && isTenantName(app) ? { appName: app } : {};
 }
 
-function metadataOf(request: FastifyRequest, { protocol, body }: Turn) {
+function metadataOf(request: FastifyRequest, { protocol, body }: Sent) {
   const { app } = request.params as { readonly app: string };
   if (!isTenantName(app))
     throw invalid('app', `The name of an application must be ${TENANT_NAMES}.`);

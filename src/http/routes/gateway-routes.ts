@@ -1,5 +1,4 @@
 /** The gateway's routes: each call of upstream-calls.ts below each base URL, and stored responses. */
-import { hash, randomUUID } from 'node:crypto';
 import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { setImmediate } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
@@ -7,29 +6,13 @@ import { BASE_URLS, type BaseUrl } from '../../base/base-urls.ts';
 import { ApiError, type ErrorCode } from '../../base/errors.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
-import { invalid, validate } from '../../base/validation.ts';
-import { plainId } from '../../contexts/index.ts';
-import {
-  ModelRequest,
-  ModelUpload,
-  POLICIES,
-  PUT_BODY,
-  type ModelBody,
-} from '../../ingest/index.ts';
-import type { Call, Gateway, Protocol, Turn } from '../../gateway/index.ts';
+import { ModelRequest, ModelUpload, type ModelBody } from '../../ingest/index.ts';
+import type { Call, Gateway } from '../../gateway/index.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
 import { clip } from '../hooks/audit-details.ts';
-import { grantedId } from '../hooks/callers.ts';
 import { SMALL_BYTES } from '../hooks/memory-limits.ts';
-import { assertRight, isReading, prefixToCreate, type DeclaredCall } from '../hooks/rights.ts';
-import {
-  bodyOf,
-  operation,
-  parseText,
-  refuseBody,
-  type Api,
-  type ApiRouteDeps,
-} from '../operation.ts';
+import { assertRight, isReading, type DeclaredCall } from '../hooks/rights.ts';
+import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import {
   MODEL_PATH,
   modelApiOf,
@@ -37,9 +20,10 @@ import {
   UPSTREAM_CALLS,
   type UpstreamCall,
 } from '../upstream-calls.ts';
-import { APP, appNameOf, appOf, ownerOf, withoutApp } from './app-calls.ts';
+import { APP, appNameOf, withoutApp } from './app-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
-import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
+import { HEADERS, turnOf } from './gateway-turn.ts';
+import { IDEMPOTENCY_KEY } from './message-routes.ts';
 import { modelPathOf, passedParts } from './passed-request.ts';
 import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
 
@@ -50,28 +34,6 @@ const NO_BODY = Buffer.alloc(0);
 const FINAL_ERRORS: readonly ErrorCode[] = ['draft_ended', 'idempotency_conflict'];
 const UPSTREAM_ERRORS = ['not_found', 'upstream_failed', 'upstream_timeout'] as const;
 const RESPONSE = { response: { type: 'string', description: 'Response id.' } } as const;
-const HEADERS = {
-  'Fastpaca-Budget': {
-    ...PUT_BODY.properties.token_budget,
-    description:
-      "token_budget of the context. At an application's URL also `none`: no request is cut.",
-  },
-  'Fastpaca-Policy': {
-    type: 'string',
-    enum: Object.keys(POLICIES),
-    description: 'Strategy of its policy.',
-  },
-  'Fastpaca-Recall': {
-    ...POLICIES.last_n.properties.config.properties.recall_tokens,
-    description: 'recall_tokens of its policy.',
-  },
-  'Fastpaca-History': {
-    type: 'string',
-    enum: ['whole'],
-    description: 'Every request has the whole history.',
-  },
-  'Fastpaca-Task': { type: 'string', description: 'Names a side request. Empty: a turn.' },
-} as const;
 const FORM = 'multipart/form-data';
 const MODEL = { model: { type: 'string', description: 'Model id. It may have slashes.' } } as const;
 const CONVERSING = {
@@ -160,28 +122,19 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const gateway = gatewayOf(deps);
   const call = callOf(request, reply, deps);
   const { body } = call;
+  if (!(body instanceof ModelRequest)) return gateway.passOn(path, call);
   const protocol = gateway.protocolAt(path);
-  const turn = protocol && body instanceof ModelRequest ? turnOf(request, protocol, body) : null;
-  if (turn?.context === '')
-    return gateway.answerInApp({ ...call, ...turn, app: appOf(request, turn, deps) });
-  if (turn !== null) return gateway.answer({ ...call, ...turn, ...ownerOf(request, turn) });
-  const ofResponses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
-  const after =
-    ofResponses && body instanceof ModelRequest ? storedBefore(request, ofResponses, body) : null;
-  if (after !== null) return gateway.passOnAfter(path, { ...call, ...after });
-  return gateway.passOn(path, call);
-}
+  const turn = protocol && turnOf(request, { protocol, body }, deps);
+  if (turn !== null) return gateway.answer({ ...call, ...turn });
 
-/** The stored conversation that a call such as a compaction goes on from; null if it names none. Throws ApiError. */
-function storedBefore(
-  request: FastifyRequest,
-  protocol: Protocol,
-  body: ModelRequest,
-): Turn | null {
+  // A compaction or a count of tokens may go on from a stored conversation.
+  const responses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
   const { conversation, previous_response_id: previous } = body.fields;
-  if (!conversation && placeOfResponse(previous) === null) return null;
+  const namesStored = responses !== null && (conversation || placeOfResponse(previous));
+  const after = namesStored ? turnOf(request, { protocol: responses, body }, deps) : null;
+  if (after === null || after.destination.kind === 'sought') return gateway.passOn(path, call);
   assertRight(request.grant, 'read');
-  return turnOf(request, protocol, body);
+  return gateway.passOnAfter(path, { ...call, ...after }, after.destination.context);
 }
 
 function noteFailure(reply: FastifyReply, { code, message }: ApiError, deps: ApiRouteDeps): void {
@@ -294,98 +247,4 @@ function modelBodyOf(request: FastifyRequest): ModelBody {
   const { model } = body.fields;
   if (typeof model === 'string') request.audited = { model: clip(model) };
   return body;
-}
-
-/** Null for a call that has no conversation, and is not to begin one. Throws ApiError. */
-function turnOf(request: FastifyRequest, protocol: Protocol, body: ModelRequest): Turn | null {
-  const { id: named = null, app } = request.params as {
-    readonly id?: string;
-    readonly app?: string;
-  };
-  const { grant, headers } = request;
-  const { previous, conversation, isKept } = protocol.stateOf(body.fields);
-  const asked = conversation ?? placeOfResponse(previous)?.context;
-  const isInApp = app !== undefined && asked === undefined;
-  if (named === null && asked === undefined && !isKept && !isInApp) return null;
-  const key = idempotencyKey(headers['idempotency-key']);
-  const ownIds: string[] = [];
-  // A retry with a key finds the context of its first attempt.
-  const nameOf = (more: string): string => {
-    const seed = key === null ? randomUUID() : `${grant.client} ${key}`;
-    const digest = hash('sha256', seed + more).slice(0, 32);
-    const id = grantedId(grant, `${prefixToCreate(grant, 'resp_')}${digest}`);
-    ownIds.push(id);
-    return id;
-  };
-  const unnamed = () => (isInApp ? '' : nameOf(''));
-  const context = named ?? (asked === undefined ? unnamed() : grantedId(grant, asked));
-  if (conversation !== null && grantedId(grant, conversation) !== context) {
-    throw invalid(
-      'conversation',
-      'conversation differs from the context that the path or Fastpaca-Context names.',
-    );
-  }
-  if (named === null) {
-    for (const right of ['read', 'append'] as const) assertRight(grant, right);
-    request.auditedContext = context;
-  }
-  const { hasWholeHistory, ...options } = optionsOf(request, {
-    isInApp,
-    hasApp: app !== undefined,
-  });
-  const sentMode = hasWholeHistory ? 'whole' : 'any';
-  return {
-    ...options,
-    protocol,
-    body,
-    context,
-    previous,
-    isNamed: named !== null,
-    mustExist: named === null && asked !== undefined,
-    mode: asked === undefined ? sentMode : 'new',
-    isRetry: key !== null || Number(headers['x-stainless-retry-count']) > 0,
-    idempotencyKey: key,
-    rights: grant.rights,
-    ownIds,
-    newContext: () => {
-      const id = nameOf(` ${previous}`);
-      request.audited = { ...request.audited, to: plainId(id) };
-      return id;
-    },
-    creating: async (id, create) => {
-      const ended = await request.quota?.admit(id);
-      return create().finally(ended);
-    },
-  };
-}
-
-/** The gateway's own headers. Throws ApiError invalid_request. */
-function optionsOf(
-  { headers }: FastifyRequest,
-  { isInApp, hasApp }: Record<'isInApp' | 'hasApp', boolean>,
-) {
-  const read = (name: keyof typeof HEADERS): unknown => {
-    const given = headers[name.toLowerCase()];
-    if (given === undefined) return undefined;
-    const value = parseText(HEADERS[name], String(given));
-    validate(HEADERS[name], value, name);
-    return value;
-  };
-  const isUncut = hasApp && String(headers['fastpaca-budget']).toLowerCase() === 'none';
-  const budget = isUncut ? undefined : read('Fastpaca-Budget');
-  const ifCut: Turn['cuts'] = isInApp && budget === undefined ? 'ifTooLong' : 'aboveBudget';
-  const strategy = read('Fastpaca-Policy');
-  const recall = read('Fastpaca-Recall');
-  const hasWholeHistory = read('Fastpaca-History') !== undefined;
-  const task = read('Fastpaca-Task');
-  return {
-    hasWholeHistory,
-    cuts: isUncut ? ('never' as const) : ifCut,
-    isAside: task === undefined ? null : task !== '',
-    settings: {
-      ...(budget !== undefined && { token_budget: Number(budget) }),
-      ...(recall !== undefined && { recall_tokens: Number(recall) }),
-      ...(strategy !== undefined && { policy: { strategy: String(strategy) } }),
-    },
-  };
 }

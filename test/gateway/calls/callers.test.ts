@@ -5,7 +5,7 @@ import { test, type TestContext } from 'node:test';
 import timers from 'node:timers/promises';
 import { ApiError } from '../../../src/base/errors.ts';
 import { completed } from '../../../src/models/call-meter.ts';
-import type { AppCall, ModelCall } from '../../../src/gateway/call.ts';
+import type { ModelCall } from '../../../src/gateway/call.ts';
 import { Gateway } from '../../../src/gateway/gateway.ts';
 import { persist } from '../../../src/models/persist.ts';
 import { delta, endChat, type Seen } from '../../support/model/index.ts';
@@ -27,12 +27,9 @@ const TITLE = { 'fastpaca-task': 'title' };
 
 /** Until the test ends, the routes tell the gateway this about each caller. */
 function callerHas(t: TestContext, facts: Partial<ModelCall>): void {
-  const { answer, answerInApp } = Gateway.prototype;
+  const { answer } = Gateway.prototype;
   t.mock.method(Gateway.prototype, 'answer', function (this: Gateway, given: ModelCall) {
     return answer.call(this, { ...given, ...facts });
-  });
-  t.mock.method(Gateway.prototype, 'answerInApp', function (this: Gateway, given: AppCall) {
-    return answerInApp.call(this, { ...given, ...facts });
   });
 }
 

@@ -1,0 +1,73 @@
+/**
+ * Begins a call, at whatever URL. That only finds the conversation and plans. A plan is proposed for
+ * the version that was read: if the context has changed, nothing is stored and the search goes on.
+ */
+import { ApiError, nullOn } from '../../base/errors.ts';
+import type { JsonObject } from '../../base/json.ts';
+import { plainId } from '../../contexts/index.ts';
+import { CallMeter, OpenCall } from '../../models/index.ts';
+import type { Aside, Replay } from '../find/finding.ts';
+import { AppSearch } from '../find/in-app.ts';
+import { findNamed } from '../find/named.ts';
+import { assertWaiting, type RunningCall } from '../parts.ts';
+import { settingsFor } from '../plan/settings.ts';
+import { prependWindow } from '../prompts/unkept.ts';
+import { beginTurn, type OpenTurn } from './turn.ts';
+
+export interface OpenAside extends Pick<Aside, 'kind' | 'conversation'> {
+  readonly open: OpenCall;
+  /** Members of its response that are ours. */
+  readonly members: JsonObject;
+}
+
+const nullIfGone = nullOn(
+  'context_not_found',
+  'context_purged',
+  'context_tombstoned',
+  'archive_unavailable',
+);
+
+/** `meter`: for a turn. Throws ApiError. */
+export async function beginCall(
+  running: RunningCall,
+  meter: CallMeter,
+): Promise<OpenTurn | OpenAside | Replay> {
+  const { destination } = running.call;
+  const findings =
+    destination.kind === 'sought'
+      ? new AppSearch(running, destination.app).find()
+      : findNamed(running, destination.context);
+  for await (const finding of findings) {
+    if (finding.kind === 'replay') return finding;
+    if (finding.kind === 'aside') return beginAside(running, finding);
+    const beginning = beginTurn(running, finding, meter);
+    const begun = await (finding.isGuess ? beginning.catch(nullIfGone) : beginning);
+    if (begun !== null) return begun;
+  }
+  throw new ApiError(
+    'conflict',
+    'Another answer is being written in this conversation. Retry when it has ended.',
+  );
+}
+
+async function beginAside(
+  { parts, call, abort }: RunningCall,
+  { conversation, info }: Aside,
+): Promise<OpenAside> {
+  const { client, protocol, body, rights } = call;
+  const { context } = conversation;
+  let members = {};
+  if (info !== null && call.mode === 'new') {
+    await prependWindow(call, { conversation, info }, parts.sizes);
+    members = protocol.ownOf(body.fields, { context: plainId(context), seq: info.last_seq + 1 });
+  }
+  // A title may be asked for before the first question, and its record needs the context.
+  const create = info === null ? (await settingsFor(call, null, parts.sizes)).create : null;
+  const model = protocol.modelOf(body.fields);
+  const meter = new CallMeter(parts, { prefix: 'gateway-aside-', model, isAside: true });
+  const open = await OpenCall.prepare(parts, { context, client, meter, abort });
+  await assertWaiting(call, abort.signal);
+  const begin = () => open.begin({ request: body.digest, rights, create, model: '', turn: null });
+  await (create === null ? begin() : call.creating(context, begin));
+  return { kind: 'aside', conversation, open, members };
+}

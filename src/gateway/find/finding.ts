@@ -1,0 +1,75 @@
+/** The results of the search for a call's conversation, and the steps that all URLs share in it. */
+import type { JsonObject } from '../../base/json.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import type { ContextInfo, Ending, OpenDraft, StoredMessage } from '../../service/index.ts';
+import type { Turn } from '../call.ts';
+import type { Receipt } from '../end/receipt.ts';
+import { assertWaiting, type RunningCall } from '../parts.ts';
+import type { LogEnd, WritePlan } from '../plan/named.ts';
+import type { StoredConversation } from './stored-conversation.ts';
+
+/** The next one is asked for only if the one before could not be stored. */
+export type Findings = AsyncGenerator<PlannedTurn | Aside | Replay, void, void>;
+
+/** A conversation as it was read. */
+export interface Found {
+  readonly conversation: StoredConversation;
+  /** Null: it does not exist. */
+  readonly info: ContextInfo | null;
+  readonly log: LogEnd;
+}
+
+export interface PlannedTurn extends Found {
+  readonly kind: 'turn';
+  readonly plan: WritePlan;
+  /** Messages of the request. */
+  readonly count: number;
+  /** An open draft that gives way. */
+  readonly replaces?: OpenDraft | undefined;
+  /** The version when the request arrived, if it has waited since. */
+  readonly arrivalVersion?: number;
+  /** Replaces the context's, or that which the request names for a new one. */
+  readonly metadata?: JsonObject;
+  /** Of the answer that the request goes on from. */
+  readonly previous?: Receipt | undefined;
+  /** Absent if the store keeps the history. */
+  readonly own?: {
+    /** The log then has just the request's messages. */
+    readonly isExact: boolean;
+    /** The one whose window tells how much of the request fits. */
+    readonly conversation: StoredConversation;
+  };
+  /** Absent unless later requests find the conversation by this answer. */
+  readonly marksOf?:
+    | ((answer: readonly ItemMessage[]) => Pick<Ending, 'marks'> & Pick<Receipt, 'chain'>)
+    | undefined;
+  /** The call can do without this conversation. */
+  readonly isGuess?: boolean;
+}
+
+/** A call that is billed in its conversation, and not stored. */
+export interface Aside extends Omit<Found, 'log'> {
+  readonly kind: 'aside';
+}
+
+/** The request was answered already, and this message ends the answer. */
+export interface Replay extends Pick<Found, 'conversation'> {
+  readonly kind: 'replay';
+  readonly last: StoredMessage;
+}
+
+/** Whether another call is under way. A retry takes the place of its first attempt. */
+export function isBusy(drafts: readonly OpenDraft[], { isRetry, body }: Turn): boolean {
+  const isFirstAttempt = isRetry && drafts[0]?.metadata['request'] === body.digest;
+  return drafts.length > (isFirstAttempt ? 1 : 0);
+}
+
+export async function fork(
+  { parts, call, abort }: RunningCall,
+  source: string,
+  { id, atSeq }: { readonly id: string; readonly atSeq: number },
+): Promise<void> {
+  await assertWaiting(call, abort.signal);
+  const request = { id, atSeq, metadata: null };
+  await call.creating(id, () => parts.store.fork(source, request, call.client));
+}

@@ -1,0 +1,136 @@
+/** Decides the kind of a model call, which is passed on, aside or a turn, and how it comes to its conversation. */
+import { hash, randomUUID } from 'node:crypto';
+import type { FastifyRequest } from 'fastify';
+import { placeOfResponse } from '../../base/response-ids.ts';
+import { invalid, validate } from '../../base/validation.ts';
+import { plainId } from '../../contexts/index.ts';
+import type { Destination, Turn } from '../../gateway/index.ts';
+import { POLICIES, PUT_BODY } from '../../ingest/index.ts';
+import { grantedId } from '../hooks/callers.ts';
+import { assertRight, prefixToCreate } from '../hooks/rights.ts';
+import { parseText, type ApiRouteDeps } from '../operation.ts';
+import { appOf, ownerOf, type Sent } from './app-calls.ts';
+import { idempotencyKey } from './message-routes.ts';
+
+export const HEADERS = {
+  'Fastpaca-Budget': {
+    ...PUT_BODY.properties.token_budget,
+    description:
+      "token_budget of the context. At an application's URL also `none`: no request is cut.",
+  },
+  'Fastpaca-Policy': {
+    type: 'string',
+    enum: Object.keys(POLICIES),
+    description: 'Strategy of its policy.',
+  },
+  'Fastpaca-Recall': {
+    ...POLICIES.last_n.properties.config.properties.recall_tokens,
+    description: 'recall_tokens of its policy.',
+  },
+  'Fastpaca-History': {
+    type: 'string',
+    enum: ['whole'],
+    description: 'Every request has the whole history.',
+  },
+  'Fastpaca-Task': { type: 'string', description: 'Names a side request. Empty: a turn.' },
+} as const;
+
+/** Null for a call that is only passed on. Throws ApiError. */
+export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps): Turn | null {
+  const { grant, headers } = request;
+  const { previous, conversation, isKept } = sent.protocol.stateOf(sent.body.fields);
+  const destination = destinationOf(request, sent, deps);
+  if (destination === null) return null;
+  const { hasWholeHistory, isAside, ...options } = optionsOf(request, destination);
+  // No guess at its conversation is needed to bill it to its application.
+  if (isAside === true && destination.kind === 'sought') return null;
+  if (destination.kind === 'stored' || destination.kind === 'new') {
+    for (const right of ['read', 'append'] as const) assertRight(grant, right);
+    request.auditedContext = destination.context;
+  }
+  const isUnkept = destination.kind === 'stored' && previous !== null && !isKept;
+  const key = idempotencyKey(headers['idempotency-key']);
+  const ownIds = destination.kind === 'new' ? [destination.context] : [];
+  const sentMode = hasWholeHistory ? 'whole' : 'any';
+  return {
+    ...options,
+    ...sent,
+    ...ownerOf(request, sent),
+    destination,
+    previous,
+    mode: conversation === null && previous === null ? sentMode : 'new',
+    isAside: isUnkept || isAside,
+    isRetry: key !== null || Number(headers['x-stainless-retry-count']) > 0,
+    idempotencyKey: key,
+    rights: grant.rights,
+    ownIds,
+    newContext: () => {
+      const id = newId(request, ` ${previous}`);
+      ownIds.push(id);
+      request.audited = { ...request.audited, to: plainId(id) };
+      return id;
+    },
+    creating: async (id, create) => {
+      const ended = await request.quota?.admit(id);
+      return create().finally(ended);
+    },
+  };
+}
+
+function destinationOf(
+  request: FastifyRequest,
+  sent: Sent,
+  deps: ApiRouteDeps,
+): Destination | null {
+  const { id, app } = request.params as { readonly id?: string; readonly app?: string };
+  const { previous, conversation, isKept } = sent.protocol.stateOf(sent.body.fields);
+  if (id !== undefined && conversation !== null && grantedId(request.grant, conversation) !== id) {
+    throw invalid(
+      'conversation',
+      'conversation differs from the context that the path or Fastpaca-Context names.',
+    );
+  }
+  if (id !== undefined) return { kind: 'named', context: id };
+  const stored = conversation ?? placeOfResponse(previous)?.context;
+  if (stored !== undefined) return { kind: 'stored', context: grantedId(request.grant, stored) };
+  if (app !== undefined) return { kind: 'sought', app: appOf(request, sent, deps) };
+  return isKept ? { kind: 'new', context: newId(request, '') } : null;
+}
+
+/** A retry with a key finds the context of its first attempt. */
+function newId({ grant, headers }: FastifyRequest, purpose: string): string {
+  const key = idempotencyKey(headers['idempotency-key']);
+  const seed = key === null ? randomUUID() : `${grant.client} ${key}`;
+  const digest = hash('sha256', seed + purpose).slice(0, 32);
+  return grantedId(grant, `${prefixToCreate(grant, 'resp_')}${digest}`);
+}
+
+/** The gateway's own headers. Throws ApiError invalid_request. */
+function optionsOf({ headers, params }: FastifyRequest, { kind }: Destination) {
+  const read = (name: keyof typeof HEADERS): unknown => {
+    const given = headers[name.toLowerCase()];
+    if (given === undefined) return undefined;
+    const value = parseText(HEADERS[name], String(given));
+    validate(HEADERS[name], value, name);
+    return value;
+  };
+  const hasApp = Object.hasOwn(params as object, 'app');
+  const isUncut = hasApp && String(headers['fastpaca-budget']).toLowerCase() === 'none';
+  const budget = isUncut ? undefined : read('Fastpaca-Budget');
+  const ifCut: Turn['cuts'] =
+    kind === 'sought' && budget === undefined ? 'ifTooLong' : 'aboveBudget';
+  const strategy = read('Fastpaca-Policy');
+  const recall = read('Fastpaca-Recall');
+  const hasWholeHistory = read('Fastpaca-History') !== undefined;
+  const task = read('Fastpaca-Task');
+  return {
+    hasWholeHistory,
+    cuts: isUncut ? ('never' as const) : ifCut,
+    isAside: task === undefined ? null : task !== '',
+    settings: {
+      ...(budget !== undefined && { token_budget: Number(budget) }),
+      ...(recall !== undefined && { recall_tokens: Number(recall) }),
+      ...(strategy !== undefined && { policy: { strategy: String(strategy) } }),
+    },
+  };
+}
