@@ -87,7 +87,7 @@ export class Node {
       cluster.checkFormats();
       indexes.open();
       const access = await openAccess(base, cluster);
-      const openModels = await loadModels(config);
+      const openModels = await loadModels(config, cluster);
       const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster), openModels) };
       metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
       await services.ingest.warmUp();
@@ -327,12 +327,12 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
 type OpenModels = (parts: Models.Parts) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway };
 
 /** A node without an upstream does not load the code that calls models. */
-async function loadModels({ upstream: settings }: Config): Promise<OpenModels | null> {
+async function loadModels({ upstream: settings }: Config, cluster: ClusterNode): Promise<OpenModels | null> {
   if (settings === null) return null;
   const { openModels, openUpstreams } = await import('./models/index.ts');
   const { Gateway } = await import('./gateway/index.ts');
   const upstreams = await openUpstreams(settings);
-  return (parts) => ({ ...openModels(settings, upstreams, parts), gateway: new Gateway({ ...parts, upstreams, callsMax: settings.callsMax }) });
+  return (parts) => ({ ...openModels(settings, upstreams, parts), gateway: new Gateway({ ...parts, upstreams, callsMax: settings.callsMax, mayRefuseWrites: () => cluster.mayRefuseWrites() }) });
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */

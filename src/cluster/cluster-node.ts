@@ -451,6 +451,14 @@ export class ClusterNode {
     this.host.stop();
   }
 
+  /** False while this node knows of no low disk, and of no group that may lack its quorum. */
+  mayRefuseWrites(): boolean {
+    const others = [...this.view.members().keys()].filter((name) => name !== this.options.identity.name);
+    if (this.options.storage.spaceState !== 'ok' || others.some((name) => this.statuses.isLow(name))) return true;
+    const sparable = others.length >= 2 ? 1 : 0;
+    return others.filter((name) => !this.links.isUp(name)).length > sparable;
+  }
+
   /** A leader refuses new data while its own disk, or those of most replicas, are low. */
   private isReadOnly(group: GroupId): boolean {
     if (this.options.storage.spaceState !== 'ok') return true;

@@ -9,11 +9,11 @@ import { plainId, type Usage } from '../contexts/index.ts';
 import { CallMeter } from '../models/index.ts';
 import type { CallOutcome, OpenCall, UpstreamAnswer } from '../models/index.ts';
 import { TURN_PREFIX } from '../service/index.ts';
-import { beginCall, type OpenAside } from './begin/begin.ts';
+import { beginCall, findingsOf, type OpenAside } from './begin/begin.ts';
 import type { OpenTurn } from './begin/turn.ts';
 import type { ModelCall } from './call.ts';
 import { storeEnd } from './end/turn-end.ts';
-import type { Replay } from './find/finding.ts';
+import type { Findings, Replay } from './find/finding.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
 import { sizedName } from './plan/budgets.ts';
@@ -52,21 +52,28 @@ export class Exchange {
   async run(): Promise<void> {
     const model = this.#call.protocol.modelOf(this.#call.body.fields);
     const meter = new CallMeter(this.#parts, { prefix: TURN_PREFIX, model, isAside: false });
+    const findings = findingsOf(this.#running);
     if (this.#mayAskFirst()) {
       await assertWaiting(this.#call, this.#abort.signal);
       this.#keepRequest();
-      return this.#answer(meter, this.#beginMeanwhile(meter));
+      return this.#answer(meter, this.#beginMeanwhile(findings, meter));
     }
-    const start = await this.#begin(meter);
+    const start = await this.#begin(findings, meter);
     if (start.kind === 'replay') return this.#replay(start);
     if (start.kind === 'turn') await this.#preparePrompt(start);
     return this.#answer(start.open.meter, Promise.resolve(start));
   }
 
+  get #running() {
+    return { parts: this.#parts, call: this.#call, abort: this.#abort };
+  }
+
   /** Whether the model may get the request while the store finds its conversation. */
   #mayAskFirst(): boolean {
-    const { destination, isRetry, cuts } = this.#call;
-    if (destination.kind !== 'sought' || destination.app.isLimited) return false;
+    const { destination, isAside, isRetry, cuts } = this.#call;
+    if (destination.kind !== 'sought' || isAside) return false;
+    // The model would be paid for an answer that the program does not get.
+    if (destination.app.isLimited || this.#parts.mayRefuseWrites()) return false;
     // It may have its answer already.
     if (isRetry) return false;
     return cuts === 'never' || (cuts === 'ifTooLong' && !this.#mayBeTooLong);
@@ -79,9 +86,8 @@ export class Exchange {
     return protocol.namesContext || !protocol.isStreamed(body.fields);
   }
 
-  async #begin(meter: CallMeter): Promise<AttemptedTurn | OpenAside | Replay> {
-    const running = { parts: this.#parts, call: this.#call, abort: this.#abort };
-    const begun = await beginCall(running, meter);
+  async #begin(findings: Findings, meter: CallMeter): Promise<AttemptedTurn | OpenAside | Replay> {
+    const begun = await beginCall(this.#running, findings, meter);
     this.#headers['fastpaca-context'] = encodeURI(plainId(begun.conversation.context));
     if (begun.kind !== 'turn') return begun;
     if (Array.isArray(this.#draft)) for (const json of this.#draft) begun.open.show(json);
@@ -90,10 +96,10 @@ export class Exchange {
   }
 
   /** Begins once the request is on its way. A failure ends the call of the model. */
-  async #beginMeanwhile(meter: CallMeter): Promise<Start> {
+  async #beginMeanwhile(findings: Findings, meter: CallMeter): Promise<Start> {
     try {
       await setImmediate();
-      const start = await this.#begin(meter);
+      const start = await this.#begin(findings, meter);
       if (start.kind === 'replay') throw new Error('a call that is no retry has an earlier answer');
       return start;
     } catch (cause) {

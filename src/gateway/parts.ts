@@ -9,6 +9,8 @@ export interface GatewayParts extends CallParts {
   readonly upstream: Upstream;
   readonly sender: Sender;
   readonly sizes: ModelSizes;
+  /** A disk is low, or a group may lack its quorum. */
+  readonly mayRefuseWrites: () => boolean;
 }
 
 export interface RunningCall {

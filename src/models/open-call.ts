@@ -2,6 +2,7 @@
 import { ApiError, type ErrorCode } from '../base/errors.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { reasonOf, type JobLog } from '../base/job.ts';
+import { isOutcomeUnknown } from '../base/repeat-write.ts';
 import { resultOf, withResult, type Usage } from '../contexts/index.ts';
 import type {
   AtomicCalls,
@@ -71,8 +72,7 @@ export class OpenCall {
       return outcome;
     } catch (error) {
       // If it has begun after all, it would block its context until it expires, and count as lost.
-      const mayBeOpen = error instanceof ApiError && error.fields['outcome'] === 'unknown';
-      if (mayBeOpen) this.#writes.end(this.#ending(null, {})).catch(() => undefined);
+      if (isOutcomeUnknown(error)) this.#writes.end(this.#ending(null, {})).catch(() => undefined);
       throw error;
     }
   }

@@ -3,6 +3,7 @@ import type { ColdReads } from '../../archiver/index.ts';
 import { groupOf } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import { within } from '../base/pause.ts';
+import { repeatIfUnknown } from '../base/repeat-write.ts';
 import { COLD_FORMAT, encodeCommand, type Reply } from '../contexts/index.ts';
 import { packCommand } from '../ingest/index.ts';
 import type { Router, Urgency } from '../replication/index.ts';
@@ -71,11 +72,10 @@ export class Thaws {
         { type: 'thaw', context, image, page, isLast, rows: pages.flat() },
         COLD_FORMAT,
       );
-      const reply = await router
-        .propose(groupOf(context), packCommand(command), urgency)
-        .catch((error: unknown) => {
-          throw notApplied(error);
-        });
+      const propose = () => router.propose(groupOf(context), packCommand(command), urgency);
+      const reply = await repeatIfUnknown(propose).catch((error: unknown) => {
+        throw notApplied(error);
+      });
       const progress = accepted(context, 'cooling', reply as Reply);
       if (progress.image !== image) return true;
       page = progress.pagesBack;

@@ -37,6 +37,7 @@ const ENDED: Reply = { ok: true, type: 'call_end', wasLost: false };
 export function beginCall(tx: Transaction, command: Begin): Outcome {
   const { context } = tx;
   const { call, create, turn } = command;
+  if (isRepetition(tx, command)) return answer(begunReply(tx.target()));
   if (tx.header === undefined && create !== null) {
     const put = { settings: create, ifConfigRevision: -1, mustExist: false };
     tx.run({ type: 'put', context, ...put });
@@ -46,10 +47,23 @@ export function beginCall(tx: Transaction, command: Begin): Outcome {
     absenceOf(tx.header) ?? (turn === null ? listCallAside(tx, call) : takeTurn(tx, call, turn));
   if (refusal !== null) return answer(refusal);
   const target = tx.target();
-  const { version, lastSeq, window } = target.header;
+  const { version } = target.header;
   const draft = { ...newDraft(command, target.stampMs), call: { ...command.report, version } };
   tx.add({ writes: [draftWrite(context, call, draft)] });
-  return tx.outcome({
+  return tx.outcome(begunReply(target));
+}
+
+/** A node repeats the command if it has lost the reply. A further one of its call has a newer version. */
+function isRepetition({ rows, context, header }: Transaction, { call, turn }: Begin): boolean {
+  if (!isVisible(header) || header.version === turn?.ifVersion) return false;
+  const draft = readDraft(rows, context, call);
+  if (draft?.state !== 'open' || draft.call === undefined) return false;
+  return turn === null || draft.call.version > turn.ifVersion;
+}
+
+function begunReply(target: Target): Reply {
+  const { version, lastSeq, window } = target.header;
+  return {
     ok: true,
     type: 'call_begin',
     version,
@@ -57,7 +71,7 @@ export function beginCall(tx: Transaction, command: Begin): Outcome {
     countedTokens: window.tokens,
     usedTokens: usedTokens(window.tokens, target.header),
     isWindowWhole: isWindowWhole(target),
-  });
+  };
 }
 
 function absenceOf(header: ContextHeader | undefined): Refusal | null {

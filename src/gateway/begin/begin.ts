@@ -6,13 +6,13 @@ import { ApiError, nullOn } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { plainId } from '../../contexts/index.ts';
 import { CallMeter, OpenCall } from '../../models/index.ts';
-import type { Aside, Replay } from '../find/finding.ts';
+import type { Aside, Findings, Replay } from '../find/finding.ts';
 import { AppSearch } from '../find/in-app.ts';
 import { findNamed } from '../find/named.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { settingsFor } from '../plan/settings.ts';
 import { prependWindow } from '../prompts/unkept.ts';
-import { beginTurn, type OpenTurn } from './turn.ts';
+import { beginTurn, withMetadata, type OpenTurn } from './turn.ts';
 
 export interface OpenAside extends Pick<Aside, 'kind' | 'conversation'> {
   readonly open: OpenCall;
@@ -27,20 +27,25 @@ const nullIfGone = nullOn(
   'archive_unavailable',
 );
 
+/** Throws ApiError invalid_request. */
+export function findingsOf(running: RunningCall): Findings {
+  const { destination } = running.call;
+  if (destination.kind === 'sought') return new AppSearch(running, destination.app).find();
+  return findNamed(running, destination.context);
+}
+
 /** `meter`: for a turn. Throws ApiError. */
 export async function beginCall(
   running: RunningCall,
+  findings: Findings,
   meter: CallMeter,
 ): Promise<OpenTurn | OpenAside | Replay> {
-  const { destination } = running.call;
-  const findings =
-    destination.kind === 'sought'
-      ? new AppSearch(running, destination.app).find()
-      : findNamed(running, destination.context);
   for await (const finding of findings) {
+    const { destination } = running.call;
+    if (destination.kind === 'sought') destination.app.noteContext(finding.conversation.context);
     if (finding.kind === 'replay') return finding;
-    if (finding.kind === 'aside') return beginAside(running, finding);
-    const beginning = beginTurn(running, finding, meter);
+    const beginning =
+      finding.kind === 'aside' ? beginAside(running, finding) : beginTurn(running, finding, meter);
     const begun = await (finding.isGuess ? beginning.catch(nullIfGone) : beginning);
     if (begun !== null) return begun;
   }
@@ -52,7 +57,7 @@ export async function beginCall(
 
 async function beginAside(
   { parts, call, abort }: RunningCall,
-  { conversation, info }: Aside,
+  { conversation, info, metadata }: Aside,
 ): Promise<OpenAside> {
   const { client, protocol, body, rights } = call;
   const { context } = conversation;
@@ -62,12 +67,15 @@ async function beginAside(
     members = protocol.ownOf(body.fields, { context: plainId(context), seq: info.last_seq + 1 });
   }
   // A title may be asked for before the first question, and its record needs the context.
-  const create = info === null ? (await settingsFor(call, null, parts.sizes)).create : null;
+  const settings = info === null ? await settingsFor(call, null, parts.sizes) : null;
+  const create = settings && withMetadata(settings.create, metadata);
   const model = protocol.modelOf(body.fields);
   const meter = new CallMeter(parts, { prefix: 'gateway-aside-', model, isAside: true });
   const open = await OpenCall.prepare(parts, { context, client, meter, abort });
   await assertWaiting(call, abort.signal);
-  const begin = () => open.begin({ request: body.digest, rights, create, model: '', turn: null });
+  const hasOwnId = call.ownIds.includes(context);
+  const begin = () =>
+    open.begin({ request: body.digest, rights, create, hasOwnId, model: '', turn: null });
   await (create === null ? begin() : call.creating(context, begin));
   return { kind: 'aside', conversation, open, members };
 }

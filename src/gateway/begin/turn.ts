@@ -175,7 +175,10 @@ function callKeyOf(call: Turn): CallKey | null {
   return { key: `${TURN_PREFIX}${key}`, digest: Buffer.from(call.body.digest, 'hex') };
 }
 
-function withMetadata(settings: PutSettings | null, metadata?: JsonObject): PutSettings | null {
+export function withMetadata(
+  settings: PutSettings | null,
+  metadata?: JsonObject,
+): PutSettings | null {
   if (metadata === undefined) return settings;
   return { ...settings, metadataText: Uint8Array.from(Buffer.from(JSON.stringify(metadata))) };
 }
@@ -195,6 +198,9 @@ function questionOf(
   plan: WritePlan,
   { firstSeq, lastSeq }: Record<'firstSeq' | 'lastSeq', number>,
 ): Ending['takeBack'] {
-  const fromSeq = firstSeq + plan.messages.length - plan.questionCount;
-  return fromSeq > lastSeq ? null : { fromSeq, toSeq: lastSeq };
+  const end = firstSeq + plan.messages.length;
+  const fromSeq = end - plan.questionCount;
+  // The reply to a repeated command counts what others have appended since.
+  const toSeq = Math.min(lastSeq, end - 1);
+  return fromSeq > toSeq ? null : { fromSeq, toSeq };
 }

@@ -1,5 +1,6 @@
 /** The results of the search for a call's conversation, and the steps that all URLs share in it. */
 import type { JsonObject } from '../../base/json.ts';
+import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, Ending, OpenDraft, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
@@ -48,7 +49,7 @@ export interface PlannedTurn extends Found {
 }
 
 /** A call that is billed in its conversation, and not stored. */
-export interface Aside extends Omit<Found, 'log'> {
+export interface Aside extends Pick<PlannedTurn, 'conversation' | 'info' | 'metadata' | 'isGuess'> {
   readonly kind: 'aside';
 }
 
@@ -70,6 +71,6 @@ export async function fork(
   { id, atSeq }: { readonly id: string; readonly atSeq: number },
 ): Promise<void> {
   await assertWaiting(call, abort.signal);
-  const request = { id, atSeq, metadata: null };
-  await call.creating(id, () => parts.store.fork(source, request, call.client));
+  const copy = () => parts.store.fork(source, { id, atSeq, metadata: null }, call.client);
+  await call.creating(id, () => repeatIfUnknown(copy));
 }

@@ -64,12 +64,22 @@ export class AppSearch {
   /** Throws ApiError. */
   async *find(): Findings {
     try {
-      yield* this.#findStored();
+      yield* this.#call.isAside ? this.#findBilled() : this.#findStored();
     } catch (error) {
       // The request has its history, so it can do without a conversation that only the archive has.
       if (!(error instanceof ApiError) || error.code !== 'archive_unavailable') throw error;
     }
-    yield this.#opening(this.#messagesFor(null));
+    if (!this.#call.isAside) return yield this.#opening(this.#messagesFor(null));
+    const conversation = this.#conversation(this.#newContext('aside'));
+    yield { kind: 'aside', conversation, info: null, metadata: this.#app.metadata };
+  }
+
+  /** The conversation in whose bill a side request counts. */
+  async *#findBilled(): Findings {
+    const { steps } = this.#trail;
+    const owner = await this.#ownerAmong(await this.#find(steps.flatMap(marksIn), 'linearizable'));
+    const found = owner && (await this.#read(owner));
+    if (found !== null) yield { kind: 'aside', ...found, isGuess: true };
   }
 
   async *#findStored(): Findings {
@@ -200,7 +210,6 @@ export class AppSearch {
     const { conversation, anchor, last } = found;
     const previous = receiptOf(last);
     const hasHistory = previous?.chain === anchor.step.chain;
-    this.#app.noteContext(conversation.context);
     return {
       kind: 'turn',
       ...found,
@@ -257,7 +266,6 @@ export class AppSearch {
     if (earlier !== null) return earlier;
     const [draft] = info === null ? [] : await conversation.openDrafts();
     const rewindTo = log.prompt.length + log.messages.length > 0 ? 0 : null;
-    this.#app.noteContext(conversation.context);
     return {
       kind: 'turn',
       ...found,

@@ -42,8 +42,6 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
   const destination = destinationOf(request, sent, deps);
   if (destination === null) return null;
   const { hasWholeHistory, isAside, ...options } = optionsOf(request, destination);
-  // No guess at its conversation is needed to bill it to its application.
-  if (isAside === true && destination.kind === 'sought') return null;
   if (destination.kind === 'stored' || destination.kind === 'new') {
     for (const right of ['read', 'append'] as const) assertRight(grant, right);
     request.auditedContext = destination.context;

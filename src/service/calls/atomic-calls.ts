@@ -2,6 +2,7 @@
 import { decoded } from '../../base/codec.ts';
 import { ApiError } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
+import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import {
   CALL_FORMAT,
   decodeCommand,
@@ -106,7 +107,8 @@ export class AtomicCalls {
   async #begin(beginning: Beginning): Promise<BeginOutcome> {
     const { context, call, client, report, request, create, turn } = beginning;
     const planned = turn && (await this.#changesOf(beginning, turn));
-    const hasOwnId = beginning.hasOwnId === true && this.#options.hasFormat(RETENTION_FORMAT);
+    const isUpgraded = this.#options.hasFormat(RETENTION_FORMAT);
+    const hasOwnId = beginning.hasOwnId === true && isUpgraded;
     const command: CommandOf<'call_begin'> = {
       type: 'call_begin',
       context,
@@ -119,7 +121,9 @@ export class AtomicCalls {
       turn: planned && planned.changes,
       ...(hasOwnId && { hasOwnId }),
     };
-    const reply = await this.#proposeWithFiles(command, planned?.steps ?? [], client);
+    const propose = () => this.#proposeWithFiles(command, planned?.steps ?? [], client);
+    // Earlier releases do not recognise a repetition.
+    const reply = await (isUpgraded ? repeatIfUnknown(propose) : propose());
     if (!reply.ok && reply.code === 'call_answered') {
       return { kind: 'answered', seq: reply.seq, error: replyError(context, reply) };
     }

@@ -40,7 +40,14 @@ export async function startGateway({
   const { app, node } = await startApi({
     env,
     gatewayOver: (store) =>
-      new Gateway({ store, logger, metrics, callsMax, upstreams: [new Upstream(config)] }),
+      new Gateway({
+        store,
+        logger,
+        metrics,
+        callsMax,
+        mayRefuseWrites: () => false,
+        upstreams: [new Upstream(config)],
+      }),
   });
   const url = await app.listen({ host: '127.0.0.1', port: 0 });
   return {
