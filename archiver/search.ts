@@ -8,6 +8,7 @@
 import type pg from 'pg';
 import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { Connector } from './connection.ts';
+import { IS_BRANCH } from './facts/labels.ts';
 import type { ArchiveOptions } from './options.ts';
 import { ArchiveSetupError, Breaker, errorText, isDataError, isTimeout, publicText } from './postgres.ts';
 import type { OwnerCheck } from './setup-checks.ts';
@@ -130,7 +131,8 @@ FROM (
   SELECT page.*, left(fastpaca_texts(parts), ${TEXT_MAX}) AS content FROM (
     SELECT m.context_id, m.seq, m.inserted_at, m.parts, ts_rank(w.words, fastpaca_query($1))::float8 AS score
     FROM ${rows}
-    WHERE w.words @@ fastpaca_query($1) AND m.replaced_at_version IS NULL AND c.status <> 'purged'
+    WHERE w.words @@ fastpaca_query($1) AND c.status <> 'purged'
+      AND (m.replaced_at_version IS NULL OR (SELECT ${IS_BRANCH} FROM fastpaca_labels l WHERE l.context_id = m.context_id))
       AND w.context_id LIKE ${beginning('$9')} AND w.context_id >= coalesce(nullif($9, ''), ' ')
       AND ($10::float8 IS NULL OR m.inserted_at >= to_timestamp($10 / 1000.0)) AND ($11::float8 IS NULL OR m.inserted_at < to_timestamp($11 / 1000.0))
       AND ${hasMetadata}

@@ -1,9 +1,13 @@
-/** Labels of a context: its tenant, and the metadata that bills and listings know it by. */
+/** Labels of a context: its tenant, the metadata that bills and listings know it by, and its branches. */
+import type { SeqRanges } from '../../src/base/seq-ranges.ts';
 import { indexedFields, plainId, tenantOf } from '../../src/contexts/records/index.ts';
 import type { ContextSlice } from '../backlog.ts';
 import { fromExcluded, storableText } from '../parameters.ts';
 
-const CHANGING = 'app, user_id, session_id, incarnation, config_revision';
+const CHANGING = 'app, user_id, session_id, incarnation, config_revision, version, branches';
+
+/** Whether the message `m` is in a branch of the labels `l`. An erasure empties the role, and may not make a version. */
+export const IS_BRANCH = `(l.branches @> m.seq AND m.role <> '')`;
 
 /** Part of the writer's statement, whose `touched` has the contexts that are not purged. */
 export const insertLabels = (labels: string): string => `
@@ -11,7 +15,9 @@ export const insertLabels = (labels: string): string => `
   SELECT context_id, tenant, plain_id, ${CHANGING}
   FROM json_populate_recordset(NULL::fastpaca_labels, ${labels}) AS l JOIN touched ON touched.id = l.context_id
   ON CONFLICT (context_id) DO UPDATE SET ${fromExcluded(CHANGING)}
-  WHERE (excluded.incarnation, excluded.config_revision) > (old.incarnation, old.config_revision)`;
+  WHERE (excluded.incarnation, excluded.config_revision) > (old.incarnation, old.config_revision)
+    OR excluded.branches IS NOT NULL
+      AND (excluded.incarnation, excluded.config_revision, excluded.version) > (old.incarnation, old.config_revision, old.version)`;
 
 /** A row of `fastpaca_labels`. */
 export function labelRow({ context, state }: ContextSlice): object {
@@ -25,5 +31,11 @@ export function labelRow({ context, state }: ContextSlice): object {
     session_id: storableText(fields.get('session_id')),
     incarnation: state.restored?.incarnation ?? 0,
     config_revision: state.configRevision,
+    version: state.version,
+    branches: state.branches && multirangeOf(state.branches),
   };
+}
+
+function multirangeOf(seqs: SeqRanges): string {
+  return `{${seqs.map((bound, i) => (i % 2 === 0 ? `[${bound}` : `${bound})`)).join(',')}}`;
 }

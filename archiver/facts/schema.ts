@@ -71,7 +71,9 @@ CREATE TABLE fastpaca_labels (
   session_id text COLLATE "C",
   plain_id text COLLATE "C" NOT NULL,
   incarnation bigint NOT NULL,
-  config_revision bigint NOT NULL
+  config_revision bigint NOT NULL,
+  version bigint NOT NULL,
+  branches int8multirange
 ) WITH (fillfactor = 90);
 ALTER TABLE fastpaca_labels ALTER app SET STATISTICS 0, ALTER user_id SET STATISTICS 0, ALTER session_id SET STATISTICS 0;
 CREATE INDEX fastpaca_labels_user ON fastpaca_labels (user_id) WHERE user_id IS NOT NULL;

@@ -2,6 +2,7 @@
  * Views of the facts. They only join and count. Each lateral join reads one entry of an index, so
  * that no plan depends on the statistics that content lacks.
  */
+import { IS_BRANCH } from './labels.ts';
 
 const IS_FILLED = '(SELECT is_filled FROM fastpaca_filled)';
 const LABELS = 'l.tenant, l.app, l.user_id, l.session_id, l.plain_id AS context_id';
@@ -25,9 +26,11 @@ COMMENT ON COLUMN calls.refused IS 'The upstream did not take the call. Bills do
 COMMENT ON COLUMN calls.last_seq IS 'The newest message when the call was made';
 
 CREATE VIEW transcripts AS
-SELECT m.inserted_at AS at, ${LABELS}, m.seq, m.role, fastpaca_texts(m.parts) AS text, m.parts, m.is_copy
-FROM fastpaca_labels l JOIN messages m USING (context_id) WHERE m.replaced_at_version IS NULL AND ${IS_FILLED};
-COMMENT ON VIEW transcripts IS 'Current messages with their text, application, user and session'`;
+SELECT m.inserted_at AS at, ${LABELS}, m.seq, m.role, fastpaca_texts(m.parts) AS text, m.parts, m.is_copy,
+  m.replaced_at_version IS NOT NULL AS is_branch
+FROM fastpaca_labels l JOIN messages m USING (context_id) WHERE (m.replaced_at_version IS NULL OR ${IS_BRANCH}) AND ${IS_FILLED};
+COMMENT ON VIEW transcripts IS 'Current messages and branches, with their text, application, user and session';
+COMMENT ON COLUMN transcripts.is_branch IS 'Another request has displaced it at an application''s URL'`;
 
 const USAGE_DAILY = `
 CREATE OR REPLACE VIEW usage_daily AS

@@ -104,7 +104,7 @@ export class MessageLog {
         this.#remove(frame.seq, frame.version);
         break;
       case 'rewound':
-        for (const seq of this.#entries.keys()) if (seq > frame.to_seq) this.#remove(seq, frame.version);
+        this.#rewind(frame.to_seq, frame.version);
         break;
       case 'draft':
         this.drafts.set(frame.draft, (this.drafts.get(frame.draft) ?? '') + frame.chunks.map((chunk) => textOfChunk(chunk) ?? '').join(''));
@@ -154,6 +154,14 @@ export class MessageLog {
       }
     }
     return (this.#paired = paired);
+  }
+
+  /** The frame does not tell which messages are branches now, so their pages are read again. */
+  #rewind(toSeq: number, version: number): void {
+    const later = [...this.#entries].filter(([seq]) => seq > toSeq);
+    for (const [seq] of later) this.#remove(seq, version);
+    const changed = later.filter(([seq, before]) => this.entry(seq) !== before);
+    for (const page of new Set(changed.map(([seq]) => pageOf(seq)))) void this.#load(page);
   }
 
   #remove(seq: number, version: number): void {

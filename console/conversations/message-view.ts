@@ -48,13 +48,13 @@ export function MessageView({ seq, entry, info, log, isSelected, bill }: Message
     if (block.type === 'call') return callView(block, log.answersOf(block).map(result));
     return block.type === 'result' && !isSelected && log.hasCall(block) ? null : content(block);
   };
-  return html`<article class=${`message ${speakerNamed(role)}${isRemoved ? ' removed' : ''}${isSelected ? ' selected' : ''}`} aria-labelledby=${`m${seq}`}>
+  return html`<article class=${`message ${speakerNamed(role)}${isRemoved ? ' removed' : ''}${message.branch ? ' branch' : ''}${isSelected ? ' selected' : ''}`} aria-labelledby=${`m${seq}`}>
     <header>
       <strong id=${`m${seq}`}>${role}</strong>
       <a href=${linkTo(['conversations', context], { seq })} aria-label=${`Message ${seq}`}>#${seq}</a>
       <time datetime=${at} title=${day}>${isSameDay ? '' : `${day.slice(4)}, `}${time.toTimeString().slice(0, 8)}</time>
       <span>${bill || tokensOf(message)}</span>
-      ${isRemoved ? html`<span class="warn">removed</span>` : null}
+      ${isRemoved ? html`<span class="warn">${message.branch ? 'branch' : 'removed'}</span>` : null}
       ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>${message.edited_at === undefined ? 'metadata changed' : 'edited'}</button>`}
       ${isAnswer ? promptView({ seq, info, log }, window) : null}
       <span class="more">

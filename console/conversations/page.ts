@@ -147,22 +147,27 @@ function Row({ cuts, marks, failures, isAll, ...props }: RowProps): Html {
     const entry = log.entry(seq);
     if (entry === null) return html`<p class="pending quiet">#${seq}</p>`;
     // The gateway takes back a question that got no answer.
-    const isHidden = entry.isRemoved && !isAll && !isSelected && failures === undefined;
+    const isHidden = isGone(entry) && !isAll && !isSelected && failures === undefined;
     const isElsewhere = !isSelected && isShownElsewhere(entry, log);
     return html`
       ${marksBefore(context, seq, marks)}
-      ${isHidden && log.entry(seq - 1)?.isRemoved !== true ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}
+      ${isHidden && !isGone(log.entry(seq - 1)) ? html`<p class="event"><a href=${linkTo(['conversations', context], { all: 1, seq })}>${removedText(log, seq)}</a></p>` : null}
       ${isHidden || isElsewhere ? null : html`<${MessageView} ...${props} entry=${entry} />`}
       ${failures?.map(failureLine)}
-      ${failures && entry.isRemoved && speakerNamed(entry.message.role) === 'user' ? html`<p class="event">This question got no answer, and was taken back.</p>` : null}
+      ${failures && isGone(entry) && speakerNamed(entry.message.role) === 'user' ? html`<p class="event">This question got no answer, and was taken back.</p>` : null}
       ${forkedFrom?.seq === seq ? html`<p class="event">Copied from <a href=${linkTo(['conversations', forkedFrom.id], { seq })}>${forkedFrom.id}</a> up to here</p>` : null}
       ${cutsAfter(log, seq, entry, cuts).map((cut) => html`<p key=${cut.version} class="event"><a href=${linkTo(['conversations', context, 'window'], { version: cut.version })}>${cutText(cut, info)}</a></p>`)}`;
   }, [log.revision.value, seq, cuts, marks, failures, isSelected, isAll, bill, info.calibration, info.fixed_tokens, info.imported_seq]);
 }
 
+/** Removed, and in no branch. */
+function isGone(entry: Entry | null): boolean {
+  return entry !== null && entry.isRemoved && entry.message.branch !== true;
+}
+
 function removedText(log: MessageLog, seq: number): string {
   let last = seq;
-  while (log.entry(last + 1)?.isRemoved === true) last++;
+  while (isGone(log.entry(last + 1))) last++;
   return last === seq ? `Message ${seq} was removed` : `Messages ${numberOf(seq)} to ${numberOf(last)} were removed`;
 }
 

@@ -68,7 +68,7 @@ interface ParsedCompact {
 }
 
 const BODY_FIELDS = { append: ['message', 'messages', 'if_version', 'upsert', 'create', 'imported', 'window'], rewind: ['to_seq', 'messages', 'if_version', 'window'], edit: ['message', 'if_version'], compact: ['replacement', 'if_version', 'keep_from_seq', 'claim'] } as const;
-const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version', ...CHAT_MESSAGE_FIELDS] as const;
+const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version', 'branch', ...CHAT_MESSAGE_FIELDS] as const;
 const FIRST_CHAT_FIELD = MESSAGE_FIELDS.length - CHAT_MESSAGE_FIELDS.length;
 const PARTS_FIELD = MESSAGE_FIELDS.indexOf('parts');
 const CONTENT_FIELD = MESSAGE_FIELDS.indexOf('content');

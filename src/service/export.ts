@@ -22,7 +22,7 @@ export function messageExporter(read: ReadSlice, attachments: Pick<Attachments, 
         else yield* attachments.inline(id, lines);
         if (nextSeq === null) return;
         // The replica of this node has all messages up to lastSeq; one of another node may not.
-        answer = await read(id, { fromSeq: nextSeq, toSeq: null, afterVersion: null, lastSeq }, answer.isHere ? 'stale' : consistency);
+        answer = await read(id, { ...query, fromSeq: nextSeq, toSeq: null, afterVersion: null, lastSeq }, answer.isHere ? 'stale' : consistency);
       }
     }
     return { appliedIndex: answer.appliedIndex, slices: slices() };

@@ -73,6 +73,8 @@ export interface MessagesQuery {
   readonly afterVersion: number | null;
   /** Removed messages too. */
   readonly all?: boolean;
+  /** The messages of branches too. */
+  readonly withBranches?: boolean | undefined;
   /** With `all`: of former contents only those that were replaced before this version. */
   readonly replacedBefore?: number;
   /** Parts as OpenAI items, whatever client wrote them. */

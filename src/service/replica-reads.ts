@@ -1,6 +1,6 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ColdSource } from '../../archiver/index.ts';
-import { countOf, firstOf, lastOf, within, type SeqRanges } from '../base/seq-ranges.ts';
+import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
 import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
@@ -122,7 +122,8 @@ function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAl
       const cold = isTrimmed(header, seq) ? tiered.archived(id, seq, { to: Math.min(end - 1, header.trimmedSeq), bytesMax: bytesMax - bytes }) : undefined;
       if (cold === null) return { page, count };
       const stored = cold?.body ?? renderMessage(seq, messageRow(storedRow(rows, id, 'message', seq)));
-      const message = withStandIns ? stored : log.texts.inline(stored);
+      const whole = withStandIns ? stored : log.texts.inline(stored);
+      const message = holds(header.branches ?? [], seq) ? withField(whole, 'branch', 'true') : whole;
       const shown: Page = isAll ? pastAndPresent({ ...log, rows: tiered }, seq, { message, replacedBefore, bytesMax: bytesMax - bytes }) : { page: [message], count: 1 };
       if (shown.nextReplacedBefore !== undefined) return count === 0 ? shown : { page, count };
       for (const { length } of shown.page) bytes += length;
@@ -181,16 +182,28 @@ function tail(log: Log, { offset, limit, toSeq = null, withStandIns = false }: T
 }
 
 function messages(log: Log, query: MessagesQuery): Buffer {
-  const { header, removals } = log;
+  const { header } = log;
   const isAll = query.all === true;
   const first = Math.max(1, query.afterVersion === null ? query.fromSeq : Math.max(query.fromSeq, firstSeqAfter(log, query.afterVersion)));
   const end = Math.min(query.toSeq ?? header.lastSeq, header.lastSeq) + 1;
-  const more = isAll ? firstOf(first < end ? [first, end] : [], query.limit + 1) : removals.firstCurrent(first, end, query.limit + 1);
+  const more = isAll ? firstOf(first < end ? [first, end] : [], query.limit + 1) : firstShown(log, { ...query, first, end }, query.limit + 1);
   const { page, count, nextReplacedBefore } = rendered(log, firstOf(more, query.limit), { isAll, replacedBefore: query.replacedBefore ?? Infinity });
   const older = nextReplacedBefore === undefined ? '' : `,"next_replaced_before":${nextReplacedBefore}`;
   const next = firstOf(more, count + 1).at(-1) ?? 0;
   const body = Buffer.concat([MESSAGES, ...joined(page), Buffer.from(`],"version":${header.version},"next_seq":${count > 0 && count < countOf(more) ? next - 1 : 'null'}${older}}\n`)]);
   return query.asItems === true ? withItems(body) : body;
+}
+
+interface Selection extends Pick<MessagesQuery, 'withBranches'> {
+  readonly first: number;
+  readonly end: number;
+}
+
+/** The first `count` messages from `first` up to, not including, `end`. */
+function firstShown({ header, removals }: Log, { first, end, withBranches }: Selection, count: number): SeqRanges {
+  const current = removals.firstCurrent(first, end, count);
+  if (withBranches !== true || header.branches === undefined) return current;
+  return firstOf(union(current, within(header.branches, first, end)), count);
 }
 
 const MESSAGES = Buffer.from('{"messages":[');
@@ -220,8 +233,10 @@ function slice(log: Log, query: SliceQuery): Buffer {
   const last = query.lastSeq ?? Math.min(query.toSeq ?? header.lastSeq, header.lastSeq);
   if (last > header.lastSeq) throw new ApiError('raft_unavailable', `This replica has messages up to ${header.lastSeq}, not yet ${last}. Retry.`);
   const first = Math.max(query.fromSeq, query.afterVersion === null ? 1 : firstSeqAfter(log, query.afterVersion));
-  const more = log.removals.firstCurrent(first, last + 1, SLICE_MESSAGES_MAX + 1);
-  const { page, count } = slicePage(log, firstOf(more, SLICE_MESSAGES_MAX), query.isCached === true);
+  const more = firstShown(log, { ...query, first, end: last + 1 }, SLICE_MESSAGES_MAX + 1);
+  // The cache has only current messages.
+  const isCached = query.isCached === true && within(header.branches ?? [], first, last + 1).length === 0;
+  const { page, count } = slicePage(log, firstOf(more, SLICE_MESSAGES_MAX), isCached);
   const head = Buffer.alloc(16);
   head.writeDoubleBE(last);
   head.writeDoubleBE(count > 0 && count < countOf(more) ? (firstOf(more, count + 1).at(-1) ?? 0) - 1 : 0, 8);

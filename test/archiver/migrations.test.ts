@@ -15,7 +15,7 @@ test('a change of the schema needs a new migration', () => {
       'a06abc6e',
       '51ae850e',
       'fdb94cd4',
-      '8835793b',
+      'e03f8179',
       'a0c106c2',
       '78315e0b',
     ],

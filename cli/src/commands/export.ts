@@ -70,7 +70,7 @@ export function exportCommand(program: Command): void {
         const line = `${lineOf(conversation, format, FORMATS[format])}\n`;
         if (file !== null) await file.add(line);
         else if (!process.stdout.write(line)) await once(process.stdout, 'drain');
-        progress.add(conversation.messages.length);
+        progress.add(conversation.info.message_count);
       }
       progress.clear();
       if (file === null || output === undefined) return;
@@ -96,8 +96,9 @@ async function read(client: Client, id: string): Promise<Exported | null> {
   const info = await ifExists(() => client.request<ContextInfo>({ path, reviver }), null);
   if (info === null) return null;
   const messages: Message[] = [];
+  const include = info.message_count < info.last_seq ? 'branches' : undefined;
   for (let next: number | null = 1; next !== null; ) {
-    const page: { messages: Message[]; next_seq: number | null } = await client.request({ path: `${path}/messages`, query: { from_seq: next }, headers: AS_EXPORT, reviver });
+    const page: { messages: Message[]; next_seq: number | null } = await client.request({ path: `${path}/messages`, query: { from_seq: next, include }, headers: AS_EXPORT, reviver });
     messages.push(...page.messages);
     next = page.next_seq;
   }
@@ -108,7 +109,10 @@ async function read(client: Client, id: string): Promise<Exported | null> {
 function lineOf({ info, messages }: Exported, format: Format, shape: (messages: readonly Message[]) => readonly object[]): string {
   const { id, metadata } = info;
   const settings = format === 'fastpaca' ? exportedSettings(info) : {};
-  return JSON.stringify({ id, metadata, ...settings, messages: shape(messages) });
+  const line = messages.filter(({ branch }) => branch !== true);
+  const displaced = messages.filter(({ branch }) => branch === true);
+  const branches = displaced.length === 0 ? {} : { branches: shape(displaced) };
+  return JSON.stringify({ id, metadata, ...settings, messages: shape(line), ...branches });
 }
 
 /** The output under another name until it is complete. An interrupted one is continued after its last whole line. */

@@ -123,7 +123,7 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   const read = { ...range, include: 'all', attachments: 'links', signal } as const;
   const log = await scan(toSeq === 0 ? [] : context.messages(read), { phrase, toSeq });
   const unchanged = found
-    .filter(({ seq }) => !log.changed.some((mention) => mention.seq === seq))
+    .filter(({ seq, branch }) => !branch && !log.changed.some((mention) => mention.seq === seq))
     .map(({ snippet, ...rest }) => ({
       ...rest,
       text: excerpt(snippet, phrase),

@@ -130,7 +130,7 @@ function wrappedField(record: Json): string {
 export function isStreamable(key: string, others: Json): boolean {
   // The observations of a trace complete each other.
   if (key === 'observations' && ('trace' in others || 'input' in others)) return false;
-  if (plainName(key) === 'messages') return true;
+  if (plainName(key) === 'messages') return !hasBranches(others);
   const isKnown = [...LIST_FIELDS, ...WRAPPER_FIELDS].includes(plainName(key));
   return isKnown && !CONVERSATION.recognises(others) && !WRAPPER.recognises(others);
 }
@@ -220,7 +220,30 @@ function readListOrRows(record: Json, reading: Reading): Result {
   if (chats.size > 1) {
     reading.note('the messages of a conversation name several; --group-by parts them');
   }
-  return readConversation(record, reading);
+  return hasBranches(record)
+    ? readWithBranches(record, reading)
+    : readConversation(record, reading);
+}
+
+/** Only an export of this store has such messages. */
+function hasBranches({ branches }: Json): boolean {
+  return objectIn(listIn(branches)[0])['branch'] === true;
+}
+
+/** A tree with two roots, so the branches become one conversation that repeats no message. */
+function readWithBranches({ branches, ...record }: Json, reading: Reading): Piece {
+  const piece = readConversation(record, reading);
+  const pathTo = (end: string, entries: readonly Entry[]): Entry[] =>
+    entries.map((entry, i) => ({
+      ...entry,
+      node: i === entries.length - 1 ? end : `${end} ${i}`,
+      parent: i === 0 ? null : undefined,
+    }));
+  const entries = [
+    ...pathTo('line', [...piece.entries, { message: null }]),
+    ...pathTo('branches', readMessages(listIn(branches), reading)),
+  ];
+  return { ...piece, arrangement: 'tree', current: 'line', entries };
 }
 
 function listField(fields: Fields): string {

@@ -180,6 +180,8 @@ export interface components {
             edited_at?: unknown;
             /** Ignored. */
             replaced_at_version?: unknown;
+            /** Ignored. */
+            branch?: unknown;
         };
         Message: {
             seq?: number;
@@ -198,6 +200,8 @@ export interface components {
             edited_at?: string;
             /** Only with include=all: the version that removed the message, or replaced this content. */
             replaced_at_version?: number;
+            /** Present if another request has displaced the message at an application's URL. */
+            branch?: boolean;
         } & Record<string, unknown>;
         Window: {
             version: number;
@@ -465,8 +469,8 @@ export interface components {
                 to_seq?: number;
                 /** Only messages above this version, for readers that resume. */
                 after_version?: number;
-                /** `all`: removed messages and former contents too, each with `replaced_at_version`. */
-                include?: "current" | "all";
+                /** `branches`: displaced messages too, each with `branch`. `all`: removed messages and former contents too, each with `replaced_at_version`. */
+                include?: "current" | "branches" | "all";
                 /** With include=all: of former contents only those that were replaced before this version. */
                 replaced_before?: number;
                 /** `items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them. */
@@ -663,6 +667,8 @@ export interface components {
                         snippet: string;
                         /** RFC 3339, UTC, milliseconds. */
                         inserted_at: string;
+                        /** Present if another request has displaced the message at an application's URL. */
+                        branch?: boolean;
                     }[];
                 }[];
                 searched: {
@@ -686,6 +692,8 @@ export interface components {
                         role: string;
                         /** RFC 3339, UTC, milliseconds. */
                         inserted_at: string;
+                        /** Present if another request has displaced the message at an application's URL. */
+                        branch?: boolean;
                         text: string;
                         /** Only for a shortened text: where its shown part begins. */
                         offset?: number;

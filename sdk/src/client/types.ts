@@ -46,7 +46,7 @@ export interface Message extends Schema<'Message'> {
   readonly version: number;
 }
 export interface FindOptions extends CallOptions, QueryOf<'findMessages'> {}
-export interface FoundMessage extends Pick<Message, 'seq' | 'role'> {
+export interface FoundMessage extends Pick<Message, 'seq' | 'role' | 'branch'> {
   /** The text around the first match. */
   readonly snippet: string;
   readonly inserted_at: string;

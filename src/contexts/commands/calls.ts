@@ -22,6 +22,7 @@ import { ledgerWrites } from '../records/ledger.ts';
 import { CostRows, resultOf, withResult } from '../records/model-calls.ts';
 import { answer, type Outcome, type Reply, type Target } from '../records/outcome.ts';
 import type { Write } from '../records/tables.ts';
+import { keepReturned, moveBranches } from './turn-branches.ts';
 import { draftsWrite, draftWrite, newDraft, refuseEnded } from './drafts.ts';
 import type { StepCommand, Transaction } from './transaction.ts';
 
@@ -110,6 +111,7 @@ function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | n
     }));
     tx.add({ writes: [copiesWrite(tx.rows, context, copies)] });
   }
+  moveBranches(tx, turn, before.header);
   if (turn.idempotency !== null) rememberKey(tx, turn.idempotency, 0);
   const { ended } = open.length === 0 ? drafts : listDrafts(tx.rows, context);
   tx.add({
@@ -245,7 +247,9 @@ function takeBackQuestion(
       upsert: false,
       create: null,
     });
-    return reply.ok ? null : reply;
+    if (!reply.ok) return reply;
+    keepReturned(tx, fromSeq);
+    return null;
   }
   for (let seq = toSeq; seq >= fromSeq && seq > toSeq - MESSAGES_MAX; seq--) {
     const reply = tx.run({ type: 'edit', context, ...removalOf(seq) });

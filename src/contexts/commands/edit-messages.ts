@@ -3,6 +3,7 @@
  * (past-messages.ts), and a cut of the window's history records each change.
  */
 import { equalBytes } from '../../base/codec.ts';
+import { withoutBranches } from '../records/branches.ts';
 import { erasuresOf } from '../records/erasures.ts';
 import { CALL_FORMAT, LIFE_FORMAT, REFILL_DUE, withRules } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
@@ -151,7 +152,8 @@ export function rewind(target: Target, toSeq: number): Step {
     if (row !== null) calls.remove(row);
   });
   calls.flush(writes);
-  return changed(target, { kind: 'rewound', range: [toSeq + 1, header.lastSeq], writes, removed: count, removals, since, event: { type: 'rewound', context, version, toSeq } });
+  const kept = withoutBranches(header, [isCleared ? 1 : (taken[0] ?? end), end]);
+  return changed({ ...target, header: kept }, { kind: 'rewound', range: [toSeq + 1, header.lastSeq], writes, removed: count, removals, since, event: { type: 'rewound', context, version, toSeq } });
 }
 
 /** The window that a rewind to `toSeq` would leave. */

@@ -5,6 +5,7 @@
  */
 import { isTrimmed } from '../records/archive-marks.ts';
 import { readAttachment, withoutErased } from '../records/attachments.ts';
+import { withoutBranches } from '../records/branches.ts';
 import { needsCompaction } from '../records/budget.ts';
 import { decodeErasures, encodeErasures, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
 import type { CommandOf } from '../records/commands.ts';
@@ -39,7 +40,7 @@ export function eraseRange({ rows, context, header }: Target, { fromSeq, endSeq 
   const erasure = { version, fromSeq, endSeq, sinceVersion, ...rest };
   const drafts = discardDrafts(rows, context, { withOpen: erasure.sinceVersion === 0 });
   return {
-    header: { ...header, erasing: true, erasedVersion: version },
+    header: { ...withoutBranches(header, [fromSeq, endSeq]), erasing: true, erasedVersion: version },
     writes: [{ table: 'purging', context, key: '', value: encodeErasures([...erasuresOf(rows, context), erasure]) }, ...drafts.writes],
     events: [...drafts.events, { type: 'erasing', context, version }],
   };
@@ -51,7 +52,8 @@ export function eraseFurther({ rows, context, header }: Target, ranges: readonly
   const sinceVersionOf = (seq: number): number => (withSummaries || header.summary !== undefined ? Math.max(1, versionOfSeq(rows, context, seq)) : version);
   const erasures = ranges.map((range) => ({ version, ...range, sinceVersion: sinceVersionOf(range.fromSeq) }));
   const value = encodeErasures([...erasuresOf(rows, context), ...erasures]);
-  return { header: { ...header, erasedVersion: version }, writes: [{ table: 'purging', context, key: '', value }], events: [] };
+  const kept = withoutBranches(header, ranges.flatMap(({ fromSeq, endSeq }) => [fromSeq, endSeq]));
+  return { header: { ...kept, erasedVersion: version }, writes: [{ table: 'purging', context, key: '', value }], events: [] };
 }
 
 /** Erases the messages after `toSeq`, which a rewind has taken back, and the summaries made since. */

@@ -125,7 +125,7 @@ export function removalOf(seq: number): ValueOf<typeof EDIT> {
 }
 
 /** The changes with which a turn of a conversation begins, in the order in which they are applied. */
-const TURN = record({
+const BASE_TURN = record({
   /** The version for which they were planned. A missing context has version 0. */
   ifVersion: UINT,
   /** The version when the request arrived. An erasure since then refuses it: it may have erased text. */
@@ -139,6 +139,8 @@ const TURN = record({
   /** The new message at `index` repeats the message `seq`. */
   copies: list(record({ index: UINT, seq: UINT })),
 });
+/** `keepsBranch`: the messages that `append` takes back become a branch. Needs BRANCH_FORMAT. */
+const TURN = withOptional(BASE_TURN, 'keepsBranch', BOOL);
 export interface TurnChanges extends ValueOf<typeof TURN> {}
 
 /** In the order of their type codes, from 1. Logs hold the codes: append only. */

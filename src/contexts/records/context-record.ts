@@ -184,7 +184,7 @@ const IMPORTED = record({ seq: UINT, stampMs: UINT });
 /** See cold.ts. `image`: its number, which is the time at which it was begun. `pagesBack`: its pages that have returned. */
 const COLD = record({ phase: oneOf('copying', 'leaving', 'cold', 'returning'), image: UINT, digest: STRING, pagesBack: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
@@ -196,8 +196,10 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   const withCopies = withOptional(withOwnId, 'copiedSeq', UINT, 9);
   // Of a purged context, for the calls that the purge did not move at once (ledger.ts). Needs APP_LEDGER_FORMAT.
   const withLedger = withOptional(withCopies, 'appLedger', STRING, 12);
+  // Ranges of seqs (branches.ts). Needs BRANCH_FORMAT.
+  const withBranches = withOptional(withLedger, 'branches', ASCENDING, 16);
   // `warmedAt`: when `cold` was removed last. Both need COLD_FORMAT.
-  return withOptional(withOptional(withLedger, 'warmedAt', UINT, 10), 'cold', COLD, 11);
+  return withOptional(withOptional(withBranches, 'warmedAt', UINT, 10), 'cold', COLD, 11);
 }
 
 const BASE_CALL_MARKS = record({

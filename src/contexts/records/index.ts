@@ -12,6 +12,7 @@ export * from './attachments.ts';
 export * from './embedded-files.ts';
 export * from './large-texts.ts';
 export * from './ledger.ts';
+export { BRANCH_FORMAT } from './branches.ts';
 export * from './budget.ts';
 export { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX } from './claims.ts';
 export * from './cold.ts';

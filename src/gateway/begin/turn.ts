@@ -64,6 +64,7 @@ export async function beginTurn(
     settings: info && withMetadata(settings.change, metadata),
     edits: plan.edits,
     rewindTo: plan.rewindTo,
+    keepsBranch: call.destination.kind === 'sought',
     ...batchOf(plan, 0),
   };
   const create = settings.create && withMetadata(settings.create, metadata);

@@ -1,16 +1,7 @@
 /** The call that finds a text in one context. */
 import { closed } from '../../base/validation.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
-import {
-  CONTEXT,
-  count,
-  FRESHNESS,
-  freshnessOf,
-  instant,
-  listOf,
-  READ_ERRORS,
-  text,
-} from './schemas.ts';
+import { CONTEXT, FOUND_MESSAGE, FRESHNESS, freshnessOf, listOf, READ_ERRORS } from './schemas.ts';
 
 const TEXT_BYTES_MAX = 256;
 const LIMIT_DEFAULT = 10;
@@ -41,7 +32,7 @@ export function mountFindRoutes(api: Api, { store, sender, answers }: ApiRouteDe
     required: ['q'],
     success: {
       200: closed({
-        messages: listOf(closed({ seq: count, role: text, snippet: text, inserted_at: instant })),
+        messages: listOf(FOUND_MESSAGE),
         next_to_seq: {
           type: ['integer', 'null'],
           description: 'to_seq for the older messages; null if all were searched.',

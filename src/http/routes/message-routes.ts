@@ -119,7 +119,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
       from_seq: { type: 'integer', minimum: 1, default: 1, description: 'First seq.' },
       to_seq: { type: 'integer', minimum: 0, description: 'Last seq; absent: to the end.' },
       after_version: { type: 'integer', minimum: 0, description: 'Only messages above this version, for readers that resume.' },
-      include: { type: 'string', enum: ['current', 'all'], default: 'current', description: '`all`: removed messages and former contents too, each with `replaced_at_version`.' },
+      include: { type: 'string', enum: ['current', 'branches', 'all'], default: 'current', description: '`branches`: displaced messages too, each with `branch`. `all`: removed messages and former contents too, each with `replaced_at_version`.' },
       replaced_before: { type: 'integer', minimum: 1, description: 'With include=all: of former contents only those that were replaced before this version.' },
       ...PARTS,
       ...LIMIT,
@@ -140,7 +140,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.get('/contexts/:id/messages', { schema: getMessages }, async (request, reply) => {
     const { from_seq: fromSeq, to_seq: toSeq, after_version: afterVersion, include, replaced_before: replacedBefore, parts, limit, attachments, consistency } = request.query;
     const { id } = request.params;
-    const range = { fromSeq, toSeq, afterVersion };
+    const range = { fromSeq, toSeq, afterVersion, ...(include === 'branches' && { withBranches: true }) };
     if (replacedBefore !== null && include !== 'all') throw invalid('replaced_before', 'replaced_before selects former contents. Add include=all.');
     // Caches must not answer one form with the other.
     reply.header('vary', 'Origin, Accept');

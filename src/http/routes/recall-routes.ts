@@ -10,7 +10,7 @@ import { grantedId } from '../hooks/callers.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { storedTerms } from './context-routes.ts';
 import { storedScope } from './cost-routes.ts';
-import { CONSISTENCY, count, instant, listOf, READ_ERRORS, text } from './schemas.ts';
+import { BRANCH, CONSISTENCY, count, instant, listOf, READ_ERRORS, text } from './schemas.ts';
 import { dayOf, TIME_RANGE, timeRangeOf } from './time-range.ts';
 
 export const SCOPE = {
@@ -66,6 +66,7 @@ const MESSAGE = closed(
     seq: count,
     role: text,
     inserted_at: instant,
+    ...BRANCH,
     text,
     offset: { ...count, description: 'Only for a shortened text: where its shown part begins.' },
     matches: listOf(text),

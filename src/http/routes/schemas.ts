@@ -40,6 +40,10 @@ const PAGE_LIMIT_MAX = 1000;
 const PAGE_LIMIT_DEFAULT = 100;
 
 export const CONTEXT = { id: { type: 'string', minLength: 1, maxLength: CONTEXT_ID_BYTES_MAX, description: `Context id: 1 to ${CONTEXT_ID_BYTES_MAX} bytes of UTF-8 without control characters, percent-encoded.` } } as const;
+export const BRANCH = {
+  branch: { type: 'boolean', description: "Present if another request has displaced the message at an application's URL." },
+} as const;
+export const FOUND_MESSAGE = closed({ seq: count, role: text, snippet: text, inserted_at: instant, ...BRANCH }, ['seq', 'role', 'snippet', 'inserted_at']);
 export const CONSISTENCY = {
   consistency: { type: 'string', enum: ['linearizable', 'stale'], default: 'linearizable', description: '`stale` answers from the local replica, even without quorum; X-Applied-Index is its log position.' },
 } as const;
@@ -79,7 +83,7 @@ export const RECENT_PAGE = closed({
     context: text,
     updated_at: instant,
     fields: listOf(closed({ name: text, value: text })),
-    messages: listOf(closed({ seq: count, role: text, snippet: text, inserted_at: instant })),
+    messages: listOf(FOUND_MESSAGE),
   })),
   searched: closed({
     contexts: count,
@@ -278,6 +282,7 @@ export const COMPONENTS: readonly Component[] = [
         inserted_at: { description: 'Original time of an imported message, in RFC 3339. Ignored if it is no such time, beside seq or version, and in edits and replacements.' },
         edited_at: { description: 'Ignored.' },
         replaced_at_version: { description: 'Ignored.' },
+        branch: { description: 'Ignored.' },
       },
       ['role'],
     ),
@@ -298,6 +303,7 @@ export const COMPONENTS: readonly Component[] = [
         inserted_at: instant,
         edited_at: { ...instant, description: 'Time of the latest edit; absent for a message that was never edited.' },
         replaced_at_version: { ...count, description: 'Only with include=all: the version that removed the message, or replaced this content.' },
+        ...BRANCH,
       },
       ['role', 'parts', 'token_count', 'metadata', 'inserted_at'],
     ),

@@ -4,6 +4,7 @@ import { ApiError } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import {
+  BRANCH_FORMAT,
   CALL_FORMAT,
   decodeCommand,
   encodeCommand,
@@ -143,6 +144,7 @@ export class AtomicCalls {
     }
     const append = await this.#append(beginning, messages, rewindTo);
     if (append !== null) steps.push(append);
+    const keepsBranch = turn.keepsBranch === true && (rewindTo ?? 0) > 0;
     const changes: TurnChanges = {
       ifVersion,
       arrivalVersion,
@@ -152,6 +154,7 @@ export class AtomicCalls {
       edits,
       append: append && append.command,
       copies,
+      ...(keepsBranch && this.#options.hasFormat(BRANCH_FORMAT) && { keepsBranch }),
     };
     return { changes, steps };
   }
@@ -238,10 +241,16 @@ export class AtomicCalls {
   #propose(command: Command, client: ClientName): Promise<Reply> {
     return this.#options.propose(
       command.context,
-      packCommand(encodeCommand(command, 'hasOwnId' in command ? RETENTION_FORMAT : CALL_FORMAT)),
+      packCommand(encodeCommand(command, formatFor(command))),
       client,
     );
   }
+}
+
+function formatFor(command: Command): number {
+  if (command.type !== 'call_begin') return CALL_FORMAT;
+  if (command.turn?.keepsBranch === true) return BRANCH_FORMAT;
+  return command.hasOwnId === true ? RETENTION_FORMAT : CALL_FORMAT;
 }
 
 function stepOf<Type extends 'append' | 'edit'>(type: Type, made: MadeCommand): Step<Type> {

@@ -28,6 +28,8 @@ export interface TurnWrite {
   /** A message of null removes that of the seq. */
   readonly edits: readonly { readonly seq: number; readonly message: ItemMessage | null }[];
   readonly rewindTo: number | null;
+  /** The messages after `rewindTo` become a branch, unless they are the whole log. */
+  readonly keepsBranch?: boolean;
   /** At most MESSAGES_MAX. Further ones need another `begin` of the same call. */
   readonly messages: readonly ItemMessage[];
   readonly copies: TurnChanges['copies'];

@@ -20,6 +20,7 @@ export interface StoredMessage {
   readonly seq: number;
   readonly role: string;
   readonly inserted_at: string;
+  readonly branch?: true;
   readonly parts: readonly unknown[];
 }
 

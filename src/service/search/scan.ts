@@ -78,7 +78,14 @@ export class Scanner {
   async step(scan: LogScan): Promise<Uint8Array> {
     const { id, freshness, client, toSeq, isCached = false } = scan;
     const fromSeq = Math.max(1, toSeq - scan.span + 1);
-    const query = { fromSeq, toSeq, afterVersion: null, lastSeq: null, isCached };
+    const query = {
+      fromSeq,
+      toSeq,
+      afterVersion: null,
+      lastSeq: null,
+      isCached,
+      withBranches: true,
+    };
     const leave = await this.#queue.enterWithin(this.timeoutMs, client);
     const read = this.reads.read(id, { verb: 'slice', query }, freshness, client);
     const { lines, nextSeq } = decodeSlice((await read.finally(leave)).body);

@@ -23,11 +23,12 @@ export function findInSlice({ lines, text, limit, also = [], range }: SliceSearc
   const others = also.map(matcherOf);
   const found: FoundMessage[] = [];
   for (const line of linesOf({ lines, range }).toReversed()) {
-    const { seq, role, parts, inserted_at } = messageOf(line);
+    const { seq, role, parts, inserted_at, branch } = messageOf(line);
     const texts = textsOf(parts);
     if (!others.every((match) => texts.some((one) => match(one.text) !== null))) continue;
     const snippet = snippetOf(texts, wanted);
-    if (snippet !== null) found.push({ seq, role, snippet, inserted_at });
+    if (snippet !== null)
+      found.push({ seq, role, snippet, inserted_at, ...(branch && { branch }) });
     if (found.length === limit) break;
   }
   return found;

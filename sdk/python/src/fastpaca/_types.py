@@ -36,6 +36,7 @@ class Message(_Stored, total=False):
     id: str
     edited_at: str
     replaced_at_version: int
+    branch: bool
 
 
 class FoundMessage(TypedDict):

@@ -117,7 +117,7 @@ export class Recall {
     const member = await this.#member(id, { ...query, client }).catch(skipGone);
     if (member === null) throw notInScope(id);
     const freshness = freshnessAfter(member, consistency);
-    const slice = { fromSeq, toSeq: null, afterVersion: null, lastSeq: null };
+    const slice = { fromSeq, toSeq: null, afterVersion: null, lastSeq: null, withBranches: true };
     const answer = await scanner.reads.read(id, { verb: 'slice', query: slice }, freshness, client);
     const from = { ...decodeSlice(answer.body), context: plainId(id), fromSeq, offset };
     const input = { ...from, range, table: ingest.defaultTable, budgetTokens };

@@ -57,9 +57,9 @@ export function textMessageOf(
   isEnough?: IsEnough,
   message = messageOf(line),
 ): TextMessage {
-  const { seq, role, inserted_at, parts } = message;
+  const { seq, role, inserted_at, branch, parts } = message;
   const own = mayBeCopy(line) ? parts.filter((part) => !isCopy(part)) : parts;
-  return { seq, role, inserted_at, text: readableText(own, isEnough) };
+  return { seq, role, inserted_at, ...(branch && { branch }), text: readableText(own, isEnough) };
 }
 
 function isCopy(part: unknown): boolean {

@@ -1,0 +1,53 @@
+/** Effects of a turn on the branches of its context (records/branches.ts). */
+import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { minus, rangesOf, union, type SeqRanges } from '../../base/seq-ranges.ts';
+import { withBranches, withoutBranches } from '../records/branches.ts';
+import type { TurnChanges } from '../records/commands.ts';
+import type { ContextHeader } from '../records/context-record.ts';
+import { copiesOf } from '../records/copies.ts';
+import { decodeMessageRow } from '../records/message.ts';
+import { Removals } from '../records/past-messages.ts';
+import { isOfModel } from '../window/floor.ts';
+import type { Transaction } from './transaction.ts';
+
+/** After the turn's steps: displaced messages become a branch, and those that return cease to be one. */
+export function moveBranches(tx: Transaction, turn: TurnChanges, before: ContextHeader): void {
+  const firstSeq = before.lastSeq + 1;
+  if (turn.keepsBranch === true && turn.append !== null && turn.append.rewindTo >= 0) {
+    const displaced = currentBefore(tx, turn.append.rewindTo + 1, firstSeq);
+    // The rewind has dropped the branches of the displaced messages.
+    const seqs = union(before.branches ?? [], displaced);
+    tx.addWithHeader({ header: withBranches(tx.target().header, seqs) });
+  }
+  if (tx.header?.branches === undefined || turn.copies.length === 0) return;
+  // A question that is asked again begins another exchange, so its first one stays whole.
+  const end = historyEnd(tx, firstSeq);
+  const returned = turn.copies.filter(({ index }) => firstSeq + index < end);
+  const originals = [...new Set(returned.map(({ seq }) => seq))].toSorted((a, b) => a - b);
+  tx.addWithHeader({ header: withoutBranches(tx.header, rangesOf(originals)) });
+}
+
+/** After a question was taken back from `fromSeq` on: a branch that had returned with it is one again. */
+export function keepReturned(tx: Transaction, fromSeq: number): void {
+  if (tx.header?.branches === undefined) return;
+  const history = currentBefore(tx, fromSeq, historyEnd(tx, fromSeq));
+  const originals = copiesOf(tx.rows, tx.context, history);
+  if (originals.length === 0) return;
+  const others = minus(history, copiesOf(tx.rows, tx.context, originals));
+  tx.addWithHeader({ header: withBranches(tx.header, minus(history, others)) });
+}
+
+function currentBefore({ stored, context }: Transaction, from: number, end: number): SeqRanges {
+  return new Removals(stored, context).current(from, end);
+}
+
+/** The seq after the model's last message, and at least `fromSeq`. */
+function historyEnd(tx: Transaction, fromSeq: number): number {
+  const { rows, context, header } = tx.target();
+  const lowest = Math.max(fromSeq, header.lastSeq - MESSAGES_MAX);
+  for (let seq = header.lastSeq; seq >= lowest; seq--) {
+    const row = decodeMessageRow(rows.get('message', context, seq));
+    if (row !== null && isOfModel(row)) return seq + 1;
+  }
+  return lowest;
+}
