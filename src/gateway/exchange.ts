@@ -28,9 +28,6 @@ type AttemptedTurn = OpenTurn & { readonly attempts: Attempts };
 /** How the store has taken a call that goes to the model. */
 type Start = AttemptedTurn | OpenAside | { readonly kind: 'unstored'; readonly error: ApiError };
 
-/** A large request with its own history is kept so long for a cut, unless it is known to need one. */
-const REFUSAL_WAIT_MS = 10_000;
-
 export class Exchange {
   readonly #parts: GatewayParts;
   readonly #call: ModelCall;
@@ -39,8 +36,6 @@ export class Exchange {
   readonly #headers: OutgoingHttpHeaders = {};
   /** Chunks for the call's draft, until the call has begun. */
   #draft: OpenCall | string[] = [];
-  /** Set while a cut may need the request's messages. */
-  #keeping: NodeJS.Timeout | null = null;
 
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
     this.#parts = parts;
@@ -55,7 +50,6 @@ export class Exchange {
     const findings = findingsOf(this.#running);
     if (this.#mayAskFirst()) {
       await assertWaiting(this.#call, this.#abort.signal);
-      this.#keepRequest();
       return this.#answer(meter, this.#beginMeanwhile(findings, meter));
     }
     const start = await this.#begin(findings, meter);
@@ -109,7 +103,7 @@ export class Exchange {
     }
   }
 
-  async #preparePrompt({ open, question, attempts, version, own }: AttemptedTurn): Promise<void> {
+  async #preparePrompt({ open, question, attempts, version }: AttemptedTurn): Promise<void> {
     try {
       await attempts.prompt.prepare();
       this.#abort.signal.throwIfAborted();
@@ -118,7 +112,6 @@ export class Exchange {
       throw error;
     }
     this.#headers['fastpaca-version'] = attempts.prompt.version ?? version;
-    if (own !== undefined) this.#keepRequest();
   }
 
   async #answer(meter: CallMeter, starting: Promise<Start>): Promise<void> {
@@ -126,6 +119,7 @@ export class Exchange {
     meter.start();
     try {
       const answer = this.#send();
+      void starting.then(() => this.#call.body.wait());
       const members = this.#needsConversation() ? membersOf(await starting) : {};
       const first = await reply.relay(await answer, members);
       const start = await starting;
@@ -133,7 +127,6 @@ export class Exchange {
       last.finish(await this.#end(start, meter, last.outcome));
     } finally {
       reply.close();
-      this.#dropRequest();
       const start = await starting;
       if (start.kind !== 'unstored') start.open.release();
     }
@@ -143,8 +136,8 @@ export class Exchange {
   async #repeat({ attempts, members }: AttemptedTurn, reply: Reply, first: Relayed) {
     let relayed = first;
     while (relayed.refusal !== undefined && reply.mayRepeat) {
-      this.#keeping?.refresh();
       if (!(await attempts.prepareNext(relayed.refusal, this.#abort.signal))) break;
+      if (!this.#call.body.isWhole) break;
       relayed = await reply.relay(await this.#send(), members);
     }
     return relayed;
@@ -176,7 +169,6 @@ export class Exchange {
       meter,
       signal: this.#abort.signal,
       onChunk: (json) => {
-        if (meter.hasOutput) this.#dropRequest();
         if (meter.isAside) return;
         if (Array.isArray(this.#draft)) this.#draft.push(json);
         else this.#draft.show(json);
@@ -214,28 +206,12 @@ export class Exchange {
       // At an application's URL the upstream keeps what it would keep without the store.
       changes: this.#call.destination.kind === 'sought' ? {} : protocol.changesOf(body.fields),
       usageRequest: protocol.usageRequestOf(body.fields),
-      // A second try has a window in place of the messages.
-      isNeeded: this.#keeping === null ? (member) => member !== protocol.member : null,
       signal: this.#abort.signal,
     });
   }
 
   get #mayBeTooLong(): boolean {
-    const { protocol, body } = this.#call;
-    return this.#parts.sizes.mayBeTooLong(sizedName(this.#call), body.bytesOf(protocol.member));
-  }
-
-  #keepRequest(): void {
-    const ms = this.#mayBeTooLong ? this.#parts.upstream.timeoutMs : REFUSAL_WAIT_MS;
-    this.#keeping = setTimeout(() => this.#dropRequest(), ms);
-  }
-
-  #dropRequest(): void {
-    if (this.#keeping === null) return;
-    const { protocol, body } = this.#call;
-    clearTimeout(this.#keeping);
-    this.#keeping = null;
-    body.shrink((member) => member !== protocol.member);
+    return this.#parts.sizes.mayBeTooLong(sizedName(this.#call), this.#call.body.messageBytes);
   }
 
   #respond(status: number, headers: OutgoingHttpHeaders) {

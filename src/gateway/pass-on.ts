@@ -60,16 +60,10 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   const usageRequest = protocol?.usageRequestOf(call.body?.fields ?? {}) ?? {};
   await assertWaiting(call, signal);
   meter.start();
-  const sending = {
-    path,
-    vendor,
-    changes,
-    usageRequest,
-    isNeeded: () => false,
-    mayBeRefusedUnnamed: true,
-    signal,
-  };
+  const sending = { path, vendor, changes, usageRequest, mayBeRefusedUnnamed: true, signal };
+  call.body?.wait();
   const answer = await parts.sender.send(call, sending);
+  call.body?.drop();
   if (!(answer instanceof ApiError)) meter.noteCharge(answer);
   const relay = { vendor, respond: call.respond, meter, signal };
   const { outcome, finish } =

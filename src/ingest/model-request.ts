@@ -1,111 +1,148 @@
-/**
- * The body of a request for a model. Its members go to the upstream as they were written. A call
- * may then wait for minutes, so a large body is dropped once it has been sent.
- */
+/** A request for a model in JSON. Its members go to the upstream as they were written. */
 import { hash } from 'node:crypto';
-import type { JsonObject } from '../base/json.ts';
-import { parseFields } from './scanner.ts';
+import type { JsonObject, Span } from '../base/json.ts';
+import { ModelBody, type OnWait } from './model-body.ts';
+import { joinMessages, splitMessages, WireMessage, type MessageList } from './model-messages.ts';
+import { JsonScanner, parseFields } from './scanner.ts';
 
 /** Schemas of tools nest deeply. Messages that are stored have the node's own limit. */
 const DEPTH_MAX = 512;
+/** A dropped request keeps its smallest members, such as its model, up to this sum. */
+const LASTING_BYTES_MAX = 16 * 1024;
+/** Memory for each byte of a parsed member. */
+const PARSED_WEIGHT = 4;
+const EMPTY_LIST = Buffer.from('[]');
 
-export interface ModelRequestOptions {
-  /** A body up to this size is kept. */
-  readonly smallBytes: number;
-  /** Called with the bytes that are left, when others have been dropped. */
-  readonly onShrink: (bytes: number) => void;
-}
-
-/** A body as the gateway sends it. ModelRequest describes the members. */
-export interface ModelBody {
-  /** Its Content-Type. */
-  readonly type: string;
+export interface RequestParts {
+  /** All members but the list of messages. */
   readonly fields: JsonObject;
-  readonly isWhole: boolean;
-  pieces(changes: JsonObject): Buffer[];
-  shrink(isNeeded: (name: string) => boolean): void;
+  readonly messages: MessageList;
 }
 
-export class ModelRequest implements ModelBody {
+interface Options {
+  /** The member that has the messages. */
+  readonly member: string;
+  readonly onWait: OnWait;
+}
+
+export class ModelRequest extends ModelBody implements RequestParts {
   readonly type = 'application/json';
   /** Equal for a request and its retries. */
   readonly digest: string;
-  readonly #options: ModelRequestOptions;
+  /** Of the messages as the program wrote them. */
+  readonly messageBytes: number;
+  readonly #member: string;
+  /** The memory of the request as it came. */
+  readonly #bytes: number;
+  /** The JSON of each member for the upstream. */
+  readonly #texts: Map<string, Buffer>;
   #fields: JsonObject;
-  #texts: Map<string, Buffer>;
-  /** The JSON of the members as the program wrote it. Empty once some are dropped. */
-  #originals: ReadonlyMap<string, Buffer>;
-  readonly #sizes: ReadonlyMap<string, number>;
-  #isWhole = true;
+  #list: Buffer;
+  #messages: MessageList | null = null;
+  #replacement: Buffer | null = null;
+  #beforeDrop: (() => unknown) | null = null;
 
   /** Throws ApiError unless the body is a JSON object. */
-  constructor(bytes: Buffer, options: ModelRequestOptions) {
-    this.digest = hash('sha256', bytes).slice(0, 32);
-    this.#options = options;
-    const { fields, texts } = parseFields(bytes, { type: 'object' }, DEPTH_MAX);
-    this.#fields = fields;
+  constructor(bytes: Buffer, { member, onWait }: Options) {
+    super(onWait);
+    const span = listIn(bytes, member);
+    const others = span === null ? bytes : withEmptyList(bytes, span);
+    const { fields, texts } = parseFields(others, { type: 'object' }, DEPTH_MAX);
+    const { [member]: content, ...rest }: JsonObject = fields;
+    this.#fields = span === null ? fields : rest;
+    this.#list = span === null ? listOfText(content) : bytes.subarray(span.start, span.end);
     this.#texts = new Map(texts);
-    this.#originals = texts;
-    this.#sizes = new Map([...texts].map(([name, { length }]) => [name, length]));
+    if (span !== null) this.#texts.set(member, this.#list);
+    this.#member = member;
+    this.#bytes = bytes.length + PARSED_WEIGHT * others.length;
+    this.digest = hash('sha256', bytes).slice(0, 32);
+    this.messageBytes = this.#list.length;
   }
 
-  /** Undefined once a large body has been dropped. */
-  originalOf(name: string): Buffer | undefined {
-    return this.#originals.get(name);
-  }
-
-  /** Of a member as the program wrote it. */
-  bytesOf(name: string): number {
-    return this.#sizes.get(name) ?? 0;
-  }
-
-  /** The members as the program sent them, but for those that were dropped. */
+  /** As the program sent them. A dropped request lacks the large ones. */
   get fields(): JsonObject {
     return this.#fields;
   }
 
-  /** Whether it can be sent again as it is. */
-  get isWhole(): boolean {
-    return this.#isWhole;
+  /** As the program sent them; none once it is dropped. Throws ApiError invalid_json. */
+  get messages(): MessageList {
+    return (this.#messages ??= splitMessages(this.#list));
   }
 
-  /** Sets the JSON of members for the upstream, such as a window in place of the messages. */
-  replace(texts: Readonly<Record<string, Buffer>>): void {
-    for (const [name, text] of Object.entries(texts)) this.#texts.set(name, text);
-    this.#isWhole = true;
+  /** The JSON of the messages that the upstream gets; an empty list once it is dropped. */
+  get sentJson(): Buffer {
+    return this.#replacement ?? this.#list;
   }
 
-  /** The body for the upstream. A change to undefined removes its member. */
-  pieces(changes: JsonObject): Buffer[] {
-    const texts = new Map(this.#texts);
-    for (const [name, value] of Object.entries(changes)) {
-      if (value === undefined) texts.delete(name);
-      else texts.set(name, Buffer.from(JSON.stringify(value)));
-    }
-    const members = [...texts].flatMap(([name, text], i) => [
+  /** Gives the upstream other messages, such as a window, and the members that go with them. */
+  replace({ messages, fields = {} }: Pick<RequestParts, 'messages'> & Partial<RequestParts>): void {
+    if (!this.isWhole) return;
+    this.#replacement = joinMessages(messages);
+    change(this.#texts, fields).set(this.#member, this.#replacement);
+  }
+
+  /** Defers a measurement of the sent messages until it is read, or until they are dropped. */
+  measure(count: (messages: MessageList) => number): () => number {
+    let result: number | undefined;
+    const read = () => (result ??= count(splitMessages(this.sentJson)));
+    this.#beforeDrop = read;
+    return read;
+  }
+
+  protected pieces(changes: JsonObject): Buffer[] {
+    const members = [...change(new Map(this.#texts), changes)].flatMap(([name, text], i) => [
       Buffer.from(`${i === 0 ? '' : ','}${JSON.stringify(name)}:`),
       text,
     ]);
     return [Buffer.from('{'), ...members, Buffer.from('}')];
   }
 
-  /** Drops all members of a large body but those that are still needed. */
-  shrink(isNeeded: (name: string) => boolean): void {
-    const { smallBytes, onShrink } = this.#options;
-    if (this.#size <= smallBytes) return;
-    // Copies, because a view would keep the whole body in memory.
-    const texts = [...this.#texts].filter(([name]) => isNeeded(name));
-    this.#texts = new Map(texts.map(([name, text]) => [name, Buffer.from(text)]));
-    this.#fields = Object.fromEntries(
-      Object.entries(this.#fields).filter(([name]) => isNeeded(name)),
-    );
-    this.#originals = new Map();
-    this.#isWhole = false;
-    onShrink(this.#size);
+  protected compact(): number {
+    this.#messages = null;
+    return this.#bytes + (this.#replacement?.length ?? 0);
   }
 
-  get #size(): number {
-    const replaced = [...this.#originals].filter(([name, text]) => this.#texts.get(name) !== text);
-    return [...this.#texts, ...replaced].reduce((sum, [, { length }]) => sum + length, 0);
+  protected free(): void {
+    this.#beforeDrop?.();
+    const bytesOf = (name: string) => name.length + (this.#texts.get(name)?.length ?? 0);
+    const bySize = Object.entries(this.#fields).toSorted(([a], [b]) => bytesOf(a) - bytesOf(b));
+    let room = LASTING_BYTES_MAX;
+    this.#fields = Object.fromEntries(bySize.filter(([name]) => (room -= bytesOf(name)) >= 0));
+    this.#texts.clear();
+    this.#list = EMPTY_LIST;
+    this.#messages = null;
+    this.#replacement = null;
   }
+}
+
+/** Null unless this member of the body is a list. Throws ApiError. */
+function listIn(bytes: Buffer, member: string): Span | null {
+  const scanner = new JsonScanner(bytes, DEPTH_MAX);
+  if (!scanner.peekIsObject()) return null;
+  scanner.open();
+  while (scanner.nextMember()) {
+    const start = scanner.position;
+    const isList = scanner.peekIsArray() && scanner.keyIn([member]) === 0;
+    scanner.skipValue();
+    if (isList) return { start, end: scanner.position };
+  }
+  return null;
+}
+
+function withEmptyList(bytes: Buffer, { start, end }: Span): Buffer {
+  return Buffer.concat([bytes.subarray(0, start), EMPTY_LIST, bytes.subarray(end)]);
+}
+
+/** A string stands for one message of the user. */
+function listOfText(content: unknown): Buffer {
+  if (typeof content !== 'string') return EMPTY_LIST;
+  return joinMessages([WireMessage.of({ role: 'user', content })]);
+}
+
+function change(texts: Map<string, Buffer>, changes: JsonObject): Map<string, Buffer> {
+  for (const [name, value] of Object.entries(changes)) {
+    if (value === undefined) texts.delete(name);
+    else texts.set(name, Buffer.from(JSON.stringify(value)));
+  }
+  return texts;
 }

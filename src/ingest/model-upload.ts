@@ -2,43 +2,42 @@
 import { MIMEType } from 'node:util';
 import type { JsonObject } from '../base/json.ts';
 import { invalid } from '../base/validation.ts';
-import type { ModelBody, ModelRequestOptions } from './model-request.ts';
+import { ModelBody, type OnWait } from './model-body.ts';
 
 /** The model's name is looked for in so many parts, and in so many bytes of each. */
 const PARTS_MAX = 100;
 const PART_BYTES_MAX = 1024;
 const NAMES_MODEL = /^content-disposition: *form-data; *name=(?:"model"|model) *$/im;
 
-export class ModelUpload implements ModelBody {
+export class ModelUpload extends ModelBody {
   readonly type: string;
   /** Only `model`. */
   readonly fields: JsonObject;
-  readonly #options: ModelRequestOptions;
-  #bytes: Buffer | null;
+  #bytes: Buffer;
 
   /** Throws ApiError unless `type` has a boundary. */
-  constructor(bytes: Buffer, type: string, options: ModelRequestOptions) {
+  constructor(bytes: Buffer, type: string, onWait: OnWait) {
+    super(onWait);
     const boundary = new MIMEType(type).params.get('boundary');
     if (!boundary) {
       throw invalid('Content-Type', 'Content-Type: multipart/form-data needs its boundary.');
     }
     this.type = type;
     this.fields = { model: modelIn(bytes, `--${boundary}\r\n`) };
-    this.#options = options;
     this.#bytes = bytes;
   }
 
-  get isWhole(): boolean {
-    return this.#bytes !== null;
+  /** A body counts as sent when its last piece is read, so that one is small. */
+  protected pieces(): Buffer[] {
+    return [this.#bytes.subarray(0, -1), this.#bytes.subarray(-1)];
   }
 
-  pieces(): Buffer[] {
-    return this.#bytes === null ? [] : [this.#bytes];
+  protected compact(): number {
+    return this.#bytes.length;
   }
 
-  shrink(): void {
-    this.#bytes = null;
-    this.#options.onShrink(0);
+  protected free(): void {
+    this.#bytes = Buffer.alloc(0);
   }
 }
 

@@ -83,7 +83,7 @@ interface SentBody {
   readonly type: string;
   /** Emptied as they are sent. */
   readonly pieces: Buffer[];
-  /** Called once a large body has been sent. */
+  /** Called once the pieces are no longer held. */
   readonly onSent?: () => void;
 }
 
@@ -269,14 +269,17 @@ function withCharge(response: JsonObject, cost: number | null): JsonObject {
 
 /** undici keeps a buffer until the answer has ended, but not the pieces of a stream. */
 function contentOf({ pieces, onSent }: SentBody, length: number): Buffer | Readable {
-  if (length <= JOINED_BYTES_MAX) return Buffer.concat(pieces.splice(0));
-  return new Readable({
+  if (length <= JOINED_BYTES_MAX) {
+    onSent?.();
+    return Buffer.concat(pieces.splice(0));
+  }
+  const content = new Readable({
     read() {
-      const piece = pieces.shift() ?? null;
-      if (piece === null) onSent?.();
-      this.push(piece);
+      this.push(pieces.shift() ?? null);
     },
   });
+  // The last piece is read only when the socket has taken the others.
+  return content.once('close', () => onSent?.());
 }
 
 function masked(text: string, secrets: readonly string[]): string {

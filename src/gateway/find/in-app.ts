@@ -56,7 +56,7 @@ export class AppSearch {
     this.#call = running.call;
     this.#app = app;
     this.#running = running;
-    this.#messages = protocol.messagesOf(body.fields);
+    this.#messages = protocol.messagesOf(body);
     this.#trail = new Trail(app.scope, this.#messages);
     this.#firstGroup = groupOf(app.scope) % GROUP_STRIDE;
   }

@@ -21,7 +21,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
   const { protocol, body, mode, isRetry, previous, isAside } = call;
   const conversation = new StoredConversation(parts.store, context, call.client);
   const deadline = performance.now() + WAIT_MS_MAX;
-  const messages = protocol.messagesOf(body.fields);
+  const messages = protocol.messagesOf(body);
   let info = await readInfo(call, conversation);
   if (isAside === true) return yield { kind: 'aside', conversation, info };
   const arrivalVersion = info?.version ?? 0;

@@ -5,6 +5,7 @@ import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import { plainId } from '../../contexts/index.ts';
+import { splitMessages } from '../../ingest/index.ts';
 import { SPELLING } from '../../providers/index.ts';
 import type {
   ContextInfo,
@@ -12,10 +13,9 @@ import type {
   Reading,
   StoredMessage,
   WindowFormat,
-  WindowParts,
 } from '../../service/index.ts';
 import { isSystem, PROMPT_MAX, promptOf, type LogEnd } from '../plan/named.ts';
-import type { Answer } from '../protocols/protocol.ts';
+import type { Answer, Window } from '../protocols/protocol.ts';
 import { receiptOf } from '../end/receipt.ts';
 
 /** Messages of a first page. Further pages grow to MESSAGES_MAX. */
@@ -70,16 +70,14 @@ export class StoredConversation {
   }
 
   /** `budgetTokens` null: the context's budget. */
-  window(
+  async window(
     format: WindowFormat,
     budgetTokens: number | null = null,
     atVersion: number | null = null,
-  ): Promise<WindowParts> {
-    return this.#reads.windowParts(
-      this.context,
-      { format, budgetTokens, atVersion },
-      this.#reading,
-    );
+  ): Promise<Window> {
+    const query = { format, budgetTokens, atVersion };
+    const { fields, messages } = await this.#reads.windowParts(this.context, query, this.#reading);
+    return { fields, messages: splitMessages(messages) };
   }
 
   /** The removed ones among the last MESSAGES_MAX messages; none if they are in an archive that is down. */

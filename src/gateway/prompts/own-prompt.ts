@@ -3,16 +3,17 @@
  * some of the request's own messages as they were spelt, and never another message of the log.
  */
 import { dialectOf } from '../../base/dialects.ts';
-import { elementTexts } from '../../base/json.ts';
+import { listBytes, WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import { SUMMARY_PREFIX, type WindowParts } from '../../service/index.ts';
+import { SUMMARY_PREFIX } from '../../service/index.ts';
 import { CHARS_PER_TOKEN, sizedName } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/named.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
 import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
-import type { Prompt, Sent } from './prompt.ts';
+import type { Window } from '../protocols/protocol.ts';
+import type { Prompt } from './prompt.ts';
 
 /** Each further window in the search for a cut has at most this share of the one before. */
 const STEP_SHARE = 0.9;
@@ -22,12 +23,13 @@ const OPENING_SHARE = 0.2;
 interface Selection {
   /** Of the request's messages that stay. */
   readonly indexes: readonly number[];
-  /** The JSON of a summary and of passages of the others, by the index that each precedes. */
-  readonly added?: readonly { readonly json: string; readonly before: number }[];
+  /** A summary and passages of the others, by the index that each precedes. */
+  readonly added?: readonly { readonly message: WireMessage; readonly before: number }[];
 }
 
+/** It holds no message of the request, which may be dropped. */
 interface Cut extends Selection {
-  readonly json: Buffer;
+  readonly bytes: number;
   /** Of the context's own window, if the cut has just its messages. */
   readonly version: number | null;
   /** Of the window that it stands for. */
@@ -49,12 +51,11 @@ export class OwnPrompt implements Prompt {
   #freshCount: number;
 
   constructor(call: ModelCall, turn: OpenTurn, own: OwnHistory) {
-    const { protocol, body } = call;
     this.#call = call;
     this.#turn = turn;
     this.#own = own;
     this.#openingChars = OPENING_SHARE * turn.budget * CHARS_PER_TOKEN;
-    this.#bytes = body.bytesOf(protocol.member);
+    this.#bytes = call.body.messageBytes;
     this.#freshCount = turn.freshCount ?? own.count;
   }
 
@@ -69,7 +70,7 @@ export class OwnPrompt implements Prompt {
 
   get countedTokens(): number {
     if (this.version !== null) return this.#turn.countedTokens;
-    return (this.#cut?.json.length ?? this.#bytes) / CHARS_PER_TOKEN;
+    return (this.#cut?.bytes ?? this.#bytes) / CHARS_PER_TOKEN;
   }
 
   async prepare(): Promise<void> {
@@ -80,42 +81,29 @@ export class OwnPrompt implements Prompt {
     if (cut !== null && cut.indexes.length < this.#own.count) this.#use(cut);
   }
 
-  async sent(): Promise<Sent | null> {
-    const { protocol, body } = this.#call;
-    const json = this.#cut?.json ?? body.originalOf(protocol.member);
-    return json === undefined
-      ? null
-      : { json, tokens: json.length / CHARS_PER_TOKEN, hasChanged: false };
+  async usedTokens(): Promise<number> {
+    return (this.#cut?.bytes ?? this.#bytes) / CHARS_PER_TOKEN;
   }
 
-  async shorten({ tokens }: Sent, share: number): Promise<boolean> {
+  async shorten(tokens: number, share: number): Promise<boolean> {
     if (this.#call.cuts === 'never') return false;
     const before = tokens * CHARS_PER_TOKEN;
     this.#openingChars = OPENING_SHARE * before * share;
     const first = this.#cut ?? (await this.#cutTo(null));
-    const cut = await this.#reduced(first, ({ json }) => (before * share) / json.length);
-    if (cut === null || cut.json.length >= before || cut.indexes.length >= this.#own.count)
-      return false;
+    const cut = await this.#reduced(first, ({ bytes }) => (before * share) / bytes);
+    if (cut === null || cut.bytes >= before || cut.indexes.length >= this.#own.count) return false;
     this.#use(cut);
     return true;
   }
 
   /** Only a cut, now or earlier, is the gateway's doing. Any other refusal is for the program. */
   async dropThinking(): Promise<boolean> {
-    const { protocol, body } = this.#call;
     const { count } = this.#own;
     if (!this.#mayHaveStaleThinking || this.#freshCount === 0) return false;
     this.#freshCount = 0;
-    const json = this.#listOf(this.#cut ?? { indexes: Array.from({ length: count }, (_, i) => i) });
-    if (json === null) return false;
-    if (this.#cut === null) body.replace({ [protocol.member]: json });
-    else this.#use({ ...this.#cut, json });
+    const selection = this.#cut ?? { indexes: Array.from({ length: count }, (_, i) => i) };
+    this.#call.body.replace({ messages: this.#listOf(selection) });
     return true;
-  }
-
-  async restore(): Promise<boolean> {
-    if (this.#cut !== null) this.#use(this.#cut);
-    return this.#call.body.isWhole;
   }
 
   noteTooLong(): void {
@@ -169,11 +157,11 @@ export class OwnPrompt implements Prompt {
     const { isExact } = this.#own;
     const window = await this.#window(budget);
     const { version, used_tokens: usedTokens, dialect } = window.fields;
-    const list: unknown[] = JSON.parse(String(window.messages));
-    const shown = list.length === 0 ? [] : protocol.messagesOf({ [protocol.member]: list });
-    if (!Array.isArray(body.fields[protocol.member])) return null;
+    const list = window.messages;
+    const shown = list.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages: list });
+    if (body.messages.length === 0) return null;
     const alternates = dialectOf('', dialect).alternates === true;
-    const request = protocol.messagesOf(body.fields);
+    const request = protocol.messagesOf(body);
     const indexes = chooseMessages(request, shown, {
       isExact,
       alternates,
@@ -183,10 +171,13 @@ export class OwnPrompt implements Prompt {
     const mayAdd =
       indexes.length < request.length && !alternates && isExact && !request.some(isCompaction);
     const summaryAt = mayAdd ? shown.findIndex(isSummary) : -1;
-    const summary = { json: JSON.stringify(list[summaryAt]), before: promptOf(request).length };
+    const summary = {
+      message: WireMessage.of(list[summaryAt]?.value ?? {}),
+      before: promptOf(request).length,
+    };
     const content = (mayAdd && window.fields.recalled?.text) || null;
     const passages = {
-      json: JSON.stringify({ role: 'user', content }),
+      message: WireMessage.of({ role: 'user', content }),
       before: request.findLastIndex(isQuestion),
     };
     const added = [...(summaryAt === -1 ? [] : [summary]), ...(content === null ? [] : [passages])];
@@ -196,8 +187,7 @@ export class OwnPrompt implements Prompt {
         this.#freshCount,
         request.slice(passages.before).filter(isAnswer).length,
       );
-    const json = this.#listOf({ indexes, added });
-    if (json === null) return null;
+    const bytes = listBytes(this.#listOf({ indexes, added }));
     const others = shown.filter(
       ({ parts }, i) => i !== summaryAt && parts[0]?.['text'] !== content,
     );
@@ -205,38 +195,31 @@ export class OwnPrompt implements Prompt {
       isExact &&
       budget === null &&
       keysOf(indexes.flatMap((i) => request[i] ?? [])) === keysOf(others);
-    const tokens = isWindow ? usedTokens : tokensBySize(json, window);
-    return { json, indexes, added, version: isWindow ? version : null, usedTokens, tokens };
+    const tokens = isWindow ? usedTokens : tokensBySize(bytes, window);
+    return { bytes, indexes, added, version: isWindow ? version : null, usedTokens, tokens };
   }
 
-  /** The JSON for the model; null if the request is gone. */
-  #listOf({ indexes, added = [] }: Selection): Buffer | null {
+  #listOf({ indexes, added = [] }: Selection): MessageList {
     const { protocol, body } = this.#call;
-    const original = body.originalOf(protocol.member);
-    if (original === undefined) return null;
-    const texts = elementTexts(String(original));
     // A system prompt that is a member of its own counts as a message.
-    const first = this.#own.count - texts.length;
+    const first = this.#own.count - body.messages.length;
     const chosen = new Set(indexes.map((index) => index - first));
-    const all = texts.flatMap((text, i) => {
-      const ours = added.filter(({ before }) => before === first + i).map(({ json }) => json);
-      return chosen.has(i) ? [...ours, text] : ours;
+    const all = body.messages.flatMap((own, i) => {
+      const ours = added.filter(({ before }) => before === first + i).map(({ message }) => message);
+      return chosen.has(i) ? [...ours, own] : ours;
     });
     const kept = protocol.withFreshThinking?.(all, this.#freshCount) ?? all;
-    const dropped = texts.filter((_, i) => !chosen.has(i));
-    return Buffer.from(
-      `[${(protocol.validCut?.({ kept, dropped }, body.fields) ?? kept).join(',')}]`,
-    );
+    const dropped = body.messages.filter((_, i) => !chosen.has(i));
+    return protocol.validCut?.({ kept, dropped }, body) ?? kept;
   }
 
-  #window(budget: number | null): Promise<WindowParts> {
+  #window(budget: number | null): Promise<Window> {
     return this.#own.conversation.window(this.#call.protocol.format, budget);
   }
 
   #use(cut: Cut): void {
-    const { protocol, body } = this.#call;
     this.#cut = cut;
-    body.replace({ [protocol.member]: cut.json });
+    this.#call.body.replace({ messages: this.#listOf(cut) });
   }
 }
 
@@ -251,11 +234,11 @@ function keysOf(messages: readonly ItemMessage[]): string {
   );
 }
 
-/** Estimates the tokens of a request with this list from those of a window. */
-function tokensBySize(list: string | Uint8Array, { fields, messages }: WindowParts): number {
+/** Estimates the tokens of a request with a list of this size from those of a window. */
+function tokensBySize(bytes: number, { fields, messages }: Window): number {
   const { instructions, system, used_tokens: usedTokens } = fields;
   // Both have this beside their lists.
   const systemBytes = system == null ? 0 : JSON.stringify(system).length;
-  const windowBytes = messages.length + systemBytes + (instructions?.length ?? 0);
-  return (usedTokens * (list.length + systemBytes)) / windowBytes;
+  const windowBytes = listBytes(messages) + systemBytes + (instructions?.length ?? 0);
+  return (usedTokens * (bytes + systemBytes)) / windowBytes;
 }

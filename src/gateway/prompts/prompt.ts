@@ -1,16 +1,6 @@
 /** The messages that the model gets in one turn. They are put into the request's body. */
 import type { PromptFacts } from '../end/receipt.ts';
 
-/** The messages of the last attempt. */
-export interface Sent {
-  /** Their JSON. */
-  readonly json: Buffer;
-  /** An estimate that is good only for comparing attempts. */
-  readonly tokens: number;
-  /** Others have appended since, so these may be more. */
-  readonly hasChanged: boolean;
-}
-
 /** All methods throw ApiError. */
 export interface Prompt {
   /** Of the window; null unless the model gets the context's window as it is. */
@@ -19,14 +9,12 @@ export interface Prompt {
   readonly countedTokens: number;
   /** Before the first attempt. */
   prepare(): Promise<void>;
-  /** Null if they are no longer known. */
-  sent(): Promise<Sent | null>;
+  /** Of the last attempt. An estimate that is good only for comparing attempts. */
+  usedTokens(): Promise<number>;
   /** Leaves at most this share of them. False if they cannot be fewer. */
-  shorten(sent: Sent, share: number): Promise<boolean>;
+  shorten(usedTokens: number, share: number): Promise<boolean>;
   /** Leaves out their thinking, which the model has refused. False if that is no remedy. */
   dropThinking(): Promise<boolean>;
-  /** Before the same attempt is made again. False if it cannot be. */
-  restore(): Promise<boolean>;
   /** The model has refused or truncated the last attempt because of its own size. */
   noteTooLong(): void;
   /** For the answer's receipt. */

@@ -21,8 +21,8 @@ export async function prependWindow(
   const last = previous === null ? null : (await conversation.response(previous)).last;
   const atVersion = last === null || last.seq === info.last_seq ? null : last.version;
   const { budget } = await settingsFor(turn, info, sizes);
-  const ownTokens = JSON.stringify(body.fields[protocol.member] ?? '').length / CHARS_PER_TOKEN;
+  const ownTokens = body.messageBytes / CHARS_PER_TOKEN;
   const room = Math.max(1, Math.floor(budget - ownTokens));
   const window = await conversation.window(protocol.format, room, atVersion);
-  body.replace(protocol.afterWindow?.(body.fields, window) ?? {});
+  body.replace(protocol.afterWindow?.(body, window) ?? body);
 }

@@ -1,9 +1,9 @@
 /** The store keeps the history: the model gets the context's window, or the request if that has the same. */
-import { elementTexts } from '../../base/json.ts';
-import type { WindowParts } from '../../service/index.ts';
+import { listBytes } from '../../ingest/index.ts';
+import type { Window } from '../protocols/protocol.ts';
 import type { ModelCall } from '../call.ts';
 import type { OpenTurn } from '../begin/turn.ts';
-import type { Prompt, Sent } from './prompt.ts';
+import type { Prompt } from './prompt.ts';
 
 export class WindowPrompt implements Prompt {
   readonly #call: ModelCall;
@@ -34,36 +34,27 @@ export class WindowPrompt implements Prompt {
     if (isRequestWhole && isWindowWhole && this.#freshCount === undefined) return;
     let window = await this.#window();
     if (window.fields.token_budget > budget && window.fields.used_tokens > budget) {
-      window = await this.#smallerWindow(budget, window.messages);
+      window = await this.#smallerWindow(budget, window);
     }
     this.#version = window.fields.version;
     this.#use(window);
   }
 
-  async sent(): Promise<Sent | null> {
-    const { messages, fields } = await this.#window();
-    return {
-      json: messages,
-      tokens: Math.max(1, fields.used_tokens),
-      hasChanged: fields.version !== this.#version,
-    };
+  async usedTokens(): Promise<number> {
+    return Math.max(1, (await this.#window()).fields.used_tokens);
   }
 
-  async shorten({ json, tokens }: Sent, share: number): Promise<boolean> {
-    const shorter = await this.#smallerWindow(Math.floor(tokens * share), json);
+  async shorten(usedTokens: number, share: number): Promise<boolean> {
+    const before = await this.#window();
+    const shorter = await this.#smallerWindow(Math.floor(usedTokens * share), before);
     this.#use(shorter);
-    return shorter.messages.length < json.length;
+    return listBytes(shorter.messages) < listBytes(before.messages);
   }
 
   async dropThinking(): Promise<boolean> {
     if (this.#freshCount === 0 || this.#call.protocol.withFreshThinking === undefined) return false;
     this.#freshCount = 0;
     this.#use(await this.#window());
-    return true;
-  }
-
-  async restore(): Promise<boolean> {
-    if (!this.#call.body.isWhole) this.#use(await this.#window());
     return true;
   }
 
@@ -78,33 +69,26 @@ export class WindowPrompt implements Prompt {
     };
   }
 
-  async #smallerWindow(tokens: number, larger: Buffer): Promise<WindowParts> {
+  async #smallerWindow(tokens: number, larger: Window): Promise<Window> {
     const budget = Math.max(1, tokens);
     const window = await this.#turn.conversation.window(this.#call.protocol.format, budget);
-    const sent = this.#smaller?.sent ?? countOf(larger);
-    this.#smaller = { budget, sent, kept: countOf(window.messages) };
+    const sent = this.#smaller?.sent ?? larger.messages.length;
+    this.#smaller = { budget, sent, kept: window.messages.length };
     return window;
   }
 
-  #window(): Promise<WindowParts> {
+  #window(): Promise<Window> {
     return this.#turn.conversation.window(
       this.#call.protocol.format,
       this.#smaller?.budget ?? null,
     );
   }
 
-  #use(window: WindowParts): void {
+  #use(window: Window): void {
     const { protocol, body } = this.#call;
-    const members = protocol.withWindow(body.fields, window);
-    if (this.#freshCount !== undefined) {
-      const texts = elementTexts(String(members[protocol.member]));
-      const fresh = protocol.withFreshThinking?.(texts, this.#freshCount) ?? texts;
-      members[protocol.member] = Buffer.from(`[${fresh.join(',')}]`);
-    }
-    body.replace(members);
+    const { fields, messages } = protocol.withWindow(body, window);
+    const count = this.#freshCount;
+    const fresh = count === undefined ? null : protocol.withFreshThinking?.(messages, count);
+    body.replace({ fields, messages: fresh ?? messages });
   }
-}
-
-function countOf(list: Buffer): number {
-  return elementTexts(String(list)).length;
 }

@@ -3,19 +3,12 @@
  * The log keeps those of all earlier requests, and the API takes only some of them together.
  */
 import { isObject, type JsonObject } from '../../base/json.ts';
+import { WireMessage, type MessageList } from '../../ingest/index.ts';
 
 export const MARK = 'cache_control';
 const MARKS_MAX = 4;
 
 type Holder = Record<string, unknown>;
-
-/** Written again, it has the same numbers, also those that a double cannot hold. */
-export function parseMessage(text: string): JsonObject {
-  const { rawJSON } = JSON as unknown as { rawJSON: (source: string) => unknown };
-  return JSON.parse(text, (_name, value: unknown, context?: { source?: string }) =>
-    typeof value === 'number' && context?.source ? rawJSON(context.source) : value,
-  );
-}
 
 interface Request {
   /** Its members other than the messages. */
@@ -23,11 +16,11 @@ interface Request {
   readonly isPrompt: (message: JsonObject) => boolean;
 }
 
-/** Takes and returns the JSON of messages. The oldest marks go, and the system prompt's last. */
-export function withValidMarks(texts: readonly string[], { others, isPrompt }: Request): string[] {
-  const marks = texts.flatMap((text, index) => {
-    if (!text.includes(`"${MARK}":`)) return [];
-    const message = parseMessage(text);
+/** The oldest marks go, and the system prompt's last. */
+export function withValidMarks(list: MessageList, { others, isPrompt }: Request): MessageList {
+  const marks = list.flatMap((written, index) => {
+    if (!written.json.includes(`${MARK}"`)) return [];
+    const message = written.copy();
     return markHolders(message).map((holder) => ({ holder, message, index }));
   });
   const fixed = markHolders(others);
@@ -42,11 +35,11 @@ export function withValidMarks(texts: readonly string[], { others, isPrompt }: R
   const excess = Math.max(0, fixed.length + ordered.length - MARKS_MAX);
   const byWorth = ordered.toSorted((a, b) => +isPrompt(a.message) - +isPrompt(b.message));
   const kept = new Set(byWorth.slice(excess));
-  const result = [...texts];
+  const result = [...list];
   const dropped = marks.filter((mark) => !kept.has(mark));
   for (const { holder } of dropped) delete holder[MARK];
   for (const [index, [mark]] of Map.groupBy(dropped, (each) => each.index))
-    result[index] = JSON.stringify(mark?.message);
+    result[index] = WireMessage.of(mark?.message ?? {});
   return result;
 }
 

@@ -2,12 +2,11 @@
 import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
 import { chatParts, hasValue, isValidField } from '../../base/parts/chat-messages.ts';
 import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
-import { invalid } from '../../base/validation.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
 import { ChatAccumulator } from './chat-stream.ts';
 import { openai } from './openai.ts';
 import type { Protocol } from './protocol.ts';
-import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
+import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
 import { windowMessages } from './window-messages.ts';
 
 type Fields = Record<string, unknown>;
@@ -19,12 +18,7 @@ export const chatCompletions: Protocol = {
   path: '/chat/completions',
   format: FORMAT,
   member: 'messages',
-  messagesOf({ messages }) {
-    if (Array.isArray(messages) && messages.length > 0) {
-      return messages.map((message, i) => sentMessageOf(message, i));
-    }
-    throw invalid('messages', 'messages must be a list with at least one message.');
-  },
+  messagesOf: (request) => messagesWithRoles(request).map(sentMessageOf),
   stateOf: () => ({ previous: null, conversation: null, isKept: false }),
   changesOf: () => ({}),
   usageRequestOf(request) {
@@ -33,8 +27,7 @@ export const chatCompletions: Protocol = {
     return { stream_options: { ...(isObject(options) && options), include_usage: true } };
   },
   withWindow(request, window) {
-    const { messages: sent, ...others } = request;
-    return { messages: windowMessages(window, { sent, others, messageOf }) };
+    return { fields: {}, messages: windowMessages(window, request, messageOf) };
   },
   namesContext: false,
   ownOf: () => ({}),
@@ -77,13 +70,10 @@ function asksForUsage({ stream_options: options }: JsonObject): boolean {
   return isObject(options) && options['include_usage'] === true;
 }
 
-function sentMessageOf(message: unknown, index: number): SentMessage {
-  if (!isObject(message) || typeof message['role'] !== 'string') {
-    throw invalid(`messages[${index}]`, `messages[${index}] must be an object with a role.`);
-  }
+function sentMessageOf(message: JsonObject): SentMessage {
   // Nearly all messages of a history are like this, and a request has all of them again.
   if (isPlainMessage(message)) {
-    return { role: message['role'], parts: [{ type: 'text', text: message['content'] }] };
+    return { role: String(message['role']), parts: [{ type: 'text', text: message['content'] }] };
   }
   return { ...messageOf(message), spelt: { for: FORMAT, message } };
 }

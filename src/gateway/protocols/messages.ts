@@ -1,13 +1,12 @@
 /** Anthropic's Messages API in the gateway. `system` is stored as the first message, and each block as a part. */
-import { elementTexts, isObject, parseOr, type JsonObject } from '../../base/json.ts';
+import { isObject, parseOr, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
-import { invalid } from '../../base/validation.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
-import type { WindowParts } from '../../service/index.ts';
-import { typedPart, withSpelling, type SentMessage } from './spelling.ts';
+import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
 import { withoutMarks } from './cache-marks.ts';
 import {
   blocksOf,
+  isCompaction,
   validCut,
   validWindow,
   withNotesPlaced,
@@ -15,13 +14,12 @@ import {
 } from './messages-cuts.ts';
 import { eventOf, eventsOf, MessageAccumulator } from './messages-stream.ts';
 import { openai } from './openai.ts';
-import type { Protocol } from './protocol.ts';
+import type { Protocol, Window } from './protocol.ts';
 import { windowMessages } from './window-messages.ts';
 
 const FORMAT = 'anthropic';
 /** A quotation mark within a string has a backslash, so only members match. */
 const UNCOUNTED = /"type":\s*"(?:document|container_upload)"|"file_id":/;
-const COMPACTION = /"type":\s*"compaction"/;
 /** Claude Code's first block of `system`. It is for the provider's billing, and no model reads it. */
 const ATTRIBUTION = 'x-anthropic-billing-header:';
 /** Reasons for which an answer without content is none. `max_tokens: 0` only fills the cache. */
@@ -38,12 +36,10 @@ export const messages: Protocol = {
   isStreamed: openai.isStreamed,
   hasOutput: ({ content }) => hasValue(content),
 
-  messagesOf({ system, messages: sent }) {
-    if (!Array.isArray(sent) || sent.length === 0)
-      throw invalid('messages', 'messages must be a list with at least one message.');
-    const parts = promptBlocks(system).map(withoutMarks);
+  messagesOf(request) {
+    const parts = promptBlocks(request.fields['system']).map(withoutMarks);
     const prompt = parts.length === 0 ? [] : [{ role: 'system', parts }];
-    return [...prompt, ...sent.map((message, i) => sentMessageOf(message, i))];
+    return [...prompt, ...messagesWithRoles(request).map(sentMessageOf)];
   },
   stateOf: () => ({ previous: null, conversation: null, isKept: false }),
   userOf({ metadata }) {
@@ -58,21 +54,20 @@ export const messages: Protocol = {
   isEditedByProvider: openai.isEditedByProvider,
 
   hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
-  leastTokensOf: (window) =>
-    COMPACTION.test(window.toString('latin1')) ? 0 : openai.leastTokensOf(window),
+  leastTokensOf(list) {
+    const isCompacted = list.some(({ value }) => blocksOf(value['content']).some(isCompaction));
+    return isCompacted ? 0 : openai.leastTokensOf(list);
+  },
 
   // A thread is a history that the provider keeps.
   changesOf: () => ({ thread: undefined }),
   usageRequestOf: () => ({}),
-  withWindow(fields, given) {
-    const { messages: sent, ...request } = fields;
-    const system = systemOf(request, given);
-    const others = system === null ? request : { ...request, system };
-    const shown = windowMessages(validWindow(given, fields), { sent, others, messageOf });
-    const list = shown.includes('"role":"system"')
-      ? Buffer.from(`[${withNotesPlaced(elementTexts(String(shown))).join(',')}]`)
-      : shown;
-    return { messages: list, ...(system && { system: Buffer.from(JSON.stringify(system)) }) };
+  withWindow(request, window) {
+    const system = systemOf(request.fields, window);
+    const fields = system === null ? {} : { system };
+    const changed = { fields: { ...request.fields, ...fields }, messages: request.messages };
+    const shown = windowMessages(validWindow(window, request), changed, messageOf);
+    return { fields, messages: withNotesPlaced(shown) };
   },
   validCut,
   withFreshThinking,
@@ -105,9 +100,7 @@ export const messages: Protocol = {
   eventsOf,
 };
 
-function sentMessageOf(message: unknown, index: number): SentMessage {
-  if (!isObject(message) || typeof message['role'] !== 'string')
-    throw invalid(`messages[${index}]`, `messages[${index}] must be an object with a role.`);
+function sentMessageOf(message: JsonObject): SentMessage {
   const stored = messageOf(message);
   // Few models take the role system here, so only a spelling sends it as that.
   const isPlain = isPlainMessage(message) && ['user', 'assistant'].includes(stored.role);
@@ -130,7 +123,7 @@ function isAttribution(text: unknown): boolean {
 }
 
 /** The window's system prompt; null if the request has the same, with its own marks. */
-function systemOf({ system }: JsonObject, { fields }: WindowParts): readonly JsonObject[] | null {
+function systemOf({ system }: JsonObject, { fields }: Window): readonly JsonObject[] | null {
   const stored = fields.system ?? null;
   const textOf = (blocks: readonly JsonObject[]) => blocks.map(({ text }) => text).join('\n\n');
   return stored === null || textOf(stored) === textOf(promptBlocks(system)) ? null : stored;

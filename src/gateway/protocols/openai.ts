@@ -44,8 +44,8 @@ export const openai = {
     // Claude Code names the edit of thinking in every request, and that bounds no history.
     return edits.some(({ type }) => !String(type).startsWith('clear_thinking'));
   },
-  leastTokensOf(window) {
-    const items: JsonObject[] = JSON.parse(String(window));
+  leastTokensOf(messages) {
+    const items = messages.map(({ value }) => value);
     // The provider reads nothing before its own compaction.
     const read = items.slice(items.findLastIndex(({ type }) => type === 'compaction') + 1);
     const texts = read.filter(({ type }) => type !== 'reasoning').flatMap(textsOf);

@@ -1,5 +1,6 @@
 /** All that the gateway knows of a model API. No other file names a member, an event or a header of one. */
 import type { JsonObject } from '../../base/json.ts';
+import type { MessageList, RequestParts } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { WindowFormat, WindowParts } from '../../service/index.ts';
 import type { SentMessage } from './spelling.ts';
@@ -39,10 +40,14 @@ export interface RequestState {
   readonly isKept: boolean;
 }
 
-/** The JSON of a request's messages, parted by a cut. */
+export interface Window extends Pick<WindowParts, 'fields'> {
+  readonly messages: MessageList;
+}
+
+/** A request's messages, parted by a cut. */
 export interface Choice {
-  readonly kept: readonly string[];
-  readonly dropped: readonly string[];
+  readonly kept: MessageList;
+  readonly dropped: MessageList;
 }
 
 /** The headers and the errors of a family of APIs. */
@@ -63,7 +68,7 @@ export interface Protocol extends Vendor {
   readonly member: string;
 
   /** Throws ApiError invalid_request. */
-  messagesOf(request: JsonObject): SentMessage[];
+  messagesOf(request: RequestParts): SentMessage[];
   /** Throws ApiError. */
   stateOf(request: JsonObject): RequestState;
   userOf(request: JsonObject): string | null;
@@ -78,21 +83,21 @@ export interface Protocol extends Vendor {
 
   /** Whether the JSON of a window has files whose tokens the store cannot tell. */
   hasUncounted(window: Buffer): boolean;
-  /** The fewest tokens that any model counts when it reads this window whole. */
-  leastTokensOf(window: Buffer): number;
+  /** The fewest tokens that any model counts when it reads all of them. */
+  leastTokensOf(messages: MessageList): number;
 
   /** Members that the upstream gets otherwise in a conversation; undefined removes one. */
   changesOf(request: JsonObject): JsonObject;
   /** Members that ask for the usage. Some servers refuse them. */
   usageRequestOf(request: JsonObject): JsonObject;
-  /** The JSON of the members that a window replaces. */
-  withWindow(request: JsonObject, window: WindowParts): Record<string, Buffer>;
+  /** The messages and the members that a window replaces. */
+  withWindow(request: RequestParts, window: Window): RequestParts;
   /** The same for a request whose messages are not stored, and follow the window. Only an API with `previous` has it. */
-  afterWindow?(request: JsonObject, window: WindowParts): Record<string, Buffer>;
+  afterWindow?(request: RequestParts, window: Window): RequestParts;
   /** Mends the messages that a cut has left of a request. Absent: they are valid as they are. */
-  validCut?(choice: Choice, request: JsonObject): string[];
+  validCut?(choice: Choice, request: RequestParts): MessageList;
   /** Leaves only the newest `count` answers their thinking. Absent if thinking is not bound to the messages before it. */
-  withFreshThinking?(messages: readonly string[], count: number): string[];
+  withFreshThinking?(messages: MessageList, count: number): MessageList;
 
   /** A response names its context from its first event on. */
   readonly namesContext: boolean;

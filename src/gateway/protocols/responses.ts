@@ -1,9 +1,10 @@
 /** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
 import { ApiError } from '../../base/errors.ts';
-import { asObject, elementTexts, isObject, listIn, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
 import { newResponseId, placeOfResponse } from '../../base/response-ids.ts';
 import { invalid } from '../../base/validation.ts';
+import type { WireMessage } from '../../ingest/index.ts';
 import {
   isPlainMessage,
   itemsOfMessage,
@@ -34,12 +35,11 @@ export const responses: Protocol = {
   path: '/responses',
   format: FORMAT,
   member: 'input',
-  messagesOf({ input = [] }) {
-    const items = typeof input === 'string' ? [{ role: 'user', content: input }] : input;
-    if (!Array.isArray(items)) throw invalid('input', 'input must be a string or a list of items.');
-    const odd = items.findIndex(
-      (item) => !isObject(item) || !(item['type'] ?? item['role'] ?? item['id']),
-    );
+  messagesOf({ fields: { input = '' }, messages }) {
+    if (typeof input !== 'string')
+      throw invalid('input', 'input must be a string or a list of items.');
+    const items = messages.map(({ value }) => value);
+    const odd = items.findIndex(({ type, role, id }) => !(type ?? role ?? id));
     if (odd === -1) return messagesOf(items, { isAnswer: undefined });
     throw invalid(`input[${odd}]`, `input[${odd}] must have a role and content, or another type.`);
   },
@@ -51,31 +51,21 @@ export const responses: Protocol = {
     return needsReasoning ? { ...stateless, include: [...given, REASONING] } : stateless;
   },
   usageRequestOf: () => ({}),
-  withWindow({ input: items, ...others }, window) {
-    const { fields } = window;
-    const given = others['instructions'];
+  withWindow({ fields, messages: items }, window) {
     // The window has the whole of an item that the request only names.
-    const sent = Array.isArray(items) && items.some(isAbridged) ? undefined : items;
-    const input = windowMessages(window, { sent, others, messageOf });
-    if (!fields.instructions) return { input };
-    const both = typeof given === 'string' ? [given, fields.instructions] : [fields.instructions];
-    return { input, instructions: Buffer.from(JSON.stringify(both.join('\n\n'))) };
+    const sent = items.some(({ value }) => isAbridged(value)) ? [] : items;
+    const messages = windowMessages(window, { fields, messages: sent }, messageOf);
+    const stored = window.fields.instructions;
+    if (!stored) return { fields: {}, messages };
+    const both = [fields['instructions'], stored].filter((text) => typeof text === 'string');
+    return { fields: { instructions: both.join('\n\n') }, messages };
   },
-  afterWindow({ input = [], ...others }, window) {
-    const added: JsonObject[] =
-      typeof input === 'string'
-        ? [{ role: 'user', content: input }]
-        : [input].flat().filter(isObject);
-    const answered = new Set(added.filter(isOutput).map((item) => item['call_id']));
+  afterWindow({ fields, messages: added }, window) {
+    const answered = new Set(added.filter(isOutput).map(({ value }) => value['call_id']));
     // A window has a stand-in for the output of each call that is still open.
-    const earlier = elementTexts(String(window.messages)).filter((text) => {
-      const item: JsonObject = JSON.parse(text);
-      return !isOutput(item) || !answered.has(item['call_id']);
-    });
-    const messages = Buffer.from(
-      `[${[...earlier, ...added.map((item) => JSON.stringify(item))].join(',')}]`,
-    );
-    return responses.withWindow(others, { ...window, messages });
+    const stays = (item: WireMessage) => !isOutput(item) || !answered.has(item.value['call_id']);
+    const messages = [...window.messages.filter(stays), ...added];
+    return responses.withWindow({ fields, messages: [] }, { ...window, messages });
   },
   namesContext: true,
   ownOf({ previous_response_id = null, conversation, store = true }, { context, seq }) {
@@ -123,7 +113,7 @@ export const responses: Protocol = {
   }),
 };
 
-function isOutput({ type }: JsonObject): boolean {
+function isOutput({ value: { type } }: WireMessage): boolean {
   return String(type).endsWith('_output');
 }
 

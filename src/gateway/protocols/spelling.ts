@@ -1,6 +1,8 @@
 /** Makes a message of any form storable, with the spelling by which it returns as it came. */
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { exceeds, PART_TYPE_BYTES_MAX } from '../../base/message-limits.ts';
+import { invalid } from '../../base/validation.ts';
+import type { RequestParts } from '../../ingest/index.ts';
 import {
   SPELLING,
   spellingOf,
@@ -12,6 +14,16 @@ import {
 export interface SentMessage extends ItemMessage {
   /** Absent for a plain message, which needs none. */
   readonly spelt?: SpeltMessage | undefined;
+}
+
+/** The member `messages`, as two APIs have it. Throws ApiError invalid_request. */
+export function messagesWithRoles({ fields, messages }: RequestParts): JsonObject[] {
+  if (messages.length === 0 || 'messages' in fields)
+    throw invalid('messages', 'messages must be a list with at least one message.');
+  return messages.map(({ value }, i) => {
+    if (typeof value['role'] === 'string') return value;
+    throw invalid(`messages[${i}]`, `messages[${i}] must be an object with a role.`);
+  });
 }
 
 /** The message as an append takes it. */

@@ -3,20 +3,15 @@
  * spelt, but a program may spell it otherwise in each request, as when it moves its cache marks.
  * So the request's own spelling counts, as far as the window has the same messages.
  */
-import { elementTexts, isObject, type JsonObject } from '../../base/json.ts';
+import type { JsonObject } from '../../base/json.ts';
+import type { MessageList, RequestParts, WireMessage } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import type { WindowParts } from '../../service/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isSystem } from '../plan/named.ts';
-import { MARK, withValidMarks } from './cache-marks.ts';
+import { withValidMarks } from './cache-marks.ts';
+import type { Window } from './protocol.ts';
 
-interface Request {
-  /** Its list of messages, if it still has one. */
-  readonly sent: unknown;
-  /** Its other members. */
-  readonly others: JsonObject;
-  readonly messageOf: (message: JsonObject) => ItemMessage;
-}
+type MessageOf = (message: JsonObject) => ItemMessage;
 
 /** A message of the window, and the same one in the request. */
 interface Pair {
@@ -24,59 +19,47 @@ interface Pair {
   readonly sent: number;
 }
 
-/** The JSON of the list. */
-export function windowMessages(window: WindowParts, request: Request): Buffer {
-  const sent = Array.isArray(request.sent) ? request.sent.filter(isObject) : [];
+export function windowMessages(window: Window, request: RequestParts, messageOf: MessageOf) {
   // A request of one message has no history that could differ.
-  const mayDiffer = sent.length > 1 && window.fields.changed !== undefined;
-  const hasMarks = window.messages.includes(`"${MARK}":`);
-  if (!mayDiffer && !hasMarks) return window.messages;
-  const texts = elementTexts(String(window.messages));
-  const shown = mayDiffer ? new Respelling(window, texts, { ...request, sent }).run() : texts;
-  const isPrompt = (message: JsonObject) => isSystem(request.messageOf(message));
-  const marked = hasMarks ? withValidMarks(shown, { others: request.others, isPrompt }) : shown;
-  const isSame = marked.length === texts.length && marked.every((text, i) => text === texts[i]);
-  return isSame ? window.messages : Buffer.from(`[${marked.join(',')}]`);
+  const mayDiffer = request.messages.length > 1 && window.fields.changed !== undefined;
+  const shown = mayDiffer ? new Respelling(window, request, messageOf).run() : window.messages;
+  const isPrompt = (message: JsonObject) => isSystem(messageOf(message));
+  return withValidMarks(shown, { others: request.fields, isPrompt });
 }
 
 /** Pairs the messages before the first answer from the start, and the other messages from the end. */
 class Respelling {
-  readonly #texts: readonly string[];
-  readonly #sent: readonly JsonObject[];
-  readonly #messageOf: Request['messageOf'];
+  readonly #shown: MessageList;
+  readonly #sent: MessageList;
+  readonly #messageOf: MessageOf;
   readonly #changed: ReadonlySet<number>;
   /** A dialect needs what a program may drop from an answer, such as its reasoning. */
   readonly #keepsAnswers: boolean;
-  readonly #sentTexts: string[] = [];
 
-  constructor(
-    { fields }: WindowParts,
-    texts: readonly string[],
-    { sent, messageOf }: Request & { readonly sent: readonly JsonObject[] },
-  ) {
-    this.#texts = texts;
-    this.#sent = sent;
+  constructor({ fields, messages }: Window, request: RequestParts, messageOf: MessageOf) {
+    this.#shown = messages;
+    this.#sent = request.messages;
     this.#messageOf = messageOf;
     this.#changed = new Set(fields.changed);
     this.#keepsAnswers = fields.dialect !== undefined;
   }
 
-  run(): string[] {
+  run(): MessageList {
     const prompt = this.#promptPairs();
     const tail = this.#tailPairs(prompt.length);
-    const result: (string | null)[] = [...this.#texts];
+    const result: (WireMessage | null)[] = [...this.#shown];
     // Between the pairs is the reasoning that the program has dropped.
     if (!this.#keepsAnswers) result.fill(null, tail.at(-1)?.shown ?? result.length);
     for (const { shown, sent } of [...prompt, ...tail]) {
       const isKept = this.#keepsAnswers && this.#sentAt(sent).role === 'assistant';
-      if (!isKept) result[shown] = this.#sentText(sent);
+      if (!isKept) result[shown] = this.#sent[sent] ?? null;
     }
-    return result.filter((text) => text !== null);
+    return result.filter((message) => message !== null);
   }
 
   #promptPairs(): Pair[] {
     const pairs: Pair[] = [];
-    for (let i = 0; i < Math.min(this.#texts.length, this.#sent.length); i++) {
+    for (let i = 0; i < Math.min(this.#shown.length, this.#sent.length); i++) {
       const pair = { shown: i, sent: i };
       if (this.#changed.has(i) || this.#sentAt(i).role === 'assistant' || !this.#isSame(pair))
         break;
@@ -89,7 +72,7 @@ class Respelling {
   #tailPairs(start: number): Pair[] {
     const pairs: Pair[] = [];
     let sent = this.#sent.length - 1;
-    for (let shown = this.#texts.length - 1; shown >= start && sent >= start; shown--) {
+    for (let shown = this.#shown.length - 1; shown >= start && sent >= start; shown--) {
       if (this.#changed.has(shown)) break;
       if (this.#isSame({ shown, sent })) pairs.push({ shown, sent: sent-- });
       else if (!this.#isSilent(shown)) break;
@@ -100,7 +83,8 @@ class Respelling {
   }
 
   #isSame({ shown, sent }: Pair): boolean {
-    if (this.#texts[shown] === this.#sentText(sent)) return true;
+    const json = this.#sent[sent]?.json;
+    if (json && this.#shown[shown]?.json.equals(json)) return true;
     return keyOf(this.#shownAt(shown)) === keyOf(this.#sentAt(sent));
   }
 
@@ -110,15 +94,11 @@ class Respelling {
   }
 
   #shownAt(index: number): ItemMessage {
-    return this.#messageOf(JSON.parse(this.#texts[index] ?? '{}'));
+    return this.#messageOf(this.#shown[index]?.value ?? {});
   }
 
   #sentAt(index: number): ItemMessage {
-    return this.#messageOf(this.#sent[index] ?? {});
-  }
-
-  #sentText(index: number): string {
-    return (this.#sentTexts[index] ??= JSON.stringify(this.#sent[index]));
+    return this.#messageOf(this.#sent[index]?.value ?? {});
   }
 }
 

@@ -35,6 +35,7 @@ export class Attempts {
   readonly #turn: OpenTurn;
   readonly #model: string;
   readonly #refused: Refused[] = [];
+  readonly #leastTokens: () => number;
   #pauses = 0;
 
   constructor(parts: GatewayParts, call: ModelCall, turn: OpenTurn) {
@@ -44,6 +45,7 @@ export class Attempts {
     this.#call = call;
     this.#turn = turn;
     this.#model = sizedName(call);
+    this.#leastTokens = call.body.measure(call.protocol.leastTokensOf);
   }
 
   /** False if no other attempt can help, or if the store fails. The program then gets the refusal. */
@@ -62,12 +64,12 @@ export class Attempts {
   async learn(read: number): Promise<{ wasTruncated: boolean }> {
     const { sizes } = this.#parts;
     try {
-      const sent = await this.#tokensIfTruncated(read);
+      const sent = this.#tokensIfTruncated(read);
       if (sent !== null && sizes.truncated(this.#model, { taken: read, sent })) this.#noteTooLong();
       await this.#learnFromRefusals(read);
       sizes.took(this.#model, read);
       if (this.prompt instanceof OwnPrompt && this.prompt.isWhole && sent === null)
-        sizes.noteTaken(this.#model, this.#bytes);
+        sizes.noteTaken(this.#model, this.#call.body.messageBytes);
       if (sent !== null || this.#refused.length > 0) await this.#refit();
       return { wasTruncated: sent !== null };
     } catch (error) {
@@ -79,36 +81,27 @@ export class Attempts {
 
   async #waitForRoom(signal: AbortSignal): Promise<boolean> {
     const ms = CROWDED_MS[this.#pauses++];
-    if (ms === undefined || !(await pause(ms * (1 + Math.random()), signal))) return false;
-    return this.prompt.restore();
+    return ms !== undefined && pause(ms * (1 + Math.random()), signal);
   }
 
   async #shorten(given: TooLong): Promise<boolean> {
     const { protocol, body } = this.#call;
-    const sent = await this.prompt.sent();
-    const refusal = withoutQuotes(given, sent?.json ?? '', JSON.stringify(body.fields));
+    const usedTokens = await this.prompt.usedTokens();
+    const refusal = withoutQuotes(given, body.sentJson, JSON.stringify(body.fields));
     if (refusal.isOfModel) this.#noteTooLong();
-    if (sent === null) return false;
+    if (!body.isWhole) return false;
     if (refusal.limit !== null && refusal.isOfModel)
       this.#parts.sizes.stated(this.#model, refusal.limit);
-    const count = this.#refused.push({
-      refusal,
-      usedTokens: sent.tokens,
-      isUncounted: protocol.hasUncounted(sent.json),
-    });
-    const share = this.#shareThatFits(refusal, sent.tokens);
-    return count <= SHORTER_MAX && share > 0 && this.prompt.shorten(sent, share);
+    const isUncounted = protocol.hasUncounted(body.sentJson);
+    const count = this.#refused.push({ refusal, usedTokens, isUncounted });
+    const share = this.#shareThatFits(refusal, usedTokens);
+    return count <= SHORTER_MAX && share > 0 && this.prompt.shorten(usedTokens, share);
   }
 
   #noteTooLong(): void {
-    if (this.#turn.own !== undefined) this.#parts.sizes.noteTooLong(this.#model, this.#bytes);
+    if (this.#turn.own !== undefined)
+      this.#parts.sizes.noteTooLong(this.#model, this.#call.body.messageBytes);
     this.prompt.noteTooLong();
-  }
-
-  /** Of the request's messages. */
-  get #bytes(): number {
-    const { protocol, body } = this.#call;
-    return body.bytesOf(protocol.member);
   }
 
   /** Of the refused messages. 0 or less: the room that the request keeps for its answer leaves none. */
@@ -132,21 +125,20 @@ export class Attempts {
     if (last === undefined) return;
     const { refusal, isUncounted, usedTokens } = last;
     if (!refusal.isOfModel || refusal.limit !== null || isUncounted) return;
-    const { tokens } = (await this.prompt.sent()) ?? { tokens: usedTokens };
+    const tokens = await this.prompt.usedTokens();
     const taken = read || tokens;
     const sent = (usedTokens * taken) / tokens;
     this.#parts.sizes.refused(this.#model, { taken, sent, answerTokens: this.#answerTokens });
   }
 
   /** Null unless it is sure that the model has read fewer tokens than it was sent. Ollama does that silently. */
-  async #tokensIfTruncated(read: number): Promise<number | null> {
+  #tokensIfTruncated(read: number): number | null {
     const { protocol, body } = this.#call;
     if (protocol.isEditedByProvider(body.fields)) return null;
     if (read < TRUNCATED_TOKENS_MIN || read >= READ_SHARE_MIN * this.prompt.countedTokens)
       return null;
-    const sent = await this.prompt.sent();
     // Our own count would not do: tokenizers differ, and templates leave out reasoning.
-    const least = sent === null || sent.hasChanged ? 0 : protocol.leastTokensOf(sent.json);
+    const least = this.#leastTokens();
     return read < READ_SHARE_MIN * least ? least : null;
   }
 

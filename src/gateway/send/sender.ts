@@ -19,14 +19,12 @@ export interface Sending {
   readonly usageRequest: JsonObject;
   /** Any refusal may be of `usageRequest`, until the model has accepted one. Else only one that names it. */
   readonly mayBeRefusedUnnamed?: boolean;
-  /** The members that the call still needs once the upstream has its body. Null: it needs all for now. */
-  readonly isNeeded: ((member: string) => boolean) | null;
   readonly signal: AbortSignal;
 }
 
 export class Sender {
   readonly #upstream: Upstream;
-  /** Models that have accepted a request for the usage. A body for them need not be kept for a second try. */
+  /** Models that have accepted a request for the usage. */
   readonly #accepting = new LruCache<true>(MODELS_MAX, () => 1);
 
   constructor(upstream: Upstream) {
@@ -35,20 +33,13 @@ export class Sender {
 
   /** Resolves to the answer's beginning, or to the error for a program that gets none. */
   async send(call: Call, sending: Sending): Promise<UpstreamAnswer | ApiError> {
-    const { vendor, changes, usageRequest, isNeeded } = sending;
+    const { vendor, changes, usageRequest } = sending;
     const { body } = call;
-    const shrink = () => void (isNeeded && body?.shrink(isNeeded));
-    if (body === null || Object.keys(usageRequest).length === 0)
-      return this.#open(call, sending, shrink);
+    if (body === null || Object.keys(usageRequest).length === 0) return this.#open(call, sending);
 
     const model = vendor.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
     const hasAccepted = this.#accepting.get(model) === true;
-    const onSent = hasAccepted ? shrink : () => undefined;
-    const answer = await this.#open(
-      call,
-      { ...sending, changes: { ...changes, ...usageRequest } },
-      onSent,
-    );
+    const answer = await this.#open(call, { ...sending, changes: { ...changes, ...usageRequest } });
     if (answer instanceof ApiError) return answer;
     if (answer.error === null) this.#accepting.keep(model, true);
     const refusal = answer.error?.refusal;
@@ -60,19 +51,14 @@ export class Sender {
       INVALID.includes(answer.status);
     if (isNamed || isSuspect) {
       this.#accepting.delete(model);
-      if (body.isWhole) return this.#open(call, sending, shrink);
+      if (body.isWhole) return this.#open(call, sending);
     }
-    shrink();
     return answer;
   }
 
-  #open(
-    call: Call,
-    { path, changes, signal }: Sending,
-    onSent: () => void,
-  ): Promise<UpstreamAnswer | ApiError> {
+  #open(call: Call, { path, changes, signal }: Sending): Promise<UpstreamAnswer | ApiError> {
     const { api, headers, query } = call;
-    const body = call.body && { type: call.body.type, pieces: call.body.pieces(changes), onSent };
+    const body = call.body?.send(changes) ?? null;
     return this.#upstream
       .open(path, { api, body, headers, query, signal })
       .catch((error: unknown) => failureOf(error, signal));

@@ -5,14 +5,23 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { ApiError } from '../../base/errors.ts';
+import type { WaitingBody } from '../../ingest/index.ts';
+import { WaitingBodies } from './waiting-bodies.ts';
 import { isReading } from './rights.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
 
 declare module 'fastify' {
   interface FastifyRequest {
-    /** Counts a large body with fewer bytes from now on. Null if it is not counted. */
-    shrinkBody: ((bytes: number) => void) | null;
+    /** Null if the body is not counted. */
+    bodyPlace: BodyPlace | null;
   }
+}
+
+interface BodyPlace {
+  /** Counts the body with fewer bytes from now on. */
+  shrink(bytes: number): void;
+  /** Counts it among those that wait for a model instead, if there is room. */
+  wait(body: WaitingBody): void;
 }
 
 export const SMALL_BYTES = 64 * 1024;
@@ -21,6 +30,8 @@ const BODIES_MAX = 8;
 const BODIES_BYTES_MAX = 64 * 1024 * 1024;
 /** Waiting bodies, which take no memory yet: so many times more. */
 const BODIES_WAITING_MAX = 64;
+/** Bodies of calls that wait for a model: so many times the running ones. */
+const BODIES_KEPT_MAX = 4;
 /** One answer has at most 64 MiB. */
 const ANSWERS_BYTES_MAX = 128 * 1024 * 1024;
 /** A client that has not read a large answer by then is disconnected. */
@@ -41,7 +52,7 @@ interface MemoryLimits {
 
 /**
  * Bounds the bodies of all routes registered on `api` afterwards. A large body is read only once there is room for it, and
- * counts until its request is answered, or its route has dropped it. Call it after the hook that checks keys.
+ * counts until its request is answered, or waits for a model. Call it after the hook that checks keys.
  */
 export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, clientOf }: MemoryLimits): void {
   const running = Math.min(BODIES_MAX * bodyBytesMax, BODIES_BYTES_MAX);
@@ -52,7 +63,8 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
     waiting: BODIES_WAITING_MAX * running,
     waitingPerClient: (BODIES_WAITING_MAX / 4) * running,
   });
-  api.decorateRequest('shrinkBody', null);
+  const kept = new WaitingBodies(BODIES_KEPT_MAX * running);
+  api.decorateRequest('bodyPlace', null);
   api.addHook('onRequest', (request, reply, done) => {
     const announced = announcedBytes(request);
     if (announced !== null && announced <= SMALL_BYTES) return done();
@@ -64,13 +76,22 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
     queue.enterWithin(waitMs, client, bytes).then((leave) => {
       if (reply.raw.closed) return leave();
       let place = { bytes, leave };
-      request.shrinkBody = (fewer) => {
+      const shrink = (fewer: number): void => {
         if (fewer >= place.bytes || reply.raw.closed) return;
         const larger = place;
         place = fewer <= SMALL_BYTES ? NO_PLACE : { bytes: fewer, leave: queue.enterNow(client, fewer) };
         larger.leave();
       };
-      reply.raw.once('close', () => place.leave());
+      const wait = (body: WaitingBody): void => {
+        const isCounted = body.bytes > SMALL_BYTES && !reply.raw.closed;
+        if (!isCounted) kept.delete(request);
+        if (!isCounted || kept.keep(request, { ...body, client: client() })) shrink(0);
+      };
+      request.bodyPlace = { shrink, wait };
+      reply.raw.once('close', () => {
+        kept.delete(request);
+        place.leave();
+      });
       done();
     }, (error: Error) => {
       leaveUnread(request, reply);

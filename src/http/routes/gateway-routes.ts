@@ -6,11 +6,10 @@ import { BASE_URLS, type BaseUrl } from '../../base/base-urls.ts';
 import { ApiError, type ErrorCode } from '../../base/errors.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
-import { ModelRequest, ModelUpload, type ModelBody } from '../../ingest/index.ts';
+import { ModelRequest, ModelUpload, type ModelBody, type OnWait } from '../../ingest/index.ts';
 import type { Call, Gateway } from '../../gateway/index.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
 import { clip } from '../hooks/audit-details.ts';
-import { SMALL_BYTES } from '../hooks/memory-limits.ts';
 import { assertRight, isReading, type DeclaredCall } from '../hooks/rights.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import {
@@ -120,15 +119,15 @@ function mountCall(api: Api, upstreamCall: UpstreamCall, deps: ApiRouteDeps): vo
 async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Promise<void> {
   const { request } = reply;
   const gateway = gatewayOf(deps);
-  const call = callOf(request, reply, deps);
-  const { body } = call;
-  if (!(body instanceof ModelRequest)) return gateway.passOn(path, call);
   const protocol = gateway.protocolAt(path);
+  const responses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
+  const body = modelBodyOf(request, (protocol ?? responses)?.member ?? 'messages');
+  const call = callOf(reply, body, deps);
+  if (!(body instanceof ModelRequest)) return gateway.passOn(path, call);
   const turn = protocol && turnOf(request, { protocol, body }, deps);
   if (turn !== null) return gateway.answer({ ...call, ...turn });
 
   // A compaction or a count of tokens may go on from a stored conversation.
-  const responses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
   const { conversation, previous_response_id: previous } = body.fields;
   const namesStored = responses !== null && (conversation || placeOfResponse(previous));
   const after = namesStored ? turnOf(request, { protocol: responses, body }, deps) : null;
@@ -203,16 +202,16 @@ function gatewayOf({ gateway }: ApiRouteDeps): Gateway {
   );
 }
 
-function callOf(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps): Call {
+function callOf(reply: FastifyReply, body: ModelBody | null, deps: ApiRouteDeps): Call {
   const { config, clientOf, metrics, record } = deps;
-  const { raw } = reply;
+  const { raw, request } = reply;
   const api = modelApiOf(request.url, request.headers) ?? 'openai';
   return {
     api,
     client: () => clientOf(request),
     tenant: request.grant.tenant,
     ...appNameOf(request),
-    body: isReading(request.method) ? null : modelBodyOf(request),
+    body,
     ...passedParts(request, config, { hasKey: gatewayOf(deps).hasKey(api) }),
     onLeave: (left) =>
       raw.closed ? left() : void raw.once('close', () => raw.writableEnded || left()),
@@ -232,18 +231,18 @@ function callOf(request: FastifyRequest, reply: FastifyReply, deps: ApiRouteDeps
   };
 }
 
-function modelBodyOf(request: FastifyRequest): ModelBody {
+function modelBodyOf(request: FastifyRequest, member: string): ModelBody | null {
+  if (isReading(request.method)) return null;
   // Without Content-Length, the body has been counted with the largest size.
-  request.shrinkBody?.(bodyOf(request).length);
-  const onShrink = (bytes: number): void => {
+  request.bodyPlace?.shrink(bodyOf(request).length);
+  const onWait: OnWait = (waiting) => {
     request.body = NO_BODY;
-    request.shrinkBody?.(bytes);
+    request.bodyPlace?.wait(waiting);
   };
-  const options = { smallBytes: SMALL_BYTES, onShrink };
   const type = request.headers['content-type'] ?? '';
   const body = type.toLowerCase().startsWith(FORM)
-    ? new ModelUpload(bodyOf(request), type, options)
-    : new ModelRequest(bodyOf(request), options);
+    ? new ModelUpload(bodyOf(request), type, onWait)
+    : new ModelRequest(bodyOf(request), { member, onWait });
   const { model } = body.fields;
   if (typeof model === 'string') request.audited = { model: clip(model) };
   return body;

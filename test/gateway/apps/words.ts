@@ -1,5 +1,6 @@
 /** Histories in short. A word's first letter is its role; `c` is a call, `r` its result, `t` reasoning and `&` a reference. */
 import { responses } from '../../../src/gateway/protocols/responses.ts';
+import { madeRequest } from '../turns/made-request.ts';
 
 function itemOf(word: string): object {
   const call_id = word.slice(1);
@@ -11,4 +12,4 @@ function itemOf(word: string): object {
 }
 
 export const messagesOf = (words: string) =>
-  responses.messagesOf({ input: words.split(' ').map(itemOf) });
+  responses.messagesOf(madeRequest({ input: words.split(' ').map(itemOf) }));

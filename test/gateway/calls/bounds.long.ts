@@ -59,7 +59,13 @@ test('without a reader, chunks are written together, and a silent call is renewe
   assert.deepEqual(await stored('slow'), ['Q', 'abc']);
 });
 
-test('calls that wait for their model hold neither their bodies nor the room for bodies', async () => {
+test('calls that wait for their model take bounded memory, and no room for bodies', async () => {
+  // It keeps 32 of the largest bodies.
+  const limit = '500000';
+  const small = await startGateway({
+    env: { FASTPACA_MAX_BODY_BYTES: limit, FASTPACA_MAX_MESSAGE_BYTES: limit },
+    callsMax: 1000,
+  });
   setFlagsFromString('--expose-gc');
   const collect: () => void = runInNewContext('gc');
   const usedBytes = (): number => {
@@ -68,7 +74,7 @@ test('calls that wait for their model hold neither their bodies nor the room for
     const { heapUsed, external } = process.memoryUsage();
     return heapUsed + external;
   };
-  const image_url = { url: `data:image/png;base64,${Buffer.alloc(3_000_000).toString('base64')}` };
+  const image_url = { url: `data:image/png;base64,${Buffer.alloc(370_000).toString('base64')}` };
   const body = Buffer.from(
     JSON.stringify({
       model: 'gpt-4o',
@@ -79,10 +85,10 @@ test('calls that wait for their model hold neither their bodies nor the room for
   const answers: Promise<number | undefined>[] = [];
   const wait = async (path: string): Promise<void> => {
     const held = new Promise<number>((resolve) =>
-      model.next.push(({ out }) => resolve(outs.push(out))),
+      small.model.next.push(({ out }) => resolve(outs.push(out))),
     );
     // Without Content-Length, a body is counted with the largest size.
-    const sending = request(`${url}/v1${path}/chat/completions`, {
+    const sending = request(`${small.url}/v1${path}/chat/completions`, {
       method: 'POST',
       headers: { 'content-type': 'application/json', 'transfer-encoding': 'chunked' },
     });
@@ -90,13 +96,13 @@ test('calls that wait for their model hold neither their bodies nor the room for
       once(sending.end(body), 'response').then(([answer]) => answer.resume().statusCode),
     );
     await held;
-    model.seen.length = 0;
+    small.model.seen.length = 0;
   };
-  const count = 10;
-  for (const pathOf of [() => '', (i: number) => `/contexts/large-${i}`]) {
+  const count = 80;
+  for (const pathOf of [() => '', (i: number) => `/contexts/large-${i}`, () => '/apps/large']) {
     const before = usedBytes();
     for (let i = 0; i < count; i++) await wait(pathOf(i));
-    await until('the memory', () => usedBytes() - before < (count * body.length) / 3);
+    await until('the memory', () => usedBytes() - before < 0.7 * count * body.length);
   }
   for (const out of outs) out.writeHead(200).end('{}');
   assert.deepEqual(new Set(await Promise.all(answers)), new Set([200]));

@@ -17,6 +17,7 @@ import { maskedAnswer } from '../../../src/gateway/relay/masked-answer.ts';
 import { Reply } from '../../../src/gateway/relay/reply.ts';
 import { UpstreamError, type UpstreamAnswer } from '../../../src/models/upstream.ts';
 import { reportReader } from '../../../src/service/index.ts';
+import { madeRequest } from '../turns/made-request.ts';
 
 const { signal } = new AbortController();
 const [SSE, JSON_TYPE] = ['text/event-stream', 'application/json'];
@@ -71,7 +72,7 @@ function startTurn(t: TestContext, stream = true) {
   const program = startProgram(t);
   const chunks: string[] = [];
   const meter = { noteOutput: t.mock.fn(), noteCharge() {} };
-  const call = { protocol: chatCompletions, body: { fields: { stream } } } as unknown as Turn;
+  const call = { protocol: chatCompletions, body: madeRequest({ stream }) } as unknown as Turn;
   const reply = new Reply(call, {
     respond: program.respond,
     signal,
@@ -288,7 +289,7 @@ async function startPassing(
   };
   const call = {
     tenant: 't',
-    body: { fields: { model: 'asked' } },
+    body: madeRequest({ model: 'asked' }),
     hasLeft: async () => false,
     respond: program.respond,
   };

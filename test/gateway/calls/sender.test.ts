@@ -10,7 +10,7 @@ interface Try {
   readonly status?: number;
   readonly words?: string;
   readonly model?: string;
-  readonly isLarge?: boolean;
+  readonly isDropped?: boolean;
   readonly mayBeRefusedUnnamed?: boolean;
 }
 
@@ -19,37 +19,35 @@ async function attemptsOf(calls: readonly Try[]): Promise<string> {
   const upstream = { open: null as unknown };
   const sender = new Sender(upstream as never);
   let attempts: string[] = [];
-  for (const { status = 200, words = '', model = 'm', isLarge, mayBeRefusedUnnamed } of calls) {
+  for (const { status = 200, words = '', model = 'm', isDropped, mayBeRefusedUnnamed } of calls) {
     attempts = [];
-    upstream.open = async (_path: string, sent: { body: { pieces: Buffer[]; onSent(): void } }) => {
+    upstream.open = async (_path: string, sent: { body: { pieces: Buffer[] } }) => {
       const fields = sentFields(sent.body.pieces);
       if (fields.messages === undefined || fields.store !== false) attempts.push('damaged');
       attempts.push('stream_options' in fields ? 'usage' : 'plain');
-      sent.body.onSent();
+      if (isDropped) body.drop();
       return { status, error: status === 200 ? null : { refusal: readRefusal(status, words) } };
     };
-    const body = madeRequest({ model, messages: [] }, isLarge ? 0 : 1000);
+    const body = madeRequest({ model, messages: [] });
     await sender.send({ body } as never, {
       path: '/chat/completions',
       vendor: chatCompletions,
       changes: { store: false },
       usageRequest: { stream_options: {} },
       ...(mayBeRefusedUnnamed && { mayBeRefusedUnnamed }),
-      isNeeded: (member) => member !== 'messages',
       signal: new AbortController().signal,
     });
-    assert.equal(body.isWhole, !isLarge, 'only a large body is dropped');
   }
   return attempts.join(' ');
 }
 
 const NAMED = { status: 400, words: 'Unknown: stream_options' };
-const LARGE = { ...NAMED, isLarge: true };
+const DROPPED = { ...NAMED, isDropped: true };
 const UNNAMED = { status: 400, mayBeRefusedUnnamed: true };
 
 // prettier-ignore
 const CASES: [name: string, calls: Try[], attempts: string][] = [
-  ['a large request that is accepted', [{ isLarge: true }], 'usage'],
+  ['a large request that is accepted', [{ isDropped: true }], 'usage'],
   ['a refusal that names the member', [{}, NAMED], 'usage plain'],
   ['a refusal that names another', [{ status: 400, words: 'Use max_completion_tokens' }], 'usage'],
   ['a refusal that names none', [{ status: 400 }], 'usage'],
@@ -60,8 +58,7 @@ const CASES: [name: string, calls: Try[], attempts: string][] = [
   ['the same once the model has accepted the member', [{}, UNNAMED], 'usage'],
   ['the same once another model has', [{ model: 'other' }, UNNAMED], 'usage plain'],
   ['the same after an outage', [{ status: 503 }, UNNAMED], 'usage plain'],
-  ['a large request that was dropped', [{}, LARGE], 'usage'],
-  ['the next large request', [{}, LARGE, LARGE], 'usage plain'],
+  ['a large request that was dropped', [{}, DROPPED], 'usage'],
 ];
 
 for (const [name, calls, attempts] of CASES)

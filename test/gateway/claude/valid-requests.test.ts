@@ -9,9 +9,8 @@ import {
 } from '../../../src/gateway/protocols/messages-cuts.ts';
 import { OPENING } from '../../../src/providers/index.ts';
 import { assistant, MARK, result, text, use, user, type Json } from './setup.ts';
+import { listOf, madeRequest, valuesOf } from '../turns/made-request.ts';
 
-const textsOf = (messages: readonly object[]) => messages.map((each) => JSON.stringify(each));
-const parsed = (texts: readonly string[]): Json[] => texts.map((each) => JSON.parse(each));
 const marked = (words: string) => text(words, { cache_control: MARK });
 const [Q, A] = [user(text('Q')), assistant(text('A'))];
 const STAND_IN = { role: 'user', content: OPENING };
@@ -47,7 +46,7 @@ const CUTS: [name: string, kept: object[], valid: object[], dropped?: object[], 
 for (const [name, kept, valid, dropped = [], request = {}] of CUTS) {
   test(`a valid cut that ${name}`, () => {
     assert.deepEqual(
-      parsed(validCut({ kept: textsOf(kept), dropped: textsOf(dropped) }, request)),
+      valuesOf(validCut({ kept: listOf(kept), dropped: listOf(dropped) }, madeRequest(request))),
       valid,
     );
   });
@@ -67,12 +66,12 @@ const WINDOWS: [name: string, shown: object[], fields: object, request: Json, va
 ];
 
 const windowOf = (shown: object[], fields: object) =>
-  ({ messages: Buffer.from(JSON.stringify(shown)), fields }) as never;
+  ({ messages: listOf(shown), fields }) as never;
 
 for (const [name, shown, fields, request, valid] of WINDOWS) {
   test(`a valid window with ${name}`, () => {
     assert.deepEqual(
-      JSON.parse(String(validWindow(windowOf(shown, fields), request).messages)),
+      valuesOf(validWindow(windowOf(shown, fields), madeRequest(request)).messages),
       valid,
     );
   });
@@ -80,14 +79,14 @@ for (const [name, shown, fields, request, valid] of WINDOWS) {
 
 test('the changed messages of a window are counted from its compaction', () => {
   const window = windowOf([Q, A, Q, SIGNED, Q], { changed: [2, 3, 4] });
-  assert.deepEqual(validWindow(window, {}).fields.changed, [0, 1]);
+  assert.deepEqual(validWindow(window, madeRequest({})).fields.changed, [0, 1]);
 });
 
 test('only the newest answers keep their thinking, and an answer with nothing else goes', () => {
   const thinks = assistant({ type: 'thinking' }, text('A'));
   const history = [Q, assistant({ type: 'redacted_thinking' }), Q, thinks, Q, thinks];
-  assert.deepEqual(parsed(withFreshThinking(textsOf(history), 1)), [Q, Q, A, Q, thinks]);
-  assert.deepEqual(parsed(withFreshThinking(textsOf(history), 5)), history);
+  assert.deepEqual(valuesOf(withFreshThinking(listOf(history), 1)), [Q, Q, A, Q, thinks]);
+  assert.deepEqual(valuesOf(withFreshThinking(listOf(history), 5)), history);
 });
 
 const HOUR = { cache_control: { ...MARK, ttl: '1h' } };
@@ -105,10 +104,10 @@ const MARKS: [name: string, messages: string, others: Json, valid: string][] = [
 
 for (const [name, marks, others, valid] of MARKS) {
   test(`the cache marks that stay with ${name}`, () => {
-    const texts = textsOf([...marks].map((mark) => user(mark === 'h' ? HOUR : marked('Q'))));
+    const texts = listOf([...marks].map((mark) => user(mark === 'h' ? HOUR : marked('Q'))));
     const kept = withValidMarks(texts, { others, isPrompt: () => false });
     assert.equal(
-      kept.map((each, i) => (each.includes('cache_control') ? marks[i] : '-')).join(''),
+      kept.map((each, i) => (each.json.includes('cache_control') ? marks[i] : '-')).join(''),
       valid,
     );
   });

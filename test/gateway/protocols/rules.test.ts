@@ -7,7 +7,8 @@ import { newResponseId } from '../../../src/base/response-ids.ts';
 import { chatCompletions as chat } from '../../../src/gateway/protocols/chat-completions.ts';
 import { messages } from '../../../src/gateway/protocols/messages.ts';
 import { responses } from '../../../src/gateway/protocols/responses.ts';
-import type { WindowParts } from '../../../src/service/index.ts';
+import type { Window } from '../../../src/gateway/protocols/protocol.ts';
+import { listOf, madeRequest, valuesOf } from '../turns/made-request.ts';
 
 function table(name: string, read: (given: JsonObject) => unknown, rows: [JsonObject, unknown][]) {
   test(name, () => {
@@ -102,9 +103,9 @@ test('the fewest tokens of a window leave out what a model may not read', () => 
     { content: [text('a</think>b c')] },
     { output: 'd' },
   ];
-  assert.equal(responses.leastTokensOf(bytes(window)), 3);
-  assert.equal(messages.leastTokensOf(bytes([USER])), 1);
-  assert.equal(messages.leastTokensOf(bytes([USER, { content: [{ type: 'compaction' }] }])), 0);
+  assert.equal(responses.leastTokensOf(listOf(window)), 3);
+  assert.equal(messages.leastTokensOf(listOf([USER])), 1);
+  assert.equal(messages.leastTokensOf(listOf([USER, { content: [{ type: 'compaction' }] }])), 0);
 });
 table(
   'only a stream that lacks it is asked for its usage, with its other options',
@@ -148,7 +149,7 @@ table(
   'a system prompt is stored without empty blocks and the line for billing',
   (given) =>
     messages
-      .messagesOf({ ...given, messages: [USER] })
+      .messagesOf(madeRequest({ ...given, messages: [USER] }))
       .slice(0, -1)
       .map(({ parts }) => parts),
   [
@@ -160,11 +161,15 @@ table(
 test('a malformed request is refused with the path of its fault', () => {
   const refuses = (read: () => unknown, path: string) => assert.throws(read, { fields: { path } });
   for (const api of [chat, messages]) {
-    refuses(() => api.messagesOf({ messages: [] }), 'messages');
-    refuses(() => api.messagesOf({ messages: [USER, { content: 'Q' }] }), 'messages[1]');
+    refuses(() => api.messagesOf(madeRequest({ messages: [] })), 'messages');
+    refuses(() => api.messagesOf(madeRequest({ messages: 'Q' })), 'messages');
+    refuses(
+      () => api.messagesOf(madeRequest({ messages: [USER, { content: 'Q' }] })),
+      'messages[1]',
+    );
   }
-  refuses(() => responses.messagesOf({ input: 7 }), 'input');
-  refuses(() => responses.messagesOf({ input: [{ id: 'a' }, {}] }), 'input[1]');
+  refuses(() => responses.messagesOf(madeRequest({ input: 7 })), 'input');
+  refuses(() => responses.messagesOf(madeRequest({ input: [{ id: 'a' }, {}] })), 'input[1]');
   refuses(() => responses.stateOf({ conversation: { id: 7 } }), 'conversation');
   refuses(
     () => responses.stateOf({ conversation: 'c', previous_response_id: newResponseId('c', 1) }),
@@ -205,11 +210,14 @@ test("a window's instructions follow the request's, and a real output replaces i
   const call = { type: 'function_call', call_id: 'a' };
   const window = {
     fields: { instructions: 'Stored' },
-    messages: bytes([call, output('a', 'none'), output('b', 'B')]),
-  } as unknown as WindowParts;
-  const got = responses.afterWindow?.({ instructions: 'Sent', input: [output('a', 'A')] }, window);
-  assert.equal(String(got?.['instructions']), '"Sent\\n\\nStored"');
-  assert.deepEqual(JSON.parse(String(got?.['input'])), [call, output('b', 'B'), output('a', 'A')]);
+    messages: listOf([call, output('a', 'none'), output('b', 'B')]),
+  } as unknown as Window;
+  const got = responses.afterWindow?.(
+    madeRequest({ instructions: 'Sent', input: [output('a', 'A')] }),
+    window,
+  );
+  assert.equal(got?.fields['instructions'], 'Sent\n\nStored');
+  assert.deepEqual(valuesOf(got?.messages ?? []), [call, output('b', 'B'), output('a', 'A')]);
 });
 
 test('an answer without a spelling is rebuilt from its parts', () => {
@@ -277,11 +285,11 @@ test('headers of limits and ids reach the program, and those of the account do n
 test('the stored system prompt is sent only if the request has other words', () => {
   const window = {
     fields: { system: [text('S')] },
-    messages: bytes([USER]),
-  } as unknown as WindowParts;
+    messages: listOf([USER]),
+  } as unknown as Window;
   const sent = (system: unknown) =>
-    messages.withWindow({ system, messages: [USER] }, window)['system']?.toString();
-  const stored = JSON.stringify([text('S')]);
+    messages.withWindow(madeRequest({ system, messages: [USER] }), window).fields['system'];
+  const stored = [text('S')];
   assert.deepEqual([[text(BILLING), text('S')], 'Other', undefined].map(sent), [
     undefined,
     stored,
@@ -291,9 +299,11 @@ test('the stored system prompt is sent only if the request has other words', () 
 
 test("an item is bound to the reasoning before it only until the user's next message", () => {
   const said = { type: 'message', id: 'm', role: 'assistant', content: [] };
-  const sent = responses.messagesOf({
-    input: [{ type: 'reasoning', summary: [] }, said, USER, said],
-  });
+  const sent = responses.messagesOf(
+    madeRequest({
+      input: [{ type: 'reasoning', summary: [] }, said, USER, said],
+    }),
+  );
   assert.deepEqual(
     sent.map(({ spelt }) => spelt?.followsReasoning === true),
     [false, true, false, false],

@@ -7,7 +7,7 @@ import { chatCompletions } from '../../../src/gateway/protocols/chat-completions
 import { ModelSizes } from '../../../src/gateway/send/sizes.ts';
 import { readRefusal } from '../../../src/models/refusal.ts';
 import { SUMMARY_PREFIX } from '../../../src/service/index.ts';
-import { madeRequest, sentFields } from './made-request.ts';
+import { listOf, madeRequest, sentFields } from './made-request.ts';
 
 const HISTORY = Array.from({ length: 41 }, (_, i) => ({
   role: i % 2 ? 'assistant' : 'user',
@@ -19,10 +19,7 @@ const EDITS = { context_management: [{ type: 'compaction' }] };
 /** A protocol whose thinking is bound. It notes how many answers keep theirs. */
 const THINKING = {
   ...chatCompletions,
-  withFreshThinking: (texts: readonly string[], fresh: number) => [
-    ...texts,
-    JSON.stringify({ fresh }),
-  ],
+  withFreshThinking: (list: readonly object[], fresh: number) => [...list, ...listOf([{ fresh }])],
 };
 
 interface Setup {
@@ -39,7 +36,7 @@ interface Setup {
 }
 
 async function start({ budget = 5000, ...setup }: Setup = {}) {
-  const body = madeRequest({ model: 'm', messages: HISTORY, ...setup.request }, 0);
+  const body = madeRequest({ model: 'm', messages: HISTORY, ...setup.request });
   const conversation = {
     info: async () => null,
     async window(_format: string, smaller: number | null) {
@@ -48,7 +45,7 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
       if (setup.own && shown.length > 1) shown.splice(0, 1, ...HISTORY.slice(0, 1));
       const summary = setup.hasSummary ? [{ role: 'user', content: SUMMARY_PREFIX }] : [];
       const tokens = { used_tokens: 100 * shown.length, token_budget: smaller ?? budget };
-      const messages = Buffer.from(JSON.stringify([...summary, ...shown]));
+      const messages = listOf([...summary, ...shown]);
       return { messages, fields: { version: 7, ...tokens, ...setup.window } };
     },
   };
@@ -71,7 +68,8 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
   const call = { protocol: chatCompletions, body, cuts: 'aboveBudget', ...setup.call };
   const attempts = new Attempts({ sizes } as never, call as never, turn as never);
   await attempts.prompt.prepare();
-  const got = (): { content?: string; fresh?: number }[] => sentFields(body.pieces({})).messages;
+  const got = (): { content?: string; fresh?: number }[] =>
+    sentFields(body.send({}).pieces).messages;
   const refuse = (words: string, status = 400, signal = new AbortController().signal) =>
     attempts.prepareNext(readRefusal(status, words), signal);
   return { attempts, prompt: attempts.prompt, body, conversation, sizes, got, refuse };
@@ -222,29 +220,19 @@ for (const [name, setup, read, wasTruncated] of TRUNCATIONS) {
   });
 }
 
-test('a window that has grown since the call shows no truncation', async () => {
-  const window = { version: 7 };
-  const { attempts } = await start({ window });
-  window.version++;
-  assert.deepEqual(await attempts.learn(2000), { wasTruncated: false });
-});
-
 test('a store that fails leaves the program its refusal or its answer', async () => {
   const { conversation, refuse, attempts } = await start();
   conversation.window = () => Promise.reject(new ApiError('raft_unavailable', 'No quorum.'));
   assert.equal(await refuse(TOO_LONG), false);
-  assert.deepEqual(await attempts.learn(2000), { wasTruncated: false });
+  assert.deepEqual(await attempts.learn(4100), { wasTruncated: false });
 });
 
-test('a dropped request gets its window or its cut again, but cannot be repeated whole', async () => {
-  for (const [setup, count] of [
-    [{ turn: { budget: 1100 } }, 11],
-    [{ own: {}, budget: 1200 }, 12],
-    [{ own: {} }, undefined],
-  ] as const) {
-    const { body, prompt, got } = await start(setup);
-    body.shrink((member) => member !== 'messages');
-    assert.deepEqual([await prompt.restore(), got()?.length], [count !== undefined, count]);
+test('a dropped request is not cut, and still shows a truncation', async () => {
+  for (const setup of [{}, { own: {} }]) {
+    const { body, refuse, attempts } = await start(setup);
+    body.drop();
+    assert.equal(await refuse(TOO_LONG), false);
+    assert.deepEqual(await attempts.learn(2000), { wasTruncated: true });
   }
 });
 

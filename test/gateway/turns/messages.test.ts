@@ -9,6 +9,7 @@ import { ownPlaces, receiptOf, withReceipt } from '../../../src/gateway/end/rece
 import { typedPart } from '../../../src/gateway/protocols/spelling.ts';
 import type { ItemMessage } from '../../../src/providers/index.ts';
 import type { ContextInfo } from '../../../src/service/index.ts';
+import { madeRequest } from './made-request.ts';
 
 const said = (text: string, role = 'user') => ({ role, parts: [{ type: 'text', text }] });
 const thought = (text: string) => ({ role: 'assistant', parts: [{ type: 'reasoning', text }] });
@@ -47,7 +48,7 @@ const COMPARED: [name: string, a: object, b: object, isSame: boolean][] = [
 for (const [name, a, b, isSame] of COMPARED) {
   test(`a history with ${name} is ${isSame ? 'the same' : 'another'}`, () => {
     const keys = (item: object) =>
-      itemsOf(responses.messagesOf({ input: [item] }))
+      itemsOf(responses.messagesOf(madeRequest({ input: [item] })))
         .map(({ key }) => key)
         .join();
     assert.equal(keys(a) === keys(b), isSame);

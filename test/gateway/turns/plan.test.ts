@@ -14,6 +14,7 @@ import {
 import { responses } from '../../../src/gateway/protocols/responses.ts';
 import { withReceipt } from '../../../src/gateway/end/receipt.ts';
 import type { ItemMessage } from '../../../src/providers/index.ts';
+import { madeRequest } from './made-request.ts';
 
 const ROLES: Readonly<Record<string, string>> = { S: 'system', Q: 'user', A: 'assistant' };
 
@@ -30,7 +31,7 @@ function messageOf(text: string): ItemMessage {
   }[letter];
   if (item === undefined)
     return { id: text, role: ROLES[letter] ?? '', parts: [{ type: 'text', text }] };
-  const { role, parts } = responses.messagesOf({ input: [item] })[0] ?? assert.fail();
+  const { role, parts } = responses.messagesOf(madeRequest({ input: [item] }))[0] ?? assert.fail();
   return { id: text.toUpperCase(), role, parts };
 }
 

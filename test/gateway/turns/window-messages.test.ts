@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { windowMessages } from '../../../src/gateway/protocols/window-messages.ts';
+import { listOf } from './made-request.ts';
 
 /** A word's first letter is its role; `t` is reasoning. */
 function messageOf({ word }: Record<string, unknown>) {
@@ -27,18 +28,10 @@ const CASES: [name: string, window: string, request: string, got: string, fields
 
 for (const [name, window, request, got, fields] of CASES) {
   test(`the spelling of a window with ${name}`, () => {
-    const messages = Buffer.from(JSON.stringify(window.split(' ').map((word) => ({ word }))));
+    const messages = listOf(window.split(' ').map((word) => ({ word })));
     const sent = request.split(' ').map((word) => ({ word: `${word}+` }));
-    const list = windowMessages({ messages, fields: { changed: [], ...fields } } as never, {
-      sent,
-      others: {},
-      messageOf,
-    });
-    assert.equal(
-      JSON.parse(String(list))
-        .map(({ word }: { word: string }) => word)
-        .join(' '),
-      got,
-    );
+    const shown = { messages, fields: { changed: [], ...fields } } as never;
+    const list = windowMessages(shown, { fields: {}, messages: listOf(sent) }, messageOf);
+    assert.equal(list.map(({ value }) => value['word']).join(' '), got);
   });
 }
