@@ -6,6 +6,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { covers, scopeOf } from '../access.ts';
 import { call, client } from '../api.ts';
 import { SelectionCost } from '../costs/selection.ts';
+import { FAMILY, FamilyBar } from './family.ts';
 import { FirstSteps } from './first-steps.ts';
 import { rowOf, rowTable, type Row } from './list-rows.ts';
 import { go, linkTo, linkWith, METADATA } from '../route.ts';
@@ -37,9 +38,9 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
       <label>Status <select value=${filters['status'] ?? 'active'} onChange=${(event: Event) => go(linkWith({ status: valueOf(event) }), true)}>
         <option value="active">Active</option><option value="tombstoned">Deleted</option><option value="all">All</option>
       </select></label>
-      <a href=${linkTo(['search'], { ...filters, status: '', order: '', when: 'yesterday' })}>Filter by time</a>
+      <a href=${linkTo(['search'], { ...filters, status: '', order: '', rows: '', when: 'yesterday' })}>Filter by time</a>
     </search>
-    <p class="controls">${Object.entries(filters).filter(([name]) => name === 'order' || name.startsWith(METADATA)).map(filterChip)}</p>
+    <p class="controls">${Object.entries(filters).filter(([name]) => name === 'order' || name === 'rows' || name.startsWith(METADATA)).map(filterChip)}</p>
     ${prefixes.map((prefix) => html`<section key=${isSplit ? prefix : ''}>
       ${isSplit ? html`<h2>${prefix}*</h2>` : null}
       ${costOf(filters, prefix)}
@@ -97,11 +98,20 @@ function ofSubagents({ [SESSION]: session, ...others }: Filters): Filters | null
 /** Of the conversations with the chosen metadata, also deleted ones. */
 function costOf(filters: Filters, prefix: string): Html | null {
   const chosen = Object.entries(filters).filter(([name]) => name.startsWith(METADATA));
-  if (chosen.length === 0) return null;
+  // No filter finds the first context of a family.
+  if (chosen.length === 0 || FAMILY in filters) return null;
   const own = { ...Object.fromEntries(chosen), ...(prefix && { prefix }) };
   const subagents = ofSubagents(own);
   const [all, subject] = subagents === null ? [[own], 'these conversations'] : [[own, subagents], 'this session'];
   return html`<${SelectionCost} key=${JSON.stringify(own)} filters=${all} subject=${subject} />`;
+}
+
+/** The first context of the chosen family, which lacks the field. Its id is the first that begins so. */
+async function firstOfFamily({ [FAMILY]: root, prefix = '', ...others }: Filters, signal?: AbortSignal): Promise<ContextEntry[]> {
+  if (root === undefined || !root.startsWith(prefix)) return [];
+  const query = { ...others, prefix: root, order: 'id', include: 'preview', limit: 1 };
+  const { contexts } = await call<Page>('/contexts', { query, signal });
+  return contexts.filter(({ id, metadata }) => id === root && metadata['root_context'] !== root);
 }
 
 /** The list with its next page. */
@@ -111,7 +121,8 @@ async function extended(list: List, signal?: AbortSignal): Promise<List> {
     const subagents = list.cursor === null ? ofSubagents(list.query) : null;
     const queries = subagents === null ? [query] : [query, { ...subagents, include: 'preview', limit: SUBAGENTS_MAX }];
     const pages = await Promise.all(queries.map((one) => call<Page>('/contexts', { query: one, signal })));
-    const added = await Promise.all(pages.flatMap(({ contexts }) => contexts).map(rowOf));
+    const first = list.cursor === null ? await firstOfFamily(list.query, signal) : [];
+    const added = await Promise.all([...first, ...pages.flatMap(({ contexts }) => contexts)].map(rowOf));
     return { ...list, rows: [...list.rows, ...added], cursor: pages[0]?.next_cursor ?? null };
   } catch (error) {
     if (!(error instanceof FastpacaError) || error.path !== 'order') throw error;
@@ -120,7 +131,7 @@ async function extended(list: List, signal?: AbortSignal): Promise<List> {
 }
 
 /** The first page is read again now and then, until there is a second. `isSplit`: other lists follow, which an endless one would hide. */
-function ContextList({ filters: { status = 'active', ...filters }, scope, isSplit }: { readonly filters: Filters; readonly scope: string; readonly isSplit: boolean }): Html {
+function ContextList({ filters: { status = 'active', rows: shown, ...filters }, scope, isSplit }: { readonly filters: Filters; readonly scope: string; readonly isSplit: boolean }): Html {
   // Ids that begin alike are found by their order, however old they are.
   const order = filters['prefix'] ? 'id' : status === 'active' ? 'last_message_at' : 'updated_at';
   const query = { order, ...filters, ...(scope && { prefix: scope }), ...(status !== 'all' && { status }) };
@@ -135,8 +146,11 @@ function ContextList({ filters: { status = 'active', ...filters }, scope, isSpli
   const { rows, cursor, end } = list;
   const isFiltered = isSplit || status === 'tombstoned' || Object.keys(filters).some((name) => name !== 'order');
   const none = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
+  const root = list.query[FAMILY];
+  const isFolded = shown !== 'all' && root === undefined;
   return html`${problem(first.error)}
-    ${rows.length > 0 ? rowTable(rows) : cursor === null && end === undefined ? none : null}
+    ${root === undefined ? null : html`<${FamilyBar} key=${root} root=${root} listed=${rows} />`}
+    ${rows.length > 0 ? rowTable(rows, { isFolded, hasMore: cursor !== null }) : cursor === null && end === undefined ? none : null}
     ${cursor === null ? null : html`<${More} key=${cursor} isAuto=${!isSplit} load=${() => extended(list).then(setLonger)} />`}
     ${end === undefined ? null : html`<p class="notice" role="alert">${end} <a href=${linkWith({ order: 'id' })}>List by id</a></p>`}`;
 }

@@ -5,29 +5,38 @@ import { counted } from '../../src/base/amounts.ts';
 import { withoutPreambles } from '../../src/base/parts/preambles.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { call, contextPath } from '../api.ts';
-import { costText, failureText } from '../costs/bill.ts';
-import { linkTo } from '../route.ts';
+import { failureText } from '../costs/bill.ts';
+import { linkTo, linkWith, METADATA } from '../route.ts';
 import { numberOf, table, Time, useLoaded, type Column, type Html } from '../ui.ts';
 import { linkToMetadata, metadataText, titleOf } from './context-facts.ts';
+import { costOfAll } from './family.ts';
+import { foldsOf, mayGoOn, type Fold } from './folds.ts';
 import { previewOf } from './previews.ts';
 import { parentOf, sessionsOf } from './sessions.ts';
 import { isPacked, questionIn } from './thread.ts';
+import { withDistinctNames, type Titled } from './titles.ts';
 
 /** Messages among which the first question is looked for, as in a preview. */
 const SEARCHED = 16;
 const TAGS_MAX = 4;
 /** Fields that come first, with their labels. */
 const OWNERS = { app: 'app', user_id: 'user' };
-const SHOWN_ELSEWHERE = ['title', 'session_id', 'parent_session_id', ...Object.keys(OWNERS)];
+const SHOWN_ELSEWHERE = [
+  'title',
+  'root_context',
+  'session_id',
+  'parent_session_id',
+  ...Object.keys(OWNERS),
+];
 /** Characters of a session's id that are shown: the last ones, because many ids begin with a time. */
 const SESSION_CHARS = 8;
 
-export interface Row extends ContextEntry {
-  /** Its title, or else its first question; '' if it has neither. */
-  readonly name: string;
-}
+export type Row = ContextEntry & Titled;
 
 interface Line extends Row {
+  readonly fold: Fold<Row>;
+  /** Later pages may have more of its fold. */
+  readonly isOpen: boolean;
   readonly session: string | null;
   /** It stands below the task of its session. */
   readonly isPart: boolean;
@@ -36,11 +45,24 @@ interface Line extends Row {
 export async function rowOf(context: ContextEntry): Promise<Row> {
   const parts = context.preview?.first?.parts ?? [];
   const question = isPacked(parts) ? await questionIn(parts).catch(() => []) : parts;
-  return { ...context, name: titleOf(context) || previewOf(question) };
+  const title = titleOf(context);
+  const newest = title === '' ? (context.preview?.question ?? '') : '';
+  return { ...context, name: title || previewOf(question), question: newest };
 }
 
-export function rowTable(rows: readonly Row[]): Html {
-  const lines = sessionsOf(rows).flatMap(({ id, rows: own }) =>
+/** `hasMore`: further pages follow. */
+export function rowTable(
+  rows: readonly Row[],
+  { isFolded, hasMore }: Record<'isFolded' | 'hasMore', boolean>,
+): Html {
+  const folds = isFolded
+    ? foldsOf(rows)
+    : rows.map((head) => ({ head, members: [head], root: null }));
+  const heads = folds.map((fold) => {
+    const isOpen = hasMore && mayGoOn(fold, rows.at(-1) ?? fold.head);
+    return { ...fold.head, fold, isOpen };
+  });
+  const lines = sessionsOf(withDistinctNames(heads)).flatMap(({ id, rows: own }) =>
     own.map((row, index): Line => ({ ...row, session: id, isPart: index > 0 })),
   );
   const hasCalls = rows.some(({ preview }) => preview?.calls !== undefined);
@@ -60,7 +82,7 @@ const CALLS: readonly Column<Line>[] = [
   {
     title: 'Cost',
     kind: 'number',
-    cell: ({ preview }) => preview?.calls && costText(preview.calls.total),
+    cell: ({ fold }) => costOfAll(fold.members),
   },
 ];
 const SIZES: readonly Column<Line>[] = [
@@ -74,12 +96,21 @@ const SIZES: readonly Column<Line>[] = [
   {
     title: 'Last active',
     kind: 'number',
-    cell: (row) => html`<${Time} at=${row.last_message_at ?? row.updated_at} />`,
+    cell: ({ fold }) => html`<${Time} at=${activeAt(newestIn(fold))} />`,
   },
 ];
 
+function activeAt(row: Row): string {
+  return row.last_message_at ?? row.updated_at;
+}
+
+function newestIn({ members }: Fold<Row>): Row {
+  return members.reduce((a, b) => (activeAt(b) > activeAt(a) ? b : a));
+}
+
 function Name({ line }: { readonly line: Line }): Html {
-  const { id, status, preview, isPart } = line;
+  const { id, status, isPart } = line;
+  const { preview } = newestIn(line.fold);
   const isArchived = line.name === '' && line.trimmed_seq > 0;
   // Without the archive, the row shows its id.
   const archived = useLoaded(
@@ -116,7 +147,8 @@ async function archivedQuestion(id: string, signal: AbortSignal): Promise<string
   return texts.find((text) => text !== '') ?? '';
 }
 
-function tags({ metadata, session, isPart }: Line): Html {
+function tags(line: Line): Html {
+  const { metadata, session, isPart } = line;
   const tag = (label: string, text: string, link: string | undefined): Html =>
     html`<a href=${link}><span class="quiet">${label}</span> ${text}</a>`;
   const field = (name: string, label = name): Html =>
@@ -129,8 +161,18 @@ function tags({ metadata, session, isPart }: Line): Html {
     session && tag('session', shortened(session), linkToMetadata('session_id', session)),
   ];
   return html`<span class="tags">
-    ${isPart ? null : owners}${others.slice(0, TAGS_MAX).map((name) => field(name))}
+    ${isPart ? null : owners}${foldLink(line)}${others.slice(0, TAGS_MAX).map((name) => field(name))}
   </span>`;
+}
+
+/** Leads to a list with a row for each member. */
+function foldLink({ fold: { root, members }, isOpen, metadata }: Line): Html | null {
+  const count = `${numberOf(members.length)}${isOpen ? '+' : ''}`;
+  if (root !== null)
+    return html`<a href=${linkToMetadata('root_context', root)}>family of ${count}</a>`;
+  if (members.length === 1) return null;
+  const link = linkWith({ rows: 'all', [`${METADATA}app`]: String(metadata['app']) });
+  return html`<a href=${link}>${count} attempts</a>`;
 }
 
 function shortened(id: string): string {

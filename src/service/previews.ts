@@ -1,4 +1,4 @@
-/** Previews in listings: the first question and the newest message of a context, cut short. */
+/** Previews in listings: the first and the newest question and the newest message of a context, cut short. */
 import { textOf } from '../base/codec.ts';
 import { isObject } from '../base/json.ts';
 import { withoutPreambles } from '../base/parts/preambles.ts';
@@ -6,8 +6,9 @@ import { speakerNamed } from '../base/roles.ts';
 import { Removals, type Rows } from '../contexts/index.ts';
 import { messageRow } from './render.ts';
 
-/** Seqs among which the first question is looked for. */
+/** Seqs among which the first question is looked for, and the newest. */
 const SEARCHED = 16;
+const NEWEST_SEARCHED = 8;
 const TEXT_MAX = 1500;
 /** Of an array or an object. */
 const MEMBERS_MAX = 12;
@@ -36,15 +37,42 @@ export function previewOf(rows: Rows, id: string, lastSeq: number): object {
       ? { role, parts: parse(row.partsStart, row.partsEnd) as unknown[] }
       : null;
   };
-  function* questions(): Generator<Excerpt> {
-    for (let seq = 1; seq <= Math.min(SEARCHED, lastSeq); seq++) {
+  function* questions(seqs: readonly number[]): Generator<Excerpt> {
+    for (const seq of seqs) {
       const message = messageAt(seq, (role) => speakerNamed(role) === 'user');
       if (message !== null) yield message;
     }
   }
   const [lastCurrent = 0] = removals.lastCurrent(lastSeq + 1, 1);
   const last = lastCurrent === 0 ? null : messageAt(lastCurrent);
-  return { first: firstQuestion(questions()), last: last && excerptOf(last) };
+  const oldest = Array.from({ length: Math.min(SEARCHED, lastCurrent) }, (_, i) => i + 1);
+  const newest = oldest.slice(0, NEWEST_SEARCHED).map((n) => lastCurrent + 1 - n);
+  return {
+    first: firstQuestion(questions(oldest)),
+    last: last && excerptOf(last),
+    question: firstText(questions(newest)),
+  };
+}
+
+/** Results of tools may have the user's role, but no text. */
+function firstText(messages: Iterable<Excerpt>): string | undefined {
+  for (const { parts } of messages) {
+    const values = withoutPreambles(parts)
+      .filter(isObject)
+      .map((part) => part['text']);
+    const texts = values.filter((text) => typeof text === 'string');
+    if (texts.length > 0)
+      return endsOf(texts.map((text) => text.replace(REFERENCE, '…')).join('\n'));
+  }
+  return undefined;
+}
+
+/** A template may have its one variable at either end. The tail begins with a line, so that tails compare. */
+function endsOf(text: string): string {
+  if (text.length <= TEXT_MAX) return text;
+  const head = `${text.slice(0, TEXT_MAX / 3)}\n…\n`;
+  const tail = text.slice(head.length - TEXT_MAX);
+  return (head + tail.slice(tail.slice(0, TEXT_MAX / 3).indexOf('\n') + 1)).toWellFormed();
 }
 
 /** A preamble counts only if the user has said nothing else. */

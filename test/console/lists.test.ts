@@ -1,7 +1,9 @@
-/** The console's rules without a browser: sessions, failed calls, equal hits, and versions without gaps. */
+/** The console's rules without a browser: sessions, folds, titles, failed calls, equal hits, and versions without gaps. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { failuresBySeq } from '../../console/conversations/answer-calls.ts';
+import { foldsOf } from '../../console/conversations/folds.ts';
+import { withDistinctNames } from '../../console/conversations/titles.ts';
 import { sessionsOf } from '../../console/conversations/sessions.ts';
 import { withoutEqualHits } from '../../console/search/equal-hits.ts';
 import { stepOf, versionAt } from '../../console/window/version-scale.ts';
@@ -26,6 +28,47 @@ test('a session stands at its newest row, with its task first and the rest in or
     sessionsOf(rows as never).map(({ id, rows: own }) => `${id}: ${own.map((one) => one.id)}`),
     ['s: task,title,subagent,nested,compacted', 'null: other', 's: of-bob', 'x: circle'],
   );
+});
+
+test('a family is one fold under its longest member, and so are empty attempts of one user', () => {
+  const preview = { calls: { last: { status: 'failed' } } };
+  const context = (id: string, count: number, more = {}) => ({
+    id,
+    message_count: count,
+    metadata: { app: 'shop', ...more },
+    preview,
+  });
+  const rows = [
+    context('side', 3, { root_context: 'first' }),
+    context('retry', 0),
+    context('of-bob', 0, { user_id: 'bob' }),
+    context('chat', 8, { root_context: 'first' }),
+    context('attempt', 0),
+    context('first', 2),
+    context('orphan', 2, { root_context: 'gone' }),
+  ];
+  assert.deepEqual(
+    foldsOf(rows as never).map(({ head, members, root }) => `${head.id} ${members.length} ${root}`),
+    ['chat 3 first', 'retry 2 null', 'of-bob 1 null', 'orphan 1 gone'],
+  );
+});
+
+test('rows that begin alike are named by what only they have', () => {
+  const names = (...questions: string[]) =>
+    withDistinctNames(questions.map((question) => ({ name: 'Example', question }))).map(
+      ({ name }) => name,
+    );
+  assert.deepEqual(names('Ticket:\nLate\nAnswer.', 'Ticket:\nBroken\nAnswer.', ''), [
+    'Late',
+    'Broken',
+    'Example',
+  ]);
+  assert.deepEqual(names('Equal', 'Equal'), ['Example', 'Example']);
+  const task = 'Name the team that should get the following ticket of a customer:';
+  assert.deepEqual(names(`${task} Late`, `${task} Lost`), [
+    '… ticket of a customer: Late',
+    '… ticket of a customer: Lost',
+  ]);
 });
 
 test('a failed call stands after its message, and not after the last one that is loaded', () => {

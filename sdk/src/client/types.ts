@@ -62,6 +62,8 @@ export interface ContextEntry extends ContextInfo {
   readonly last_message?: Message | null;
   /** With `include: 'preview'`: the first question and the newest message, cut short, and the model calls if there are any. */
   readonly preview?: Readonly<Record<'first' | 'last', Pick<Message, 'role' | 'parts'> | null>> & {
+    /** The text of the newest question, or its two ends. */
+    readonly question?: string;
     readonly calls?: { readonly total: Bill['total']; readonly last: Pick<Costs['calls'][number], 'model' | 'status' | 'error' | 'first_token_ms' | 'duration_ms'> };
   };
   /** With `order: 'last_message_at'`. */

@@ -75,7 +75,7 @@ export function pageOf(name: string, items: object, optional: object = {}): obje
 }
 
 const EXCERPT = { ...closed({ role: { type: 'string' }, parts: { type: 'array', items: { type: 'object', additionalProperties: true } } }), type: ['object', 'null'] } as const;
-const PREVIEW = { ...closed({ first: EXCERPT, last: EXCERPT, calls: CONTEXT_CALLS }, ['first', 'last']), description: 'With include=preview: the first question and the newest message, cut short, and the model calls.' } as const;
+const PREVIEW = { ...closed({ first: EXCERPT, last: EXCERPT, question: { type: 'string', description: 'The text of the newest question, or its two ends.' }, calls: CONTEXT_CALLS }, ['first', 'last']), description: 'With include=preview: the first question and the newest message, cut short, and the model calls.' } as const;
 export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { preview: PREVIEW, last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' }, last_message_at: { ...instant, description: 'With order=last_message_at.' } } }] };
 
 export const RECENT_PAGE = closed({
