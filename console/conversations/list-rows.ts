@@ -6,7 +6,7 @@ import { withoutPreambles } from '../../src/base/parts/preambles.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
 import { call, contextPath } from '../api.ts';
 import { failureText } from '../costs/bill.ts';
-import { linkTo, linkWith, METADATA } from '../route.ts';
+import { linkTo, METADATA } from '../route.ts';
 import { numberOf, table, Time, useLoaded, type Column, type Html } from '../ui.ts';
 import { linkToMetadata, metadataText, titleOf } from './context-facts.ts';
 import { costOfAll } from './family.ts';
@@ -171,7 +171,10 @@ function foldLink({ fold: { root, members }, isOpen, metadata }: Line): Html | n
   if (root !== null)
     return html`<a href=${linkToMetadata('root_context', root)}>family of ${count}</a>`;
   if (members.length === 1) return null;
-  const link = linkWith({ rows: 'all', [`${METADATA}app`]: String(metadata['app']) });
+  const link = linkTo(['conversations'], {
+    rows: 'all',
+    [`${METADATA}app`]: String(metadata['app']),
+  });
   return html`<a href=${link}>${count} attempts</a>`;
 }
 

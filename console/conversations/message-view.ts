@@ -68,7 +68,7 @@ export function MessageView({ seq, entry, info, log, isSelected, bill }: Message
   </article>`;
 }
 
-/** Links an answer to `window`, the stored window before it, if its model was sent that. */
+/** Links an answer to `window`, the page of the version before it, if what its model saw is known. */
 function promptView({ seq, info, log }: Pick<MessageProps, 'seq' | 'info' | 'log'>, window: string): Html {
   const answer: Message[] = [];
   for (let at = seq; answer.length < ANSWER_MESSAGES_MAX; at++) {
@@ -78,8 +78,8 @@ function promptView({ seq, info, log }: Pick<MessageProps, 'seq' | 'info' | 'log
     answer.push(entry.former[0] ?? entry.message);
   }
   const request = ownRequestOf(answer);
-  if (request !== null) return html`<span title=${requestText(request)}>request differed from the window, ${sizeText(request)}</span>`;
-  if (isImported(seq, info)) return html`<span>imported, window unknown</span>`;
+  if (request !== null && request.held === undefined) return html`<span title=${requestText(request)}>request differed from the window, ${sizeText(request)}</span>`;
+  if (request === null && isImported(seq, info)) return html`<span>imported, window unknown</span>`;
   return html`<a class="saw" href=${window}>What the model saw</a>`;
 }
 

@@ -1,7 +1,8 @@
 /** The answer that the model wrote from a window, and whether the window has a phrase. */
 import type { ContextInfo, Message } from 'client/types.ts';
+import type { HeldMessages } from 'diagnostics/held-messages.ts';
 import { isImported } from 'diagnostics/imported.ts';
-import { requestText } from 'diagnostics/own-requests.ts';
+import { requestText, sizeText } from 'diagnostics/own-requests.ts';
 import { html } from 'htm/preact';
 import { textWith } from '../../src/base/phrases.ts';
 import { previewOf } from '../conversations/previews.ts';
@@ -18,7 +19,22 @@ interface AnswerProps {
   readonly phrase: string;
 }
 
-export function AnswerLine({ info, view: { window, next }, phrase }: AnswerProps): Html | null {
+export function AnswerLine({
+  info,
+  view: { window, next, held },
+  phrase,
+}: AnswerProps): Html | null {
+  if (next?.request && held !== null) {
+    const { message, request } = next;
+    const source =
+      request.kept < request.sent
+        ? 'a request that the gateway cut to'
+        : "the program's request of";
+    return html`<p class="notice written ways">
+      <span>The model wrote ${answerLink(info, message)} from ${source} ${sizeText(request)}.</span>
+      ${phrase === '' ? null : phraseIn(held, phrase)}
+    </p>`;
+  }
   if (next?.request) {
     return html`<p class="notice written ways"><span>The stored window was never sent for ${answerLink(info, next.message)}. ${requestText(next.request)}</span></p>`;
   }
@@ -26,6 +42,12 @@ export function AnswerLine({ info, view: { window, next }, phrase }: AnswerProps
   const has = phrase !== '' && window.messages.some(({ parts }) => textWith(parts, phrase));
   const found = html`<strong>“<bdi>${phrase}</bdi>” is ${has ? '' : 'not '}in this window.</strong>`;
   return html`<p class="notice written">${next === null ? null : quoted(info, next.message)} ${phrase === '' ? null : found}</p>`;
+}
+
+function phraseIn(held: HeldMessages, phrase: string): Html {
+  const has = held.some((one) => one !== null && textWith(one.parts, phrase));
+  const lack = held.includes(null) ? 'not in the known messages of' : 'not in';
+  return html`<strong>“<bdi>${phrase}</bdi>” is ${has ? 'in' : lack} this request.</strong>`;
 }
 
 function answerLink({ id }: ContextInfo, { seq }: Message): Html {

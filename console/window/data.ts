@@ -1,6 +1,7 @@
 /** Calls of the window page: the window at a version, the window before, and the reasons. */
 import { FastpacaError } from 'client/errors.ts';
-import type { GeminiWindow, Message, Provider, ProviderWindow, ResponsesWindow, Window, WindowMessage } from 'client/types.ts';
+import type { ContextInfo, GeminiWindow, Message, Provider, ProviderWindow, ResponsesWindow, Window, WindowMessage } from 'client/types.ts';
+import { RequestReader, type HeldMessages } from 'diagnostics/held-messages.ts';
 import { loadNextAnswer, type NextAnswer } from 'diagnostics/own-requests.ts';
 import { keepSpelling as reviver } from '../../src/base/parts/message-texts.ts';
 import { speakerNamed } from '../../src/base/roles.ts';
@@ -21,6 +22,8 @@ export interface View {
   readonly explanation: Explanation;
   /** The answer that follows this version. */
   readonly next: NextAnswer | null;
+  /** The messages that its model got, if they are recorded and were not the window's. */
+  readonly held: HeldMessages | null;
 }
 
 export interface ViewQuery {
@@ -30,7 +33,8 @@ export interface ViewQuery {
   readonly since: number | null;
 }
 
-export async function loadView(id: string, { version, provider, since: chosen }: ViewQuery, signal: AbortSignal): Promise<View> {
+export async function loadView(info: ContextInfo, { version, provider, since: chosen }: ViewQuery, signal: AbortSignal): Promise<View> {
+  const { id } = info;
   const windowOf = async (at: number, format?: Format): Promise<Window> => withMessages(await call(`${contextPath(id)}/context`, { query: { at_version: at, for: format, attachments: 'links' }, signal, reviver }));
   const [window, request, explanation, next] = await Promise.all([
     windowOf(version),
@@ -42,7 +46,9 @@ export async function loadView(id: string, { version, provider, since: chosen }:
   const answer = window.messages.findLast(({ seq, role }) => seq !== undefined && speakerNamed(role) === 'assistant');
   const since = chosen ?? (answer?.version === undefined ? null : answer.version - 1);
   const before = since === null ? null : await windowOf(since, provider).catch(orNone);
-  return { version, window, sent: request ?? window, since, before, explanation, next };
+  const reader = new RequestReader(client.value, { info, toSeq: next?.firstSeq ?? 0, signal });
+  const held = next?.request ? await reader.messagesOf(next.request, { ...next.message, seq: next.firstSeq, version }) : null;
+  return { version, window, sent: request ?? window, since, before, explanation, next, held };
 }
 
 /** The messages of a window, with the provider's tokens; none if its version is not available. */

@@ -16,6 +16,7 @@ import { CostsLine } from './costs.ts';
 import { loadUnsent, loadView, type Format, type View } from './data.ts';
 import { WindowDetail } from './detail.ts';
 import { keyOf, OmittedParts, WindowList } from './list.ts';
+import { RequestMessages } from './request.ts';
 import { requestRows, rowsOf, sameBeginning, type Fold, type Unsent } from './rows.ts';
 import { stepOf } from './version-scale.ts';
 
@@ -42,7 +43,7 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
   // While the slider moves, the next window is asked for when the last one has come.
   const [asked, ask] = useState(version);
   const since = numberIn(query, 'since');
-  const view = useLoaded((signal) => loadView(id, { version: asked, provider, since }, signal), [asked, provider, since]);
+  const view = useLoaded((signal) => loadView(info, { version: asked, provider, since }, signal), [asked, provider, since]);
   useEffect(() => {
     if (asked !== version && (view.error !== null || view.data?.version === asked)) ask(version);
   }, [version, view.data, view.error]);
@@ -58,13 +59,14 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
   return html`
     <div class="controls">
       <h1>${isStored ? 'The stored window' : 'What the model saw'}</h1>
-      <nav aria-label="Format">${FORMATS.map(([format, name]) => html`<a key=${name} href=${linkWith({ for: format })} aria-current=${format === provider ? 'true' : null}>${name}</a>`)}</nav>
+      ${isHidden ? null : html`<nav aria-label="Format">${FORMATS.map(([format, name]) => html`<a key=${name} href=${linkWith({ for: format })} aria-current=${format === provider ? 'true' : null}>${name}</a>`)}</nav>`}
       ${isHidden ? null : html`<${CopyWindow} path=${contextPath(id)} version=${version} provider=${provider} />`}
     </div>
     <${Timeline} version=${version} latest=${latest} spans=${view.error === null && !isHidden ? spans : []} cuts=${cuts.map((cut) => cut.version)} skipped=${skipped} onMove=${(moved: number) => move(moved === latest ? null : moved)} />
     ${view.data?.version === latest && view.data.window.config_revision < revision ? html`<p class="quiet">Settings or calibration have changed since this version was made, so a read of now may differ.</p>` : null}
     ${isStored ? html`<p class="notice">${NOT_SENT}</p>` : null}
     ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} info=${info} view=${view.data} phrase=${query.get('q')?.trim() ?? ''} />`}
+    ${view.data?.held && view.error === null ? html`<${RequestMessages} key=${view.data.version} id=${id} held=${view.data.held} />` : null}
     ${view.data === null || view.error !== null || isHidden ? null : html`<${WindowOf} info=${info} view=${view.data} cut=${cuts.findLast((cut) => cut.version <= (view.data?.version ?? 0))} />`}`;
 }
 

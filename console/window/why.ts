@@ -17,6 +17,7 @@ const COLOURS = {
   unavailable: 'warn',
   imported: 'warn',
   differed: 'warn',
+  uncertain: 'warn',
 } as const;
 /** Longer runs of answers that had the phrase are folded, so that the first loss is in view. */
 const RUN_MAX = 3;
@@ -97,7 +98,7 @@ function answerLine(
   answer: Answer,
   { phrase, isChange }: { readonly phrase: string; readonly isChange: boolean },
 ): Html {
-  const { verdict, version, text } = answer;
+  const { verdict, version, text, request } = answer;
   const colour = COLOURS[verdict.state];
   const window = linkTo(['conversations', id, 'window'], { version, q: phrase });
   return html`<li class=${verdict.state}>
@@ -105,7 +106,7 @@ function answerLine(
       <strong class=${colour}>${LABELS[verdict.state]}</strong>
       ${place(id, answer)}
       ${hasWindow(verdict) ? html`<a href=${window}>What the model saw</a>` : null}
-      ${verdict.state === 'differed' ? html`<span>${sizeText(verdict)}</span>` : null}
+      ${request === undefined ? null : html`<span>${sizeText(request)}</span>`}
     </p>
     <p dir="auto"><q>${markedLine(text, phrase)}</q></p>
     ${isChange ? html`<p class=${colour}>${reasonOf(verdict)}</p>` : null}

@@ -4,6 +4,7 @@
  * a format returns instead of a translation if it has the provider's own layout.
  */
 
+import { NOTES } from '../base/parts/notes.ts';
 import type { MessageRow } from '../contexts/index.ts';
 import type { Dialect } from '../base/dialects.ts';
 import type { FileLimits } from './file-limits.ts';
@@ -299,7 +300,7 @@ export function withoutTrailingSpace(text: string): string {
 }
 
 /** First message if the assistant's is first, for providers that require one of the user. */
-export const OPENING = '[The conversation shown begins with the assistant.]';
+export const OPENING = NOTES.opening;
 
 export function textContent(text: string): TextContent {
   return { type: 'text', text, options: '', part: null };

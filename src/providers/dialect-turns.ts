@@ -2,6 +2,7 @@
  * Applies the traits of a dialect to the turns of a window, before a format renders them. A turn
  * changes only by those before it and by neighbours of its role, so the prefix stays stable.
  */
+import { NOTES } from '../base/parts/notes.ts';
 import { hash } from 'node:crypto';
 import { fileText } from './content.ts';
 import {
@@ -30,8 +31,8 @@ import { sentSignature } from './native.ts';
 import { sentItems } from './omissions.ts';
 import { outcomeOf } from './tools.ts';
 
-const FILLER = '[No answer was recorded.]';
-const GAP = '[Messages are left out here.]';
+const FILLER = NOTES.filler;
+const GAP = NOTES.gap;
 const NAME_UNITS_MAX = 64;
 const ID_FORMS = { nine: /^[a-zA-Z0-9]{9}$/, numbered: /^[\w.-]+:\d+$/, kept: /^[\w.:+/=-]+$/ };
 

@@ -3,6 +3,7 @@
  * It keeps the stored layout, so every format renders such a result as it renders any other.
  * src/contexts/window/shrink-results.ts chooses the results.
  */
+import { NOTES } from '../base/parts/notes.ts';
 import { FILE_BLOCK, isPydanticFile, pydanticText } from '../base/parts/part-types.ts';
 import {
   documentText,
@@ -34,7 +35,7 @@ import { partAt, type MessagePart } from './stored-parts.ts';
 import { contentOf, readOutput } from './tools.ts';
 
 /** Signed thinking depends on this text: a change makes stored signatures invalid. */
-const MASK = '[This older tool result is no longer shown.]';
+const MASK = NOTES.mask;
 /** A large text up to this size is read whole to be shortened. */
 const READ_BYTES_MAX = 64 * 1024;
 /** Tokens of text that a shortened result keeps before any file. */

@@ -15,6 +15,7 @@ const COLOURS = {
   unavailable: 'yellow',
   imported: 'yellow',
   differed: 'yellow',
+  uncertain: 'yellow',
 } as const;
 
 const MENTION_COLUMNS: readonly Column<Mention>[] = [
@@ -34,7 +35,7 @@ const ANSWER_COLUMNS: readonly Column<Answer>[] = [
 ];
 const REQUEST_COLUMNS = ANSWER_COLUMNS.with(2, {
   title: 'REQUEST',
-  cell: ({ verdict }) => (verdict.state === 'differed' ? sizeText(verdict) : ''),
+  cell: ({ request }) => (request === undefined ? '' : sizeText(request)),
   align: 'right',
 });
 
@@ -74,7 +75,7 @@ function printAnswers(answers: readonly Answer[]): void {
     run.push(answer);
     if (next !== undefined && reasonOf(next.verdict) === reasonOf(verdict)) continue;
     const label = style(['bold', COLOURS[verdict.state]], `${LABELS[verdict.state]}.`);
-    const columns = verdict.state === 'differed' ? REQUEST_COLUMNS : ANSWER_COLUMNS;
+    const columns = answer.request === undefined ? ANSWER_COLUMNS : REQUEST_COLUMNS;
     print(`\n${label} ${reasonOf(verdict)}\n${table(columns, run)}`);
     run = [];
   }

@@ -7,11 +7,14 @@ import { hasCode } from '../../../sdk/src/client/errors.ts';
 import type { Message, Window } from '../../../sdk/src/client/types.ts';
 import { counted, numberOf } from '../../../src/base/amounts.ts';
 import { isObject } from '../../../src/base/json.ts';
+import type { Held } from '../../../src/base/parts/item-keys.ts';
 import { speakerNamed } from '../../../src/base/roles.ts';
 
 /** Messages of one answer that are searched for its mark. */
 export const ANSWER_MESSAGES_MAX = 256;
 const PAGE = 4;
+/** Of a record that is read. */
+const ITEMS_MAX = 100_000;
 
 export const NOT_SENT =
   'This is the stored window. The last call of the model had a different request.';
@@ -21,6 +24,8 @@ export interface OwnRequest {
   readonly sent: number;
   /** Those that the model got. */
   readonly kept: number;
+  /** Which they were. Earlier releases have not recorded it. */
+  readonly held?: Held;
 }
 
 export interface NextAnswer {
@@ -28,6 +33,8 @@ export interface NextAnswer {
   readonly message: Message;
   /** null: the model got the window. */
   readonly request: OwnRequest | null;
+  /** Of the whole answer, which may have begun before the version. */
+  readonly firstSeq: number;
 }
 
 interface Page {
@@ -43,12 +50,21 @@ function receiptOf({ metadata }: Partial<Marked>) {
 
 /** The mark on the last message of an answer, which has `count` messages. */
 export function markOf(message: Partial<Marked>): { request: OwnRequest; count: number } | null {
-  const { differs, count } = receiptOf(message) ?? {};
+  const { differs, held, count } = receiptOf(message) ?? {};
   if (!isObject(differs)) return null;
   const { sent, kept } = differs;
   if (typeof sent !== 'number' || typeof kept !== 'number') return null;
   const messages = typeof count === 'number' ? Math.min(count, ANSWER_MESSAGES_MAX) : 1;
-  return { request: { sent, kept }, count: messages };
+  const hasRecord = kept <= ITEMS_MAX && isHeld(held);
+  return { request: { sent, kept, ...(hasRecord && { held }) }, count: messages };
+}
+
+/** Any client can write metadata. */
+function isHeld(held: unknown): held is Held {
+  if (!isObject(held)) return held === 'all';
+  const { count, sums } = held;
+  if (typeof count !== 'number' || count > ITEMS_MAX) return false;
+  return typeof sums === 'string' && sums.length % 4 === 0 && /^[A-Za-z\d+/]*={0,2}$/.test(sums);
 }
 
 /** For the first of `messages`, which follow each other in the log. */
@@ -83,7 +99,10 @@ export async function loadNextAnswer(
     isOpen = end === -1 && messages.length === limit && !run.some(receiptOf);
   }
   const [message] = run;
-  return message === undefined ? null : { message, request: ownRequestOf(run) };
+  if (message === undefined) return null;
+  const last = run.find(receiptOf) ?? message;
+  const firstSeq = Math.min(message.seq, last.seq + 1 - (markOf(last)?.count ?? 1));
+  return { message, request: ownRequestOf(run), firstSeq };
 }
 
 /** A version that a restore has skipped is followed by no message. */

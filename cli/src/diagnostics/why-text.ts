@@ -10,6 +10,7 @@ export const LABELS: Readonly<Record<Verdict['state'], string>> = {
   unavailable: 'Unknown',
   imported: 'Unknown',
   differed: 'Unknown',
+  uncertain: 'Not in the known messages',
 };
 
 /** `%` stands for the message that had the phrase last. */
@@ -27,13 +28,18 @@ const CAUSES: Readonly<Record<Cause, string>> = {
   max_result_tokens: 'The window shortened the long tool result in %',
   edit: 'An edit removed the phrase from %',
   removal: 'A removal or rewind deleted %',
+  request: 'The program left % out of its request',
+  request_cut: 'The request, as the gateway cut it, lacked %',
 };
+/** They hold for one call, and change no version. */
+const PASSING: readonly Cause[] = ['budget', 'request', 'request_cut'];
 
 export const timeOf = (at: string): string =>
   new Date(at).toLocaleString('en', { dateStyle: 'medium', timeStyle: 'short', hourCycle: 'h23' });
 const placeOf = (seq: number | null): string => (seq === null ? 'the summary' : `message ${seq}`);
 
-function holderOf({ seq, is_recalled }: Extract<Verdict, { state: 'had' }>): string {
+function holderOf({ seq, is_recalled, context }: Extract<Verdict, { state: 'had' }>): string {
+  if (context !== undefined) return `${placeOf(seq)} of ${context}`;
   if (!is_recalled) return placeOf(seq);
   return seq === null ? 'a recalled passage' : `a passage recalled from message ${seq}`;
 }
@@ -50,11 +56,11 @@ function causeOf({ cause, seq, is_shortened, is_summarised }: Loss): string {
 export function reasonOf(verdict: Verdict): string {
   switch (verdict.state) {
     case 'had':
-      return `The window had it in ${holderOf(verdict)}.`;
+      return `The ${verdict.in_request ? 'request' : 'window'} had it in ${holderOf(verdict)}.`;
     case 'lost': {
       const when = `, at version ${numberOf(verdict.at_version)} of the conversation`;
       const part = verdict.is_partly_recalled ? ' Recall quoted only another part of it.' : '';
-      return `${causeOf(verdict)}${verdict.cause === 'budget' ? '' : when}.${part}`;
+      return `${causeOf(verdict)}${PASSING.includes(verdict.cause) ? '' : when}.${part}`;
     }
     case 'unsaid':
       return 'No message had the phrase at that time.';
@@ -62,12 +68,14 @@ export function reasonOf(verdict: Verdict): string {
       return 'This window cannot be read: messages were erased, or it is from before a fork.';
     case 'imported':
       return 'The answer was imported, so the window that its model saw is unknown.';
+    case 'uncertain':
+      return `The request also had ${counted(verdict.unknown, 'message')} whose content as sent is unknown.`;
     case 'differed':
       return 'The model got a request that differed from the stored window.';
   }
 }
 
-/** False if the stored window before the answer was never sent. */
+/** False if nothing is known of what the model saw. */
 export function hasWindow({ state }: Verdict): boolean {
   return state !== 'imported' && state !== 'differed';
 }
@@ -82,7 +90,7 @@ export function summaryOf(trace: Trace): string[] {
   }
   const lastLost = answers.findLast(({ verdict }) => verdict.state === 'lost');
   // After such a call, the stored window says nothing about what the model knows.
-  const now = answers.at(-1)?.verdict.state === 'differed' ? null : trace.now;
+  const now = answers.at(-1)?.request === undefined ? trace.now : null;
   const verdict = lastLost?.verdict ?? now;
   const loss = verdict?.state === 'lost' ? verdict : null;
   return [
@@ -111,6 +119,7 @@ function countSentences(trace: Trace): string[] {
   const total = countOf(trace, 'differed') > 0 ? `${shown} with a known window` : shown;
   const lost = countOf(trace, 'lost');
   if (lost > 0) return [`The model did not have it for ${lost} of ${total}.`];
+  if (countOf(trace, 'uncertain') === known) return [];
   return [`The model had it for ${countOf(trace, 'had')} of ${total}.`];
 }
 
@@ -121,6 +130,9 @@ function unknownSentences(trace: Trace): string[] {
   if (imported === 1) sentences.push('1 answer was imported, so its window is unknown.');
   if (imported > 1)
     sentences.push(`${imported} answers were imported, so their windows are unknown.`);
+  const uncertain = countOf(trace, 'uncertain');
+  if (uncertain > 0)
+    sentences.push(`For ${counted(uncertain, 'answer')}, only an unknown message can have had it.`);
   const differed = countOf(trace, 'differed');
   if (differed > 0) {
     sentences.push(

@@ -17,6 +17,7 @@ import {
   type Compaction,
   type SummaryState,
 } from './compactions.ts';
+import { RequestReader, type HeldMessages } from './held-messages.ts';
 import { isImported } from './imported.ts';
 import { ANSWER_MESSAGES_MAX, markOf, type OwnRequest } from './own-requests.ts';
 import { isQuoted } from './recalled.ts';
@@ -34,11 +35,19 @@ const SCANNED_MAX = 2000;
 const BEFORE = 60;
 const AFTER = 140;
 
-export type Cause = NonNullable<Explained['rule']> | 'edit' | 'removal';
+export type Cause = NonNullable<Explained['rule']> | 'edit' | 'removal' | 'request' | 'request_cut';
 
 /** Whether one window had the phrase. A `seq` of null stands for a summary, unless it is recalled. */
 export type Verdict =
-  | { readonly state: 'had'; readonly seq: number | null; readonly is_recalled?: true }
+  | {
+      readonly state: 'had';
+      readonly seq: number | null;
+      readonly is_recalled?: true;
+      /** The model got another request than the window. */
+      readonly in_request?: true;
+      /** Of `seq`, if that is another conversation. */
+      readonly context?: string;
+    }
   | {
       readonly state: 'lost';
       readonly seq: number | null;
@@ -51,7 +60,9 @@ export type Verdict =
       /** Recall has quoted a part of the message that lacks the phrase. */
       readonly is_partly_recalled?: true;
     }
-  /** The model got another request, which is not stored. */
+  /** So many messages of the request are unknown, and the others lack the phrase. */
+  | { readonly state: 'uncertain'; readonly unknown: number }
+  /** The model got another request, which an earlier release has not recorded. */
   | ({ readonly state: 'differed' } & OwnRequest)
   | { readonly state: 'unsaid' | 'unavailable' | 'imported' };
 
@@ -75,6 +86,8 @@ export interface Answer extends Line {
   /** Of the window before the answer. */
   readonly version: number;
   readonly verdict: Verdict;
+  /** Present if the model got another request than that window. */
+  readonly request?: OwnRequest;
 }
 
 interface Cut extends Pick<Compaction, 'before' | 'after'> {
@@ -138,13 +151,20 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   const firstSeq = mentions[0]?.seq ?? (now?.state === 'unsaid' ? Infinity : 0);
   const later = log.answers.filter(({ seq }) => seq > firstSeq);
   const answers: Answer[] = [];
+  const reader = new RequestReader(client, { info, toSeq, signal });
   for (const answer of later.slice(-ANSWERS_MAX)) {
-    const request = log.requests.get(answer.seq);
-    let verdict: Verdict;
-    if (request !== undefined) verdict = { state: 'differed', ...request };
-    else if (isImported(answer.seq, info)) verdict = { state: 'imported' };
-    else verdict = await windows.verdict(answer.version, answer.seq);
-    answers.push({ ...answer, verdict });
+    const own = log.requests.get(answer.seq);
+    if (own !== undefined) {
+      const first = log.answers.find(({ seq }) => seq === own.firstSeq) ?? answer;
+      const held = await reader.messagesOf(own, first);
+      const asked = { ...answer, request: { sent: own.sent, kept: own.kept } };
+      const said = mentions.filter(({ seq, since }) => seq < first.seq && since <= first.version);
+      answers.push({ ...asked, verdict: requestVerdict(held, asked, { ...query, said }) });
+    } else if (isImported(answer.seq, info)) {
+      answers.push({ ...answer, verdict: { state: 'imported' } });
+    } else {
+      answers.push({ ...answer, verdict: await windows.verdict(answer.version, answer.seq) });
+    }
   }
   let next: number | null = null;
   if (later.length > ANSWERS_MAX) next = (answers[0]?.seq ?? 1) - 1;
@@ -168,6 +188,32 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   };
 }
 
+/** For an answer whose model got `held` in place of the window. `said`: the mentions before it. */
+function requestVerdict(
+  held: HeldMessages | null,
+  { request, version }: Required<Pick<Answer, 'request' | 'version'>>,
+  { id, phrase, said }: TraceQuery & { readonly said: readonly Mention[] },
+): Verdict {
+  if (held === null) return { state: 'differed', ...request };
+  const has = (parts: readonly object[]): boolean => textWith(parts, phrase) !== undefined;
+  const holder = held.findLast((one) => one !== null && has(one.parts));
+  if (holder) {
+    const { context, message } = holder;
+    const had = { state: 'had', seq: message.seq ?? null, in_request: true } as const;
+    if (recalledSeqs(message) !== null) return { ...had, is_recalled: true };
+    return context === id ? had : { ...had, context };
+  }
+  // A record does not tell whether a message was sent with its reasoning.
+  const unknown = held.filter((one) => one === null || (!one.isPartial && has(one.message.parts)));
+  if (unknown.length > 0) return { state: 'uncertain', unknown: unknown.length };
+  const newest = said.at(-1);
+  if (newest === undefined) return { state: 'unsaid' };
+  const { seq, ended } = newest;
+  if (ended !== null && ended.at_version <= version) return { state: 'lost', seq, ...ended };
+  const cause = request.kept < request.sent ? 'request_cut' : 'request';
+  return { state: 'lost', seq, cause, at_version: version };
+}
+
 /**
  * The model's answers, the mentions in edited or removed messages, each version's message, and by
  * the seqs of answers the requests that differed from the window.
@@ -179,14 +225,14 @@ async function scan(
   const answers: Omit<Answer, 'verdict'>[] = [];
   const changed: Mention[] = [];
   const byVersion = new Map<number, Place>();
-  const requests = new Map<number, OwnRequest>();
+  const requests = new Map<number, OwnRequest & { readonly firstSeq: number }>();
   let previous: Message | undefined;
   // Former contents precede their message.
   for await (const message of messages) {
     const { seq, role, parts, inserted_at, version, replaced_at_version: until } = message;
     const mark = markOf(message);
     for (let back = 0; mark !== null && back < mark.count; back++) {
-      requests.set(seq - back, mark.request);
+      requests.set(seq - back, { ...mark.request, firstSeq: seq + 1 - mark.count });
     }
     if (seq > toSeq) continue;
     const since = previous?.seq === seq ? (previous.replaced_at_version ?? 0) : 0;

@@ -4,7 +4,7 @@ import type { WindowMessage } from './types.ts';
 const OPENING = '<earlier_messages>';
 
 /** The seqs that the message quotes; null for any other message of a window. */
-export function recalledSeqs({ seq, metadata }: WindowMessage): readonly number[] | null {
+export function recalledSeqs({ seq, metadata }: Partial<WindowMessage>): readonly number[] | null {
   const seqs = metadata?.['fastpaca_recalled'];
   return seq === undefined && Array.isArray(seqs) ? seqs : null;
 }

@@ -8,6 +8,7 @@ import { OpenCall, type CallMeter } from '../../models/index.ts';
 import { TURN_PREFIX } from '../../service/index.ts';
 import type { Beginning, BeginOutcome, Begun, CallKey, Ending } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
+import { heldOf } from '../end/held.ts';
 import { keyOf, ownPlaces, receiptOf, type Receipt } from '../end/receipt.ts';
 import type { PlannedTurn, Replay } from '../find/finding.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
@@ -18,8 +19,7 @@ import { settingsFor } from '../plan/settings.ts';
 
 /** Of a request whose program keeps the history. */
 export type OwnHistory = NonNullable<PlannedTurn['own']> &
-  Pick<PlannedTurn, 'count'> &
-  Pick<Receipt, 'tooLongAt'>;
+  Pick<Receipt, 'tooLongAt' | 'held'> & { readonly count: number };
 
 /** A turn whose question is stored. It keeps no message, because it may wait for long. */
 export interface OpenTurn
@@ -39,6 +39,7 @@ export interface OpenTurn
   readonly key: CallKey | null;
   /** Of the answer before. See Receipt. */
   readonly freshCount?: number | undefined;
+  readonly heldBefore?: Receipt['held'];
   /** Absent if the store keeps the history. */
   readonly own?: OwnHistory | undefined;
 }
@@ -82,6 +83,7 @@ export async function beginTurn(
   const begun = await storeRest(open, outcome, { plan, caller, firstSeq });
   conversation.reached(begun.version);
 
+  const { freshCount, held: heldBefore } = planned.previous ?? {};
   const isRequestWhole = settings.isTransparent && !plan.needsWindow && plan.wholeCount !== null;
   return {
     kind: 'turn',
@@ -102,7 +104,8 @@ export async function beginTurn(
       echo: ownPlaces(plan.echo, info),
     },
     key: turn.key,
-    freshCount: planned.previous?.freshCount,
+    freshCount,
+    heldBefore,
     own: ownHistoryOf(call, planned, isRequestWhole),
     marksOf: planned.marksOf,
   };
@@ -110,10 +113,12 @@ export async function beginTurn(
 
 /** A provider that is to shorten the history gets the request's own too. */
 function ownHistoryOf(call: Turn, planned: PlannedTurn, isRequestWhole: boolean) {
-  const { conversation, count, previous, own } = planned;
+  const { conversation, messages, previous, own } = planned;
   const isLeftToProvider = isRequestWhole && call.protocol.isEditedByProvider(call.body.fields);
   if (own === undefined && !isLeftToProvider) return undefined;
-  return { isExact: true, conversation, ...own, count, tooLongAt: refusedBytes(call, previous) };
+  const held = own?.isExact === false ? heldOf(messages, previous?.held) : 'all';
+  const tooLongAt = refusedBytes(call, previous);
+  return { isExact: true, conversation, ...own, count: messages.length, held, tooLongAt };
 }
 
 /** After a rewind, its own or that of a refused question, a turn may bring removed messages back. */

@@ -1,6 +1,7 @@
 /** The receipt: metadata of the last message of an answer, by which the answer is found and given again. */
 import { hash } from 'node:crypto';
 import type { JsonObject } from '../../base/json.ts';
+import type { Held } from '../../base/parts/item-keys.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
@@ -30,6 +31,8 @@ export interface Receipt {
   readonly history?: number | undefined;
   /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
+  /** With `differs`: the messages that it got. */
+  readonly held?: Held | undefined;
   /** The bytes of its program's history that the model did not take. A request with as many is cut at once. */
   readonly tooLongAt?: number | undefined;
   /** The model that refused `tooLongAt` bytes. Another model may accept more. */
@@ -47,7 +50,10 @@ export interface Receipt {
 }
 
 /** The facts of a receipt that its prompt knows. */
-export type PromptFacts = Pick<Receipt, 'differs' | 'tooLongAt' | 'tooLongFor' | 'freshCount'>;
+export type PromptFacts = Pick<
+  Receipt,
+  'differs' | 'held' | 'tooLongAt' | 'tooLongFor' | 'freshCount'
+>;
 
 /** The digest of a call's Idempotency-Key. */
 export function keyOf({ idempotencyKey: key }: Turn): string | undefined {

@@ -51,7 +51,8 @@ function store(
     messages,
     marks,
     key: isComplete ? turn.key : null,
-    plainer: () => withReceipt(textOnly(answer), { ...receipt, isComplete: false }),
+    plainer: () =>
+      withReceipt(textOnly(answer), { ...receipt, held: undefined, isComplete: false }),
   });
 }
 

@@ -23,8 +23,8 @@ export interface Found {
 export interface PlannedTurn extends Found {
   readonly kind: 'turn';
   readonly plan: WritePlan;
-  /** Messages of the request. */
-  readonly count: number;
+  /** Of the request. */
+  readonly messages: readonly ItemMessage[];
   /** An open draft that gives way. */
   readonly replaces?: OpenDraft | undefined;
   /** The version when the request arrived, if it has waited since. */

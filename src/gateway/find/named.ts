@@ -61,7 +61,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
       kind: 'turn',
       ...found,
       plan,
-      count: messages.length,
+      messages,
       replaces: drafts[0],
       arrivalVersion,
       previous: receiptOf(log.messages.findLast(receiptOf)),

@@ -3,19 +3,12 @@
  * only the new message. Both sides are compared as OpenAI's plain items, so the log may be in any
  * layout, and a program may drop reasoning or respell arguments.
  */
-import type { JsonObject } from '../../base/json.ts';
-import { ATTACHMENT_CHARS_MIN } from '../../base/message-limits.ts';
+import { FILE, itemKey } from '../../base/parts/item-keys.ts';
 import { speakerNamed } from '../../base/roles.ts';
 import { itemsOfMessage, type ItemMessage } from '../../providers/index.ts';
 
 /** Comparisons for each item that a search may take. Repeated texts would make it quadratic. */
 const WORK_FACTOR = 64;
-const FILE = '\ufffc';
-/** In the JSON of an unknown part: the log's link to a file, or a string that may be that file. */
-const FILE_IN_JSON = new RegExp(
-  `"(?:/v1/contexts/[^"/]+/attachments/[^"]+|(?=[^" ]{${ATTACHMENT_CHARS_MIN}})[^" ]+)"`,
-  'g',
-);
 
 /** One text, call or result. */
 export interface Item {
@@ -58,23 +51,8 @@ function keysOf(message: ItemMessage, speaker: string): Keyed[] {
     if (text !== '' && !text.startsWith('{')) return [{ key: `${speaker}: ${text}` }];
   }
   return itemsOfMessage(message, { isPlain: true })
-    .map((item) => ({ key: keyOf(item), callId: item['call_id'] }))
+    .map((item) => ({ key: itemKey(item), callId: item['call_id'] }))
     .filter(({ key }) => key !== '');
-}
-
-function keyOf({ role, content, output, call_id: id, name }: JsonObject): string {
-  if (id !== undefined) return output === undefined ? `${id} ${name}` : `${id}: ${textOf(output)}`;
-  const text = textOf(content);
-  return text && `${role}: ${text}`;
-}
-
-/** The log has references in place of large files, so files are not compared. */
-function textOf(content: unknown): string {
-  const parts: JsonObject[] = Array.isArray(content) ? content : [{ text: content }];
-  const texts = parts.map((part) => String(part['text'] ?? part['refusal'] ?? FILE));
-  const withoutFiles = (text: string) =>
-    text.startsWith('{') ? text.replace(FILE_IN_JSON, FILE) : text;
-  return texts.map(withoutFiles).join('').trim();
 }
 
 /** The first `known` items of the request are stored. The log keeps its first `kept` items. */

@@ -8,6 +8,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { SUMMARY_PREFIX } from '../../service/index.ts';
 import { CHARS_PER_TOKEN, sizedName } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
+import { heldOf } from '../end/held.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/named.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
@@ -45,6 +46,8 @@ export class OwnPrompt implements Prompt {
   /** Of the request's messages. */
   readonly #bytes: number;
   #cut: Cut | null = null;
+  /** Of the cut. */
+  #held: OwnHistory['held'];
   #isTooLong = false;
   #openingChars: number;
   /** See Receipt. */
@@ -120,7 +123,7 @@ export class OwnPrompt implements Prompt {
       tooLongAt,
       tooLongFor: tooLongAt === undefined ? undefined : sizedName(this.#call),
       freshCount: this.#mayHaveStaleThinking ? this.#freshCount + 1 : undefined,
-      ...(this.version === null && { differs }),
+      ...(this.version === null && { differs, held: this.#held ?? this.#own.held }),
     };
   }
 
@@ -219,7 +222,11 @@ export class OwnPrompt implements Prompt {
 
   #use(cut: Cut): void {
     this.#cut = cut;
-    this.#call.body.replace({ messages: this.#listOf(cut) });
+    const { protocol, body } = this.#call;
+    const messages = this.#listOf(cut);
+    const got = protocol.messagesOf({ fields: body.fields, messages });
+    this.#held = heldOf(got, this.#turn.heldBefore);
+    body.replace({ messages });
   }
 }
 

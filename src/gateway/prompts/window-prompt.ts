@@ -3,6 +3,8 @@ import { listBytes } from '../../ingest/index.ts';
 import type { Window } from '../protocols/protocol.ts';
 import type { ModelCall } from '../call.ts';
 import type { OpenTurn } from '../begin/turn.ts';
+import { heldOf } from '../end/held.ts';
+import type { PromptFacts } from '../end/receipt.ts';
 import type { Prompt } from './prompt.ts';
 
 export class WindowPrompt implements Prompt {
@@ -11,8 +13,8 @@ export class WindowPrompt implements Prompt {
   #version: number;
   /** See Receipt. */
   #freshCount: number | undefined;
-  /** A window that is smaller than the context's: its budget, and the messages of both. */
-  #smaller: { readonly budget: number; readonly sent: number; readonly kept: number } | null = null;
+  /** A window that is smaller than the context's. */
+  #smaller: { readonly budget: number; readonly facts: PromptFacts } | null = null;
 
   constructor(call: ModelCall, turn: OpenTurn) {
     this.#call = call;
@@ -62,18 +64,21 @@ export class WindowPrompt implements Prompt {
   noteTooLong(): void {}
 
   facts() {
-    const smaller = this.#smaller;
-    return {
-      freshCount: this.#freshCount === undefined ? undefined : this.#freshCount + 1,
-      ...(smaller !== null && { differs: { sent: smaller.sent, kept: smaller.kept } }),
-    };
+    const freshCount = this.#freshCount === undefined ? undefined : this.#freshCount + 1;
+    return { freshCount, ...this.#smaller?.facts };
   }
 
   async #smallerWindow(tokens: number, larger: Window): Promise<Window> {
     const budget = Math.max(1, tokens);
-    const window = await this.#turn.conversation.window(this.#call.protocol.format, budget);
-    const sent = this.#smaller?.sent ?? larger.messages.length;
-    this.#smaller = { budget, sent, kept: window.messages.length };
+    const { protocol } = this.#call;
+    const window = await this.#turn.conversation.window(protocol.format, budget);
+    const { fields, messages } = window;
+    const sent = this.#smaller?.facts.differs?.sent ?? larger.messages.length;
+    const got =
+      messages.length === 0 ? [] : protocol.messagesOf({ fields: { ...fields }, messages });
+    const prompt = { role: 'system', parts: [{ type: 'text', text: fields.instructions }] };
+    const held = heldOf(fields.instructions ? [prompt, ...got] : got, this.#turn.heldBefore);
+    this.#smaller = { budget, facts: { differs: { sent, kept: messages.length }, held } };
     return window;
   }
 

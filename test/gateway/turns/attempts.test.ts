@@ -19,7 +19,10 @@ const EDITS = { context_management: [{ type: 'compaction' }] };
 /** A protocol whose thinking is bound. It notes how many answers keep theirs. */
 const THINKING = {
   ...chatCompletions,
-  withFreshThinking: (list: readonly object[], fresh: number) => [...list, ...listOf([{ fresh }])],
+  withFreshThinking: (list: readonly object[], fresh: number) => [
+    ...list,
+    ...listOf([{ role: 'user', fresh }]),
+  ],
 };
 
 interface Setup {

@@ -1,0 +1,49 @@
+/**
+ * Keys by which texts, calls and results compare in any layout, and the record that names them. The
+ * gateway writes that record; the console and the command line read it.
+ */
+import type { JsonObject } from '../json.ts';
+import { ATTACHMENT_CHARS_MIN } from '../message-limits.ts';
+
+export const SUM_BYTES = 4;
+export const FILE = '\ufffc';
+/** In the JSON of an unknown part: the log's link to a file, or a string that may be that file. */
+const FILE_IN_JSON = new RegExp(
+  `"(?:/v1/contexts/[^"/]+/attachments/[^"]+|(?=[^" ]{${ATTACHMENT_CHARS_MIN}})[^" ]+)"`,
+  'g',
+);
+
+/** The messages that a model got. `all`: those that the log had before its answer. */
+export type Held = ItemSums | 'all';
+
+export interface ItemSums {
+  /** Items of the request. */
+  readonly count: number;
+  /** Base64 of the CRC-32 of each of the last items' keys, big-endian. */
+  readonly sums: string;
+  /** The CRC-32 of the sums of all items. */
+  readonly digest: number;
+  /** The digest of an earlier record, which has the first items. */
+  readonly after?: number;
+}
+
+/** Of an item that a request only names, or that has no text, such as reasoning. */
+export function idKey(id: string): string {
+  return `item: ${id}`;
+}
+
+/** Of one of OpenAI's plain items. Stored marks and records depend on it, so it must not change. */
+export function itemKey({ role, content, output, call_id: id, name }: JsonObject): string {
+  if (id !== undefined) return output === undefined ? `${id} ${name}` : `${id}: ${textOf(output)}`;
+  const text = textOf(content);
+  return text && `${role}: ${text}`;
+}
+
+/** The log has references in place of large files, so files are not compared. */
+function textOf(content: unknown): string {
+  const parts: JsonObject[] = Array.isArray(content) ? content : [{ text: content }];
+  const texts = parts.map((part) => String(part['text'] ?? part['refusal'] ?? FILE));
+  const withoutFiles = (text: string) =>
+    text.startsWith('{') ? text.replace(FILE_IN_JSON, FILE) : text;
+  return texts.map(withoutFiles).join('').trim();
+}

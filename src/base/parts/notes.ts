@@ -1,0 +1,7 @@
+/** Fixed texts that a model gets in the place of messages. Signed thinking depends on them. */
+export const NOTES = {
+  opening: '[The conversation shown begins with the assistant.]',
+  filler: '[No answer was recorded.]',
+  gap: '[Messages are left out here.]',
+  mask: '[This older tool result is no longer shown.]',
+} as const;
