@@ -4,9 +4,12 @@
  */
 import { ApiError } from '../base/errors.ts';
 import type { ChunkWrite } from '../service/index.ts';
+import { joinChunks } from './joined-chunks.ts';
 
 /** Between two writes, and so the text that a crash can lose. */
 const UNFOLLOWED_MS = 2000;
+/** Those writes fall on multiples of this on the wall clock, so that many drafts share one sync. */
+const GRID_MS = 500;
 const FOLLOWED_MS = 100;
 const NO_LINES = Buffer.alloc(0);
 
@@ -20,7 +23,7 @@ interface DraftWriterOptions {
 
 export class DraftWriter {
   readonly #options: DraftWriterOptions;
-  readonly #heartbeat: NodeJS.Timeout;
+  #heartbeat: NodeJS.Timeout;
   /** Set while a reader waits for a write. */
   #soon: NodeJS.Timeout | undefined;
   #isFollowed = false;
@@ -35,7 +38,7 @@ export class DraftWriter {
   constructor(options: DraftWriterOptions) {
     this.#options = options;
     this.#bytesLeft = options.bytesMax;
-    this.#heartbeat = setInterval(() => this.#write(), UNFOLLOWED_MS);
+    this.#heartbeat = this.#nextHeartbeat();
   }
 
   /** `json` has no line break. The program does not wait for its write. */
@@ -62,8 +65,16 @@ export class DraftWriter {
   }
 
   close(): void {
-    clearInterval(this.#heartbeat);
+    clearTimeout(this.#heartbeat);
     clearTimeout(this.#soon);
+  }
+
+  #nextHeartbeat(): NodeJS.Timeout {
+    const beat = (): void => {
+      this.#heartbeat = this.#nextHeartbeat();
+      void this.#write();
+    };
+    return setTimeout(beat, UNFOLLOWED_MS - (Date.now() % GRID_MS));
   }
 
   #writeIn(ms: number): void {
@@ -91,7 +102,8 @@ export class DraftWriter {
   }
 
   #take(): ChunkWrite {
-    const chunks = this.#chunks.splice(0);
+    const given = this.#chunks.splice(0);
+    const chunks = this.#isFollowed ? given : joinChunks(given);
     const offset = this.#offset;
     this.#offset += chunks.length;
     return { offset, lines: chunks.length === 0 ? NO_LINES : Buffer.from(chunks.join('\n')) };

@@ -8,14 +8,14 @@ import type { ChunkWrite } from '../../../src/service/index.ts';
 
 const shown = ({ offset, lines }: ChunkWrite): string => `${offset}:${lines}`;
 
-function start(t: TestContext) {
-  t.mock.timers.enable({ apis: ['setTimeout', 'setInterval'] });
+function start(t: TestContext, { now = 0, bytesMax = 10 } = {}) {
+  t.mock.timers.enable({ apis: ['setTimeout', 'Date'], now });
   const writes: string[] = [];
   const ends: string[] = [];
   /** The results of the next writes: an error, or whether the call was stopped. */
   const results: (Error | boolean | Promise<boolean>)[] = [];
   const writer = new DraftWriter({
-    bytesMax: 10,
+    bytesMax,
     onEnded: ({ code }) => ends.push(code),
     write: async (chunks) => {
       writes.push(shown(chunks));
@@ -46,6 +46,27 @@ test('without a reader, chunks and renewals are written every two seconds, and t
   assert.deepEqual([writes, writer.lastWrites().map(shown)], [['0:a\nb', '2:'], ['2:c']]);
   await pass(2000);
   assert.equal(writes.at(-1), '3:', 'the call is renewed while its end is stored');
+});
+
+test('drafts that began at different times are written at the same time', async (t) => {
+  for (const now of [10, 490]) {
+    const { writes, pass } = start(t, { now });
+    await pass(1999 - now);
+    assert.deepEqual(writes, []);
+    await pass(1);
+    assert.deepEqual(writes, ['0:']);
+    t.mock.timers.reset();
+  }
+});
+
+test('chunks of text are joined until somebody follows, and count as one', async (t) => {
+  const { writer, writes, pass } = start(t, { bytesMax: 100 });
+  for (const delta of 'ab') writer.add(JSON.stringify({ delta }));
+  await pass(2000);
+  writer.attend();
+  for (const delta of 'cd') writer.add(JSON.stringify({ delta }));
+  await pass(1);
+  assert.deepEqual(writes, ['0:{"delta":"ab"}', '1:{"delta":"c"}\n{"delta":"d"}']);
 });
 
 test('a reader gets the earlier chunks at once, and later ones within a tenth of a second', async (t) => {
