@@ -1,7 +1,6 @@
 /** A call without a conversation. The gateway only asks for its usage, and keeps only its numbers. */
 import { randomInt } from 'node:crypto';
 import { createParser } from 'eventsource-parser';
-import { ApiError } from '../base/errors.ts';
 import { isObject, membersOf, parseOr, type JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
 import { isMeasured } from '../contexts/index.ts';
@@ -10,7 +9,6 @@ import {
   persist,
   warnUnrecorded,
   type CallOutcome,
-  type UpstreamAnswer,
 } from '../models/index.ts';
 import type { Call } from './call.ts';
 import { maskedAnswer } from './relay/masked-answer.ts';
@@ -19,13 +17,7 @@ import { assertWaiting, type GatewayParts } from './parts.ts';
 import type { Protocol } from './protocols/protocol.ts';
 import {
   isStream,
-  relayBytes,
-  relayFailure,
-  relayRefusal,
-  relayStream,
-  type Relay,
-  type Relayed,
-} from './relay/relay.ts';
+relayAnswer, relayBytes, relayStream} from './relay/relay.ts';
 
 /** The end of an answer waits so long for its record. These calls are answered without a quorum too. */
 export const RECORD_WAIT_MS = 1000;
@@ -64,10 +56,13 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   call.body?.wait();
   const answer = await parts.sender.send(call, sending);
   call.body?.drop();
-  if (!(answer instanceof ApiError)) meter.noteCharge(answer);
   const relay = { vendor, respond: call.respond, meter, signal };
-  const { outcome, finish } =
-    answer instanceof ApiError ? relayFailure(answer) : await relayAnswer(answer, relay, stream);
+  const { outcome, finish } = await relayAnswer(answer, relay, (given) => {
+    if (stream !== null && isStream(given))
+      return relayStream(given, { ...relay, ...stream, isVerbatim: true });
+    const read = isStream(given) ? lastUsageEvent : recordedMembers;
+    return relayBytes(maskedAnswer(given), relay, (body) => withInputTokens(read(body)));
+  });
   // A GET, such as for the list of models, makes nothing.
   if (call.body !== null) {
     const recording = recordWithoutContext(parts, {
@@ -80,22 +75,6 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
     await within(RECORD_WAIT_MS, recording, undefined);
   }
   finish();
-}
-
-type StreamReader = Pick<Parameters<typeof relayStream>[1], 'protocol' | 'accumulator'>;
-
-async function relayAnswer(
-  answer: UpstreamAnswer,
-  relay: Relay,
-  stream: StreamReader | null,
-): Promise<Relayed> {
-  const refusal = relayRefusal(answer, relay);
-  if (refusal !== null) return refusal;
-  if (stream !== null && isStream(answer))
-    return relayStream(answer, { ...relay, ...stream, isVerbatim: true });
-  return relayBytes(maskedAnswer(answer), relay, (body) =>
-    withInputTokens(isStream(answer) ? lastUsageEvent(body) : recordedMembers(body)),
-  );
 }
 
 function lastUsageEvent(body: Buffer): JsonObject {

@@ -15,7 +15,7 @@ import {
   type UpstreamAnswer,
 } from '../../models/index.ts';
 import type { Respond } from '../call.ts';
-import { EventRelay, eventText, type EventRelayOptions } from './event-relay.ts';
+import { EventRelay, eventText, objectIn, type EventRelayOptions } from './event-relay.ts';
 import { ProgramStream, STREAM_HEADERS } from './program-stream.ts';
 import type { Protocol, Vendor } from '../protocols/protocol.ts';
 
@@ -24,11 +24,15 @@ const HOLD_MS = 2000;
 /** Time for the upstream to end its response after the last event, which keeps its connection usable. */
 const LINGER_MS = 1000;
 
+type Failure = Parameters<Protocol['errorEvent']>[0];
+
 /** An answer of which the program has all but the end. */
 export interface Relayed {
   readonly outcome: CallOutcome;
   /** Present if the upstream has refused the request before any output. */
   readonly refusal?: Refusal;
+  /** Present if the attempt has failed. A stream that has begun gets it as an event. */
+  readonly error?: Failure;
   /** Gives the program the end, or `failure` in its place. Throws an error that is to be the whole answer. */
   readonly finish: (failure?: ApiError) => void;
 }
@@ -36,52 +40,66 @@ export interface Relayed {
 export interface Relay {
   readonly vendor: Vendor;
   readonly respond: Respond;
-  readonly meter: Pick<CallMeter, 'noteOutput'>;
+  readonly meter: CallMeter;
   readonly signal: AbortSignal;
 }
 
-/** For a call that got no answer. */
-export function relayFailure(failure: ApiError, response: JsonObject | null = null): Relayed {
+/** `relayBody` gets the answer unless there is none, or its status is that of an error. */
+export async function relayAnswer(
+  answer: UpstreamAnswer | ApiError,
+  { vendor, respond, meter }: Relay,
+  relayBody: (answer: UpstreamAnswer) => Promise<Relayed>,
+): Promise<Relayed> {
+  if (answer instanceof ApiError) return relayFailure(answer);
+  meter.noteCharge(answer);
+  const { error, status, text, names } = answer;
+  if (error === null) return relayBody(answer);
+  if (status < 400) {
+    const advice = `An operator must set ${names.url} to the address that it redirects to.`;
+    return relayFailure(unusable(answer, `${status}. ${advice}`));
+  }
+  const body = objectIn(text) ?? {};
+  const given = vendor.errorOf(body)?.['message'] ?? body['message'];
+  const message = typeof given === 'string' ? given : `The upstream answered ${status}.`;
   return {
-    outcome: brokenOff(failure, response),
-    finish: () => {
-      throw failure;
-    },
+    outcome: refused(error),
+    refusal: error.refusal,
+    error: { code: error.code || 'upstream_failed', message },
+    finish: () => void respond(status, headersOf(answer, vendor)).end(text),
   };
 }
 
-/** Null unless the answer is an error. */
-export function relayRefusal(answer: UpstreamAnswer, { vendor, respond }: Relay): Relayed | null {
-  if (answer.error === null) return null;
-  if (answer.status < 400) {
-    const advice = `An operator must set ${answer.names.url} to the address that it redirects to.`;
-    return relayFailure(
-      new ApiError(
-        'upstream_failed',
-        `The upstream at ${answer.address} answered ${answer.status}. ${advice}`,
-      ),
-    );
-  }
-  const finish = () => void respond(answer.status, headersOf(answer, vendor)).end(answer.text);
-  return { outcome: refused(answer.error), refusal: answer.error.refusal, finish };
+function relayFailure(error: ApiError, response: JsonObject | null = null): Relayed {
+  const finish = (): never => {
+    throw error;
+  };
+  return { outcome: brokenOff(error, response), error, finish };
 }
 
-/** `read` returns the response in a body, and the body that the program gets. It throws ApiError. */
+function unusable({ address }: UpstreamAnswer, how: string): ApiError {
+  return new ApiError('upstream_failed', `The upstream at ${address} answered ${how}`);
+}
+
+/** `change` returns the response that the program gets: the same object for the same bytes. */
 export async function relayWhole(
   answer: UpstreamAnswer,
-  relay: Relay,
-  read: (body: Buffer) => { response: JsonObject; shown: Buffer | string },
+  { vendor, respond, meter, signal }: Relay,
+  change: (response: JsonObject) => JsonObject,
 ): Promise<Relayed> {
-  const { vendor, respond, meter, signal } = relay;
   try {
-    const body = Buffer.from(await answer.body.arrayBuffer());
-    const given = read(body);
-    // An error may quote the upstream's key.
-    const isError = vendor.errorOf(given.response) !== null;
-    const { response, shown } = isError
-      ? read(Buffer.from(answer.withoutSecrets(String(body))))
-      : given;
+    let body = Buffer.from(await answer.body.arrayBuffer());
+    let given = objectIn(String(body));
+    const isError = given !== null && vendor.errorOf(given) !== null;
+    if (isError) {
+      // It may quote the upstream's key.
+      body = Buffer.from(answer.withoutSecrets(String(body)));
+      given = objectIn(String(body));
+    }
+    if (given === null)
+      throw unusable(answer, `without JSON. An operator must check ${answer.names.url}.`);
     if (!isError) meter.noteOutput();
+    const response = change(given);
+    const shown = response === given ? body : JSON.stringify(response);
     const finish = (failure?: ApiError): void => {
       if (failure !== undefined) throw failure;
       const headers = { ...headersOf(answer, vendor), 'content-length': Buffer.byteLength(shown) };
@@ -96,10 +114,9 @@ export async function relayWhole(
 /** Passes a body of any form on as it comes. `read` returns the response in it. */
 export async function relayBytes(
   answer: UpstreamAnswer,
-  relay: Relay,
+  { vendor, respond, meter, signal }: Relay,
   read: (body: Buffer) => JsonObject,
 ): Promise<Relayed> {
-  const { vendor, respond, meter, signal } = relay;
   const out = respond(answer.status, headersOf(answer, vendor));
   if (answer.body.readableLength === 0) out.flushHeaders();
   const pieces: Buffer[] = [];
@@ -228,13 +245,14 @@ function failedWithin(
   const error = errorWithin(given, { mayHaveWorked: hasOutput || isBilled });
   return {
     outcome: { ...refused(error), response },
+    error: { code: error.code, message: String(given['message'] ?? 'The upstream gave no answer.') },
     ...(!hasOutput && { refusal: error.refusal }),
   };
 }
 
 export function errorText(
   protocol: Protocol,
-  { code, message }: { code: string; message: string },
+  { code, message }: Failure,
 ): string {
   return eventText(protocol.errorEvent({ code, message }));
 }
@@ -243,7 +261,7 @@ export function isStream({ headers }: UpstreamAnswer): boolean {
   return String(headers['content-type']).startsWith('text/event-stream');
 }
 
-export function headersOf(answer: UpstreamAnswer, { answerHeaders }: Vendor): OutgoingHttpHeaders {
+function headersOf(answer: UpstreamAnswer, { answerHeaders }: Vendor): OutgoingHttpHeaders {
   const passed = Object.entries(answer.headers).filter(([name]) => answerHeaders.test(name));
   return { ...Object.fromEntries(passed), ...(isStream(answer) && STREAM_HEADERS) };
 }
