@@ -87,6 +87,12 @@ export function nullOn(...codes: ErrorCode[]): (error: unknown) => null {
   };
 }
 
+/** For `catch`: null for an error that blames the request. */
+export function nullIfRefused(error: unknown): null {
+  if (error instanceof ApiError && error.status < 429) return null;
+  throw error;
+}
+
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

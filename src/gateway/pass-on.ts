@@ -4,20 +4,13 @@ import { createParser } from 'eventsource-parser';
 import { isObject, membersOf, parseOr, type JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
 import { isMeasured } from '../contexts/index.ts';
-import {
-  CallMeter,
-  persist,
-  warnUnrecorded,
-  type CallOutcome,
-} from '../models/index.ts';
+import { CallMeter, persist, warnUnrecorded, type CallOutcome } from '../models/index.ts';
 import type { Call } from './call.ts';
 import { maskedAnswer } from './relay/masked-answer.ts';
 import { openai } from './protocols/openai.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import type { Protocol } from './protocols/protocol.ts';
-import {
-  isStream,
-relayAnswer, relayBytes, relayStream} from './relay/relay.ts';
+import { isStream, relayAnswer, relayBytes, relayStream } from './relay/relay.ts';
 
 /** The end of an answer waits so long for its record. These calls are answered without a quorum too. */
 export const RECORD_WAIT_MS = 1000;

@@ -14,6 +14,7 @@ import type { ContextReads } from './reads.ts';
 
 export interface ContextInfo {
   readonly version: number;
+  readonly config_revision: number;
   readonly last_seq: number;
   readonly forked_from?: { readonly seq: number };
   readonly model?: string | null;

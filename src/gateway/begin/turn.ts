@@ -1,5 +1,5 @@
 /** Proposes the plan of a turn for the version of its context that was read. */
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, nullIfRefused } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { plainId } from '../../contexts/index.ts';
@@ -51,14 +51,17 @@ export async function beginTurn(
   meter: CallMeter,
 ): Promise<OpenTurn | Replay | null> {
   const { client, protocol, body, rights } = call;
-  const { conversation, info, metadata } = planned;
+  const { conversation, info, metadata, ifRevision } = planned;
   const { context } = conversation;
   const plan = { ...planned.plan, copies: await copiesOf(planned) };
-  const settings = await settingsFor(call, info, parts.sizes);
+  const fitting = settingsFor(call, info, parts.sizes);
+  const settings = await (ifRevision === undefined ? fitting : fitting.catch(nullIfRefused));
+  if (settings === null) return null;
   const open = await OpenCall.prepare(parts, { context, client, meter, abort });
-  const ifVersion = info?.version ?? 0;
+  const { version: ifVersion, last_seq: lastSeq } = info ?? { version: 0, last_seq: 0 };
   const turn = {
     ifVersion,
+    ifRevision,
     arrivalVersion: planned.arrivalVersion ?? ifVersion,
     replaces: planned.replaces?.draft ?? null,
     key: callKeyOf(call),
@@ -79,7 +82,7 @@ export async function beginTurn(
   const outcome = await (create === null ? propose() : call.creating(context, propose));
   if (outcome.kind === 'overtaken') return null;
   if (outcome.kind === 'answered') return replayOf(call, planned, outcome);
-  const firstSeq = (info?.last_seq ?? 0) + 1;
+  const firstSeq = lastSeq + 1;
   const begun = await storeRest(open, outcome, { plan, caller, firstSeq });
   conversation.reached(begun.version);
 

@@ -11,7 +11,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { groupOf, GROUP_COUNT } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { plainId } from '../../contexts/index.ts';
-import type { ContextInfo, MarkHit, StoredMessage } from '../../service/index.ts';
+import type { Consistency, ContextInfo, MarkHit, StoredMessage } from '../../service/index.ts';
 import type { App, ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
@@ -20,7 +20,7 @@ import { planAfter, planOpening, type AppPlan } from '../plan/in-app.ts';
 import { earlierAnswer, SEARCHED_MAX } from '../plan/named.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import { answerSameQuestion, ownerOf, twinsOf, type Anchor, type Candidate } from './evidence.ts';
-import { fork, isBusy } from './finding.ts';
+import { fork, isBusy, replicaFirst } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 import { besideMark, marksIn, Trail } from './trail.ts';
@@ -88,7 +88,7 @@ export class AppSearch {
     if (newest === undefined) return;
     // Nearly all calls end here, without asking a leader.
     const known = (await this.#find([newest.exact], 'stale')).filter(({ isLast }) => isLast);
-    yield* this.#append(twinsOf(newest, known));
+    yield* replicaFirst(this.#running, (how) => this.#append(twinsOf(newest, known), how));
 
     const marks = [...steps.flatMap(marksIn), ...steps.map(besideMark)];
     const hits = await this.#find(marks, 'linearizable');
@@ -125,16 +125,16 @@ export class AppSearch {
     return onlyAppends && !mayBeWelcome;
   }
 
-  #find(marks: readonly string[], consistency: 'stale' | 'linearizable') {
+  #find(marks: readonly string[], consistency: Consistency) {
     const length = GROUP_COUNT / GROUP_STRIDE;
     const groups = Array.from({ length }, (_, i) => this.#firstGroup + i * GROUP_STRIDE);
     return this.#running.parts.store.marks.find({ groups, marks }, consistency);
   }
 
   /** Those of them that end with the request's newest answer. */
-  async *#append(twins: readonly Candidate[]): Findings {
+  async *#append(twins: readonly Candidate[], how?: Consistency): Findings {
     for (const twin of twins) {
-      const found = await this.#read(twin);
+      const found = await this.#read(twin, 0, how);
       if (found === null) continue;
       // Without a key, the same request may be another chat's.
       const earlier = this.#call.idempotencyKey === null ? null : this.#earlierAnswer(found);
@@ -162,9 +162,9 @@ export class AppSearch {
   }
 
   /** Reads the log from the first anchor that is still current, and `before` messages more. */
-  async #read({ context, anchors }: Candidate, before = 0): Promise<Anchored | null> {
+  async #read({ context, anchors }: Candidate, before = 0, how?: Consistency) {
     const conversation = this.#conversation(context);
-    const info = await conversation.info();
+    const info = await conversation.info(how);
     if (info === null) return null;
     for (const anchor of anchors) {
       const count = info.last_seq - anchor.seq + 1;

@@ -1,12 +1,12 @@
 /** Reads the conversation that a call names, waits for the answer before it, and plans. */
 import { ApiError } from '../../base/errors.ts';
 import { pause } from '../../base/pause.ts';
-import { contextNotFound, type ContextInfo } from '../../service/index.ts';
+import { contextNotFound, type Consistency, type ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { isSideRequest, planTurn, type TurnRequest } from '../plan/named.ts';
-import { fork, isBusy, type Findings, type Found } from './finding.ts';
+import { fork, isBusy, replicaFirst, type Findings, type Found } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 
 /** Messages that are read beyond the number of those in the request. */
@@ -15,16 +15,22 @@ const SLACK = 16;
 const WAIT_MS_MAX = 60_000;
 const POLL_MS = 100;
 
+type Search = RunningCall & Pick<TurnRequest, 'messages'>;
+
 /** Throws ApiError. */
 export async function* findNamed(running: RunningCall, context: string): Findings {
-  const { parts, call } = running;
-  const { protocol, body, mode, isRetry, previous, isAside } = call;
+  const messages = running.call.protocol.messagesOf(running.call.body);
+  yield* replicaFirst(running, (how) => search({ ...running, messages }, context, how));
+}
+
+async function* search(running: Search, context: string, consistency: Consistency): Findings {
+  const { parts, call, messages } = running;
+  const { body, mode, isRetry, previous, isAside } = call;
   const conversation = new StoredConversation(parts.store, context, call.client);
   const deadline = performance.now() + WAIT_MS_MAX;
-  const messages = protocol.messagesOf(body);
-  let info = await readInfo(call, conversation);
+  let info = await readInfo(call, conversation, consistency);
   if (isAside === true) return yield { kind: 'aside', conversation, info };
-  const arrivalVersion = info?.version ?? 0;
+  const { version: arrivalVersion, last_seq: arrivalSeq } = info ?? { version: 0, last_seq: 0 };
   const request = {
     messages,
     mode,
@@ -32,7 +38,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
     digest: body.digest,
     key: keyOf(call),
     isRetry,
-    arrivalSeq: info?.last_seq ?? 0,
+    arrivalSeq,
   };
 
   for (; performance.now() < deadline; info = await readInfo(call, conversation)) {
@@ -43,6 +49,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
 
     const drafts = info === null ? [] : await conversation.openDrafts();
     if (isBusy(drafts, call)) {
+      if (consistency === 'stale') return;
       await waitForAnswer(running, conversation, deadline);
       continue;
     }
@@ -51,6 +58,7 @@ export async function* findNamed(running: RunningCall, context: string): Finding
     const plan = await planIn(found, { ...request, afterSeq });
     if (plan.kind === 'replay') return yield { ...plan, conversation };
     if (plan.kind === 'branch') {
+      if (consistency === 'stale') return;
       const id = call.newContext();
       await fork(running, context, { id, atSeq: plan.atSeq });
       return yield* findNamed({ ...running, call: { ...call, previous: null } }, id);
@@ -72,8 +80,8 @@ export async function* findNamed(running: RunningCall, context: string): Finding
 }
 
 /** Null if the context is still to be created. */
-async function readInfo(call: ModelCall, conversation: StoredConversation) {
-  const info = await conversation.info();
+async function readInfo(call: ModelCall, conversation: StoredConversation, how?: Consistency) {
+  const info = await conversation.info(how);
   const isMissing = info === null ? call.destination.kind === 'stored' : isOfAnother(info, call);
   if (isMissing) throw contextNotFound(conversation.context);
   return info;

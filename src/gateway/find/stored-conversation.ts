@@ -8,6 +8,7 @@ import { plainId } from '../../contexts/index.ts';
 import { splitMessages } from '../../ingest/index.ts';
 import { SPELLING } from '../../providers/index.ts';
 import type {
+  Consistency,
   ContextInfo,
   ContextService,
   Reading,
@@ -38,9 +39,9 @@ export class StoredConversation {
   }
 
   /** Null if the context does not exist. Later reads see at least this state. */
-  async info(): Promise<ContextInfo | null> {
+  async info(consistency: Consistency = 'linearizable'): Promise<ContextInfo | null> {
     const info = await this.#reads
-      .info(this.context, 'linearizable')
+      .info(this.context, consistency)
       .catch(nullOn('context_not_found'));
     if (info !== null) this.reached(info.version);
     return info;

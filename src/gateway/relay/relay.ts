@@ -245,15 +245,15 @@ function failedWithin(
   const error = errorWithin(given, { mayHaveWorked: hasOutput || isBilled });
   return {
     outcome: { ...refused(error), response },
-    error: { code: error.code, message: String(given['message'] ?? 'The upstream gave no answer.') },
+    error: {
+      code: error.code,
+      message: String(given['message'] ?? 'The upstream gave no answer.'),
+    },
     ...(!hasOutput && { refusal: error.refusal }),
   };
 }
 
-export function errorText(
-  protocol: Protocol,
-  { code, message }: Failure,
-): string {
+export function errorText(protocol: Protocol, { code, message }: Failure): string {
   return eventText(protocol.errorEvent({ code, message }));
 }
 

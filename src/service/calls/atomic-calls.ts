@@ -1,6 +1,6 @@
 /** Encodes and proposes the two commands of a model call (src/contexts/commands/calls.ts). */
 import { decoded } from '../../base/codec.ts';
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, nullIfRefused } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import {
@@ -107,7 +107,8 @@ export class AtomicCalls {
 
   async #begin(beginning: Beginning): Promise<BeginOutcome> {
     const { context, call, client, report, request, create, turn } = beginning;
-    const planned = turn && (await this.#changesOf(beginning, turn));
+    const planned = turn && (await this.#planOf(beginning, turn));
+    if (planned === undefined) return { kind: 'overtaken' };
     const isUpgraded = this.#options.hasFormat(RETENTION_FORMAT);
     const hasOwnId = beginning.hasOwnId === true && isUpgraded;
     const command: CommandOf<'call_begin'> = {
@@ -122,19 +123,35 @@ export class AtomicCalls {
       turn: planned && planned.changes,
       ...(hasOwnId && { hasOwnId }),
     };
-    const propose = () => this.#proposeWithFiles(command, planned?.steps ?? [], client);
+    let proposals = 0;
+    const propose = () => {
+      proposals++;
+      return this.#proposeWithFiles(command, planned?.steps ?? [], client);
+    };
     // Earlier releases do not recognise a repetition.
     const reply = await (isUpgraded ? repeatIfUnknown(propose) : propose());
-    if (!reply.ok && reply.code === 'call_answered') {
-      return { kind: 'answered', seq: reply.seq, error: replyError(context, reply) };
-    }
-    if (!reply.ok && turn !== null && OVERTAKEN.has(reply.code)) return { kind: 'overtaken' };
-    return { ...accepted(context, 'call_begin', reply), kind: 'begun' };
+    if (reply.ok || turn === null)
+      return { ...accepted(context, 'call_begin', reply), kind: 'begun' };
+    // A repetition may be refused because its own question was stored, and then erased.
+    const mayBeStale = turn.ifRevision !== undefined && proposals === 1;
+    if (mayBeStale || OVERTAKEN.has(reply.code)) return { kind: 'overtaken' };
+    const error = replyError(context, reply);
+    if (reply.code === 'call_answered') return { kind: 'answered', seq: reply.seq, error };
+    throw error;
+  }
+
+  /** Undefined if the turn must be planned from a linearizable read. */
+  async #planOf(beginning: Beginning, turn: TurnWrite) {
+    const planning = this.#changesOf(beginning, turn);
+    if (turn.ifRevision === undefined) return planning;
+    const planned = await planning.catch(nullIfRefused);
+    // Files take long to store, and an erasure in that time must refuse the call.
+    return planned === null || planned.steps.some(hasFiles) ? undefined : planned;
   }
 
   async #changesOf(beginning: Beginning, turn: TurnWrite) {
     const { context } = beginning;
-    const { ifVersion, arrivalVersion, replaces, key, settings, rewindTo, messages, copies } = turn;
+    const { ifVersion, arrivalVersion, replaces, key, rewindTo, messages, copies } = turn;
     const steps: AnyStep[] = [];
     const edits: TurnChanges['edits'][number][] = [];
     for (const { seq, message } of turn.edits) {
@@ -150,13 +167,20 @@ export class AtomicCalls {
       arrivalVersion,
       replaces: replaces ?? '',
       idempotency: key,
-      put: settings && (await this.#options.putOf(context, settings)),
+      put: await this.#putOf(context, turn),
       edits,
       append: append && append.command,
       copies,
       ...(keepsBranch && this.#options.hasFormat(BRANCH_FORMAT) && { keepsBranch }),
     };
     return { changes, steps };
+  }
+
+  /** Settings change no version, so a put checks their revision, even if it has nothing to change. */
+  async #putOf(context: string, { settings, ifRevision }: TurnWrite): Promise<TurnChanges['put']> {
+    const put = settings && (await this.#options.putOf(context, settings));
+    if (ifRevision === undefined) return put;
+    return { settings: put?.settings ?? {}, ifConfigRevision: ifRevision, mustExist: true };
   }
 
   async #end(ending: Ending): Promise<Reply> {
@@ -251,6 +275,10 @@ function formatFor(command: Command): number {
   if (command.type !== 'call_begin') return CALL_FORMAT;
   if (command.turn?.keepsBranch === true) return BRANCH_FORMAT;
   return command.hasOwnId === true ? RETENTION_FORMAT : CALL_FORMAT;
+}
+
+function hasFiles({ made }: AnyStep): boolean {
+  return made.attachments.length > 0;
 }
 
 function stepOf<Type extends 'append' | 'edit'>(type: Type, made: MadeCommand): Step<Type> {

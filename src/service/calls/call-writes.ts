@@ -19,6 +19,8 @@ export type CallKey = NonNullable<TurnChanges['idempotency']>;
 export interface TurnWrite {
   /** The version for which they were planned; 0 for a new context. */
   readonly ifVersion: number;
+  /** Only if that read may have been stale: the revision of its settings. Any refusal is then `overtaken`. */
+  readonly ifRevision?: number | undefined;
   /** The version when the request arrived. */
   readonly arrivalVersion: number;
   /** An open draft that gives way. */

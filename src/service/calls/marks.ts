@@ -9,6 +9,8 @@ import type { Consistency } from '../queries.ts';
 
 /** Without the archive's answer, a request begins a new conversation. */
 const ARCHIVE_MS = 1000;
+/** A peer that is slower than this saves no time. */
+const PEER_MS = 100;
 
 export interface MarkQuery {
   readonly groups: readonly number[];
@@ -19,7 +21,7 @@ interface MarksOptions {
   readonly machine: Pick<Machine, 'rows'>;
   readonly cold: Pick<ColdReads, 'marks'>;
   readonly router: GroupRouter;
-  readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
+  readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'up'>;
   readonly timeoutMs: number;
 }
 
@@ -58,7 +60,22 @@ export class Marks {
         },
       },
     );
-    return found.flat();
+    const hits = found.flat();
+    return hits.length > 0 || consistency !== 'stale' ? hits : this.#findAtPeers({ groups, marks });
+  }
+
+  /** This node may not have applied an answer that has just ended. Asking costs less than a barrier in each group. */
+  #findAtPeers({ groups, marks }: MarkQuery): Promise<MarkHit[]> {
+    const { router, network } = this.#options;
+    const { promise, resolve } = Promise.withResolvers<MarkHit[]>();
+    const searches = network.up().map(async (node) => {
+      const hosted = groups.filter((group) => router.hostsOf(group).includes(node));
+      const request = { groups: hosted, marks, consistency: 'stale' } as const;
+      const { hits } = await this.#requests.send(node, request, PEER_MS);
+      if (hits.length > 0) resolve(hits);
+    });
+    void Promise.allSettled(searches).then(() => resolve([]));
+    return promise;
   }
 
   #findHere({ groups, marks, consistency }: MarkRequest, deadline: number): Promise<MarkHit[]> {

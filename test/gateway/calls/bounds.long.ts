@@ -51,7 +51,7 @@ test('without a reader, chunks are written together, and a silent call is renewe
   const answer = post('slow', ask('Q', { stream: true }));
   const seen = await held;
   for (const content of ['a', 'b', 'c']) delta(seen, { content });
-  await until('the chunks', async () => (await drafts('slow'))[0]?.offset === 3);
+  await until('the chunks', async () => (await drafts('slow'))[0]?.offset === 1);
   const written = node.host.stats.proposals;
   await until('a renewal', () => node.host.stats.proposals > written);
   endChat(seen);

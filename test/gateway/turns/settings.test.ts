@@ -25,6 +25,7 @@ function settingsOf(stored: Partial<ContextInfo> | null, { fields, ...more }: Re
   const turn = { protocol: responses, body, settings: {}, rights: ['write'], ...more };
   const plain = {
     version: 1,
+    config_revision: 0,
     last_seq: 1,
     model: 'm',
     token_budget: 1000,
