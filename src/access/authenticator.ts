@@ -71,7 +71,7 @@ export class Authenticator {
       keysFile === null ? null : new Source('FASTPACA_KEYS_FILE', keysFile, parseKeys);
     this.#keySet =
       jwt?.jwks == null ? null : new Source('FASTPACA_JWT_JWKS', jwt.jwks, parseKeySet);
-    this.#mapping = parseMapping(jwt ?? { tenant: null, contexts: null, rights: null });
+    this.#mapping = parseMapping(jwt ?? { tenant: null, contexts: null, user: null, rights: null });
   }
 
   /** Throws StartError for an unusable file or setting. An issuer that is down stops no node. */

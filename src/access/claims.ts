@@ -9,7 +9,7 @@ import { validate } from '../base/validation.ts';
 import { messageOf, StartError } from '../base/errors.ts';
 import { coversPattern, RIGHTS } from '../base/rights.ts';
 import { ALL_CONTEXTS, asList, checkPatterns, CONTEXTS, type Grant } from './grant.ts';
-import { isForPerson } from './persons.ts';
+import { isForClient, isForPerson } from './persons.ts';
 
 /** Fixed texts at even places, and between them the names of claims. */
 type Template = readonly string[];
@@ -18,6 +18,7 @@ type Template = readonly string[];
 export interface Mapping {
   readonly tenant: Template | null;
   readonly contexts: readonly Template[] | null;
+  readonly user: Template | null;
   readonly rights: readonly Template[] | null;
 }
 
@@ -35,6 +36,7 @@ export function parseMapping(settings: Readonly<Record<keyof Mapping, string | n
   return {
     tenant: parsed('tenant', parseTenant),
     contexts: parsed('contexts', (text) => text.split(',').map(parsePattern)),
+    user: parsed('user', parseUser),
     rights: parsed('rights', (text) => text.split(/[\s,]+/).map(parseRight)),
   };
 }
@@ -58,6 +60,12 @@ function parseTenant(text: string): Template {
   const template = parseTemplate(text);
   if (isTenantName(sampleOf(template))) return template;
   throw new Error(`it must be a claim such as {org_id}, or ${TENANT_NAMES}`);
+}
+
+function parseUser(text: string): Template {
+  const template = parseTemplate(text);
+  if (template.length > 1) return template;
+  throw new Error('it must be a claim in braces, such as {email}');
 }
 
 function parsePattern(text: string): Template {
@@ -97,9 +105,12 @@ export function grantOf(jwt: JWTVerifyResult, mapping: Mapping): Grant {
   const words = wordsOf(mapping.rights, claims);
   const { sub, exp = 0 } = claims;
   const name = typeof sub === 'string' || typeof sub === 'number' ? String(sub) : '';
+  const hasOwnContexts = mapping.contexts?.some((template) => template.includes('sub')) === true;
+  const isPerson = hasOwnContexts ? !isForClient(claims) : isForPerson(jwt);
   return {
     via: 'jwt',
     name,
+    ...(isPerson && { user: mapping.user === null ? name : fill(mapping.user, claims) }),
     tenant: tenantName ?? '',
     contexts: contextsOf(mapping.contexts, claims),
     rights: RIGHTS.filter((right) => words.includes(right)),

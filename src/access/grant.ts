@@ -9,6 +9,8 @@ export interface Grant {
   readonly via: 'key' | 'jwt' | 'token' | 'open' | 'none';
   /** Name of the key, or subject of the JWT or token; '' if there is none. */
   readonly name: string;
+  /** Of a person's JWT: the only `user_id` that it may store. */
+  readonly user?: string;
   /** Name of the key that asked for the token. */
   readonly issuer?: string;
   /** Digest of that key. */

@@ -27,7 +27,7 @@ export function isForPerson({ payload: claims, protectedHeader }: JWTVerifyResul
 }
 
 /** Some issuers give a client the claims of a person: Cognito `auth_time`, Keycloak a profile. */
-function isForClient(claims: JWTPayload): boolean {
+export function isForClient(claims: JWTPayload): boolean {
   const clients = [claims['client_id'], claims['azp'], claims['cid']].filter(Boolean).map(String);
   if (clients.some((id) => claims.sub === id || claims.sub === `${id}@clients`)) return true;
   if (claims['idtyp'] === 'app' || 'clientHost' in claims) return true;

@@ -71,6 +71,7 @@ export const VARIABLES = {
   FASTPACA_JWT_AUDIENCE: { defaultText: '', meaning: 'Comma-separated accepted values of the claim aud of a JWT. If it has no aud, client_id or azp is checked. Unset: any.' },
   FASTPACA_JWT_CONTEXTS: { defaultText: '', meaning: 'Comma-separated contexts of every JWT, with claims in braces: {sub}/* gives each user their own, * gives all. Unset: its claim contexts.', refuseEmpty: true },
   FASTPACA_JWT_TENANT: { defaultText: '', meaning: 'Tenant of every JWT: a name, or a claim such as {org_id}. Unset: its claim tenant.', refuseEmpty: true },
+  FASTPACA_JWT_USER: { defaultText: '', meaning: "The user_id of a person's JWT, which can store under no other: a claim such as {email}. Unset: {sub}.", refuseEmpty: true },
   FASTPACA_JWT_RIGHTS: { defaultText: '', meaning: 'Rights of every JWT, such as read,write, or a claim such as {scp}. Unset: its claim scope.', refuseEmpty: true },
   FASTPACA_TENANT_LIMITS: { defaultText: '', meaning: 'Limits for every tenant, with overrides for named tenants: requests=6000,bytes=100000000,contexts=10000,streams=50,acme.streams=200.' },
   FASTPACA_AUDIT: { defaultText: 'off', meaning: 'Destination of the audit trail: off, stdout, a path, or file for audit.jsonl in the data directory.' },
@@ -256,7 +257,7 @@ function jwtConfig(from: Reader) {
   const issuers = from.claimValues('FASTPACA_JWT_ISSUER');
   const audiences = from.claimValues('FASTPACA_JWT_AUDIENCE');
   // Templates; src/access/claims.ts reads them.
-  const mapping = { contexts: from.place('FASTPACA_JWT_CONTEXTS'), tenant: from.place('FASTPACA_JWT_TENANT'), rights: from.place('FASTPACA_JWT_RIGHTS') };
+  const mapping = { contexts: from.place('FASTPACA_JWT_CONTEXTS'), tenant: from.place('FASTPACA_JWT_TENANT'), user: from.place('FASTPACA_JWT_USER'), rights: from.place('FASTPACA_JWT_RIGHTS') };
   if (jwks?.includes('://') === true && !(/^https?:\/\/[^@/]+(\/|$)/i.test(jwks) && URL.canParse(jwks))) {
     throw from.bad('FASTPACA_JWT_JWKS', 'a path, or a URL that starts with https:// or http://, without a user name');
   }
@@ -264,7 +265,7 @@ function jwtConfig(from: Reader) {
     from.refuseEmpty('FASTPACA_JWT_AUDIENCE');
     return Object.freeze({ secrets, jwks, issuers, audiences, ...mapping });
   }
-  const needless = (['ISSUER', 'AUDIENCE', 'CONTEXTS', 'TENANT', 'RIGHTS'] as const).find((name) => from.given(`FASTPACA_JWT_${name}`) !== null);
+  const needless = (['ISSUER', 'AUDIENCE', 'CONTEXTS', 'TENANT', 'USER', 'RIGHTS'] as const).find((name) => from.given(`FASTPACA_JWT_${name}`) !== null);
   if (needless !== undefined) throw missing('FASTPACA_JWT_JWKS', `FASTPACA_JWT_${needless}`);
   return null;
 }

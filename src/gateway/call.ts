@@ -49,8 +49,10 @@ export interface Turn {
   readonly previous: string | null;
   /** `new`: all its messages are. `whole`: it has the whole history. `any`: the log must tell. */
   readonly mode: 'new' | 'whole' | 'any';
-  /** The metadata of its application, if it names its conversation at an application's URL. */
-  readonly owner?: Readonly<Record<string, string>>;
+  /** Its application, user and session, as metadata. Its conversation gets those that it lacks. */
+  readonly owner: Readonly<Record<string, string>>;
+  /** It may go on in a conversation of another user. */
+  readonly isShared: boolean;
   /** By `Fastpaca-Task`; null without that header. */
   readonly isAside: boolean | null;
   readonly settings: {

@@ -26,6 +26,7 @@ import { acceptOnlyJson, LargeAnswers, limitBodies } from './hooks/memory-limits
 import { mountFindRoutes } from './routes/find-routes.ts';
 import { mountForkRoutes } from './routes/fork-routes.ts';
 import { waitForFormat, type Formats } from './hooks/format-wait.ts';
+import { keepToOwnUser } from './hooks/own-user.ts';
 import { mountGatewayRoutes, withContextInPath } from './routes/gateway-routes.ts';
 import { nameLeaders, type Leaders } from './hooks/leader-headers.ts';
 import { mountMcpRoutes } from './routes/mcp-routes.ts';
@@ -108,6 +109,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   // Before refusals, so that guesses count.
   limitRate(api, counter, config);
   authorizeCallers(api, callers);
+  keepToOwnUser(api, config.depthMax);
   if (deps.formats !== undefined) waitForFormat(api, deps.formats, config.requestTimeoutMs);
   // No tenant can take all streams.
   limitTenants(api, { ...deps, counter, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });

@@ -7,14 +7,14 @@ import { unknownMember } from '../base/parts/native-parts.ts';
 import { STORED_ROLES } from '../base/roles.ts';
 import { partType } from '../base/parts/part-types.ts';
 import { classifyPart } from '../base/parts/tool-parts.ts';
-import { PartRole, RoleKind, type ContextConfig, type OriginalTimes, type PartInfo, type NewMessage } from '../contexts/index.ts';
+import { PartRole, RoleKind, type OriginalTimes, type PartInfo, type NewMessage } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { assertChatMessage, CHAT_MESSAGE_FIELDS, chatParts } from '../base/parts/chat-messages.ts';
 import { inApiSpelling } from '../base/parts/gemini-spelling.ts';
 import { givenTime, originalTimes } from './given-time.ts';
 import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
-import { mergeSettings, parsePut } from './settings.ts';
+import { settingsToCreate, type NewSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from '../base/validation.ts';
 
 /** Soft limits, from configuration. */
@@ -50,7 +50,7 @@ export interface ParsedAppend {
   readonly many: boolean;
   readonly upsert: boolean;
   /** Settings to create the context with, or null. */
-  readonly create: ContextConfig | null;
+  readonly create: NewSettings | null;
   readonly imported?: OriginalTimes;
   /** Last message to keep; -1: all. */
   readonly rewindTo: number;
@@ -123,12 +123,12 @@ export function parseEdit(body: Buffer, limits: IngestLimits): { readonly messag
 }
 
 /** The field `create` of a write, and its text. Null: it creates nothing. */
-export function createSettings(value: unknown, text: Buffer, limits: Pick<IngestLimits, 'depthMax'>): ContextConfig | null {
+export function createSettings(value: unknown, text: Buffer, limits: Pick<IngestLimits, 'depthMax'>): NewSettings | null {
   if (value === undefined || value === false) return null;
-  if (value === true) return mergeSettings(null, {});
+  if (value === true) return settingsToCreate({});
   if (!isObject(value)) throw invalid('create', 'create must be true or an object with settings as in PUT /v1/contexts/:id.');
   try {
-    return mergeSettings(null, parsePut(text, limits));
+    return settingsToCreate(parsePut(text, limits));
   } catch (error) {
     const path = error instanceof ApiError ? error.fields['path'] : undefined;
     throw error instanceof ApiError ? new ApiError(error.code, error.message, { path: path === undefined ? 'create' : `create.${String(path)}` }) : error;

@@ -16,7 +16,11 @@ export interface PutSettings extends Partial<ContextConfig> {
   readonly targetRatioGiven?: boolean;
   /** The policy has neither `limit` nor `cache`. */
   readonly hasDefaultLimit?: boolean;
+  /** In place of `metadataText`, for a change that must keep the other fields. */
+  readonly metadataPatch?: JsonObject;
 }
+
+export type NewSettings = Omit<ContextConfig, 'tokenBudget'> & Partial<ContextConfig>;
 
 /** Body limit of PUT and PATCH: metadata, a policy and white space. */
 export const SETTINGS_BODY_BYTES_MAX = 256 * 1024;
@@ -132,10 +136,16 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
     tokenBudget,
     triggerRatio,
     policy: fitTarget(policy, triggerRatio, settings.policy !== undefined && settings.targetRatioGiven === true),
-    metadataText: settings.metadataText ?? before.metadataText,
+    metadataText: settings.metadataPatch === undefined ? (settings.metadataText ?? before.metadataText) : patchMetadataText(before.metadataText, settings.metadataPatch),
     model: settings.model ?? before.model,
     ttlSeconds: settings.ttlSeconds ?? before.ttlSeconds,
   };
+}
+
+/** The settings with which a write creates its context. They name a budget only if the client has. */
+export function settingsToCreate(settings: PutSettings): NewSettings {
+  const { tokenBudget, ...others } = mergeSettings(null, settings);
+  return settings.tokenBudget === undefined ? others : { ...others, tokenBudget };
 }
 
 /** Every write of settings passes here. Throws ApiError forbidden if the caller's `rights` do not allow them. */

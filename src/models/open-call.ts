@@ -103,7 +103,8 @@ export class OpenCall {
       const record = hasAnswer ? withoutAnswer(report) : report;
       const withoutText = { messages: [], chunks: [], key: null, takeBack: null };
       this.meter.count(record, await this.#settle({ ...ending, ...withoutText, report: record }));
-      if (hasAnswer) throw endedError(error);
+      // After the model's error the program would retry, and so store the erased text again.
+      if (hasAnswer || (closing.takeBack && isErasure(error))) throw endedError(error);
     } finally {
       this.release();
     }
@@ -177,6 +178,12 @@ export class OpenCall {
   }
 }
 
+/** Whether an erasure has ended the call that got this error. */
+export function isErasure(error: unknown): boolean {
+  if (!(error instanceof ApiError)) return false;
+  return error.code === 'context_purged' || error.fields['reason'] === 'erased';
+}
+
 export function warnUnrecorded(logger: CallParts['logger'], error: unknown): void {
   const fields = { type: 'call_not_billed', reason: reasonOf(error) };
   logger.warn(fields, 'the usage of a model call is missing from the costs');
@@ -197,6 +204,7 @@ function endedError(error: unknown): unknown {
     return new ApiError(
       'draft_ended',
       'The call has been ended, most likely by an erasure in its conversation.',
+      { reason: 'erased' },
     );
   }
   const reason = error.code === 'draft_ended' ? error.fields['reason'] : undefined;

@@ -278,7 +278,7 @@ export class ContextService {
   }
 
   /** Calibrates the context's token estimate, and stores the call. `create`: settings for a context that does not exist. */
-  async usage(id: string, report: Usage, create: ContextConfig | null = null, rights: readonly Right[] = RIGHTS): Promise<{ body: Buffer }> {
+  async usage(id: string, report: Usage, create: Partial<ContextConfig> | null = null, rights: readonly Right[] = RIGHTS): Promise<{ body: Buffer }> {
     const deadline = this.newDeadline();
     if (create !== null) assertStorable(create, rights);
     const send = (): Promise<Reply> => this.propose({ type: 'model_call', context: id, ...report }, 'normal', deadline);
@@ -520,5 +520,6 @@ function changedSettings(settings: PutSettings, merged: ContextConfig): Partial<
   const { policy, triggerRatio } = settings;
   const names = ['tokenBudget', 'triggerRatio', 'metadataText', 'model', 'dialect', 'ttlSeconds', 'fit'] as const;
   const named = Object.fromEntries(names.filter((name) => settings[name] !== undefined).map((name) => [name, settings[name]]));
+  if (settings.metadataPatch !== undefined) named['metadataText'] = merged.metadataText;
   return policy === undefined && triggerRatio === undefined ? named : { ...named, policy: merged.policy };
 }

@@ -6,11 +6,12 @@ import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { JsonObject } from '../base/json.ts';
-import type { Strategy } from '../contexts/index.ts';
+import { DEFAULT_CONFIG, type Strategy } from '../contexts/index.ts';
 import type { ItemMessage } from '../providers/index.ts';
 import type { AttachmentForm, Attachments } from './attachments.ts';
 import type { Freshness } from './queries.ts';
 import type { ContextReads } from './reads.ts';
+import { decodeSettings } from './replica-reads.ts';
 
 export interface ContextInfo {
   readonly version: number;
@@ -19,6 +20,9 @@ export interface ContextInfo {
   readonly forked_from?: { readonly seq: number };
   readonly model?: string | null;
   readonly token_budget: number;
+  /** The budget is the default, and nobody is known to have chosen it. */
+  readonly hasDefaultBudget?: boolean;
+  readonly trigger_ratio?: number;
   readonly fixed_tokens: number;
   readonly metadata: JsonObject;
   readonly model_fit?: {
@@ -95,7 +99,11 @@ export class TypedReads {
 
   async info(id: string, freshness: Freshness): Promise<ContextInfo> {
     const { body } = await this.#reads.read(id, { verb: 'get' }, freshness, NO_CLIENT);
-    return JSON.parse(String(body));
+    const info: ContextInfo = JSON.parse(String(body));
+    if (info.token_budget !== DEFAULT_CONFIG.tokenBudget) return info;
+    const stored = await this.#reads.read(id, { verb: 'settings' }, freshness, NO_CLIENT);
+    const { config } = decodeSettings(stored.body);
+    return { ...info, hasDefaultBudget: config.givenBudget === undefined };
   }
 
   async openDrafts(id: string, freshness: Freshness): Promise<readonly OpenDraft[]> {

@@ -2,7 +2,7 @@
 import { needsCompaction } from '../records/budget.ts';
 import { equalBytes } from '../../base/codec.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { DEFAULT_CONFIG, encodeConfig, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules, withSettings } from '../records/context-record.ts';
+import { DEFAULT_CONFIG, encodeConfig, FACTS_FORMAT, FLOOR_FORMAT, NEW_RULES, newHeader, REFILL_DUE, validConfig, withRules, withSettings } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { indexWrites } from '../records/metadata-index.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
@@ -15,7 +15,7 @@ import { revisionWrite } from '../records/window-history.ts';
 export function create(rows: Rows, stampMs: number, { context, settings, ifConfigRevision, mustExist }: CommandOf<'put'>, format: number): Outcome {
   if (mustExist) return refuse('context_not_found');
   if (ifConfigRevision > 0) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: 0 });
-  const config = withSettings(DEFAULT_CONFIG, settings);
+  const config = configAfter(DEFAULT_CONFIG, settings, format);
   if (!validConfig(config)) return refuse('invalid_command');
   const header = { ...newHeader(stampMs), ...(format < FLOOR_FORMAT ? {} : { rules: NEW_RULES }) };
   const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config.metadataText)];
@@ -26,7 +26,7 @@ export function changeSettings({ rows, context, header: before, config, stampMs 
   const { configRevision, window } = before;
   const expectsNone = format >= FLOOR_FORMAT && ifConfigRevision === 0 && !mustExist;
   if (expectsNone || (ifConfigRevision >= 0 && ifConfigRevision !== configRevision)) return answer({ ok: false, code: 'revision_conflict', expected: ifConfigRevision, found: configRevision });
-  const next = withSettings(config, settings);
+  const next = configAfter(config, settings, format);
   if (!validConfig(next)) return refuse('invalid_command');
   const reply = { ok: true, type: 'put', created: false } as const;
   if (equalBytes(encodeConfig({ dialect: '', ...config }), encodeConfig({ dialect: '', ...next }))) return answer(reply);
@@ -37,6 +37,13 @@ export function changeSettings({ rows, context, header: before, config, stampMs 
   const events: ContextEvent[] = event.needsCompaction === wasDue ? [] : [event];
   const indexed = equalBytes(config.metadataText, next.metadataText) ? [] : indexWrites(rows, context, config.metadataText, next.metadataText);
   return { reply, events, writes: [...configWrites(context, header, next, config.ttlSeconds), ...indexed], header, config: next };
+}
+
+/** The gateway replaces the default budget, unless somebody has chosen it. */
+function configAfter(config: ContextConfig, settings: Partial<ContextConfig>, format: number): ContextConfig {
+  const { tokenBudget } = DEFAULT_CONFIG;
+  const isChosen = format >= FACTS_FORMAT && settings.tokenBudget === tokenBudget;
+  return { ...withSettings(config, settings), ...(isChosen && { givenBudget: tokenBudget }) };
 }
 
 /** Settings that may leave room make a refill due. Reports of the former model say nothing about the next one. */

@@ -24,7 +24,7 @@ const FIELDS = {
 };
 /** `dialect`: of provider formats; absent or '': that of the model. From FLOOR_FORMAT on. */
 const OWN_CONFIG = withOptional(record(FIELDS), 'dialect', STRING);
-/** `fit` and `givenBudget`: see model-fit.ts. */
+/** `fit` and `givenBudget`: see model-fit.ts. Without a fit, `givenBudget` tells that somebody has chosen the default budget. */
 export const CONFIG = withOptional(withOptional(OWN_CONFIG, 'fit', MODEL_FIT, 1), 'givenBudget', UINT, 2);
 export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
@@ -47,7 +47,8 @@ export function withSettings(config: ContextConfig, change: Partial<ContextConfi
   const { tokenBudget: given = givenBudget, model = config.model } = change;
   const holds = given === givenBudget && (given === NO_BUDGET || model === config.model);
   const fit = change.fit ?? (holds ? former : undefined);
-  if (fit === undefined) return { ...others, ...change, tokenBudget: given };
+  const staysChosen = former === undefined && config.givenBudget === given;
+  if (fit === undefined) return { ...others, ...change, tokenBudget: given, ...(staysChosen && { givenBudget }) };
   return { ...others, ...change, fit, givenBudget: given, tokenBudget: fittedBudget(given, fit) };
 }
 

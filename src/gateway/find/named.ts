@@ -73,7 +73,6 @@ async function* search(running: Search, context: string, consistency: Consistenc
       replaces: drafts[0],
       arrivalVersion,
       previous: receiptOf(log.messages.findLast(receiptOf)),
-      ...missingMetadata(info, call),
       ...(plan.isOwnHistory && { own: { isExact: false, conversation } }),
     };
   }
@@ -104,16 +103,8 @@ async function waitForAnswer(
   }
 }
 
-/** A conversation never crosses an application or a user. */
-function isOfAnother({ metadata }: ContextInfo, { owner = {} }: ModelCall): boolean {
-  return ['app', 'user_id'].some(
-    (name) => name in metadata && name in owner && String(metadata[name]) !== owner[name],
-  );
-}
-
-/** A conversation of the Conversations API gets its application and its user with its first call. */
-function missingMetadata(info: ContextInfo | null, { owner, rights }: ModelCall) {
-  if (info === null || owner === undefined || 'app' in info.metadata || !rights.includes('write'))
-    return {};
-  return { metadata: { ...owner, ...info.metadata } };
+function isOfAnother({ metadata }: ContextInfo, { owner, isShared }: ModelCall): boolean {
+  const differs = (name: string) =>
+    name in owner && !['', owner[name]].includes(String(metadata[name] ?? ''));
+  return !isShared && (differs('app') || differs('user_id'));
 }

@@ -39,8 +39,12 @@ export async function settingsFor(
 ): Promise<CallSettings> {
   const fit = await fitOf(turn, info, sizes, after);
   if (info === null) return firstSettings(turn, fit);
+  // Without that right, a call chooses no setting.
   const mayWrite = turn.rights.includes('write');
-  const changes = mayWrite ? changesOf(turn, info) : {};
+  const asked = mayWrite ? turn.settings : {};
+  const policy = policyAfter(asked, info);
+  const model = mayWrite ? modelOf(turn) : undefined;
+  const changes = { ...changesOf(info, { ...asked, policy, model }), ...missingOwner(turn, info) };
   const given = changes.tokenBudget ?? givenBudgetOf(info);
   const budget = fittedBudget(given, fit);
   const hasChanges = Object.keys(changes).length > 0;
@@ -53,20 +57,18 @@ export async function settingsFor(
     change: hasChanges || storesFit ? change : null,
     model: changes.model ?? info.model ?? '',
     budget,
-    isTransparent: isTransparent(mayWrite ? policyAfter(turn, info) : info.policy),
+    isTransparent: isTransparent(policy),
   };
 }
 
 function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
-  const { protocol, body, settings } = turn;
+  const { settings, owner: metadata } = turn;
   const { token_budget: given = NO_BUDGET } = settings;
   const policy = {
     strategy: settings.policy?.strategy ?? 'last_n',
     config: { ...PIN_FIRST, ...recallOf(turn) },
   };
-  const user = protocol.userOf(body.fields);
   const model = modelOf(turn);
-  const metadata = user === null ? {} : { user_id: user };
   const budget = fittedBudget(given, fit);
   const others = parse({ trigger_ratio: 1, model, metadata, policy });
   return {
@@ -80,25 +82,29 @@ function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
 
 type Policy = { readonly strategy: string } & Pick<ContextInfo['policy'], 'config'>;
 
-function changesOf(turn: Turn, info: ContextInfo): PutSettings {
-  const isUnsized = lacksSize(turn, info);
-  const model = modelOf(turn);
-  const policy = policyAfter(turn, info);
+type Asked = Turn['settings'];
+
+function changesOf(
+  info: ContextInfo,
+  asked: Asked & { policy: Policy; model: string | undefined },
+): PutSettings {
+  const { model, policy } = asked;
+  const isUnsized = lacksSize(info);
   const named = {
     ...(isUnsized && { trigger_ratio: 1 }),
     ...(model !== undefined && model !== info.model && { model }),
     ...(policy !== info.policy && { policy }),
   };
   const changes = Object.keys(named).length === 0 ? {} : parse(named);
-  const { token_budget: budget = isUnsized ? NO_BUDGET : givenBudgetOf(info) } = turn.settings;
+  const { token_budget: budget = isUnsized ? NO_BUDGET : givenBudgetOf(info) } = asked;
   return budget === givenBudgetOf(info) ? changes : { ...changes, tokenBudget: budget };
 }
 
 /** The context's own object if the call does not change it. */
-function policyAfter(turn: Turn, info: ContextInfo): Policy {
-  const policy = strategyAfter(turn, info);
+function policyAfter(asked: Asked, info: ContextInfo): Policy {
+  const policy = strategyAfter(asked, info);
   const stored = info.policy.config?.['recall_tokens'];
-  const { recall_tokens: tokens = policy.strategy === 'manual' ? 0 : stored } = turn.settings;
+  const { recall_tokens: tokens = policy.strategy === 'manual' ? 0 : stored } = asked;
   if ((tokens ?? 0) === (policy.config?.['recall_tokens'] ?? 0)) return policy;
   return { ...policy, config: { ...policy.config, recall_tokens: tokens } };
 }
@@ -107,30 +113,37 @@ function recallOf({ settings: { recall_tokens } }: Turn) {
   return recall_tokens ? { recall_tokens } : {};
 }
 
-function strategyAfter(turn: Turn, info: ContextInfo): Policy {
-  const { policy } = turn.settings;
+function strategyAfter(asked: Asked, info: ContextInfo): Policy {
+  const { policy } = asked;
   const { strategy, config } = info.policy;
-  const isUnsized = lacksSize(turn, info);
+  const isUnsized = lacksSize(info);
   if (policy !== undefined && policy.strategy !== strategy) {
     const pinsFirst = isUnsized || config?.['pin_first_messages'] === true;
     return pinsFirst ? { ...policy, config: PIN_FIRST } : policy;
   }
   if (!isUnsized) return info.policy;
-  return { strategy: 'last_n', config: { ...config, ...PIN_FIRST, limit: POLICY_LIMIT_MAX } };
+  const hasDefaultLimit = config?.['limit'] === DEFAULT_CONFIG.policy.limit;
+  return {
+    strategy,
+    config: { ...config, ...PIN_FIRST, ...(hasDefaultLimit && { limit: POLICY_LIMIT_MAX }) },
+  };
 }
 
 function givenBudgetOf({ token_budget, model_fit }: ContextInfo): number {
   return model_fit?.is_budget_set === false ? NO_BUDGET : token_budget;
 }
 
-/** The Conversations API creates a context before its model is known. */
-function lacksSize(
-  { protocol, body }: Turn,
-  { model, token_budget, policy }: ContextInfo,
-): boolean {
-  if (model || token_budget !== DEFAULT_CONFIG.tokenBudget || policy.strategy !== 'last_n')
-    return false;
-  return protocol.stateOf(body.fields).conversation !== null;
+/** Whether the context was made before its first call, as for a title, and nobody has sized its window. */
+function lacksSize(info: ContextInfo): boolean {
+  // Earlier releases did not note who chose a budget, so that of a running chat stays.
+  if (!info.hasDefaultBudget || (info.model && info.last_seq > 0)) return false;
+  return info.policy.strategy === 'last_n' && info.trigger_ratio === DEFAULT_CONFIG.triggerRatio;
+}
+
+/** An erasure of the user must find the call, so this needs no right. */
+function missingOwner({ owner }: Turn, { metadata }: ContextInfo): PutSettings {
+  const missing = Object.entries(owner).filter(([name]) => (metadata[name] ?? '') === '');
+  return missing.length === 0 ? {} : { metadataPatch: Object.fromEntries(missing) };
 }
 
 /** Undefined for a name that a context cannot have. */

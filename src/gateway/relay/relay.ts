@@ -65,13 +65,16 @@ export async function relayAnswer(
     outcome: refused(error),
     refusal: error.refusal,
     error: { code: error.code || 'upstream_failed', message },
-    finish: () => void respond(status, headersOf(answer, vendor)).end(text),
+    finish: (failure) => {
+      if (failure !== undefined) throw failure;
+      respond(status, headersOf(answer, vendor)).end(text);
+    },
   };
 }
 
 function relayFailure(error: ApiError, response: JsonObject | null = null): Relayed {
-  const finish = (): never => {
-    throw error;
+  const finish = (failure?: ApiError): never => {
+    throw failure ?? error;
   };
   return { outcome: brokenOff(error, response), error, finish };
 }

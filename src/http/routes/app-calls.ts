@@ -1,10 +1,11 @@
-/** The application, the user and the session of a call at an application's URL. */
+/** The application, the user and the session of a model call: one rule for every URL. */
 import type { FastifyRequest } from 'fastify';
 import { isTenantName, TENANT_NAMES, TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { invalid } from '../../base/validation.ts';
 import { TERM_LENGTH_MAX } from '../../contexts/index.ts';
 import type { App, Call, Turn } from '../../gateway/index.ts';
 import { grantedId } from '../hooks/callers.ts';
+import { assertUser } from '../hooks/own-user.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import type { ApiRouteDeps } from '../operation.ts';
 
@@ -26,6 +27,7 @@ const SESSION_HEADERS = [
   'session-id',
   'x-session-id',
 ];
+const USER = 'fastpaca-user';
 const PARENT = 'parent_session_id';
 /** Calls about stored responses and conversations, which are the same at /v1. */
 const STORED = /^\/v1\/apps\/[^/?]+(?:\/v1)?(?=\/responses\/resp_|\/conversations(?:[/?]|$))/;
@@ -50,10 +52,11 @@ export function appOf(request: FastifyRequest, sent: Sent, { record }: ApiRouteD
   };
 }
 
-/** For a call that names its conversation. Empty at the other base URLs. Throws ApiError invalid_request. */
-export function ownerOf(request: FastifyRequest, sent: Sent): Pick<Turn, 'owner'> {
-  const { app } = request.params as { readonly app?: string };
-  return app === undefined ? {} : { owner: metadataOf(request, sent) };
+/** Throws ApiError: invalid_request, forbidden. */
+export function ownerOf(request: FastifyRequest, sent: Sent): Pick<Turn, 'owner' | 'isShared'> {
+  const owner = metadataOf(request, sent);
+  // The body's user is meant for the provider: a hash, or the speaker in a group's chat.
+  return { owner, isShared: owner.app === undefined && headerOf(request, USER) === '' };
 }
 
 /** A call that is only passed on is answered under any name, but only a valid one is billed. */
@@ -63,12 +66,18 @@ export function appNameOf(request: FastifyRequest): Pick<Call, 'appName'> {
 }
 
 function metadataOf(request: FastifyRequest, { protocol, body }: Sent) {
-  const { app } = request.params as { readonly app: string };
-  if (!isTenantName(app))
+  const { app } = request.params as { readonly app?: string };
+  if (app !== undefined && !isTenantName(app))
     throw invalid('app', `The name of an application must be ${TENANT_NAMES}.`);
-  const user = headerOf(request, 'fastpaca-user') || protocol.userOf(body.fields);
-  const session = SESSION_HEADERS.map((name) => headerOf(request, name)).find(Boolean);
-  const metadata = { app, ...(user && { user_id: user }), ...(session && { session_id: session }) };
+  const named = headerOf(request, USER);
+  if (named !== '') assertUser(request.grant, named);
+  const user = request.grant.user ?? (named || protocol.userOf(body.fields));
+  const session = app && SESSION_HEADERS.map((name) => headerOf(request, name)).find(Boolean);
+  const metadata = {
+    ...(app && { app }),
+    ...(user && { user_id: user }),
+    ...(session && { session_id: session }),
+  };
   for (const [name, value] of Object.entries(metadata)) {
     // No filter would find a longer one, and so no erasure of that user.
     const max = TERM_LENGTH_MAX - name.length;

@@ -21,23 +21,28 @@ import {
 } from '../upstream-calls.ts';
 import { APP, appNameOf, withoutApp } from './app-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
-import { HEADERS, turnOf } from './gateway-turn.ts';
+import { HEADERS, isProvidersChat, turnOf } from './gateway-turn.ts';
 import { IDEMPOTENCY_KEY } from './message-routes.ts';
-import { modelPathOf, passedParts } from './passed-request.ts';
+import { modelPathOf, passedParts, passesKey } from './passed-request.ts';
 import { anyObject, CONTEXT, READ_ERRORS, WRITE_ERRORS } from './schemas.ts';
 
 const NAMED_CALL = /^(?:\/v1)+\/(?:chat\/completions|responses|messages)(?:\?|$)/;
 const RESPONSE_CALL = /^\/v1\/responses\/([^/?]+)/;
 const NO_BODY = Buffer.alloc(0);
 /** OpenAI's packages retry after 409. After a stop or an erasure, that would undo it. */
-const FINAL_ERRORS: readonly ErrorCode[] = ['draft_ended', 'idempotency_conflict'];
+const FINAL_ERRORS: readonly ErrorCode[] = [
+  'draft_ended',
+  'context_purged',
+  'context_tombstoned',
+  'idempotency_conflict',
+];
 const UPSTREAM_ERRORS = ['not_found', 'upstream_failed', 'upstream_timeout'] as const;
 const RESPONSE = { response: { type: 'string', description: 'Response id.' } } as const;
 const FORM = 'multipart/form-data';
 const MODEL = { model: { type: 'string', description: 'Model id. It may have slashes.' } } as const;
 const CONVERSING = {
   description:
-    'At /v1 alone, the header Fastpaca-Context may name a context. Below an application, Fastpaca-User and Fastpaca-Session keep conversations apart.',
+    'At /v1 alone, the header Fastpaca-Context may name a context. Fastpaca-User names its user. Below an application, that and Fastpaca-Session keep conversations apart.',
   headers: { ...HEADERS, ...IDEMPOTENCY_KEY },
   mediaTypes: ['application/json', 'text/event-stream'],
   errors: [...WRITE_ERRORS, ...UPSTREAM_ERRORS, 'conflict', 'idempotency_conflict'],
@@ -124,6 +129,10 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const body = modelBodyOf(request, (protocol ?? responses)?.member ?? 'messages');
   const call = callOf(reply, body, deps);
   if (!(body instanceof ModelRequest)) return gateway.passOn(path, call);
+  const mayBeProviders =
+    path.startsWith('/responses') && passesKey(request, gateway.hasKey(call.api));
+  if (mayBeProviders && (await isProvidersChat(request, body.fields, deps)))
+    return gateway.passOn(path, call);
   const turn = protocol && turnOf(request, { protocol, body }, deps);
   if (turn !== null) return gateway.answer({ ...call, ...turn });
 

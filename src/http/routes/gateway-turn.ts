@@ -1,6 +1,8 @@
 /** Decides the kind of a model call, which is passed on, aside or a turn, and how it comes to its conversation. */
 import { hash, randomUUID } from 'node:crypto';
 import type { FastifyRequest } from 'fastify';
+import { nullOn } from '../../base/errors.ts';
+import { isObject, type JsonObject } from '../../base/json.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import { invalid, validate } from '../../base/validation.ts';
 import { plainId } from '../../contexts/index.ts';
@@ -34,6 +36,24 @@ export const HEADERS = {
   },
   'Fastpaca-Task': { type: 'string', description: 'Names a side request. Empty: a turn.' },
 } as const;
+
+/** The store's own have 32 hex digits. */
+const PROVIDERS_CONVERSATION = /^conv_(?![0-9a-f]{32}$)[\w-]{1,200}$/;
+
+/** Whether a request goes on in a chat that the provider keeps, and names no context. */
+export async function isProvidersChat(
+  { params, grant }: FastifyRequest,
+  fields: JsonObject,
+  { store }: ApiRouteDeps,
+): Promise<boolean> {
+  if (Object.hasOwn(params as object, 'id')) return false;
+  const { previous_response_id: previous, conversation } = fields;
+  if (typeof previous === 'string') return previous !== '' && placeOfResponse(previous) === null;
+  const id = isObject(conversation) ? conversation['id'] : conversation;
+  if (typeof id !== 'string' || !PROVIDERS_CONVERSATION.test(id)) return false;
+  const stored = store.get(grantedId(grant, id), 'linearizable');
+  return (await stored.catch(nullOn('context_not_found'))) === null;
+}
 
 /** Null for a call that is only passed on. Throws ApiError. */
 export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps): Turn | null {

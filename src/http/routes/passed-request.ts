@@ -48,6 +48,11 @@ const CREDENTIALS = [
 /** A segment of dots, or a character that a server may take for a separator or decode again. */
 const LEAVES_MODELS = /(?:^|\/)[. ]+(?:\/|$)|[%\\?#;\p{Cc}]/u;
 
+/** Whether the upstream gets the program's own key. `hasKey`: the node has one for it. */
+export function passesKey({ grant }: FastifyRequest, hasKey: boolean): boolean {
+  return grant.via === 'open' && !hasKey;
+}
+
 export function passedParts(
   request: FastifyRequest,
   { upstream }: Config,
@@ -57,7 +62,7 @@ export function passedParts(
   const credential = isOpen ? '' : credentialOf(request);
   // Some programs repeat their key in other places.
   const isHarmless = (text: string): boolean => credential === '' || !text.includes(credential);
-  const own = isOpen && !hasKey ? CREDENTIALS : [];
+  const own = passesKey(request, hasKey) ? CREDENTIALS : [];
   const headers: Record<string, string> = {};
   for (const name of [...HEADERS, ...own, ...(upstream?.headers ?? [])]) {
     const value = request.headers[name];

@@ -66,7 +66,7 @@ test('a side request, a branch and a call of an application write nothing once t
   assert.deepEqual([answers.map(({ status }) => status), work()], [[400, 400, 400], before]);
 });
 
-test('without the right write, a turn neither edits, rewinds nor changes metadata', async (t) => {
+test('without the right write, a turn neither edits nor rewinds, but names its application', async (t) => {
   const history = [system('S'), user('1'), assistant('A'), user('2')];
   await post('contexts/fixed', history);
   const before = await stored('fixed');
@@ -80,7 +80,7 @@ test('without the right write, a turn neither edits, rewinds nor changes metadat
     input: 'Q',
     conversation,
   });
-  assert.deepEqual((await get(conversation))['metadata'], {});
+  assert.deepEqual((await get(conversation))['metadata'], { app: 'shop' });
 });
 
 test('a header names a context of any script', async () => {

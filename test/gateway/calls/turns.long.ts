@@ -220,14 +220,18 @@ test('a whole history gets the window under a policy that shortens results', asy
   assert.ok(Number(sent()[2]?.length) < content.length / 2);
 });
 
-test("an application's call keeps the metadata of a conversation, and only the first names its user", async () => {
+test("an application's call keeps the metadata of a conversation, and a later one may name its user", async () => {
   const app = client(null, { baseURL: `${url}/v1/apps/shop` });
   const { id: conversation } = await client(null).conversations.create({
     metadata: { topic: 't' },
   });
   await app.responses.create({ model: 'gpt-4o', input: '1', conversation });
   await app.responses.create({ model: 'gpt-4o', input: '2', conversation, user: 'ada' });
-  assert.deepEqual((await get(conversation))['metadata'], { app: 'shop', topic: 't' });
+  assert.deepEqual((await get(conversation))['metadata'], {
+    app: 'shop',
+    topic: 't',
+    user_id: 'ada',
+  });
   const { id } = await app.responses.create({ model: 'gpt-4o', input: '1', user: 'ada' });
   await app.responses.create({ model: 'gpt-4o', input: '2', previous_response_id: id });
 });

@@ -22,7 +22,7 @@ interface Request extends Partial<Pick<Turn, 'settings' | 'rights'>> {
 /** `stored` null: the context does not exist. */
 function settingsOf(stored: Partial<ContextInfo> | null, { fields, ...more }: Request = {}) {
   const body = { fields: { model: 'm', ...fields } };
-  const turn = { protocol: responses, body, settings: {}, rights: ['write'], ...more };
+  const turn = { protocol: responses, body, owner: {}, settings: {}, rights: ['write'], ...more };
   const plain = {
     version: 1,
     config_revision: 0,
@@ -39,8 +39,7 @@ function settingsOf(stored: Partial<ContextInfo> | null, { fields, ...more }: Re
 const lastN = (config: Record<string, unknown>) =>
   ({ policy: { strategy: 'last_n', config } }) as const;
 const named = (strategy: string) => ({ settings: { policy: { strategy } } });
-const UNSIZED = { model: null, token_budget: 8000 };
-const IN_CONVERSATION = { fields: { conversation: 'conv_1' } };
+const UNSIZED = { model: null, token_budget: 8000, hasDefaultBudget: true, trigger_ratio: 0.7 };
 
 // prettier-ignore
 const CHANGES: [name: string, stored: Partial<ContextInfo>, request: Request, changed: string][] = [
@@ -55,11 +54,12 @@ const CHANGES: [name: string, stored: Partial<ContextInfo>, request: Request, ch
   ['an outdated fit above a set budget', { model_fit: { ...FIT, budget: 500, is_budget_set: true } }, {}, 'fit'],
   ['no right to write', {}, { rights: [], fields: { model: 'n' }, settings: { token_budget: 2000 } }, ''],
   ['no right to write, and a small model', { token_budget: 9000 }, { rights: [] }, 'fit'],
-  ['the first turn of a conversation', UNSIZED, IN_CONVERSATION, 'fit model policy tokenBudget triggerRatio'],
-  ['a context without a model, by its URL', UNSIZED, {}, 'fit model'],
-  ['a conversation with a model', { token_budget: 8000 }, IN_CONVERSATION, 'fit'],
-  ['a conversation with a budget', { model: null }, IN_CONVERSATION, 'model'],
-  ['a conversation with a policy', { ...UNSIZED, policy: { strategy: 'manual' } }, IN_CONVERSATION, 'fit model'],
+  ['the first turn of a conversation', UNSIZED, {}, 'fit model policy tokenBudget triggerRatio'],
+  ['the same without the right to write', UNSIZED, { rights: [] }, 'fit policy tokenBudget triggerRatio'],
+  ['a conversation with a trigger', { ...UNSIZED, trigger_ratio: 0.5 }, {}, 'fit model'],
+  ['a conversation with a model', { ...UNSIZED, model: 'm' }, {}, 'fit'],
+  ['a conversation with a budget', { model: null }, {}, 'model'],
+  ['a conversation with a policy', { ...UNSIZED, policy: { strategy: 'manual' } }, {}, 'fit model'],
   ['a stored recall', lastN({ recall_tokens: 200 }), {}, ''],
   ['the same recall', lastN({ recall_tokens: 200 }), { settings: { recall_tokens: 200 } }, ''],
   ['the end of a recall', lastN({ recall_tokens: 200 }), { settings: { recall_tokens: 0 } }, 'policy'],
@@ -118,7 +118,7 @@ test('another policy keeps the pin and the recall, but manual has no recall', as
   assert.deepEqual(await after(lastN(recall), named('manual')), await told('manual', {}));
   const pinned = await after(lastN(PINNED), named('manual'));
   assert.notDeepEqual(pinned, await after({}, named('manual')));
-  assert.deepEqual(await after(UNSIZED, { ...IN_CONVERSATION, ...named('manual') }), pinned);
+  assert.deepEqual(await after(UNSIZED, named('manual')), pinned);
   const settings = { ...recall };
   assert.deepEqual(
     (await settingsOf(null, { settings })).create?.policy,

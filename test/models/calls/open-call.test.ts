@@ -163,7 +163,7 @@ test('a call that has expired may be retried, and one that was ended may not', a
   const ended = (reason: string) => new ApiError('draft_ended', '', { reason });
   assert.deepEqual(await endedBy(ended('expired')), ['raft_unavailable', undefined]);
   assert.deepEqual(await endedBy(ended('deleted')), ['draft_ended', 'deleted']);
-  assert.deepEqual(await endedBy(new ApiError('draft_not_found', '')), ['draft_ended', undefined]);
+  assert.deepEqual(await endedBy(new ApiError('draft_not_found', '')), ['draft_ended', 'erased']);
 });
 
 test('a call that broke off is free only if the model cannot have worked', () => {
