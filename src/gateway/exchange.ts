@@ -168,6 +168,7 @@ export class Exchange {
       respond: (status, headers) => this.#respond(status, headers),
       meter,
       signal: this.#abort.signal,
+      pacer: this.#parts.pacer,
       onChunk: (json) => {
         if (meter.isAside) return;
         if (Array.isArray(this.#draft)) this.#draft.push(json);

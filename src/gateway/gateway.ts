@@ -4,6 +4,7 @@ import { MODEL_ANSWERS_MS } from '../base/constants.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { JsonObject } from '../base/json.ts';
+import { Pacer } from '../base/pacer.ts';
 import { within } from '../base/pause.ts';
 import { contextNotFound } from '../service/index.ts';
 import { isErasure, type Upstream } from '../models/index.ts';
@@ -27,7 +28,10 @@ const TOTAL_FACTOR = 6;
 /** Time to store what was shown of the answers that a stop has ended. */
 const LAST_WRITES_MS = 1500;
 
-export interface GatewayOptions extends Omit<GatewayParts, 'upstream' | 'sender' | 'sizes'> {
+export interface GatewayOptions extends Omit<
+  GatewayParts,
+  'upstream' | 'sender' | 'sizes' | 'pacer'
+> {
   /** One for each API. That of OpenAI's serves Anthropic's too if it is alone. */
   readonly upstreams: readonly Upstream[];
   readonly callsMax: number;
@@ -153,5 +157,6 @@ export class Gateway {
 }
 
 function partsAt(upstream: Upstream, options: GatewayOptions): GatewayParts {
-  return { ...options, upstream, sender: new Sender(upstream), sizes: new ModelSizes(upstream) };
+  const sizes = new ModelSizes(upstream);
+  return { ...options, upstream, sizes, sender: new Sender(upstream), pacer: new Pacer() };
 }

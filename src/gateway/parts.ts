@@ -1,5 +1,6 @@
 /** The parts that all calls of the gateway share. */
 import { ApiError } from '../base/errors.ts';
+import type { Pacer } from '../base/pacer.ts';
 import type { CallParts, Upstream } from '../models/index.ts';
 import type { Call, ModelCall } from './call.ts';
 import type { Sender } from './send/sender.ts';
@@ -8,6 +9,7 @@ import type { ModelSizes } from './send/sizes.ts';
 export interface GatewayParts extends CallParts {
   readonly upstream: Upstream;
   readonly sender: Sender;
+  readonly pacer: Pacer;
   readonly sizes: ModelSizes;
   /** A disk is low, or a group may lack its quorum. */
   readonly mayRefuseWrites: () => boolean;

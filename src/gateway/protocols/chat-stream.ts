@@ -32,17 +32,17 @@ export class ChatAccumulator implements Accumulator {
   }
 
   add(chunk: JsonObject): JsonObject | null {
-    const { choices, ...head } = chunk;
-    for (const [name, value] of Object.entries(head)) if (value) this.#head[name] = value;
+    const { choices, usage } = chunk;
+    for (const name in chunk) if (name !== 'choices' && chunk[name]) this.#head[name] = chunk[name];
     const all: Fields[] = Array.isArray(choices) ? choices.filter(isObject) : [];
     this.hasOutput ||= all.some(({ delta, message }) => hasValue([delta, message].map(ownFields)));
     for (const { index, delta, message, finish_reason: reason } of all) {
       if (index) continue;
       merge(this.#message, ownFields(delta));
-      if (hasValue(ownFields(message))) this.#whole = ownFields(message);
+      if (message && hasValue(ownFields(message))) this.#whole = ownFields(message);
       this.#finishReason ??= reason || null;
     }
-    return all.length === 0 && head['usage'] && !this.#showsUsage ? null : chunk;
+    return all.length === 0 && usage && !this.#showsUsage ? null : chunk;
   }
 
   response(isComplete: boolean): JsonObject {

@@ -3,6 +3,7 @@
  * so long that a load balancer would close it.
  */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { Pacer } from '../../base/pacer.ts';
 import type { Respond } from '../call.ts';
 
 export const STREAM_HEADERS = {
@@ -12,6 +13,7 @@ export const STREAM_HEADERS = {
 };
 /** Claude Code warns of a stream that is quiet for 20 s. */
 const QUIET_MS = 15_000;
+const UNSENT_CHARS_MAX = 16_384;
 
 export class ProgramStream {
   /** The events before an answer's first output that the program has got: none, those that open any answer, or more. */
@@ -19,6 +21,7 @@ export class ProgramStream {
   readonly #respond: Respond;
   readonly #heartbeat: NodeJS.Timeout;
   #out: ServerResponse | null = null;
+  #unsent = '';
 
   /** `close` must follow. */
   constructor(respond: Respond) {
@@ -37,17 +40,27 @@ export class ProgramStream {
   }
 
   /** Takes whole events. False: the program is behind. */
-  write(text: Buffer | string): boolean {
-    this.#heartbeat.refresh();
-    return this.begin().write(text);
+  write(text: Buffer | string, pacer?: Pacer): boolean {
+    this.#unsent += text;
+    if (pacer === undefined || this.#unsent.length > UNSENT_CHARS_MAX) this.#flush();
+    else pacer.pace(this.#flush);
+    return !this.begin().writableNeedDrain;
   }
 
+  readonly #flush = (): void => {
+    if (this.#unsent === '') return;
+    this.#heartbeat.refresh();
+    this.begin().write(this.#unsent);
+    this.#unsent = '';
+  };
+
   end(text: string): void {
+    this.begin().end(this.#unsent + text);
     this.close();
-    this.begin().end(text);
   }
 
   close(): void {
     clearTimeout(this.#heartbeat);
+    this.#unsent = '';
   }
 }

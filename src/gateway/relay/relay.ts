@@ -3,6 +3,7 @@ import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { finished } from 'node:stream';
 import { ApiError } from '../../base/errors.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
+import type { Pacer } from '../../base/pacer.ts';
 import {
   brokenOff,
   completed,
@@ -42,6 +43,8 @@ export interface Relay {
   readonly respond: Respond;
   readonly meter: CallMeter;
   readonly signal: AbortSignal;
+  /** For the events after the first output. */
+  readonly pacer?: Pacer;
 }
 
 /** `relayBody` gets the answer unless there is none, or its status is that of an error. */
@@ -150,7 +153,7 @@ function outcomeOf(vendor: Vendor, response: JsonObject): Omit<Relayed, 'finish'
 }
 
 interface StreamRelay
-  extends Omit<EventRelayOptions, 'withoutSecrets' | 'stream'>, Pick<Relay, 'respond' | 'signal'> {
+  extends Relay, Omit<EventRelayOptions, 'withoutSecrets' | 'stream' | 'meter'> {
   /** Absent: the call has this attempt alone. */
   readonly stream?: ProgramStream;
 }
@@ -158,18 +161,19 @@ interface StreamRelay
 export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): Promise<Relayed> {
   const { protocol, accumulator, respond, signal, stream = new ProgramStream(respond) } = relay;
   const events = new EventRelay({ ...relay, stream, withoutSecrets: answer.withoutSecrets });
-  const out = () => stream.begin(headersOf(answer, protocol));
+  const headers = headersOf(answer, protocol);
+  let pacer: Pacer | undefined;
   const write = (text: Buffer | string): ServerResponse | null => {
-    const response = out();
+    const response = stream.begin(headers);
     if (text.length === 0) response.flushHeaders();
-    return text.length === 0 || stream.write(text) ? null : response;
+    const hasRoom = stream.write(text, pacer);
+    if (accumulator.hasOutput) pacer = relay.pacer;
+    return hasRoom ? null : response;
   };
-  const holding = setTimeout(
-    () => {
-      if (events.ending.kind === 'none') write(events.release());
-    },
-    relay.isVerbatim === true ? 0 : HOLD_MS,
-  );
+  const release = (): void => {
+    if (events.ending.kind === 'none') write(events.release());
+  };
+  const holding = setTimeout(release, relay.isVerbatim === true ? 0 : HOLD_MS);
   const failure = await pump(answer.body, events, write).catch((error: unknown) =>
     failureOf(error, signal),
   );
@@ -178,7 +182,7 @@ export async function relayStream(answer: UpstreamAnswer, relay: StreamRelay): P
   const { ending } = events;
   const response = accumulator.response(ending.kind === 'complete');
   const finish = (error?: ApiError): void => {
-    out();
+    stream.begin(headers);
     stream.end(error === undefined ? events.rest() : events.release() + errorText(protocol, error));
   };
   if (ending.kind === 'complete') return { outcome: completed(response), finish };

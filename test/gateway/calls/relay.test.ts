@@ -5,6 +5,7 @@ import { PassThrough, Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
 import { setImmediate as settled } from 'node:timers/promises';
 import { ApiError } from '../../../src/base/errors.ts';
+import { Pacer } from '../../../src/base/pacer.ts';
 import { withReaders } from '../../../src/models/answer-body.ts';
 import type { CallMeter } from '../../../src/models/call-meter.ts';
 import type { Call, Turn } from '../../../src/gateway/call.ts';
@@ -68,7 +69,16 @@ function startProgram(t: TestContext) {
   return { got, out, respond, body, pass };
 }
 
-function startTurn(t: TestContext, stream = true) {
+/** After a second with so many writes, and milliseconds of work. */
+function pacerAfter({ writes, active }: Record<'writes' | 'active', number>): Pacer {
+  let times = { active: 0, idle: 0 };
+  const pacer = new Pacer(() => times);
+  for (let i = 0; i < writes; i++) pacer.pace(() => undefined);
+  times = { active, idle: 1000 - active };
+  return pacer;
+}
+
+function startTurn(t: TestContext, stream = true, pacer = pacerAfter({ writes: 0, active: 0 })) {
   const program = startProgram(t);
   const chunks: string[] = [];
   const meter = { noteOutput: t.mock.fn(), noteCharge() {} };
@@ -77,6 +87,7 @@ function startTurn(t: TestContext, stream = true) {
     respond: program.respond,
     signal,
     meter: meter as unknown as CallMeter,
+    pacer,
     onChunk: (json) => chunks.push(json),
   });
   return {
@@ -102,6 +113,36 @@ test('the end of a stream waits for the store, and followers get each chunk as o
   assert.partialDeepStrictEqual(got.headers, { 'x-request-id': 'r', 'x-accel-buffering': 'no' });
   assert.ok(outputs() > 0);
 });
+
+test('a busy node sends the first output and the end at once, and the rest every 50 ms', async (t) => {
+  const { relay, body, pass } = startTurn(t, true, pacerAfter({ writes: 2000, active: 900 }));
+  const shown = (texts: string) => [...texts].map((text) => delta(text)).join('');
+  const relayed = relay();
+  for (const text of 'ABC') {
+    body.write(delta(text));
+    assert.equal(await pass(), shown('A'));
+  }
+  assert.deepEqual([await pass(49), await pass(1)], [shown('A'), shown('ABC')]);
+  body.end(delta('D') + DONE);
+  (await relayed).finish();
+  assert.deepEqual([await pass(), await pass(50)], [shown('ABCD') + DONE, shown('ABCD') + DONE]);
+});
+
+const UNPACED = {
+  'has few streams': { writes: 500, active: 900, text: 'A' },
+  'has time to spare': { writes: 2000, active: 100, text: 'A' },
+  'would keep too much': { writes: 2000, active: 900, text: 'A'.repeat(20_000) },
+};
+for (const [name, { text, ...load }] of Object.entries(UNPACED)) {
+  test(`a node that ${name} delays no event`, async (t) => {
+    const { relay, body, pass } = startTurn(t, true, pacerAfter(load));
+    void relay();
+    for (const count of [1, 2]) {
+      body.write(delta(text));
+      assert.equal(await pass(), delta(text).repeat(count));
+    }
+  });
+}
 
 test('a character may be split between two pieces', async (t) => {
   const bytes = Buffer.from(delta('é', 'stop'));
