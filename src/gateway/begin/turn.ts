@@ -10,7 +10,7 @@ import type { Beginning, BeginOutcome, Begun, CallKey, Ending } from '../../serv
 import type { Turn } from '../call.ts';
 import { heldOf } from '../end/held.ts';
 import { keyOf, ownPlaces, receiptOf, type Receipt } from '../end/receipt.ts';
-import type { PlannedTurn, Replay } from '../find/finding.ts';
+import { attemptOf, type PlannedTurn, type Replay } from '../find/finding.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { refusedBytes } from '../plan/budgets.ts';
 import { withReturning } from '../plan/copies.ts';
@@ -72,7 +72,7 @@ export async function beginTurn(
     ...batchOf(plan, 0),
   };
   const create = settings.create && withMetadata(settings.create, metadata);
-  const caller = { request: body.digest, rights, model: settings.model };
+  const caller = { request: attemptOf(call), rights, model: settings.model };
   const hasOwnId = call.ownIds.includes(context);
 
   // The program was still waiting after the log was read, and the command needs the log unchanged.

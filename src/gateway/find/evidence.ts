@@ -2,7 +2,8 @@
 import type { ItemMessage } from '../../providers/index.ts';
 import type { MarkHit } from '../../service/index.ts';
 import { itemsOf } from '../plan/history.ts';
-import type { Step } from './trail.ts';
+import type { LogEnd } from '../plan/named.ts';
+import { besideMark, type Step } from './trail.ts';
 
 /** Conversations with an equal history that one call tries. */
 const TWINS_MAX = 4;
@@ -36,26 +37,45 @@ export function twinsOf(step: Step, hits: readonly MarkHit[]): Candidate[] {
 
 /** The one conversation that the request is of. Only that may be rewound or forked for it. */
 export function ownerOf(steps: readonly Step[], hits: readonly MarkHit[]): Candidate | null {
-  const found = steps.map((step) => ({ step, hits: tellingHits(step, hits) }));
+  const found = steps.map((step) =>
+    firstHits([step.isTelling ? step.exact : null, step.said, step.asked], hits)
+      .toSorted((a, b) => b.seq - a.seq)
+      .map((hit) => ({ ...hit, step })),
+  );
   let contexts = new Set<string>();
   for (const each of found) {
-    const own = new Set(each.hits.map(({ context }) => context));
+    const own = new Set(each.map(({ context }) => context));
     const common = contexts.size === 0 ? own : new Set([...own].filter((id) => contexts.has(id)));
     if (common.size > 0) contexts = common;
   }
   const [context, other] = contexts;
   if (context === undefined || other !== undefined) return null;
-  const anchors = found.flatMap(({ step, hits: all }) =>
-    all
-      .filter((hit) => hit.context === context)
-      .toSorted((a, b) => b.seq - a.seq)
-      .map(({ seq }) => ({ step, seq })),
-  );
+  const anchors = found.flat().filter((hit) => hit.context === context);
   const agreeing = new Set(anchors.map(({ step }) => step));
-  const hasHistory = found.some(({ step, hits: all }) =>
-    all.some((hit) => hit.context === context && hit.mark !== step.said),
-  );
+  const hasHistory = anchors.some(({ mark, step }) => mark !== step.said);
   return { context, anchors, isSure: hasHistory || agreeing.size > 1 };
+}
+
+/** The conversations that have had the longest part of the request's history. */
+export function sourcesOf(steps: readonly Step[], hits: readonly MarkHit[]): string[] {
+  const telling = steps.filter(({ isTelling }) => isTelling);
+  const marks = telling.flatMap((step) => [step.exact, besideMark(step), step.asked]);
+  return firstHits(marks, hits).map(({ context }) => context);
+}
+
+/**
+ * For a step whose own answer was stored beside the conversation: the anchor is another call's
+ * answer, such as a guardrail's. Returns their common question, if the log still has it.
+ */
+export function questionOf({ step, seq }: Anchor, log: LogEnd, sent: readonly ItemMessage[]) {
+  const stored = upToQuestion(log.messages.filter((message) => message.seq < seq));
+  const asked = upToQuestion(sent.slice(0, step.end));
+  if (!answerSameQuestion(stored, asked)) return undefined;
+  return { step: { ...step, end: asked.length }, seq: stored.at(-1)?.seq ?? 0 };
+}
+
+function upToQuestion<T extends ItemMessage>(messages: readonly T[]): T[] {
+  return messages.slice(0, messages.findLastIndex(({ role }) => role !== 'assistant') + 1);
 }
 
 /** Whether both histories end with an answer to the same question. A program may wrap it, as in documents. */
@@ -74,12 +94,8 @@ function lastQuestionOf(messages: readonly ItemMessage[]): string {
   return key.replace(/^user: /, '');
 }
 
-/** The hits of the strongest mark that has any. */
-function tellingHits({ exact, said, asked, isTelling }: Step, hits: readonly MarkHit[]): MarkHit[] {
-  const byStrength = [isTelling ? exact : null, said, asked];
-  return (
-    byStrength
-      .map((own) => hits.filter(({ mark }) => mark === own))
-      .find(({ length }) => length > 0) ?? []
-  );
+/** The hits of the first mark that has any. */
+function firstHits(marks: readonly (string | null)[], hits: readonly MarkHit[]): MarkHit[] {
+  const first = marks.find((own) => hits.some(({ mark }) => mark === own));
+  return hits.filter(({ mark }) => mark === first);
 }

@@ -1,13 +1,12 @@
 /** The results of the search for a call's conversation, and the steps that all URLs share in it. */
 import { nullIfRefused } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
-import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { Consistency, ContextInfo, Ending } from '../../service/index.ts';
 import type { OpenDraft, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
-import type { Receipt } from '../end/receipt.ts';
-import { assertWaiting, type RunningCall } from '../parts.ts';
+import { keyOf, type Receipt } from '../end/receipt.ts';
+import type { RunningCall } from '../parts.ts';
 import type { LogEnd, WritePlan } from '../plan/named.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
@@ -79,18 +78,13 @@ export async function* replicaFirst(
   yield* search('linearizable');
 }
 
-/** Whether another call is under way. A retry takes the place of its first attempt. */
-export function isBusy(drafts: readonly OpenDraft[], { isRetry, body }: Turn): boolean {
-  const isFirstAttempt = isRetry && drafts[0]?.metadata['request'] === body.digest;
-  return drafts.length > (isFirstAttempt ? 1 : 0);
+/** Names a call in its draft. Equal bodies with different keys are different calls. */
+export function attemptOf(call: Turn): string {
+  return call.body.digest + (keyOf(call) ?? '');
 }
 
-export async function fork(
-  { parts, call, abort }: RunningCall,
-  source: string,
-  { id, atSeq }: { readonly id: string; readonly atSeq: number },
-): Promise<void> {
-  await assertWaiting(call, abort.signal);
-  const copy = () => parts.store.fork(source, { id, atSeq, metadata: null }, call.client);
-  await call.creating(id, () => repeatIfUnknown(copy));
+/** Whether another call is under way. A retry takes the place of its first attempt. */
+export function isBusy(drafts: readonly OpenDraft[], call: Turn): boolean {
+  const isFirstAttempt = call.isRetry && drafts[0]?.metadata['request'] === attemptOf(call);
+  return drafts.length > (isFirstAttempt ? 1 : 0);
 }

@@ -4,23 +4,25 @@
  *
  *   1. a conversation that ends with the request's history goes on
  *   2. else the one that its answers single out goes on, is rewound by one exchange, or is forked
- *   3. else it begins one
+ *   3. else it begins one, in the family that has its history
  */
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { groupOf, GROUP_COUNT } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { plainId } from '../../contexts/index.ts';
-import type { Consistency, ContextInfo, MarkHit, StoredMessage } from '../../service/index.ts';
+import type { Consistency, MarkHit, StoredMessage } from '../../service/index.ts';
 import type { App, ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { markAnswered, markStored } from '../plan/copied.ts';
 import { planAfter, planOpening, type AppPlan } from '../plan/in-app.ts';
-import { earlierAnswer, SEARCHED_MAX } from '../plan/named.ts';
+import { keyedAnswer, SEARCHED_MAX } from '../plan/named.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
-import { answerSameQuestion, ownerOf, twinsOf, type Anchor, type Candidate } from './evidence.ts';
-import { fork, isBusy, replicaFirst } from './finding.ts';
+import { answerSameQuestion, ownerOf, questionOf, sourcesOf, twinsOf } from './evidence.ts';
+import type { Anchor, Candidate } from './evidence.ts';
+import { fork, joinFamily, NEAR_MESSAGES, rootOf } from './family.ts';
+import { isBusy, replicaFirst } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 import { besideMark, marksIn, Trail } from './trail.ts';
@@ -30,12 +32,9 @@ const GROUP_STRIDE = 8;
 /** A request that meets another one in its conversation is copied whole up to so many messages. */
 const COPIED_MAX = 32;
 const TRIES_MAX = 3;
-/** So far back the question of an answer is looked for. */
-const ANSWER_MESSAGES_MAX = 64;
 
 /** A conversation as it was read for one of its anchors. */
 interface Anchored extends Found {
-  readonly info: ContextInfo;
   readonly anchor: Anchor;
   readonly last: StoredMessage;
 }
@@ -69,7 +68,7 @@ export class AppSearch {
       // The request has its history, so it can do without a conversation that only the archive has.
       if (!(error instanceof ApiError) || error.code !== 'archive_unavailable') throw error;
     }
-    if (!this.#call.isAside) return yield this.#opening(this.#messagesFor(null));
+    if (!this.#call.isAside) return yield this.#openingInFamily();
     const conversation = this.#conversation(this.#newContext('aside'));
     yield { kind: 'aside', conversation, info: null, metadata: this.#app.metadata };
   }
@@ -99,20 +98,16 @@ export class AppSearch {
   }
 
   /** An answer that speaks for a conversation alone, and is not borne out by it, does not count. */
-  async #ownerAmong(hits: readonly MarkHit[]): Promise<Candidate | null> {
-    const { steps } = this.#trail;
-    const owner = ownerOf(steps, hits);
+  async #ownerAmong(hits: readonly MarkHit[], tries = 2): Promise<Candidate | null> {
+    const owner = ownerOf(this.#trail.steps, hits);
     if (owner === null || (await this.#isBorneOut(owner))) return owner;
-    const other = ownerOf(
-      steps,
-      hits.filter(({ context }) => context !== owner.context),
-    );
-    return other !== null && (await this.#isBorneOut(other)) ? other : null;
+    const others = hits.filter(({ context }) => context !== owner.context);
+    return tries > 1 ? this.#ownerAmong(others, tries - 1) : null;
   }
 
   async #isBorneOut(owner: Candidate): Promise<boolean> {
     if (owner.isSure) return true;
-    const found = await this.#read(owner, ANSWER_MESSAGES_MAX);
+    const found = await this.#read(owner, NEAR_MESSAGES);
     if (found === null) return false;
     const { log, anchor, last } = found;
     const stored = log.messages.filter(({ seq }) => seq <= anchor.seq);
@@ -136,11 +131,10 @@ export class AppSearch {
     for (const twin of twins) {
       const found = await this.#read(twin, 0, how);
       if (found === null) continue;
-      // Without a key, the same request may be another chat's.
-      const earlier = this.#call.idempotencyKey === null ? null : this.#earlierAnswer(found);
+      const earlier = this.#earlierAnswer(found);
       if (earlier !== null) return yield earlier;
       if (found.log.messages.at(-1) !== found.last) continue;
-      const plan = this.#planIn(found);
+      const plan = planAfter(found.log, this.#requestIn(found));
       if (plan.kind === 'write') yield this.#turnIn(found, plan);
     }
   }
@@ -153,9 +147,13 @@ export class AppSearch {
       if (found === null) return;
       const earlier = this.#earlierAnswer(found);
       if (earlier !== null) return yield earlier;
+      // A request with a later answer of the conversation returns to a way that it has.
+      const isKnown = owner.anchors.some(({ seq }) => seq > found.anchor.seq);
+      if (!isKnown && !(await joinFamily(this.#running, found, this.#requestIn(found))))
+        return yield this.#opening(this.#messagesFor(null));
       const drafts = await found.conversation.openDrafts();
       if (isBusy(drafts, this.#call) || tries > TRIES_MAX) return yield this.#openingBeside(found);
-      const plan = this.#planIn(found);
+      const plan = planAfter(found.log, this.#requestIn(found));
       if (plan.kind === 'branch') owner = await this.#fork(found, plan.atSeq);
       else yield { ...this.#turnIn(found, plan), replaces: drafts[0] };
     }
@@ -166,12 +164,14 @@ export class AppSearch {
     const conversation = this.#conversation(context);
     const info = await conversation.info(how);
     if (info === null) return null;
-    for (const anchor of anchors) {
-      const count = info.last_seq - anchor.seq + 1;
+    for (const hit of anchors) {
+      const count = info.last_seq - hit.seq + 1;
       if (count < 1 || count > SEARCHED_MAX) continue;
-      const log = await conversation.logEnd(count + before);
-      const last = log.messages.find(({ seq }) => seq === anchor.seq);
-      if (last !== undefined) return { conversation, info, log, anchor, last };
+      const isBeside = this.#hits.some(({ mark }) => mark === besideMark(hit.step));
+      const log = await conversation.logEnd(count + (isBeside ? NEAR_MESSAGES : before));
+      const anchor = isBeside ? questionOf(hit, log, this.#messages) : hit;
+      const last = log.messages.find(({ seq }) => seq === anchor?.seq);
+      if (anchor && last) return { conversation, info, log, anchor, last };
     }
     return null;
   }
@@ -182,28 +182,15 @@ export class AppSearch {
     return markAnswered(this.#messages, this.#trail.steps, elsewhere);
   }
 
-  #planIn({ conversation: { context }, log, anchor }: Anchored) {
+  #requestIn({ conversation, anchor: { seq, step } }: Anchored) {
     const mayWrite = this.#call.rights.includes('write');
-    return planAfter(log, {
-      messages: this.#messagesFor(context),
-      seq: anchor.seq,
-      end: anchor.step.end,
-      mayWrite,
-    });
+    return { messages: this.#messagesFor(conversation.context), seq, end: step.end, mayWrite };
   }
 
-  #earlierAnswer({ conversation, log, info }: Found): Replay | null {
-    const { body, isRetry } = this.#call;
-    const request = {
-      digest: body.digest,
-      key: keyOf(this.#call),
-      isRetry,
-      arrivalSeq: info?.last_seq ?? 0,
-    };
-    const last = earlierAnswer(log, request);
-    return last !== undefined && receiptOf(last)?.isComplete === true
-      ? { kind: 'replay', conversation, last }
-      : null;
+  #earlierAnswer({ conversation, log }: Found): Replay | null {
+    const key = keyOf(this.#call);
+    const last = key && keyedAnswer(log, key, this.#call.body.digest);
+    return last && receiptOf(last)?.isComplete ? { kind: 'replay', conversation, last } : null;
   }
 
   #turnIn(found: Anchored, plan: AppPlan): PlannedTurn {
@@ -223,33 +210,47 @@ export class AppSearch {
   }
 
   /** A fork leaves out removed messages, so the anchor may have another seq there. */
-  async #fork({ conversation, anchor: { step }, last }: Anchored, atSeq: number) {
+  async #fork(found: Anchored, atSeq: number) {
+    const { conversation, anchor, last } = found;
     const id = this.#newContext(`fork of ${conversation.context}`);
-    await fork(this.#running, conversation.context, { id, atSeq });
+    await fork(this.#running, found, { id, atSeq });
     // The first attempt of this call may have added its answer.
-    const count = this.#messages.length - step.end + ANSWER_MESSAGES_MAX;
+    const count = this.#messages.length - anchor.step.end + NEAR_MESSAGES;
     const copy = (await this.#conversation(id).logEnd(count)).messages.findLast(
-      ({ inserted_at, metadata }) =>
-        inserted_at === last.inserted_at && isDeepStrictEqual(metadata, last.metadata),
+      (each) =>
+        each.inserted_at === last.inserted_at &&
+        isDeepStrictEqual(receiptOf(each), receiptOf(last)),
     );
-    return { context: id, anchors: copy ? [{ step, seq: copy.seq }] : [], isSure: true };
+    return { context: id, anchors: copy ? [{ ...anchor, seq: copy.seq }] : [], isSure: true };
   }
 
   /**
    * Another call is under way in the conversation. A copy of a long history for each such call would
    * grow with the square, so only its own exchange is stored. The next request brings that back.
    */
-  #openingBeside({ conversation, log, anchor, last }: Anchored) {
-    const { context } = conversation;
-    const request = { messages: this.#messagesFor(context), seq: anchor.seq, end: anchor.step.end };
-    const messages = markStored(log, request);
-    if (messages.length <= COPIED_MAX) return this.#opening(messages);
-    return this.#opening(messages.slice(this.#trail.steps[0]?.end), {
-      metadata: { ...this.#app.metadata, continues: plainId(context) },
+  #openingBeside(found: Anchored) {
+    const { conversation, log, last } = found;
+    const messages = markStored(log, this.#requestIn(found));
+    const metadata = { ...this.#app.metadata, root_context: rootOf(found) };
+    if (messages.length <= COPIED_MAX) return this.#opening(messages, { metadata });
+    const newest = this.#trail.steps.find(({ end }) => end < messages.length);
+    return this.#opening(messages.slice(newest?.end), {
+      metadata: { ...metadata, continues: plainId(conversation.context) },
       previous: receiptOf(last),
       own: { isExact: false, conversation },
       marksOf: markingBeside(this.#trail),
     });
+  }
+
+  /** A history that several families have had joins none. */
+  async #openingInFamily() {
+    const reads = sourcesOf(this.#trail.steps, this.#hits).map(async (context) => {
+      const conversation = this.#conversation(context);
+      return rootOf({ conversation, info: await conversation.info() });
+    });
+    const [root, other] = new Set(await Promise.all(reads));
+    const metadata = { ...this.#app.metadata, root_context: other ? undefined : root };
+    return this.#opening(this.#messagesFor(null), { metadata });
   }
 
   /** Stores the messages in a conversation of their own. */

@@ -6,7 +6,8 @@ import type { ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { isSideRequest, planTurn, type TurnRequest } from '../plan/named.ts';
-import { fork, isBusy, replicaFirst, type Findings, type Found } from './finding.ts';
+import { fork } from './family.ts';
+import { isBusy, replicaFirst, type Findings, type Found } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 
 /** Messages that are read beyond the number of those in the request. */
@@ -34,6 +35,7 @@ async function* search(running: Search, context: string, consistency: Consistenc
   const request = {
     messages,
     mode,
+    afterSeq: null,
     mayBranch: call.destination.kind !== 'named',
     digest: body.digest,
     key: keyOf(call),
@@ -60,7 +62,7 @@ async function* search(running: Search, context: string, consistency: Consistenc
     if (plan.kind === 'branch') {
       if (consistency === 'stale') return;
       const id = call.newContext();
-      await fork(running, context, { id, atSeq: plan.atSeq });
+      await fork(running, found, { id, atSeq: plan.atSeq });
       return yield* findNamed({ ...running, call: { ...call, previous: null } }, id);
     }
     if ((plan.edits.length > 0 || plan.rewindTo !== null) && !call.rights.includes('write'))

@@ -29,6 +29,8 @@ export interface Marks {
   /** Null if they would not be telling. */
   readonly said: string | null;
   readonly asked: string | null;
+  /** After a prefill: as `said`, for the model's own words. */
+  readonly rest?: string | null;
   /** The history is long enough for `exact` to tell whose it is. */
   readonly isTelling: boolean;
   /** As `exact`, without the system prompt. A receipt has it while the log equals the program's history. */
@@ -62,6 +64,8 @@ export class Trail {
   #chars = 0;
   /** The newest answers, oldest first. */
   #said: Said[] = [];
+  /** The answer's first words, if they end the request, and the trail before them. */
+  readonly #prefill?: { readonly parts: ItemMessage['parts']; readonly before: Trail };
 
   /** `scope`: marks of different scopes never meet. */
   constructor(scope: string, messages: readonly ItemMessage[]) {
@@ -77,13 +81,23 @@ export class Trail {
       else if (recent.has(run)) this.#addAnswer(run.keys);
       else this.#add(run.keys);
     }
+    const [newest] = this.steps;
+    if (newest?.end !== messages.length || runs.at(-1)?.keys.length !== 1) return;
+    // A prefill is no rewritten answer.
+    this.steps[0] = { ...newest, asked: null };
+    const before = new Trail(scope, messages.slice(0, -1));
+    this.#prefill = { parts: messages.at(-1)?.parts ?? [], before };
   }
 
   /** The marks of the answer to the whole request. Call it once. */
   answeredBy(messages: readonly ItemMessage[]): Marks {
     const id = messages.at(-1)?.id;
     const keys = runsOf(messages, 0).flatMap((run) => run.keys);
-    return this.#addAnswer(keys, id === undefined ? undefined : `${ITEM}${id}`);
+    const own = this.#addAnswer(keys, id === undefined ? undefined : `${ITEM}${id}`);
+    const [first] = messages;
+    if (this.#prefill === undefined || first === undefined) return own;
+    const joined = messages.with(0, { ...first, parts: [...this.#prefill.parts, ...first.parts] });
+    return { ...this.#prefill.before.answeredBy(joined), rest: own.said, chain: own.chain };
   }
 
   #add(keys: readonly string[]): void {
@@ -137,13 +151,14 @@ export class Trail {
   }
 }
 
-export function marksIn({ exact, said, asked }: Marks): string[] {
-  return [exact, said, asked].filter((mark) => mark !== null);
+/** The store keeps the first three. */
+export function marksIn({ exact, said, asked, rest = null }: Marks): string[] {
+  return [said, asked, rest, exact].filter((mark) => mark !== null);
 }
 
 /** The only mark of an exchange that is stored without its history. No request goes on there. */
-export function besideMark({ exact }: Marks): string {
-  return `+${exact}`;
+export function besideMark({ exact, said, asked, chain }: Marks): string {
+  return `+${asked ?? exact}${said ?? chain}`;
 }
 
 /** Reasoning has no keys, because programs drop it. */

@@ -65,6 +65,7 @@ export function planAfter(
 export function overlapAfter(log: LogEnd, request: AnchoredRequest) {
   const later = log.messages.filter(({ seq }) => seq > request.seq);
   const sent = request.messages.slice(request.end);
+  if (later.length === 0) return { keptSeq: request.seq, removed: later, added: sent };
   const storedItems = itemsOf(later);
   const sentItems = itemsOf(sent);
   const { kept, known } = overlapFrom(storedItems, sentItems, 0);

@@ -84,30 +84,13 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   const log = withoutBrokenAnswer(stored, earlier);
   const resolved = withReferencesResolved(log, request.messages);
   if ('kind' in resolved) return resolved;
-  const { afterSeq } = request;
-  if (afterSeq !== null && !log.isWhole && (log.messages[0]?.seq ?? 0) > afterSeq) {
+  const { sent, isFilledIn } = resolved;
+  const firstSeq = log.messages[0]?.seq ?? 0;
+  if (request.afterSeq !== null && !log.isWhole && firstSeq > request.afterSeq)
     return { kind: 'readMore', count: 4 * stored.messages.length };
-  }
-  if (afterSeq !== null && request.mayBranch && branches(log, resolved.sent, afterSeq)) {
-    return { kind: 'branch', atSeq: afterSeq };
-  }
+  const branch = planBranch(log, sent, request);
+  if (branch !== null) return branch;
 
-  return planWrite({ stored, log }, resolved, request);
-}
-
-/** The retry of an answer that broke off takes its place. `earlier`: the end of that answer. */
-function withoutBrokenAnswer(log: LogEnd, earlier: StoredMessage | undefined): LogEnd {
-  const isNewest = earlier !== undefined && earlier === log.messages.at(-1);
-  const count = isNewest ? (receiptOf(earlier)?.count ?? 0) : 0;
-  return count > 0 ? { ...log, messages: log.messages.slice(0, -count) } : log;
-}
-
-/** `log`: `stored` without an answer that broke off. */
-function planWrite(
-  { stored, log }: Record<'stored' | 'log', LogEnd>,
-  { sent, isFilledIn }: Resolved,
-  request: TurnRequest,
-): WritePlan | ReadMore {
   const prompt = request.mode === 'new' && log.messages.length > 0 ? [] : promptOf(sent);
   const messages = sent.slice(prompt.length);
   const shared = sharedMessages(log, messages, request);
@@ -128,11 +111,15 @@ function planWrite(
   };
 }
 
+/** The retry of an answer that broke off takes its place. `earlier`: the end of that answer. */
+function withoutBrokenAnswer(log: LogEnd, earlier: StoredMessage | undefined): LogEnd {
+  const isNewest = earlier !== undefined && earlier === log.messages.at(-1);
+  const count = isNewest ? (receiptOf(earlier)?.count ?? 0) : 0;
+  return count > 0 ? { ...log, messages: log.messages.slice(0, -count) } : log;
+}
+
 /** A program that always sends its history, and now sends none, asks for something else, such as a title. */
-export function isSideRequest(
-  log: LogEnd,
-  { messages, digest, isRetry }: Pick<TurnRequest, 'messages' | 'digest' | 'isRetry'>,
-): boolean {
+export function isSideRequest(log: LogEnd, { messages, digest, isRetry }: TurnRequest): boolean {
   const sent = history.itemsOf(messages.filter((message) => !isSystem(message)));
   if (sent.some(({ isAnswer }) => isAnswer)) return false;
   if (isRetry && receiptOf(log.messages.at(-1))?.request === digest) return false;
@@ -140,21 +127,20 @@ export function isSideRequest(
 }
 
 /** The last message of the answer to another attempt. Without a key, only the newest answer can be that. */
-export function earlierAnswer(
-  { messages }: LogEnd,
-  request: Pick<TurnRequest, 'digest' | 'key' | 'isRetry' | 'arrivalSeq'>,
-): StoredMessage | undefined {
+function earlierAnswer(log: LogEnd, request: TurnRequest): StoredMessage | undefined {
   const { digest, key, isRetry, arrivalSeq } = request;
-  if (key === undefined) {
-    const newest = messages.at(-1);
-    const receipt = receiptOf(newest);
-    if (newest === undefined || receipt?.request !== digest) return undefined;
-    // A question was taken back since that answer, and the retry is that question's.
-    if (newest.seq < arrivalSeq) return undefined;
-    // A retry can overtake its first attempt, which then finds an answer that is newer than itself.
-    const wasOvertaken = receipt.isRetry === true && newest.seq > arrivalSeq;
-    return isRetry || wasOvertaken ? newest : undefined;
-  }
+  if (key !== undefined) return keyedAnswer(log, key, digest);
+  const newest = log.messages.at(-1);
+  const receipt = receiptOf(newest);
+  if (newest === undefined || receipt?.request !== digest) return undefined;
+  // A question was taken back since that answer, and the retry is that question's.
+  if (newest.seq < arrivalSeq) return undefined;
+  // A retry can overtake its first attempt, which then finds an answer that is newer than itself.
+  const wasOvertaken = receipt.isRetry === true && newest.seq > arrivalSeq;
+  return isRetry || wasOvertaken ? newest : undefined;
+}
+
+export function keyedAnswer({ messages }: LogEnd, key: string, digest: string) {
   const keyed = messages.findLast((message) => receiptOf(message)?.key === key);
   if (keyed === undefined || receiptOf(keyed)?.request === digest) return keyed;
   throw new ApiError(
@@ -193,14 +179,15 @@ function withReferencesResolved(log: LogEnd, sent: readonly SentMessage[]): Reso
   return { sent: filled, isFilledIn };
 }
 
-/** Whether the log has gone on from this message otherwise than the request does. */
-function branches(log: LogEnd, sent: readonly ItemMessage[], afterSeq: number): boolean {
+/** Null unless the log has gone on from the previous response otherwise than the request does. */
+function planBranch(log: LogEnd, sent: readonly ItemMessage[], request: TurnRequest): Plan | null {
+  const { afterSeq, mayBranch } = request;
+  if (afterSeq === null || !mayBranch) return null;
   const later = log.messages.filter(({ seq }) => seq > afterSeq);
   const items = history.itemsOf(later);
-  return (
-    later.some(receiptOf) ||
-    history.overlapFrom(items, history.itemsOf(sent), 0).kept < items.length
-  );
+  const { kept } = history.overlapFrom(items, history.itemsOf(sent), 0);
+  const hasGoneOn = later.some(receiptOf) || kept < items.length;
+  return hasGoneOn ? { kind: 'branch', atSeq: afterSeq } : null;
 }
 
 interface Shared {

@@ -78,7 +78,7 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
     previous,
     mode: conversation === null && previous === null ? sentMode : 'new',
     isAside: isUnkept || isAside,
-    isRetry: key !== null || Number(headers['x-stainless-retry-count']) > 0,
+    isRetry: key !== null || isMarkedRetry(request, conversation),
     idempotencyKey: key,
     rights: grant.rights,
     ownIds,
@@ -93,6 +93,16 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
       return create().finally(ended);
     },
   };
+}
+
+/**
+ * The mark of the providers' packages does not say which call is repeated. At an application's URL
+ * equal calls run side by side, as samples or other chats, unless they name their conversation.
+ */
+function isMarkedRetry({ headers, params }: FastifyRequest, conversation: string | null): boolean {
+  const { id, app } = params as { readonly id?: string; readonly app?: string };
+  if (app !== undefined && id === undefined && conversation === null) return false;
+  return Number(headers['x-stainless-retry-count']) > 0;
 }
 
 function destinationOf(

@@ -9,7 +9,7 @@ import { assistant, startApps, system, telling, type Message } from './setup.ts'
 
 const { model, url, get, post, ask, last, contextsOf, hold } = await startApps();
 const textsIn = async (app: string) => (await contextsOf(app)).map(({ texts }) => texts);
-const RETRY = { 'x-stainless-retry-count': '1' };
+const RETRY = { 'idempotency-key': 'retry' };
 
 async function chat(app: string, turns: number, headers = {}): Promise<Message[]> {
   let history = [system('S')];
@@ -142,7 +142,7 @@ test('a side request beside each turn makes no call wait, and the store grows wi
   assert.ok((await stored()) - before < 6 * 10, `${(await stored()) - before} messages`);
 });
 
-test('a retry gets its answer, takes the place of its first attempt, or follows a failure', async () => {
+test('a retry with a key gets its answer, takes the place of its first attempt, or follows a failure', async () => {
   const request = [...(await chat('retry', 2)), user('Q3')];
   model.next.push((seen) => json(seen, {}, 503));
   assert.equal((await post('retry', { messages: request })).status, 503);

@@ -14,7 +14,7 @@ function messagesOf(words: string) {
   });
 }
 const newestOf = (words: string, scope = '') =>
-  new Trail(scope, messagesOf(words)).steps[0] ?? assert.fail();
+  new Trail(scope, messagesOf(`${words} Q`)).steps[0] ?? assert.fail();
 
 // prettier-ignore
 const SHARED: [name: string, one: string, other: string, marks: string][] = [

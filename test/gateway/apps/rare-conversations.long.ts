@@ -27,7 +27,7 @@ async function exactness(app: string): Promise<boolean[]> {
     .map((receipt) => !('differs' in receipt));
 }
 
-test('only the retry of the same request takes the place of a call under way', async () => {
+test('no request without a key takes the place of a call under way', async () => {
   for (const [app, question, headers] of [
     ['same', 'Q3', {}],
     ['other', 'R3', RETRY],
