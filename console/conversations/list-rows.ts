@@ -19,6 +19,8 @@ import { withDistinctNames, type Titled } from './titles.ts';
 /** Messages among which the first question is looked for, as in a preview. */
 const SEARCHED = 16;
 const TAGS_MAX = 4;
+/** With more model calls it is a chat, whose newest question says little. */
+const BATCH_CALLS_MAX = 4;
 /** Fields that come first, with their labels. */
 const OWNERS = { app: 'app', user_id: 'user' };
 const SHOWN_ELSEWHERE = [
@@ -46,7 +48,9 @@ export async function rowOf(context: ContextEntry): Promise<Row> {
   const parts = context.preview?.first?.parts ?? [];
   const question = isPacked(parts) ? await questionIn(parts).catch(() => []) : parts;
   const title = titleOf(context);
-  const newest = title === '' ? (context.preview?.question ?? '') : '';
+  const { calls, question: text = '' } = context.preview ?? {};
+  const mayBeOfBatch = calls !== undefined && calls.total.calls <= BATCH_CALLS_MAX;
+  const newest = title === '' && mayBeOfBatch ? text : '';
   return { ...context, name: title || previewOf(question), question: newest };
 }
 

@@ -53,7 +53,7 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
   const history = useLoaded((signal) => loadHistory(client.value, id, signal), [lastCut.current, Math.floor(latest / HISTORY_VERSIONS)]);
   const { compactions: cuts = [], skipped = [] } = history.data ?? {};
 
-  const spans = view.data === null ? [] : spansOf(view.data, stepOf(latest, skipped));
+  const spans = view.data === null ? [] : spansOf(id, view.data, stepOf(latest, skipped));
   const isHidden = Boolean(view.data?.next?.request);
   const isStored = view.data !== null && isOnlyStored(view.data);
   return html`
@@ -62,7 +62,7 @@ function Versions({ info, query }: { readonly info: ContextInfo; readonly query:
       ${isHidden ? null : html`<nav aria-label="Format">${FORMATS.map(([format, name]) => html`<a key=${name} href=${linkWith({ for: format })} aria-current=${format === provider ? 'true' : null}>${name}</a>`)}</nav>`}
       ${isHidden ? null : html`<${CopyWindow} path=${contextPath(id)} version=${version} provider=${provider} />`}
     </div>
-    <${Timeline} version=${version} latest=${latest} spans=${view.error === null && !isHidden ? spans : []} cuts=${cuts.map((cut) => cut.version)} skipped=${skipped} onMove=${(moved: number) => move(moved === latest ? null : moved)} />
+    <${Timeline} version=${version} latest=${latest} spans=${view.error === null ? spans : []} cuts=${cuts.map((cut) => cut.version)} skipped=${skipped} onMove=${(moved: number) => move(moved === latest ? null : moved)} />
     ${view.data?.version === latest && view.data.window.config_revision < revision ? html`<p class="quiet">Settings or calibration have changed since this version was made, so a read of now may differ.</p>` : null}
     ${isStored ? html`<p class="notice">${NOT_SENT}</p>` : null}
     ${view.data === null || view.error !== null ? html`<${Waiting} ...${view} />` : html`<${AnswerLine} info=${info} view=${view.data} phrase=${query.get('q')?.trim() ?? ''} />`}
@@ -147,7 +147,9 @@ function Figures({ view: { version, since, before, window, explanation: { messag
 }
 
 /** The window's messages by the versions that added them; runs with nothing left out between them, or closer than a pixel, are one. */
-function spansOf({ window: { messages } }: View, steps: number): Span[] {
+function spansOf(id: string, { window, next, held }: View, steps: number): Span[] {
+  const own = (held ?? []).flatMap((one) => (one?.context === id ? one.message : []));
+  const messages = next?.request ? own.toSorted((a, b) => (a.seq ?? 0) - (b.seq ?? 0)) : window.messages;
   const spans: Span[] = [];
   let lastSeq = 0;
   for (const { seq, version = 0 } of messages) {

@@ -48,9 +48,7 @@ await ask('chat', [...turns(1), question(2)], answer(2));
 await ask('chat', [...turns(1, 2), question(3)], answer(3));
 await ask('chat', [...turns(1), 'Rewritten', answer(3), question(4)], answer(4));
 const [root = ''] = await idsOf('chat');
-await client
-  .context('side', { metadata: { app: 'chat', root_context: root } })
-  .append({ role: 'user', content: 'Is this polite?' });
+await ask('chat', [...turns(1, 2), 'Is this polite?'], 'Yes.');
 
 test('the list has a row for a family, one for empty attempts, and the tickets of a batch', async () => {
   await browser.inAllViews('folded', '', async (page) => {

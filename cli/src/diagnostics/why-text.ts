@@ -84,7 +84,7 @@ export function hasWindow({ state }: Verdict): boolean {
 export function summaryOf(trace: Trace): string[] {
   const { mentions, answers, edits_from_seq: from } = trace;
   const limit = from > 1 ? [`Edited and removed texts were searched from #${from} on.`] : [];
-  if (mentions.length === 0 && trace.now?.state !== 'had') {
+  if (mentions.length === 0 && trace.now?.state !== 'had' && countOf(trace, 'had') === 0) {
     const which = trace.now === null ? 'No message up to here' : 'No message';
     return [`${which} has this phrase.`, 'Try a shorter one, or another spelling.', ...limit];
   }

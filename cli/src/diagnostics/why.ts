@@ -148,7 +148,9 @@ export async function tracePhrase(client: Client, query: TraceQuery): Promise<Tr
   const windows = new Windows(client, query, { mentions, info });
   const now = toSeq === info.last_seq ? await windows.verdict(info.version, Infinity) : null;
   // Without a mention, only a summary can have the phrase.
-  const firstSeq = mentions[0]?.seq ?? (now?.state === 'unsaid' ? Infinity : 0);
+  const saidSeq = mentions[0]?.seq ?? (now?.state === 'unsaid' ? Infinity : 0);
+  // An exchange may have its history in another conversation.
+  const firstSeq = 'continues' in info.metadata ? 0 : saidSeq;
   const later = log.answers.filter(({ seq }) => seq > firstSeq);
   const answers: Answer[] = [];
   const reader = new RequestReader(client, { info, toSeq, signal });

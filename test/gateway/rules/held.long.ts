@@ -9,7 +9,7 @@ import { reasonOf } from '../../../cli/src/diagnostics/why-text.ts';
 import { tracePhrase } from '../../../cli/src/diagnostics/why.ts';
 import { createClient } from '../../../sdk/src/index.ts';
 import { refuse, say } from '../../support/model/index.ts';
-import { call } from '../../support/processes.ts';
+import { call, until } from '../../support/processes.ts';
 import { textsOf, tooLong } from '../calls/setup.ts';
 import { Chat, gateway, rule } from './ways.ts';
 
@@ -90,6 +90,39 @@ test('why names the message that a program left out, and counts those that are u
     'The program left message 3 out of its request.',
     'The request also had 1 message whose content as sent is unknown.',
   ]);
+});
+
+test('a whole history above the budget is known, and so is a cut of a trimmed one', async () => {
+  const chat = new Chat('budget', PLAIN);
+  await chat.ask([...turns(...upTo(30)), question(31)], answer(31), { 'fastpaca-budget': 300 });
+  const [id = ''] = await chat.contexts();
+  await chat.ask([...turns(...upTo(31)), question(32)], answer(32), { 'fastpaca-budget': 'none' });
+  assert.equal(lastSent(chat).length, 63);
+  assert.deepEqual(await seen(id), lastSent(chat));
+  const trimmed = [...turns(...upTo(32).slice(1)), question(33)];
+  await chat.ask(trimmed, answer(33), { 'fastpaca-budget': 300 });
+  assert.deepEqual(await seen(id), lastSent(chat));
+  assert.deepEqual((await reasons(id, 'depot number 5,')).slice(-2), [
+    'The request had it in message 10.',
+    'The request, as the gateway cut it, lacked message 10.',
+  ]);
+});
+
+test('an exchange that is stored beside its conversation has its history there', async () => {
+  const chat = new Chat('beside', PLAIN);
+  await chat.ask([...turns(...upTo(20)), question(21)], answer(21));
+  const [first] = await chat.contexts();
+  const history = turns(...upTo(21));
+  const asked = Promise.withResolvers<Parameters<typeof say>[0]>();
+  const slow = chat.send([...history, question(22)], asked.resolve);
+  const waiting = await asked.promise;
+  await until('its question', async () => (await chat.stored())[0]?.length === 43);
+  await chat.ask([...history, 'Is this polite?'], 'Yes.');
+  await say(waiting, answer(22));
+  await slow;
+  const id = (await chat.contexts()).find((other) => other !== first) ?? '';
+  assert.deepEqual(await seen(id), lastSent(chat));
+  assert.deepEqual(await reasons(id, 'P3X'), [`The request had it in message 5 of ${first}.`]);
 });
 
 test('a growing request records only its new messages, and a plain turn nothing', async () => {
