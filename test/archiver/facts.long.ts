@@ -71,7 +71,7 @@ test('a transcript has each message once, also of a long chat that goes on from 
   await agent.refund();
   await untilRows(
     postgres,
-    `SELECT text FROM transcripts WHERE session_id = 'of bob' AND NOT is_copy ORDER BY at, seq`,
+    `SELECT text FROM transcripts WHERE session_id = 'of bob' AND NOT is_copy AND NOT is_branch ORDER BY at, seq`,
     agent.messages.map(({ content }) => [content]),
   );
 });
