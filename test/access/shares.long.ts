@@ -5,7 +5,7 @@ import { setImmediate as settled } from 'node:timers/promises';
 import { Shares, type Lane } from '../../src/access/index.ts';
 import type { ApiError } from '../../src/base/errors.ts';
 import { loadConfig } from '../../src/config/config.ts';
-import { PRICE_MS } from '../../src/http/hooks/tenant-shares.ts';
+import { RELAYED_BYTE_MS } from '../../src/http/hooks/tenant-shares.ts';
 import { startApp } from '../support/http-double.ts';
 
 interface Load {
@@ -204,7 +204,6 @@ test('a large call of the gateway pays for its size, and not for its duration', 
   const payload = JSON.stringify({ input: 'x'.repeat(200_000) });
   const headers = { 'fastpaca-tenant': 'a', 'content-type': 'application/json' };
   await app.inject({ method: 'POST', url: '/v1/embeddings', headers, payload });
-  // A negative payment returns the deposit.
-  const paid = pay.mock.calls.map((call) => call.arguments).filter(([, , ms]) => ms >= 0);
-  assert.deepEqual(paid, [['a', 'long', payload.length * PRICE_MS.bodyByte]]);
+  const paid = pay.mock.calls.map((call) => call.arguments);
+  assert.deepEqual(paid, [['a', 'long', payload.length * RELAYED_BYTE_MS]]);
 });

@@ -5,9 +5,10 @@
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { ApiError } from '../../base/errors.ts';
-import type { WaitingBody } from '../../ingest/index.ts';
+import { BodyPlace, SMALL_BYTES } from './body-place.ts';
+import { hasKnownEncoding, isPacked, PACKING_RATIO, Unpacker } from './packed-bodies.ts';
 import { WaitingBodies } from './waiting-bodies.ts';
-import { isReading } from './rights.ts';
+import { callsModel, isReading } from './rights.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
 
 declare module 'fastify' {
@@ -17,14 +18,7 @@ declare module 'fastify' {
   }
 }
 
-interface BodyPlace {
-  /** Counts the body with fewer bytes from now on. */
-  shrink(bytes: number): void;
-  /** Counts it among those that wait for a model instead, if there is room. */
-  wait(body: WaitingBody): void;
-}
-
-export const SMALL_BYTES = 64 * 1024;
+export { SMALL_BYTES };
 /** All running bodies together: so many of the largest size, up to this sum. Half of it per client. A larger body runs alone. */
 const BODIES_MAX = 8;
 const BODIES_BYTES_MAX = 64 * 1024 * 1024;
@@ -32,13 +26,14 @@ const BODIES_BYTES_MAX = 64 * 1024 * 1024;
 const BODIES_WAITING_MAX = 64;
 /** Bodies of calls that wait for a model: so many times the running ones. */
 const BODIES_KEPT_MAX = 4;
+/** A call for a model waits so many times longer for room: its program expects to wait, and may not retry. */
+const MODEL_PATIENCE = 4;
 /** One answer has at most 64 MiB. */
 const ANSWERS_BYTES_MAX = 128 * 1024 * 1024;
 /** A client that has not read a large answer by then is disconnected. */
 const READ_ANSWER_MS = 60_000;
 /** Time for a client to read why its body was refused. */
 const READ_REFUSAL_MS = 1000;
-const NO_PLACE = { bytes: 0, leave: (): void => undefined };
 const CONTENT_TYPE_MAX = 100;
 /** No two parts match the same characters, so matching takes linear time. */
 const JSON_IN_UTF_8 = /^application\/json[ \t]*(;[ \t]*(charset=("utf-8"|utf-8)[ \t]*)?)*$/i;
@@ -63,36 +58,28 @@ export function limitBodies(api: FastifyInstance, { bodyBytesMax, waitMs, client
     waiting: BODIES_WAITING_MAX * running,
     waitingPerClient: (BODIES_WAITING_MAX / 4) * running,
   });
-  const kept = new WaitingBodies(BODIES_KEPT_MAX * running);
+  const waiting = new WaitingBodies(BODIES_KEPT_MAX * running);
+  const unpacker = new Unpacker(bodyBytesMax);
   api.decorateRequest('bodyPlace', null);
+  api.addHook('preValidation', (request, _reply, done) => {
+    if (isPacked(request)) unpacker.unpack(request, () => clientOf(request)).then(() => done(), done);
+    else done();
+  });
   api.addHook('onRequest', (request, reply, done) => {
     const announced = announcedBytes(request);
-    if (announced !== null && announced <= SMALL_BYTES) return done();
+    // A small call for a model may be compressed, or get a large window.
+    const isForModel = callsModel(request);
+    if (announced !== null && announced <= SMALL_BYTES && !isForModel) return done();
     const bytesMax = request.routeOptions.bodyLimit ?? bodyBytesMax;
     const bytes = announced ?? bytesMax;
     // fastify refuses a larger body unread.
-    if (bytes <= SMALL_BYTES || bytes > bytesMax) return done();
-    const client = (): string => clientOf(request);
-    queue.enterWithin(waitMs, client, bytes).then((leave) => {
-      if (reply.raw.closed) return leave();
-      let place = { bytes, leave };
-      const shrink = (fewer: number): void => {
-        if (fewer >= place.bytes || reply.raw.closed) return;
-        const larger = place;
-        place = fewer <= SMALL_BYTES ? NO_PLACE : { bytes: fewer, leave: queue.enterNow(client, fewer) };
-        larger.leave();
-      };
-      const wait = (body: WaitingBody): void => {
-        const isCounted = body.bytes > SMALL_BYTES && !reply.raw.closed;
-        if (!isCounted) kept.delete(request);
-        if (!isCounted || kept.keep(request, { ...body, client: client() })) shrink(0);
-      };
-      request.bodyPlace = { shrink, wait };
-      reply.raw.once('close', () => {
-        kept.delete(request);
-        place.leave();
-      });
-      done();
+    if (bytes > bytesMax) return done();
+    const room = { queue, waiting, client: () => clientOf(request), waitMs: isForModel ? MODEL_PATIENCE * waitMs : waitMs };
+    const place = new BodyPlace(room, reply.raw);
+    request.bodyPlace = place;
+    reply.raw.once('close', () => place.release());
+    place.grow(isPacked(request) ? Math.min(bytesMax, PACKING_RATIO * bytes) : bytes).then(() => {
+      if (!reply.raw.closed) done();
     }, (error: Error) => {
       leaveUnread(request, reply);
       done(error);
@@ -128,9 +115,9 @@ export function leaveUnread({ raw: request }: FastifyRequest, reply: FastifyRepl
 export function acceptOnlyJson(app: FastifyInstance): void {
   app.removeAllContentTypeParsers();
   app.addContentTypeParser('application/json', { parseAs: 'buffer' }, (request, body, done) => {
-    const { 'content-type': type = '', 'content-encoding': encoding = 'identity' } = request.headers;
+    const { 'content-type': type = '' } = request.headers;
     const isJson = type === 'application/json' || (type.length <= CONTENT_TYPE_MAX && JSON_IN_UTF_8.test(type));
-    if (isJson && encoding === 'identity') done(null, body);
+    if (isJson && hasKnownEncoding(request)) done(null, body);
     else done(unsupportedMediaType(), undefined);
   });
 }

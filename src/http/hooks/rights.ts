@@ -122,3 +122,8 @@ export function forbidden({ via, name }: Grant, fact: string): ApiError {
   const holder = via === 'key' ? `The key ${JSON.stringify(name)}` : 'This token';
   return new ApiError('forbidden', `${holder} ${fact}. GET /v1/access shows what it may do.`);
 }
+
+export function callsModel({ call }: FastifyRequest): boolean {
+  // A request for an unknown route has no call.
+  return call?.rights.includes('generate') === true;
+}

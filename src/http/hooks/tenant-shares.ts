@@ -3,12 +3,14 @@ import { pipeline, Readable, Transform } from 'node:stream';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { Lane, Shares } from '../../access/index.ts';
 import { clientOf, onceEnded } from './callers.ts';
-import { isReading, lastingOf } from './rights.ts';
+import { callsModel, isReading, lastingOf } from './rights.ts';
 import { announcedBytes, leaveUnread, SMALL_BYTES } from './memory-limits.ts';
 import { bodyOf } from '../operation.ts';
 
 /** About the CPU time of a short call, of a shared add, of a body's byte, and of a byte from disk. */
 export const PRICE_MS = { call: 0.3, add: 0.05, bodyByte: 0.0001, sentByte: 0.00002 } as const;
+/** Most of a request for a model is history, which is only passed on. */
+export const RELAYED_BYTE_MS = 0.000004;
 /** A long call pays its duration at its end, and until then this, so that few start at once. */
 const DEPOSIT_MS = 10;
 const LARGE_KINDS_MAX = 10_000;
@@ -32,10 +34,11 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     if (tenant === '') return done();
     const bytes = announcedBytes(request);
     const lane = laneOf(request, bytes);
-    const costMs = lane === 'long' ? DEPOSIT_MS : PRICE_MS.call;
+    const hasDeposit = lane === 'long' && !callsModel(request);
+    const costMs = hasDeposit ? DEPOSIT_MS : PRICE_MS.call;
     const start = (): void => {
       calls.set(request, { lane });
-      if (lane === 'long') onceEnded(reply, () => shares.pay(tenant, lane, -costMs));
+      if (hasDeposit) onceEnded(reply, () => shares.pay(tenant, lane, -costMs));
       if (!request.raw.socket.destroyed) done();
     };
     const turn = shares.enter(tenant, lane, { costMs, waitMs, client: () => clientOf(request) });
@@ -50,9 +53,9 @@ export function shareTime(api: FastifyInstance, shares: Shares, waitMs: number):
     const call = hasTenants ? calls.get(request) : undefined;
     if (call === undefined) return done();
     // A call that waits for a model pays for its size, and never for its duration.
-    const isTimed = !request.call.rights.includes('generate');
+    const isTimed = !callsModel(request);
     if (isTimed) call.start = performance.now();
-    const costMs = bodyOf(request).length * PRICE_MS.bodyByte;
+    const costMs = bodyOf(request).length * (isTimed ? PRICE_MS.bodyByte : RELAYED_BYTE_MS);
     const isSized = call.lane === 'short' || !isTimed;
     if (isSized && costMs > 0) shares.pay(request.grant.tenant, call.lane, costMs);
     done();

@@ -10,6 +10,7 @@ import { ModelRequest, ModelUpload, type ModelBody, type OnWait } from '../../in
 import type { Call, Gateway } from '../../gateway/index.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
 import { clip } from '../hooks/audit-details.ts';
+import { hasKnownEncoding } from '../hooks/packed-bodies.ts';
 import { assertRight, isReading, type DeclaredCall } from '../hooks/rights.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import {
@@ -85,9 +86,8 @@ export function mountGatewayRoutes(api: Api, deps: ApiRouteDeps): void {
   for (const call of UPSTREAM_CALLS) if (call.kind !== 'upload') mountCall(api, call, deps);
   // In a scope of their own, so that no other call accepts a form.
   api.register(async (uploads: Api) => {
-    uploads.addContentTypeParser(FORM, { parseAs: 'buffer' }, ({ headers }, body, done) => {
-      const isPlain = (headers['content-encoding'] ?? 'identity') === 'identity';
-      done(isPlain ? null : unsupportedMediaType(), body);
+    uploads.addContentTypeParser(FORM, { parseAs: 'buffer' }, (request, body, done) => {
+      done(hasKnownEncoding(request) ? null : unsupportedMediaType(), body);
     });
     for (const call of UPSTREAM_CALLS) if (call.kind === 'upload') mountCall(uploads, call, deps);
   });
@@ -242,7 +242,7 @@ function callOf(reply: FastifyReply, body: ModelBody | null, deps: ApiRouteDeps)
 
 function modelBodyOf(request: FastifyRequest, member: string): ModelBody | null {
   if (isReading(request.method)) return null;
-  // Without Content-Length, the body has been counted with the largest size.
+  // A body that was compressed, or had no Content-Length, has been counted with a larger size.
   request.bodyPlace?.shrink(bodyOf(request).length);
   const onWait: OnWait = (waiting) => {
     request.body = NO_BODY;
