@@ -5,6 +5,7 @@ import { ApiError, stopping } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { JsonObject } from '../base/json.ts';
 import { Pacer } from '../base/pacer.ts';
+import { LruCache } from '../base/lru-cache.ts';
 import { within } from '../base/pause.ts';
 import { contextNotFound } from '../service/index.ts';
 import { isErasure, type Upstream } from '../models/index.ts';
@@ -27,11 +28,11 @@ const PROTOCOLS = [chatCompletions, responses, messages];
 const TOTAL_FACTOR = 6;
 /** Time to store what was shown of the answers that a stop has ended. */
 const LAST_WRITES_MS = 1500;
+const CHECKPOINTS_MAX = 4096;
 
-export interface GatewayOptions extends Omit<
-  GatewayParts,
-  'upstream' | 'sender' | 'sizes' | 'pacer'
-> {
+type OfUpstream = 'upstream' | 'sender' | 'sizes' | 'pacer' | 'trails';
+
+export interface GatewayOptions extends Omit<GatewayParts, OfUpstream> {
   /** One for each API. That of OpenAI's serves Anthropic's too if it is alone. */
   readonly upstreams: readonly Upstream[];
   readonly callsMax: number;
@@ -158,5 +159,6 @@ export class Gateway {
 
 function partsAt(upstream: Upstream, options: GatewayOptions): GatewayParts {
   const sizes = new ModelSizes(upstream);
-  return { ...options, upstream, sizes, sender: new Sender(upstream), pacer: new Pacer() };
+  const trails: GatewayParts['trails'] = new LruCache(CHECKPOINTS_MAX, () => 1);
+  return { ...options, upstream, sizes, trails, sender: new Sender(upstream), pacer: new Pacer() };
 }

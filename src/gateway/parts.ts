@@ -1,8 +1,10 @@
 /** The parts that all calls of the gateway share. */
 import { ApiError } from '../base/errors.ts';
 import type { Pacer } from '../base/pacer.ts';
+import type { LruCache } from '../base/lru-cache.ts';
 import type { CallParts, Upstream } from '../models/index.ts';
 import type { Call, ModelCall } from './call.ts';
+import type { Checkpoint } from './find/trail.ts';
 import type { Sender } from './send/sender.ts';
 import type { ModelSizes } from './send/sizes.ts';
 
@@ -11,6 +13,7 @@ export interface GatewayParts extends CallParts {
   readonly sender: Sender;
   readonly pacer: Pacer;
   readonly sizes: ModelSizes;
+  readonly trails: LruCache<Checkpoint>;
   /** A disk is low, or a group may lack its quorum. */
   readonly mayRefuseWrites: () => boolean;
 }

@@ -1,5 +1,5 @@
 /** A request for a model in JSON. Its members go to the upstream as they were written. */
-import { hash } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import type { JsonObject, Span } from '../base/json.ts';
 import { ModelBody, type OnWait } from './model-body.ts';
 import { joinMessages, splitMessages, WireMessage, type MessageList } from './model-messages.ts';
@@ -11,12 +11,20 @@ const DEPTH_MAX = 512;
 const LASTING_BYTES_MAX = 16 * 1024;
 /** Memory for each byte of a parsed member. */
 const PARSED_WEIGHT = 4;
+/** A smaller request is read faster than its prefixes are hashed. */
+const PREFIXED_BYTES_MIN = 32 * 1024;
+const PREFIXES_MAX = 64;
 const EMPTY_LIST = Buffer.from('[]');
 
 export interface RequestParts {
   /** All members but the list of messages. */
   readonly fields: JsonObject;
   readonly messages: MessageList;
+}
+
+interface ListSpan extends Span {
+  /** Of its last elements. */
+  readonly lastStarts: readonly number[];
 }
 
 interface Options {
@@ -29,6 +37,8 @@ export class ModelRequest extends ModelBody implements RequestParts {
   readonly type = 'application/json';
   /** Equal for a request and its retries. */
   readonly digest: string;
+  /** Digests of a large request's bytes before each of its last messages, newest first. */
+  readonly prefixes: readonly string[];
   /** Of the messages as the program wrote them. */
   readonly messageBytes: number;
   readonly #member: string;
@@ -55,7 +65,9 @@ export class ModelRequest extends ModelBody implements RequestParts {
     if (span !== null) this.#texts.set(member, this.#list);
     this.#member = member;
     this.#bytes = bytes.length + PARSED_WEIGHT * others.length;
-    this.digest = hash('sha256', bytes).slice(0, 32);
+    const { digest, prefixes } = digestsOf(bytes, span?.lastStarts ?? []);
+    this.digest = digest;
+    this.prefixes = prefixes;
     this.messageBytes = this.#list.length;
   }
 
@@ -64,7 +76,7 @@ export class ModelRequest extends ModelBody implements RequestParts {
     return this.#fields;
   }
 
-  /** As the program sent them; none once it is dropped. Throws ApiError invalid_json. */
+  /** As the program sent them; none once it is dropped. */
   get messages(): MessageList {
     return (this.#messages ??= splitMessages(this.#list));
   }
@@ -116,17 +128,38 @@ export class ModelRequest extends ModelBody implements RequestParts {
 }
 
 /** Null unless this member of the body is a list. Throws ApiError. */
-function listIn(bytes: Buffer, member: string): Span | null {
+function listIn(bytes: Buffer, member: string): ListSpan | null {
   const scanner = new JsonScanner(bytes, DEPTH_MAX);
   if (!scanner.peekIsObject()) return null;
   scanner.open();
   while (scanner.nextMember()) {
-    const start = scanner.position;
-    const isList = scanner.peekIsArray() && scanner.keyIn([member]) === 0;
+    if (scanner.peekIsArray() && scanner.keyIn([member]) === 0) return scanList(scanner);
     scanner.skipValue();
-    if (isList) return { start, end: scanner.position };
   }
   return null;
+}
+
+function scanList(scanner: JsonScanner): ListSpan {
+  const start = scanner.position;
+  const lastStarts: number[] = [];
+  scanner.open();
+  while (scanner.nextElement()) {
+    if (lastStarts.push(scanner.position) > PREFIXES_MAX) lastStarts.shift();
+    scanner.skipValue();
+  }
+  return { start, end: scanner.position, lastStarts };
+}
+
+/** Hashes the bytes once, for the whole and for the prefixes with these ends. */
+function digestsOf(bytes: Buffer, ends: readonly number[]) {
+  const hash = createHash('sha256');
+  const prefixes: string[] = [];
+  let start = 0;
+  for (const end of bytes.length < PREFIXED_BYTES_MIN ? [] : ends) {
+    prefixes.unshift(hash.update(bytes.subarray(start, end)).copy().digest('base64'));
+    start = end;
+  }
+  return { digest: hash.update(bytes.subarray(start)).digest('hex').slice(0, 32), prefixes };
 }
 
 function withEmptyList(bytes: Buffer, { start, end }: Span): Buffer {

@@ -56,7 +56,8 @@ export class AppSearch {
     this.#app = app;
     this.#running = running;
     this.#messages = protocol.messagesOf(body);
-    this.#trail = new Trail(app.scope, this.#messages);
+    const earlier = { cache: running.parts.trails, api: protocol.path, prefixes: body.prefixes };
+    this.#trail = new Trail(app.scope, this.#messages, earlier);
     this.#firstGroup = groupOf(app.scope) % GROUP_STRIDE;
   }
 

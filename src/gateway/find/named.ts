@@ -20,7 +20,7 @@ type Search = RunningCall & Pick<TurnRequest, 'messages'>;
 
 /** Throws ApiError. */
 export async function* findNamed(running: RunningCall, context: string): Findings {
-  const messages = running.call.protocol.messagesOf(running.call.body);
+  const messages = [...running.call.protocol.messagesOf(running.call.body)];
   yield* replicaFirst(running, (how) => search({ ...running, messages }, context, how));
 }
 

@@ -8,6 +8,7 @@
  *           or the id of its last item, while these messages are too few to tell
  */
 import { createHash, hash, type Hash } from 'node:crypto';
+import type { LruCache } from '../../base/lru-cache.ts';
 import { speakerNamed } from '../../base/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { itemsOf } from '../plan/history.ts';
@@ -21,6 +22,8 @@ const TELLING = { answerChars: 32, historyChars: 64 };
 const SAID_ANSWERS_MAX = 4;
 /** A request is looked up by so many of its newest answers, and by its first. */
 const NEWEST_MAX = 3;
+/** So many answers follow a checkpoint, because programs move the cache marks between them. */
+const UNSETTLED = 2;
 const ROLE = 'assistant: ';
 const ITEM = 'item: ';
 
@@ -55,12 +58,27 @@ interface Said {
   readonly chars: number;
 }
 
+/** A trail just before an answer. A request with the same bytes up to there reads only the rest. */
+export interface Checkpoint {
+  readonly steps: readonly Step[];
+  readonly history: Hash;
+  readonly chars: number;
+  readonly said: Said[];
+}
+
+interface Earlier {
+  readonly cache: LruCache<Checkpoint>;
+  readonly api: string;
+  /** See ModelRequest. */
+  readonly prefixes: readonly string[];
+}
+
 export class Trail {
   /** Newest first. */
   readonly steps: Step[] = [];
   readonly #scope: string;
   readonly #prompt: string;
-  readonly #history: Hash = createHash('sha256');
+  #history = createHash('sha256');
   #chars = 0;
   /** The newest answers, oldest first. */
   #said: Said[] = [];
@@ -68,18 +86,20 @@ export class Trail {
   readonly #prefill?: { readonly parts: ItemMessage['parts']; readonly before: Trail };
 
   /** `scope`: marks of different scopes never meet. */
-  constructor(scope: string, messages: readonly ItemMessage[]) {
+  constructor(scope: string, messages: readonly ItemMessage[], earlier?: Earlier) {
     const prompt = promptOf(messages);
     this.#scope = scope;
     this.#prompt = hash('sha256', JSON.stringify(itemsOf(prompt).map(({ key }) => key)));
-    const runs = runsOf(messages, prompt.length);
+    const unread = earlier && this.#resume(earlier);
+    const runs = runsOf(messages, unread ? messages.length - unread : prompt.length);
     const answers = runs.filter(({ isAnswer }) => isAnswer);
-    const sought = new Set([answers[0], ...answers.slice(-NEWEST_MAX)]);
-    const recent = new Set(answers.slice(-NEWEST_MAX - SAID_ANSWERS_MAX));
+    // The steps of the checkpoint need the answers before them.
+    const recent = answers.slice(1 - UNSETTLED - NEWEST_MAX - SAID_ANSWERS_MAX);
+    const settled = runs[runs.findIndex((run) => run === answers.at(-UNSETTLED)) - 1];
     for (const run of runs) {
-      if (sought.has(run)) this.steps.unshift({ ...this.#addAnswer(run.keys), end: run.end });
-      else if (recent.has(run)) this.#addAnswer(run.keys);
+      if (run === answers[0] || recent.includes(run)) this.#addStep(run);
       else this.#add(run.keys);
+      if (earlier && run === settled) this.#keep(earlier, messages.length - run.end);
     }
     const [newest] = this.steps;
     if (newest?.end !== messages.length || runs.at(-1)?.keys.length !== 1) return;
@@ -98,6 +118,33 @@ export class Trail {
     if (this.#prefill === undefined || first === undefined) return own;
     const joined = messages.with(0, { ...first, parts: [...this.#prefill.parts, ...first.parts] });
     return { ...this.#prefill.before.answeredBy(joined), rest: own.said, chain: own.chain };
+  }
+
+  /** Goes on from the newest checkpoint, and returns the number of messages after it. */
+  #resume({ cache, api, prefixes }: Earlier): number | undefined {
+    for (const [i, prefix] of prefixes.entries()) {
+      const start = cache.get(this.#mark(api, this.#prompt + prefix));
+      if (start === undefined) continue;
+      this.steps.push(...start.steps);
+      this.#history = start.history.copy();
+      this.#chars = start.chars;
+      this.#said = start.said;
+      return i + 1;
+    }
+    return undefined;
+  }
+
+  #keep({ cache, api, prefixes }: Earlier, unread: number): void {
+    const prefix = prefixes[unread - 1];
+    if (prefix === undefined) return;
+    const history = this.#history.copy();
+    const checkpoint = { steps: [...this.steps], history, chars: this.#chars, said: this.#said };
+    cache.keep(this.#mark(api, this.#prompt + prefix), checkpoint);
+  }
+
+  #addStep({ keys, end }: Run): void {
+    const count = this.steps.unshift({ ...this.#addAnswer(keys), end });
+    if (count > NEWEST_MAX + 1) this.steps.splice(NEWEST_MAX, 1);
   }
 
   #add(keys: readonly string[]): void {
@@ -164,16 +211,16 @@ export function besideMark({ exact, said, asked, chain }: Marks): string {
 /** Reasoning has no keys, because programs drop it. */
 function runsOf(messages: readonly ItemMessage[], from: number): Run[] {
   const runs: Run[] = [];
-  for (const [index, message] of messages.entries()) {
-    const keys = index < from ? [] : keysOf(message);
+  for (const [index, message] of messages.slice(from).entries()) {
+    const keys = keysOf(message);
     if (keys.length === 0) continue;
     const isAnswer = speakerNamed(message.role) === 'assistant';
     const last = runs.at(-1);
     if (last?.isAnswer === isAnswer) {
       for (const key of keys) last.keys.push(key);
-      last.end = index + 1;
+      last.end = from + index + 1;
     } else {
-      runs.push({ isAnswer, keys, end: index + 1 });
+      runs.push({ isAnswer, keys, end: from + index + 1 });
     }
   }
   return runs;

@@ -18,7 +18,7 @@ export const chatCompletions: Protocol = {
   path: '/chat/completions',
   format: FORMAT,
   member: 'messages',
-  messagesOf: (request) => messagesWithRoles(request).map(sentMessageOf),
+  messagesOf: (request) => messagesWithRoles(request, sentMessageOf),
   stateOf: () => ({ previous: null, conversation: null, isKept: false }),
   changesOf: () => ({}),
   usageRequestOf(request) {

@@ -39,7 +39,7 @@ export const messages: Protocol = {
   messagesOf(request) {
     const parts = promptBlocks(request.fields['system']).map(withoutMarks);
     const prompt = parts.length === 0 ? [] : [{ role: 'system', parts }];
-    return [...prompt, ...messagesWithRoles(request).map(sentMessageOf)];
+    return messagesWithRoles(request, sentMessageOf, prompt);
   },
   stateOf: () => ({ previous: null, conversation: null, isKept: false }),
   userOf({ metadata }) {

@@ -67,8 +67,8 @@ export interface Protocol extends Vendor {
   /** The member of a request that has the conversation. */
   readonly member: string;
 
-  /** Throws ApiError invalid_request. */
-  messagesOf(request: RequestParts): SentMessage[];
+  /** Each message is parsed when it is read. That, too, throws ApiError. */
+  messagesOf(request: RequestParts): readonly SentMessage[];
   /** Throws ApiError. */
   stateOf(request: JsonObject): RequestState;
   userOf(request: JsonObject): string | null;

@@ -1,6 +1,7 @@
 /** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
 import { ApiError } from '../../base/errors.ts';
 import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
+import { lazyMap } from '../../base/lazy-map.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
 import { newResponseId, placeOfResponse } from '../../base/response-ids.ts';
 import { invalid } from '../../base/validation.ts';
@@ -38,10 +39,11 @@ export const responses: Protocol = {
   messagesOf({ fields: { input = '' }, messages }) {
     if (typeof input !== 'string')
       throw invalid('input', 'input must be a string or a list of items.');
-    const items = messages.map(({ value }) => value);
-    const odd = items.findIndex(({ type, role, id }) => !(type ?? role ?? id));
-    if (odd === -1) return messagesOf(items, { isAnswer: undefined });
-    throw invalid(`input[${odd}]`, `input[${odd}] must have a role and content, or another type.`);
+    const read = itemReader({ isAnswer: undefined });
+    return lazyMap(messages, ({ value }, i) => {
+      if (value['type'] ?? value['role'] ?? value['id']) return read(value, i);
+      throw invalid(`input[${i}]`, `input[${i}] must have a role and content, or another type.`);
+    });
   },
   stateOf,
   changesOf({ model, include }) {
@@ -82,7 +84,10 @@ export const responses: Protocol = {
   withOwn,
   answerOf({ output, ...head }) {
     if (!Array.isArray(output)) return null;
-    const messages = messagesOf(output.filter(isObject), { isAnswer: true }).map(withSpelling);
+    const messages = output
+      .filter(isObject)
+      .map(itemReader({ isAnswer: true }))
+      .map(withSpelling);
     const echoed = Object.entries(ECHOED).filter(([name]) => hasValue(head[name]));
     const echo = Object.fromEntries(echoed.map(([name]) => [name, head[name]]));
     return { messages, head: { ...head, ...Object.fromEntries(echoed), output: [] }, echo };
@@ -158,18 +163,17 @@ function eventsOfItem(item: JsonObject, output_index: number): TypedEvent[] {
   return [added, ...texts, done];
 }
 
-function messagesOf(
-  items: readonly JsonObject[],
-  { isAnswer }: { readonly isAnswer: true | undefined },
-): SentMessage[] {
-  let followsReasoning: true | undefined;
-  return items.map((item) => {
+/** The items of one answer must be read in their order. */
+function itemReader({ isAnswer }: { readonly isAnswer: true | undefined }) {
+  const afterReasoning = new Set<number>();
+  return (item: JsonObject, index: number): SentMessage => {
     const stored = messageOf(item);
-    if (stored.role !== 'assistant') followsReasoning = undefined;
+    const followsReasoning =
+      (stored.role === 'assistant' && afterReasoning.has(index)) || undefined;
+    if (followsReasoning || item['type'] === 'reasoning') afterReasoning.add(index + 1);
     const spelt = { for: FORMAT, message: item, isAnswer, followsReasoning };
-    if (item['type'] === 'reasoning') followsReasoning = true;
     return !isAnswer && isPlainMessage(item) ? stored : { ...stored, spelt };
-  });
+  };
 }
 
 function itemsOf(stored: ItemMessage): JsonObject[] {

@@ -1,5 +1,6 @@
 /** Makes a message of any form storable, with the spelling by which it returns as it came. */
 import { isObject, type JsonObject } from '../../base/json.ts';
+import { lazyMap } from '../../base/lazy-map.ts';
 import { exceeds, PART_TYPE_BYTES_MAX } from '../../base/message-limits.ts';
 import { invalid } from '../../base/validation.ts';
 import type { RequestParts } from '../../ingest/index.ts';
@@ -16,12 +17,18 @@ export interface SentMessage extends ItemMessage {
   readonly spelt?: SpeltMessage | undefined;
 }
 
-/** The member `messages`, as two APIs have it. Throws ApiError invalid_request. */
-export function messagesWithRoles({ fields, messages }: RequestParts): JsonObject[] {
+/** Reads the member `messages` of two APIs, and puts `prompt` before it. */
+export function messagesWithRoles(
+  { fields, messages }: RequestParts,
+  read: (message: JsonObject) => SentMessage,
+  prompt: readonly SentMessage[] = [],
+): readonly SentMessage[] {
   if (messages.length === 0 || 'messages' in fields)
     throw invalid('messages', 'messages must be a list with at least one message.');
-  return messages.map(({ value }, i) => {
-    if (typeof value['role'] === 'string') return value;
+  return lazyMap([...prompt, ...messages], (message, index) => {
+    if ('parts' in message) return message;
+    if (typeof message.value['role'] === 'string') return read(message.value);
+    const i = index - prompt.length;
     throw invalid(`messages[${i}]`, `messages[${i}] must be an object with a role.`);
   });
 }

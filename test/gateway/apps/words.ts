@@ -12,4 +12,4 @@ function itemOf(word: string): object {
 }
 
 export const messagesOf = (words: string) =>
-  responses.messagesOf(madeRequest({ input: words.split(' ').map(itemOf) }));
+  responses.messagesOf(madeRequest({ input: words.split(' ').map(itemOf) })).slice();

@@ -104,6 +104,7 @@ test('the fewest tokens of a window leave out what a model may not read', () => 
     { output: 'd' },
   ];
   assert.equal(responses.leastTokensOf(listOf(window)), 3);
+  assert.equal(chat.leastTokensOf(listOf([{ content: 'abc '.repeat(64_000) }])), 64_000);
   assert.equal(messages.leastTokensOf(listOf([USER])), 1);
   assert.equal(messages.leastTokensOf(listOf([USER, { content: [{ type: 'compaction' }] }])), 0);
 });
@@ -164,12 +165,12 @@ test('a malformed request is refused with the path of its fault', () => {
     refuses(() => api.messagesOf(madeRequest({ messages: [] })), 'messages');
     refuses(() => api.messagesOf(madeRequest({ messages: 'Q' })), 'messages');
     refuses(
-      () => api.messagesOf(madeRequest({ messages: [USER, { content: 'Q' }] })),
+      () => api.messagesOf(madeRequest({ messages: [USER, { content: 'Q' }] }))[1],
       'messages[1]',
     );
   }
   refuses(() => responses.messagesOf(madeRequest({ input: 7 })), 'input');
-  refuses(() => responses.messagesOf(madeRequest({ input: [{ id: 'a' }, {}] })), 'input[1]');
+  refuses(() => responses.messagesOf(madeRequest({ input: [{ id: 'a' }, {}] }))[1], 'input[1]');
   refuses(() => responses.stateOf({ conversation: { id: 7 } }), 'conversation');
   refuses(
     () => responses.stateOf({ conversation: 'c', previous_response_id: newResponseId('c', 1) }),

@@ -1,0 +1,71 @@
+/** A trail that goes on from an earlier request has the digests of one that reads all messages. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { lazyMap } from '../../../src/base/lazy-map.ts';
+import { LruCache } from '../../../src/base/lru-cache.ts';
+import { Trail, type Checkpoint } from '../../../src/gateway/find/trail.ts';
+import { messages as protocol } from '../../../src/gateway/protocols/messages.ts';
+import '../../support/seed.ts';
+import { madeRequest } from '../turns/made-request.ts';
+
+const PADDING = 'x'.repeat(70_000);
+const ANSWER = [{ role: 'assistant', parts: [{ type: 'text', text: 'A' }] }];
+
+/** A word's first letter is its role; `t` is thinking. */
+function messageOf(word: string) {
+  const content = word === 't' ? [{ type: 'thinking', thinking: word }] : word.repeat(4);
+  return { role: word.startsWith('Q') ? 'user' : 'assistant', content };
+}
+
+/** Returns the number of messages that were read. */
+function check(
+  cache: LruCache<Checkpoint>,
+  words: readonly string[],
+  { scope = 'a', system = 'S' } = {},
+): number {
+  const body = madeRequest({ messages: words.map(messageOf), system, PADDING });
+  const messages = protocol.messagesOf(body);
+  const read = new Set<number>();
+  const watched = lazyMap(messages, (message, i) => {
+    read.add(i);
+    return message;
+  });
+  const resumed = new Trail(scope, watched, { cache, api: '', prefixes: body.prefixes });
+  const whole = new Trail(scope, messages);
+  assert.deepEqual(resumed.steps, whole.steps);
+  assert.deepEqual(resumed.answeredBy(ANSWER), whole.answeredBy(ANSWER));
+  return read.size;
+}
+
+test('a further turn reads only its opening and its newest messages', () => {
+  const cache = new LruCache<Checkpoint>(100, () => 1);
+  const words = Array.from({ length: 205 }, (_, i) => `${i % 2 ? 'A' : 'Q'}${i}`);
+  assert.deepEqual(
+    [201, 203, 205].map((count) => check(cache, words.slice(0, count))),
+    [202, 8, 8],
+  );
+});
+
+test('the digests are the same however a history grows, shrinks or changes', () => {
+  const change = fc.record({
+    removed: fc.nat(6),
+    added: fc.array(fc.constantFrom('Q1', 'Q2', 'A1', 'A2', 't'), {
+      minLength: 1,
+      maxLength: 30,
+      size: 'max',
+    }),
+    scope: fc.constantFrom('a', 'a', 'a', 'b'),
+    system: fc.constantFrom('S', 'S', 'S', 'T', ''),
+  });
+  const property = fc.property(fc.array(change), (changes) => {
+    const cache = new LruCache<Checkpoint>(100, () => 1);
+    let words: string[] = [];
+    for (const { removed, added, ...request } of changes) {
+      words = [...words.slice(0, words.length - removed), ...added];
+      check(cache, words, request);
+      check(cache, [...words.slice(0, -removed), 'Q3'], request);
+    }
+  });
+  fc.assert(property, { numRuns: 50 });
+});
