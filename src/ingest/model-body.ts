@@ -4,6 +4,9 @@
  */
 import type { JsonObject } from '../base/json.ts';
 
+/** Memory for each byte of parsed JSON. */
+export const PARSED_WEIGHT = 4;
+
 export interface WaitingBody {
   /** The memory that it takes. */
   readonly bytes: number;
@@ -20,6 +23,7 @@ export abstract class ModelBody {
   abstract readonly fields: JsonObject;
   readonly #onWait: OnWait;
   #isWaiting = false;
+  #isParsed = false;
   #isSent = false;
   #isWhole = true;
 
@@ -32,8 +36,9 @@ export abstract class ModelBody {
     return this.#isWhole;
   }
 
-  /** From now on only the upstream needs it. */
-  wait(): void {
+  /** Its call now waits for a model. `isParsed`: the call still holds its messages. */
+  wait({ isParsed = false } = {}): void {
+    this.#isParsed = isParsed;
     this.#isWaiting = true;
     this.#report();
   }
@@ -63,6 +68,7 @@ export abstract class ModelBody {
 
   #report(): void {
     if (!this.#isWaiting || !this.#isWhole) return;
-    this.#onWait({ bytes: this.compact(), drop: this.#isSent ? () => this.drop() : null });
+    const bytes = this.compact() * (this.#isParsed ? PARSED_WEIGHT : 1);
+    this.#onWait({ bytes, drop: this.#isSent ? () => this.drop() : null });
   }
 }

@@ -1,7 +1,7 @@
 /** A request for a model in JSON. Its members go to the upstream as they were written. */
 import { createHash } from 'node:crypto';
 import type { JsonObject, Span } from '../base/json.ts';
-import { ModelBody, type OnWait } from './model-body.ts';
+import { ModelBody, PARSED_WEIGHT, type OnWait } from './model-body.ts';
 import { joinMessages, splitMessages, WireMessage, type MessageList } from './model-messages.ts';
 import { JsonScanner, parseFields } from './scanner.ts';
 
@@ -9,8 +9,6 @@ import { JsonScanner, parseFields } from './scanner.ts';
 const DEPTH_MAX = 512;
 /** A dropped request keeps its smallest members, such as its model, up to this sum. */
 const LASTING_BYTES_MAX = 16 * 1024;
-/** Memory for each byte of a parsed member. */
-const PARSED_WEIGHT = 4;
 /** A smaller request is read faster than its prefixes are hashed. */
 const PREFIXED_BYTES_MIN = 32 * 1024;
 const PREFIXES_MAX = 64;

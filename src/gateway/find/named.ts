@@ -99,6 +99,7 @@ async function waitForAnswer(
   conversation: StoredConversation,
   deadline: number,
 ): Promise<void> {
+  call.body.wait({ isParsed: true });
   while (performance.now() < deadline) {
     if (!(await pause(POLL_MS, signal))) throw signal.reason;
     if (!isBusy(await conversation.openDrafts({ isPolling: true }), call)) return;

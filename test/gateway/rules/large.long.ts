@@ -70,3 +70,17 @@ test('more calls wait for the model than the node has room to read or to keep', 
     assert.deepEqual(new Set(await Promise.all(statuses)), new Set([200]), path);
   }
 });
+
+test('calls that wait for the answer before them leave their room to others', async () => {
+  const url = `${small.url}/v1/contexts/busy/chat/completions`;
+  const body = JSON.stringify({ model: 'gpt-4o', messages: [user('Q')] }).replace(
+    ']',
+    ']'.padStart(LIMIT - 100),
+  );
+  const held = new Promise<Seen>((resolve) => small.model.next.push(resolve));
+  const statuses = Array.from({ length: 6 }, () => post(url, body));
+  const first = await held;
+  assert.equal(await post(`${small.url}/v1/chat/completions`, body), 200);
+  say(first, 'A');
+  assert.deepEqual(new Set(await Promise.all(statuses)), new Set([200]));
+});
