@@ -14,11 +14,13 @@ export type { ExplainedMessage, ExplainQuery, Explanation, LeftOut } from './win
 export { ANSWER_BYTES_MAX, isWholeWindow, projectView, summarySegment, wholeElement } from './window/fit-window.ts';
 export type { Projection, ProjectionElement, ProjectionQuery, Segment, WindowRead } from './window/fit-window.ts';
 export { isQuestion } from './window/floor.ts';
+export { tokensOf } from './window/shrink-results.ts';
+export { tasksAmong, TASKS_SHARE } from './window/tasks.ts';
 export { aheadTokens, dueRange, hasWholeReplacement, summaryTokensMax, takesSummaries } from './window/summary-ranges.ts';
 export type { Summarised } from './window/summary-ranges.ts';
 export { copyCommand } from './commands/fork-source.ts';
 export type { CopiedMessage, ForkQuery, ForkSource } from './commands/fork-source.ts';
-export { recallTurnOf } from './window/recall-turn.ts';
+export { isCut, recallTurnOf } from './window/recall-turn.ts';
 export type { RecallTurn } from './window/recall-turn.ts';
 export { WindowChanges } from './window/window-changes.ts';
 export type { Prompt } from './window/window-changes.ts';

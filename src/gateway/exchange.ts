@@ -149,7 +149,9 @@ export class Exchange {
       case 'turn': {
         const report = await this.#reportOf(outcome, start.open, start.attempts);
         const facts = start.attempts.prompt.facts();
-        return storeEnd(this.#call.protocol, start, { outcome, report, facts });
+        const error = await storeEnd(this.#call.protocol, start, { outcome, report, facts });
+        await start.attempts.refit();
+        return error;
       }
       case 'aside':
         await start.open.end(outcome);
@@ -195,7 +197,7 @@ export class Exchange {
   async #reportOf(outcome: CallOutcome, { meter }: OpenCall, attempts: Attempts): Promise<Usage> {
     const report = await meter.report(outcome, attempts.prompt.version);
     if (outcome.status !== 'completed') return report;
-    const { wasTruncated } = await attempts.learn(report.inputTokens);
+    const { wasTruncated } = attempts.learn(report.inputTokens);
     return wasTruncated ? meter.report(outcome, null) : report;
   }
 
@@ -216,6 +218,7 @@ export class Exchange {
   }
 
   #respond(status: number, headers: OutgoingHttpHeaders) {
+    if (this.#call.body.isCut) this.#headers['fastpaca-cut'] = 'true';
     return this.#call.respond(status, { ...headers, ...this.#headers });
   }
 }

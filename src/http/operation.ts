@@ -46,6 +46,8 @@ interface OperationOptions<P, Q, R> {
   readonly success: Readonly<Record<number, object | null>>;
   /** Of the answer; default: JSON. */
   readonly mediaTypes?: readonly string[];
+  /** Schemas of the headers of a success, by name. */
+  readonly responseHeaders?: Readonly<Record<string, object>>;
   /** Schema of a line of the answer as application/x-ndjson. */
   readonly lines?: object;
   /** Beside those of every call (openapi.ts). */
@@ -72,13 +74,13 @@ export function operation<const P extends Properties = {}, const Q extends Prope
   };
 }
 
-function successResponses({ success, mediaTypes = ['application/json'], lines }: OperationOptions<unknown, unknown, unknown>): Record<string, object> {
+function successResponses({ success, mediaTypes = ['application/json'], lines, responseHeaders: headers }: OperationOptions<unknown, unknown, unknown>): Record<string, object> {
   const asLines = lines === undefined ? {} : { 'application/x-ndjson': { schema: lines } };
   return Object.fromEntries(
     Object.entries(success).map(([status, schema]) => {
       const description = MEANING[status] ?? '';
       const content = { ...Object.fromEntries(mediaTypes.map((type) => [type, { schema }])), ...asLines };
-      return [status, schema === null ? { description, type: 'null' } : { description, content }];
+      return [status, schema === null ? { description, type: 'null' } : { description, content, ...(headers && { headers }) }];
     }),
   );
 }

@@ -25,6 +25,11 @@ interface ListSpan extends Span {
   readonly lastStarts: readonly number[];
 }
 
+interface Replacement extends Partial<RequestParts> {
+  readonly messages: MessageList;
+  readonly isCut?: boolean | undefined;
+}
+
 interface Options {
   /** The member that has the messages. */
   readonly member: string;
@@ -39,6 +44,8 @@ export class ModelRequest extends ModelBody implements RequestParts {
   readonly prefixes: readonly string[];
   /** Of the messages as the program wrote them. */
   readonly messageBytes: number;
+  /** The upstream gets only a part of the history. */
+  isCut = false;
   readonly #member: string;
   /** The memory of the request as it came. */
   readonly #bytes: number;
@@ -85,8 +92,9 @@ export class ModelRequest extends ModelBody implements RequestParts {
   }
 
   /** Gives the upstream other messages, such as a window, and the members that go with them. */
-  replace({ messages, fields = {} }: Pick<RequestParts, 'messages'> & Partial<RequestParts>): void {
+  replace({ messages, fields = {}, isCut = this.isCut }: Replacement): void {
     if (!this.isWhole) return;
+    this.isCut = isCut;
     this.#replacement = joinMessages(messages);
     change(this.#texts, fields).set(this.#member, this.#replacement);
   }

@@ -56,6 +56,8 @@ export interface WindowFields {
   readonly dialect?: string;
   /** Indexes of the messages that are not as they were spelt. */
   readonly changed?: readonly number[];
+  /** It lacks some of the conversation. */
+  readonly cut?: true;
   /** `text`: of its recalled passages. */
   readonly recalled?: { readonly text?: string };
   readonly used_tokens: number;

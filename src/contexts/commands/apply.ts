@@ -59,7 +59,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
 function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand>, format: number): Outcome {
   const { context } = command;
   const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, CALL_FORMAT) });
-  if (command.type === 'call_begin') return beginCall(begin(), command);
+  if (command.type === 'call_begin') return beginCall(begin(), command, format);
   if (command.type === 'call_end') return endCall(begin(), command);
   if (command.type === 'ledger_add') return addToLedger(stored, command);
   const outcome = applyStep(stored, stampMs, command, format);

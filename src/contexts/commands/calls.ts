@@ -14,7 +14,7 @@ import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { markWrites } from '../records/answer-marks.ts';
 import { messageRoom, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
 import { removalOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
-import { isVisible, type ContextHeader } from '../records/context-record.ts';
+import { FACTS_FORMAT, isVisible, type ContextHeader } from '../records/context-record.ts';
 import { copiesWrite } from '../records/copies.ts';
 import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
@@ -35,7 +35,7 @@ type Refusal = Extract<Reply, { readonly ok: false }>;
 const ASIDE_MAX = 256;
 const ENDED: Reply = { ok: true, type: 'call_end', wasLost: false };
 
-export function beginCall(tx: Transaction, command: Begin): Outcome {
+export function beginCall(tx: Transaction, command: Begin, format: number): Outcome {
   const { context } = tx;
   const { call, create, turn } = command;
   if (isRepetition(tx, command)) return answer(begunReply(tx.target()));
@@ -44,6 +44,7 @@ export function beginCall(tx: Transaction, command: Begin): Outcome {
     tx.run({ type: 'put', context, ...put });
   }
   if (command.hasOwnId === true) tx.run({ type: 'own_id', context });
+  if (turn !== null && format >= FACTS_FORMAT) keepTasks(tx);
   const refusal =
     absenceOf(tx.header) ?? (turn === null ? listCallAside(tx, call) : takeTurn(tx, call, turn));
   if (refusal !== null) return answer(refusal);
@@ -52,6 +53,12 @@ export function beginCall(tx: Transaction, command: Begin): Outcome {
   const draft = { ...newDraft(command, target.stampMs), call: { ...command.report, version } };
   tx.add({ writes: [draftWrite(context, call, draft)] });
   return tx.outcome(begunReply(target));
+}
+
+function keepTasks(tx: Transaction): void {
+  const { header } = tx;
+  if (!isVisible(header) || header.tasksSince !== undefined) return;
+  tx.addWithHeader({ header: { ...header, tasksSince: header.version + 1 } });
 }
 
 /** A node repeats the command if it has lost the reply. A further one of its call has a newer version. */

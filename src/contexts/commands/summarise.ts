@@ -52,7 +52,8 @@ function compactBySummary(target: Target, waiting: Outcome & { header: ContextHe
   const version = header.version + 1;
   const writes = [...waiting.writes];
   const input = { config, window: before, lastSeq, leadingSeq, version, late: [], cost: header };
-  const { window } = cutBySummary({ ...target, header }, { ...input, hasFloor: true }, writes);
+  const rules = { hasFloor: true, keepsTasks: header.tasksSince !== undefined };
+  const { window } = cutBySummary({ ...target, header }, { ...input, ...rules }, writes);
   const range = { fromSeq: 1, toSeq: (window.summary?.end.seq ?? 1) - 1 };
   const after = { countAfter: window.count, tokensAfter: window.tokens };
   const cut = { version, stampMs, ...range, replacementCount: 1, ...after };

@@ -211,6 +211,11 @@ export interface WindowView {
   readonly settings: Revision;
   /** The first version under the rules of FLOOR_FORMAT; infinite if there is none. */
   readonly rulesSince: number;
+  readonly keepsTasks?: boolean;
+}
+
+function keepsTasks({ tasksSince }: ContextHeader, version: number): boolean {
+  return tasksSince !== undefined && version >= tasksSince;
 }
 
 function rulesSince({ rules }: ContextHeader): number {
@@ -230,7 +235,7 @@ export function windowNow(rows: Rows, context: string): WindowView | null {
   const config = rows.config(context);
   if (header === undefined || config === undefined) return null;
   const { version, window, lastSeq, leadingSeq } = header;
-  return { version, window, lastSeq, leadingSeq, settings: revisionOf(header, config), rulesSince: rulesSince(header) };
+  return { version, window, lastSeq, leadingSeq, settings: revisionOf(header, config), rulesSince: rulesSince(header), keepsTasks: keepsTasks(header, version) };
 }
 
 /**
@@ -252,7 +257,7 @@ export function windowAt(rows: Rows, context: string, version: number, needsSums
   const sums = version === last?.version ? { tokens: last.tokensAfter, count: last.countAfter } : grownSums(rows, context, version, lastSeq);
   if (sums === null && needsSums) return notKept;
   const window: WindowState = { ...grown, ...sums, excluded: within(grown.excluded, grown.firstSeq, lastSeq + 1) };
-  return { version, window, lastSeq, leadingSeq: Math.min((cuts.at(next) ?? header).leadingSeq, lastSeq), settings, rulesSince: rulesSince(header) };
+  return { version, window, lastSeq, leadingSeq: Math.min((cuts.at(next) ?? header).leadingSeq, lastSeq), settings, rulesSince: rulesSince(header), keepsTasks: keepsTasks(header, version) };
 }
 
 /** The window that grew until `cut` (null: until now), and the log's last seq at `version`. */

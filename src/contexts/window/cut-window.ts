@@ -7,7 +7,7 @@ import type { Cost } from '../records/budget.ts';
 import { dropAbove } from './cache-cuts.ts';
 import type { EarlyCut } from './cache-cuts.ts';
 import type { ContextConfig } from '../records/context-record.ts';
-import { findFirstMessages, type FirstMessages } from './first-messages.ts';
+import { findPinned, type FirstMessages } from './first-messages.ts';
 import { largeResultLimit } from './floor.ts';
 import { REPLACEMENT_SPAN } from '../records/message.ts';
 import { PartialWindow } from './partial-window.ts';
@@ -55,6 +55,8 @@ export interface CutInput {
   readonly early?: EarlyCut | null;
   /** The context is under the rules of FLOOR_FORMAT. */
   readonly hasFloor: boolean;
+  /** See first-messages.ts. */
+  readonly keepsTasks?: boolean;
   /** The window was widened by a refill. */
   readonly isRefill?: boolean;
   /** The policy runs even if shortening large results has made room. */
@@ -87,7 +89,7 @@ export function cutWindow(input: CutInput): CutWindow {
   if (!takesSummaries(config) && (input.window.summary?.tokens ?? 0) > target.tokens) {
     return cutWindow({ ...input, window: { ...withSummary(input.window, undefined), stableSinceVersion: version } });
   }
-  const first = findFirstMessages(input.source, { ...input, policy, budget: config.tokenBudget });
+  const first = findPinned(input.source, { ...input, policy, budget: config.tokenBudget });
   const { items, window: stored, clipped } = read(input, first);
   show(items, stored, leadingSeq);
   const shown = items.map(({ kept, shrunk }) => ({ kept, shrunk }));
@@ -101,7 +103,7 @@ export function cutWindow(input: CutInput): CutWindow {
     // Under manual, a summary replaces whole turns: their last answer does not stay beside it.
     else if (input.followsSummary === true) set.releaseEarlierStep(0);
     set.keep(summaryPlace(stored));
-    set.pinFirst(first.seqs);
+    set.pinFirst(first);
     if (input.followsSummary === true && stored.summary !== undefined) set.dropBefore(stored.summary.end, leadingSeq);
     return set;
   };

@@ -4,17 +4,24 @@
  *
  * Only messages of the window are read, because others may be archived. So a gap could hide the
  * first answer, unless a cut has recorded in `firstMessagesEnd` that it comes later.
+ *
+ * A conversation of the gateway pins its tasks too (tasks.ts). The last of the first messages is
+ * then its first task, and stays only with all later ones. `firstMessagesEnd` is that message's
+ * seq, so that the rules before it are not taken for a task once it has left.
  */
-import { forEachSeq } from '../../base/seq-ranges.ts';
+import { forEachSeq, lastOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
-import { inWindow, type WindowState } from '../records/window-state.ts';
+import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { isOfModel, isQuestion } from './floor.ts';
+import { tasksAmong, TASKS_SHARE, type UserMessage } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
 
 /** Of the budget, and of the policy's limit. */
 const SHARE_MAX = 0.25;
 /** Messages after the system prompt that are examined. */
 const EXAMINED_MAX = 64;
+/** The window lists each one. */
+const TASKS_MAX = 512;
 
 export interface FirstMessages {
   /** The pinned ones, ascending. */
@@ -23,6 +30,8 @@ export interface FirstMessages {
   readonly tokens: number;
   /** The log has no answer before this seq. 0 if the policy pins none. */
   readonly end: number;
+  /** Pinned too, ascending. */
+  readonly tasks?: readonly number[];
 }
 
 export const NO_FIRST_MESSAGES: FirstMessages = { seqs: [], tokens: 0, end: 0 };
@@ -35,6 +44,51 @@ export interface FirstMessagesInput {
   /** In the provider's tokens. */
   readonly budget: number;
   readonly cost: Cost;
+  readonly keepsTasks?: boolean;
+}
+
+/** The first messages, and the tasks if the context keeps them. For those it reads the whole window. */
+export function findPinned(source: RowSource, input: FirstMessagesInput): FirstMessages {
+  const { window, policy, budget, cost } = input;
+  const first = findFirstMessages(source, input);
+  if (input.keepsTasks !== true || !policy.pin || policy.strategy === 'manual') return first;
+  const { messages, results, promptTokens } = readUserMessages(source, input);
+  const counted = (budget * CALIBRATION_ONE) / cost.calibration;
+  let room = TASKS_SHARE * (counted - promptTokens - first.tokens);
+  const lastFirst = messages.findLast(({ seq }) => seq < first.end)?.seq ?? 0;
+  const end = Math.min(first.end, Math.max(lastFirst, window.firstMessagesEnd ?? 0));
+  const later = messages.filter(({ seq }) => seq >= first.end);
+  const floor = [later.at(-1), later.findLast(({ isRemark }) => !isRemark)];
+  const countMax = Math.min(TASKS_MAX, Math.floor(policy.limit * SHARE_MAX));
+
+  const tasks: number[] = [];
+  const pinned = { ...first, end, seqs: first.seqs.filter((seq) => seq < end), tasks };
+  for (const task of tasksAmong(later, { room, results }).toReversed()) {
+    if (floor.includes(task)) continue;
+    room -= task.tokens;
+    if (room < 0 || tasks.length === countMax) return pinned;
+    tasks.unshift(task.seq);
+  }
+  if (first.seqs.includes(end)) tasks.unshift(end);
+  return pinned;
+}
+
+function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: FirstMessagesInput) {
+  const read = { messages: [] as (UserMessage & { seq: number })[], results: 0, promptTokens: 0 };
+  const all = logRanges(window, lastSeq);
+  let callTokens = 0;
+  forEachSeq(within(all, lastOf(all, 2 * SPAN_MAX), lastSeq + 1), (seq) => {
+    const row = source.peek(seq);
+    if (row === null) return;
+    if (seq <= leadingSeq) read.promptTokens += row.tokens;
+    if (row.calls) callTokens = row.tokens;
+    if (row.linkCount > 0) read.results++;
+    if (!row.beginsTurn) return;
+    // A remark stays with the call that it answers.
+    const isRemark = !isQuestion(row);
+    read.messages.push({ seq, isRemark, tokens: row.tokens + (isRemark ? callTokens : 0) });
+  });
+  return read;
 }
 
 /** Takes them in order, and skips each that does not fit beside the earlier ones. */

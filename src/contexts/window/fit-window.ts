@@ -5,7 +5,7 @@
 import { countedBudget, messageRoom } from '../records/budget.ts';
 import { REPLACEMENT_SPAN } from '../records/message.ts';
 import type { MessageRow, Place } from '../records/message.ts';
-import { findFirstMessages } from './first-messages.ts';
+import { findPinned, NO_FIRST_MESSAGES } from './first-messages.ts';
 import { readWithin } from './partial-window.ts';
 import { show } from './skip-parts.ts';
 import type { Rows } from '../records/tables.ts';
@@ -102,8 +102,9 @@ export function fitUnits(rows: Rows, context: string, view: WindowView, query: F
   const tokensMax = hasFloor ? target : Math.max(target, budget);
   const pin = settings.policy.pin || window.tokens <= budget;
   const source = new RowSource(rows, context, { bytesMax: ANSWER_BYTES_MAX, version: view.version });
-  const first = findFirstMessages(source, { ...view, policy: settings.policy, budget: query.firstBudget ?? budget, cost: settings });
-  const units = readWithin({ source, window, lastSeq, leadingSeq, pin, first: hasFloor ? first.seqs : [], hasFloor, tokensMax });
+  const keepsTasks = view.keepsTasks === true && window.tokens > target;
+  const first = findPinned(source, { ...view, keepsTasks, policy: settings.policy, budget: query.firstBudget ?? budget, cost: settings });
+  const units = readWithin({ source, window, lastSeq, leadingSeq, pin, first: hasFloor ? first : NO_FIRST_MESSAGES, hasFloor, tokensMax });
   units.dropTo({ tokens: target, count: Number.MAX_SAFE_INTEGER }, { tokens: tokensMax, count: Number.MAX_SAFE_INTEGER });
   units.fitFloor(target);
   return { units, source, budget };

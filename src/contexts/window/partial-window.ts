@@ -2,6 +2,7 @@
  * Reads as much of a window as fits a budget, from its newest message back, so that an answer costs what it shows and not what
  * is stored. Only whole units can be judged: those that reach further back are completed along their calls and results.
  */
+import type { FirstMessages } from './first-messages.ts';
 import { floorOf } from './floor.ts';
 import type { Floor } from './floor.ts';
 import type { MessageRow, Place } from '../records/message.ts';
@@ -118,8 +119,7 @@ export interface BudgetInput {
   readonly lastSeq: number;
   readonly leadingSeq: number;
   readonly pin: boolean;
-  /** Seqs of the pinned first messages. */
-  readonly first: readonly number[];
+  readonly first: FirstMessages;
   readonly hasFloor: boolean;
   /** Counted tokens that the answer may cost; infinite for the whole window. */
   readonly tokensMax: number;
@@ -137,7 +137,7 @@ export function readWithin(input: BudgetInput): UnitSet {
   const partial = new PartialWindow(source, window, lastSeq);
   const floor = input.hasFloor ? readFloor(source, window, lastSeq) : null;
   const floorPlaces = floor === null ? [] : [floor.question, floor.remark, ...floor.step].filter((place) => place !== 0);
-  for (const place of [...replacementPlaces(window), ...window.pinned, ...input.first, ...floorPlaces]) partial.add(place);
+  for (const place of [...replacementPlaces(window), ...window.pinned, ...input.first.seqs, ...(input.first.tasks ?? []), ...floorPlaces]) partial.add(place);
   forEachSeq(gaps(window.excluded, window.firstSeq, leadingSeq + 1), (seq) => void partial.add(seq));
   let units = new UnitSet([], -1);
   let most = tokensMax;

@@ -57,9 +57,13 @@ function costWhenAsked({ rows, context, view }: WindowRead, { row }: Question): 
 
 /** False only if the read shows every current message whole. It reads no message. */
 export function mayLackMessages(read: WindowRead): boolean {
-  const { rows, context, view } = read;
-  const current = new Removals(rows, context).current(1, view.lastSeq + 1, view.version);
-  return !showsAllWhole(read) || minus(current, logRanges(view.window, view.lastSeq)).length > 0;
+  return !showsAllWhole(read) || isCut(read);
+}
+
+/** Whether the stored window has lost current messages, or steps or results of them. */
+export function isCut({ rows, context, view: { window, lastSeq, version } }: WindowRead): boolean {
+  const current = new Removals(rows, context).current(1, lastSeq + 1, version);
+  return window.reduced !== undefined || minus(current, logRanges(window, lastSeq)).length > 0;
 }
 
 export function newestQuestion({ rows, context, view }: WindowRead): Question | null {

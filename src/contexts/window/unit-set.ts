@@ -3,6 +3,7 @@
  * share this order, so both keep the floor (floor.ts).
  */
 import type { Size } from '../records/budget.ts';
+import type { FirstMessages } from './first-messages.ts';
 import {
   floorOf,
   largeResultLimit,
@@ -55,7 +56,7 @@ export class UnitSet {
   readonly #floorUnits = new Set<number>();
   readonly #earlierStep: number[] = [];
   readonly #laterPrompts: number[] = [];
-  /** Units of the pinned first messages, ascending. */
+  /** Units of the pinned first messages and tasks. The last gives way first. */
   readonly #first: number[] = [];
 
   /**
@@ -116,10 +117,10 @@ export class UnitSet {
 
   /**
    * Pins the first messages (first-messages.ts). No cut drops them. A read leaves them out while
-   * the floor needs their room, so they are back afterwards.
+   * the floor needs their room, so they are back afterwards. Tasks give way first, from the oldest.
    */
-  pinFirst(seqs: readonly number[]): void {
-    for (const seq of seqs) {
+  pinFirst({ seqs, tasks = [] }: Pick<FirstMessages, 'seqs' | 'tasks'>): void {
+    for (const seq of [...seqs, ...tasks.toReversed()]) {
       const item = this.items.find(({ place }) => place === seq);
       if (item === undefined || !this.keeps(item)) continue;
       this.#pinned[item.unit] = true;

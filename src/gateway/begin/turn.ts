@@ -24,7 +24,7 @@ export type OwnHistory = NonNullable<PlannedTurn['own']> &
 /** A turn whose question is stored. It keeps no message, because it may wait for long. */
 export interface OpenTurn
   extends
-    Pick<Begun, 'version' | 'countedTokens'>,
+    Pick<Begun, 'version' | 'countedTokens' | 'usedTokens'>,
     Pick<PlannedTurn, 'kind' | 'conversation' | 'marksOf'> {
   readonly open: OpenCall;
   /** Members of its response that are ours. */
@@ -94,6 +94,7 @@ export async function beginTurn(
     conversation,
     version: begun.version,
     countedTokens: begun.countedTokens,
+    usedTokens: begun.usedTokens,
     members: protocol.ownOf(body.fields, { context: plainId(context), seq: firstSeq }),
     question: questionOf(plan, { firstSeq, lastSeq: begun.lastSeq }),
     budget: settings.budget,

@@ -1,73 +1,115 @@
 /**
- * Chooses the messages of a request that stand for a window of its conversation. The window's own
- * rules decide how much stays, so the choice is as stable as the window is:
+ * Chooses the messages of a request that stand for a window of its conversation. The window decides
+ * how many answers stay, so the choice is as stable as the window is:
  *
- *   request   system   rules   "Q1"   "A1"   "Q2"   "A2"   "Q3"   "A3"   "Q4"
- *   window    system   rules                               "Q3"   "A3"   "Q4"
- *   choice    the system prompt, the rules, and all from the question of its one answer
+ *   request   system   rules   task 1   A1   output   A2   task 2   A3   output   A4   output
+ *   choice    system   rules   task 1                      task 2                 A4   output
+ *
+ * The tasks are found in the request, because the window may be of another history.
  */
 import type { JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../base/roles.ts';
+import { tasksAmong, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/named.ts';
+
+/** Of the budget. It is below the window's quarter, because bytes only estimate tokens. */
+const OPENING_SHARE = 0.2;
+
+type Messages = readonly ItemMessage[];
 
 interface Options {
   /** The window is of this very history, so a question that it lacks was too large for it. */
   readonly isExact: boolean;
   /** The chat template wants questions and answers in turn. */
   readonly alternates: boolean;
-  /** The messages before the first answer stay up to this size, even if a smaller window has lost them. */
-  readonly openingChars: number;
+  /** The tokens that the cut aims at. The window may be smaller. */
+  readonly budget: number;
 }
 
 /** Indexes into `request`, ascending. */
-export function chooseMessages(
-  request: readonly ItemMessage[],
-  window: readonly ItemMessage[],
-  { isExact, alternates, openingChars }: Options,
-): number[] {
-  const promptEnd = promptOf(request).length;
+export function chooseMessages(request: Messages, window: Messages, options: Options): number[] {
+  const { isExact, alternates, budget } = options;
   const answers = answerStarts(request);
-  const kept = answerStarts(window).length;
-  if (kept >= answers.length) return [...request.keys()];
+  const shownAnswers = answerStarts(window);
+  if (shownAnswers.length >= answers.length) return [...request.keys()];
   const newestQuestion = request.findLastIndex(isQuestion);
   // The newest step stays, unless a question follows it.
   const floorStart = Math.max(answers.at(-1) ?? 0, newestQuestion);
-  const tailStart = Math.min(answers[answers.length - kept] ?? request.length, floorStart);
-  const shown = new Set(itemsOf(window).map(({ key }) => key));
-  const isShown = (index: number) =>
-    itemsOf(request.slice(index, index + 1)).every(({ key }) => shown.has(key));
-  const lastQuestion = request.findLastIndex((message, i) => i < tailStart && isQuestion(message));
-  const turnStart = (answers.findLast((start) => start < lastQuestion) ?? promptEnd - 1) + 1;
+  const tailStart = answers[answers.length - shownAnswers.length] ?? floorStart;
+  const shown = userMessages(window.slice(0, shownAnswers[0])).map(({ key }) => key);
+  const asked = userMessages(request);
   const openingEnd = answers[0] ?? 0;
-  const opening = itemsOf(request.slice(promptEnd, openingEnd));
-  const isOpeningSmall = opening.reduce((sum, { key }) => sum + key.length, 0) <= openingChars;
-  const needsQuestion = (!isExact || alternates) && tailStart !== newestQuestion;
-  const opensWindow = (i: number) =>
-    i < openingEnd && (!alternates || turnStart === promptEnd) && (isOpeningSmall || isShown(i));
-  // The question of the oldest answer that stays. The window may have it in other words.
-  const opensTail = (i: number, message: ItemMessage) =>
-    i >= turnStart &&
-    i <= lastQuestion &&
-    isQuestion(message) &&
-    (isShown(i) || (needsQuestion && i === lastQuestion));
-  const remark = request.findLastIndex((message, i) => i > newestQuestion && isRemark(message));
-  const steps = new Set(
-    [remark, request.findLastIndex(isCompaction)].flatMap((i) => stepAround(request, i)),
-  );
-  const alwaysStays = (i: number) =>
-    i < promptEnd || i >= tailStart || i === newestQuestion || steps.has(i);
+  const tasks = keptTasks(request, { asked, shown, openingEnd, tailStart, budget });
+  const kept = new Set(alternates ? tasks.slice(-1) : tasks);
+
+  // The questions of the oldest answer that stays. The window may have them in other words.
+  const lastQuestion = asked.findLast(({ index }) => index < tailStart)?.index ?? 0;
+  const turnStart = answers.findLast((start) => start < lastQuestion) ?? 0;
+  if ((!isExact || alternates) && tailStart !== newestQuestion) kept.add(lastQuestion);
+  for (const { index, key } of asked) {
+    if (index >= newestQuestion || (index >= turnStart && shown.includes(key))) kept.add(index);
+  }
+  // Such a template needs an answer between the task and the next question.
+  const parted = alternates ? [...kept].toSorted((a, b) => a - b).slice(1) : [];
+  const steps = parted.map((index) => index - 1).filter((index) => !kept.has(index));
+  steps.push(request.findLastIndex(isCompaction));
+  for (const index of steps.flatMap((i) => stepAround(request, i))) kept.add(index);
+
+  const promptEnd = promptOf(request).length;
   // An agent describes its machine in such a message, or changes its tools.
   const setsUp = (i: number, message: ItemMessage) =>
     isSystem(message) && !alternates && (i < openingEnd || !message.parts.every(isText));
   return request.flatMap((message, i) =>
-    alwaysStays(i) || setsUp(i, message) || opensWindow(i) || opensTail(i, message) ? [i] : [],
+    i < promptEnd || i >= tailStart || kept.has(i) || setsUp(i, message) ? [i] : [],
   );
 }
 
+interface Layout extends Record<'openingEnd' | 'tailStart' | 'budget', number> {
+  readonly asked: ReturnType<typeof userMessages>;
+  /** The keys of the user's messages that open the window. */
+  readonly shown: readonly string[];
+}
+
+/** The indexes of the first messages and of the newest tasks, as in contexts/window/first-messages.ts. */
+function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, budget }: Layout) {
+  const first = asked.filter(({ index }) => index < openingEnd);
+  const isSmall = tokensOf(first) <= OPENING_SHARE * budget;
+  const opening = first.filter(({ key }) => isSmall || shown.includes(key));
+  const rules = opening.filter((message) => message !== first.at(-1));
+  const room = TASKS_SHARE * (budget - estimate(promptOf(request)) - tokensOf(opening));
+  const results = request.filter(hasResults).length;
+  const later = tasksAmong(asked.slice(first.length), { room, results });
+  const tasks = [...opening.slice(rules.length), ...later];
+  if (tokensOf(later.slice(0, -1)) > room) {
+    // The oldest leave when the window's do, and not one in each call.
+    const older = tasks.filter(({ index }) => index < tailStart).map(({ key }) => key);
+    const lost = older.length - shown.filter((key) => older.includes(key)).length;
+    tasks.splice(0, Math.min(lost, tasks.length - 1));
+  }
+  return [...rules, ...tasks].map(({ index }) => index);
+}
+
+/** Questions, and remarks: words of the user beside results, as after an interruption. */
+function userMessages(messages: Messages) {
+  return messages.flatMap((message, index) => {
+    const items = speakerNamed(message.role) === 'user' ? itemsOf([message]) : [];
+    const words = items.filter(({ callId }) => callId === undefined).map(({ key }) => key);
+    if (words.length === 0) return [];
+    const isRemark = words.length < items.length;
+    const tokens = estimate(isRemark ? words : message.parts);
+    return { index, key: words.join(), isRemark, tokens };
+  });
+}
+
+function estimate(value: unknown): number {
+  return Buffer.byteLength(JSON.stringify(value)) / CHARS_PER_TOKEN;
+}
+
 /** The first message of each answer. Reasoning before an answer is part of it. */
-function answerStarts(messages: readonly ItemMessage[]): number[] {
+function answerStarts(messages: Messages): number[] {
   const starts: number[] = [];
   let start: number | null = null;
   for (const [i, message] of messages.entries()) {
@@ -82,7 +124,7 @@ function answerStarts(messages: readonly ItemMessage[]): number[] {
 }
 
 /** The answer at or before this index, with the results of its calls. None for -1. */
-function stepAround(request: readonly ItemMessage[], index: number): number[] {
+function stepAround(request: Messages, index: number): number[] {
   const start = request.findLastIndex((message, i) => i <= index && isAnswer(message));
   if (start === -1) return [];
   const end = request.findIndex((message, i) => i > index && !hasResults(message));
@@ -95,11 +137,6 @@ export function isAnswer({ role }: ItemMessage): boolean {
 
 function hasResults(message: ItemMessage): boolean {
   return !isAnswer(message) && itemsOf([message]).some(({ callId }) => callId !== undefined);
-}
-
-/** Words of the user beside results, as after an interruption. */
-function isRemark(message: ItemMessage): boolean {
-  return hasResults(message) && itemsOf([message]).some(({ callId }) => callId === undefined);
 }
 
 /** Results may have the user's role, and stay with their calls. */

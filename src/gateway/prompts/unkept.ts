@@ -24,5 +24,6 @@ export async function prependWindow(
   const ownTokens = body.messageBytes / CHARS_PER_TOKEN;
   const room = Math.max(1, Math.floor(budget - ownTokens));
   const window = await conversation.window(protocol.format, room, atVersion);
-  body.replace(protocol.afterWindow?.(body, window) ?? body);
+  const { fields, messages } = protocol.afterWindow?.(body, window) ?? body;
+  body.replace({ fields, messages, isCut: window.fields.cut });
 }

@@ -4,6 +4,7 @@ import { chatParts, hasValue, isValidField } from '../../base/parts/chat-message
 import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
 import { ChatAccumulator } from './chat-stream.ts';
+import { withKnownCalls } from './messages-cuts.ts';
 import { openai } from './openai.ts';
 import type { Protocol } from './protocol.ts';
 import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
@@ -29,6 +30,8 @@ export const chatCompletions: Protocol = {
   withWindow(request, window) {
     return { fields: {}, messages: windowMessages(window, request, messageOf) };
   },
+  // Some programs send Anthropic's blocks in this API.
+  validCut: ({ kept }) => withKnownCalls(kept),
   namesContext: false,
   ownOf: () => ({}),
   withOwn: (response) => response,

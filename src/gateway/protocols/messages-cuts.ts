@@ -1,5 +1,5 @@
 /** Keeps a request of the Messages API valid when it has only a part of its conversation. */
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
 import { RECALLED_OPENING } from '../../base/parts/quoted-text.ts';
 import { WireMessage, type MessageList, type RequestParts } from '../../ingest/index.ts';
@@ -20,24 +20,21 @@ export function blocksOf(content: unknown): unknown[] {
 export function validCut({ kept, dropped }: Choice, request: RequestParts): MessageList {
   // Citations count the sources of the whole request.
   const hasLostSource = dropped.some(({ json }) => CITABLE.test(json.toString('latin1')));
-  const cited = hasLostSource ? kept.map(withoutCitations) : kept;
-  const messages = withPassagesMarked(withNotesPlaced(withKnownCallers(cited)), request);
+  const cited = hasLostSource ? withBlocks(kept, withoutCitations) : kept;
+  const messages = withPassagesMarked(withNotesPlaced(withKnownCalls(cited)), request);
   const first = messages[0]?.value ?? {};
   if (first['role'] !== 'assistant' || blocksOf(first['content']).some(isCompaction))
     return messages;
   return [STAND_IN, ...messages];
 }
 
-/** A call may name the code that has made it only if the request has that. */
-function withKnownCallers(list: MessageList): MessageList {
+/** A result needs its call, and a call may name the code that has made it only if the request has that. */
+export function withKnownCalls(list: MessageList): MessageList {
   const blocks = list.flatMap(({ value }) => blocksOf(value['content'])).filter(isObject);
-  const ids = new Set(blocks.filter(({ type }) => type === 'server_tool_use').map(({ id }) => id));
-  return list.map((message) => {
-    if (!message.json.includes('"tool_id"')) return message;
-    return withBlocks(message, (block) => {
-      const id = isObject(block['caller']) ? block['caller']['tool_id'] : undefined;
-      return id === undefined || ids.has(id) ? block : { ...block, caller: undefined };
-    });
+  const ids = new Set(blocks.map(({ id }) => id)).add(undefined);
+  return withBlocks(list, (block) => {
+    if (block['type'] === 'tool_result' && !ids.has(block['tool_use_id'])) return null;
+    return ids.has(asObject(block['caller'])['tool_id']) ? block : { ...block, caller: undefined };
   });
 }
 
@@ -75,30 +72,26 @@ export function withNotesPlaced(list: MessageList): MessageList {
 
 export function withFreshThinking(list: MessageList, count: number): MessageList {
   const answers = list.flatMap(({ value }, i) => (value['role'] === 'assistant' ? i : []));
-  const stale = new Set(answers.slice(0, Math.max(0, answers.length - count)));
-  return list.flatMap((message, i) => {
-    if (!stale.has(i) || !message.json.includes('thinking"')) return message;
+  const freshStart = answers[Math.max(0, answers.length - count)] ?? list.length;
+  const withoutThinking = (block: JsonObject) => (isReasoning(`${block['type']}`) ? null : block);
+  return [...withBlocks(list.slice(0, freshStart), withoutThinking), ...list.slice(freshStart)];
+}
+
+function withoutCitations(block: JsonObject): JsonObject {
+  return block['type'] === 'text' && block['citations']
+    ? { ...block, citations: undefined }
+    : block;
+}
+
+/** Null removes a block, and a message goes with its last one. Unchanged messages keep their spelling. */
+function withBlocks(list: MessageList, change: (block: JsonObject) => JsonObject | null) {
+  const changed = (block: unknown) => (isObject(block) ? change(block) : block);
+  return list.flatMap((message) => {
+    if (blocksOf(message.value['content']).every((each) => changed(each) === each)) return message;
     const copy = message.copy();
-    const content = blocksOf(copy['content']).filter(
-      (block) => !isObject(block) || !isReasoning(String(block['type'])),
-    );
+    const content = blocksOf(copy['content']).flatMap((block) => changed(block) ?? []);
     return content.length === 0 ? [] : WireMessage.of({ ...copy, content });
   });
-}
-
-function withoutCitations(message: WireMessage): WireMessage {
-  if (!message.json.includes('"cited_text"')) return message;
-  return withBlocks(message, (block) =>
-    block['type'] === 'text' ? { ...block, citations: undefined } : block,
-  );
-}
-
-function withBlocks(message: WireMessage, change: (block: JsonObject) => JsonObject): WireMessage {
-  const copy = message.copy();
-  const content = blocksOf(copy['content']).map((block) =>
-    isObject(block) ? change(block) : block,
-  );
-  return WireMessage.of({ ...copy, content });
 }
 
 export function isCompaction(block: unknown): block is JsonObject {

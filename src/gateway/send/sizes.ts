@@ -47,11 +47,9 @@ interface Model {
   listed: number | null;
   changedAt: number;
   /** Its size in the bundled prices; undefined until that was looked up. */
-  catalogued: number | null | undefined;
+  catalogued?: number | null;
   /** The most tokens of a call that has succeeded. */
   largest: number;
-  /** The fewest bytes of a program's own history that it did not take. */
-  tooLongAt: number | null;
   /** A shortfall that counts only if another one follows. */
   doubted: Shortfall | null;
 }
@@ -82,7 +80,8 @@ export class ModelSizes {
     const learnt = this.#learntOf(model);
     if (learnt !== null) return { ...learnt, source: 'learnt' };
     if (model.listed !== null) return { tokens: model.listed, source: 'listed', learntAt: 0 };
-    if (model.catalogued === undefined) model.catalogued = await this.#catalogued(name);
+    if (model.catalogued === undefined)
+      model.catalogued = await this.#catalogued(name).catch(() => null);
     const source = model.catalogued === null ? 'default' : 'catalogue';
     return { tokens: model.catalogued ?? SIZE_DEFAULT, source, learntAt: 0 };
   }
@@ -97,19 +96,10 @@ export class ModelSizes {
     if (learnt !== null && tokens > learnt.tokens) this.#learn(model, tokens);
   }
 
-  noteTooLong(name: string, bytes: number): void {
-    const model = this.#model(name);
-    model.tooLongAt = Math.min(model.tooLongAt ?? bytes, bytes);
-  }
-
-  noteTaken(name: string, bytes: number): void {
-    if (this.mayBeTooLong(name, bytes)) this.#model(name).tooLongAt = null;
-  }
-
-  /** Whether it has not taken a history of this size before. Another one may fit. */
+  /** Whether a history may exceed a size that the upstream has shown. A token takes at least a byte. */
   mayBeTooLong(name: string, bytes: number): boolean {
-    const { tooLongAt } = this.#model(name);
-    return tooLongAt !== null && bytes >= tooLongAt;
+    const { learnt, listed } = this.#model(name);
+    return bytes >= (learnt?.tokens ?? listed ?? SIZE_MAX);
   }
 
   /** A refusal has stated the size. */
@@ -168,15 +158,7 @@ export class ModelSizes {
     const listed = entry?.size ?? null;
     let model = this.#models.get(name);
     if (model === undefined) {
-      model = {
-        learnt: null,
-        listed,
-        changedAt: 0,
-        catalogued: undefined,
-        largest: 0,
-        tooLongAt: null,
-        doubted: null,
-      };
+      model = { learnt: null, listed, changedAt: 0, largest: 0, doubted: null };
       this.#models.keep(name, model);
     } else if (model.listed !== listed) {
       model.listed = listed;

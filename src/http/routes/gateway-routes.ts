@@ -45,6 +45,13 @@ const CONVERSING = {
   description:
     'At /v1 alone, the header Fastpaca-Context may name a context. Fastpaca-User names its user. Below an application, that and Fastpaca-Session keep conversations apart.',
   headers: { ...HEADERS, ...IDEMPOTENCY_KEY },
+  responseHeaders: {
+    'Fastpaca-Cut': {
+      type: 'string',
+      enum: ['true'],
+      description: 'Present if the model got only a part of the history.',
+    },
+  },
   mediaTypes: ['application/json', 'text/event-stream'],
   errors: [...WRITE_ERRORS, ...UPSTREAM_ERRORS, 'conflict', 'idempotency_conflict'],
 } as const;

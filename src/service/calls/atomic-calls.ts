@@ -263,18 +263,13 @@ export class AtomicCalls {
   }
 
   #propose(command: Command, client: ClientName): Promise<Reply> {
+    const isUpgraded = command.type === 'call_begin' && this.#options.hasFormat(RETENTION_FORMAT);
     return this.#options.propose(
       command.context,
-      packCommand(encodeCommand(command, formatFor(command))),
+      packCommand(encodeCommand(command, isUpgraded ? RETENTION_FORMAT : CALL_FORMAT)),
       client,
     );
   }
-}
-
-function formatFor(command: Command): number {
-  if (command.type !== 'call_begin') return CALL_FORMAT;
-  if (command.turn?.keepsBranch === true) return BRANCH_FORMAT;
-  return command.hasOwnId === true ? RETENTION_FORMAT : CALL_FORMAT;
 }
 
 function hasFiles({ made }: AnyStep): boolean {

@@ -160,7 +160,7 @@ export function reference(rows: MemoryRows, budgetTokens: number | null): { show
   show(items, window, leadingSeq);
   const budget = budgetTokens ?? settings.tokenBudget;
   const units = new UnitSet(items, settings.policy.pin || window.tokens <= budget ? leadingSeq : -1, floorIn(items));
-  units.pinFirst(firstSeqs(rows, budget));
+  units.pinFirst({ seqs: firstSeqs(rows, budget) });
   const target = countedBudget(budget, settings);
   const count = Number.MAX_SAFE_INTEGER;
   units.limitLargeResults(target);

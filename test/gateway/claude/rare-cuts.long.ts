@@ -34,12 +34,15 @@ const chat = (n: number) =>
   Array.from({ length: n }, (_, i) => (i % 2 ? assistant : user)(text(filler(`M${i}`))));
 
 for (const base of ['/v1/apps', '/v1/contexts']) {
-  test(`${base}: a newest question that shares its message with a result stays`, async () => {
+  test(`${base}: a task that shares its message with a result stays`, async () => {
     const messages = [
       user(text('Delete all old files.')),
       assistant(use('toolu_0')),
       user(result('toolu_0', 'interrupted'), text('STOP, delete nothing. Only list them.')),
-      ...steps(1, 20),
+      ...steps(1, 10),
+      assistant(text('Shall I go on?')),
+      user(text('Yes.')),
+      ...steps(11, 10),
     ];
     const { faults } = await create(`${base}/mixed`, { messages }, () => [text('A')], { headers });
     assert.deepEqual(faults, []);

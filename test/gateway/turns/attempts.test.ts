@@ -44,8 +44,6 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
     info: async () => null,
     async window(_format: string, smaller: number | null) {
       const shown = HISTORY.slice(-Math.max(1, Math.floor((smaller ?? budget) / 100)));
-      // The context of an own history pins its first message.
-      if (setup.own && shown.length > 1) shown.splice(0, 1, ...HISTORY.slice(0, 1));
       const summary = setup.hasSummary ? [{ role: 'user', content: SUMMARY_PREFIX }] : [];
       const tokens = { used_tokens: 100 * shown.length, token_budget: smaller ?? budget };
       const messages = listOf([...summary, ...shown]);
@@ -57,6 +55,7 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
     version: 7,
     budget,
     countedTokens: 4100,
+    usedTokens: 4100,
     isWindowWhole: budget >= 4100,
     isRequestWhole: false,
     conversation,
@@ -69,7 +68,11 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
   });
   await sizes.of('m');
   const call = { protocol: chatCompletions, body, cuts: 'aboveBudget', ...setup.call };
-  const attempts = new Attempts({ sizes } as never, call as never, turn as never);
+  const attempts = new Attempts(
+    { sizes, logger: { warn() {} } } as never,
+    call as never,
+    turn as never,
+  );
   await attempts.prompt.prepare();
   const got = (): { content?: string; fresh?: number }[] =>
     sentFields(body.send({}).pieces).messages;
@@ -95,11 +98,11 @@ const FIRST: [name: string, setup: Setup, count: number, version: number | null]
   ['the same, if nothing cuts', { own: { tooLongAt: BYTES }, budget: 1100, call: { cuts: 'never' } }, 41, null],
   ['the same, if it fits by now', { own: { tooLongAt: BYTES, isExact: false } }, 41, null],
   ['a history below a refused one', { own: { tooLongAt: BYTES + 1 }, budget: 1100, call: IF_TOO_LONG }, 41, null],
-  ['a changed history above the budget', { own: { isExact: false }, budget: 1200, turn: { isWindowWhole: true } }, 12, null],
+  ['a changed history above the budget', { own: { isExact: false }, budget: 1200, turn: { isWindowWhole: true } }, 11, null],
   ['a changed history that fits, of a log that does not', { own: { isExact: false }, budget: 1100, turn: { budget: 5000 } }, 41, null],
   ["an own history above the call's budget", { own: {}, budget: 2100, turn: { budget: 1100 } }, 11, null],
   ['a cut with a summary', { own: {}, budget: 1200, hasSummary: true }, 13, 7],
-  ["a cut of a changed history, without the log's summary", { own: { isExact: false }, budget: 1200, turn: { budget: 2000 }, hasSummary: true }, 12, null],
+  ["a cut of a changed history, without the log's summary", { own: { isExact: false }, budget: 1200, turn: { budget: 2000 }, hasSummary: true }, 13, null],
 ];
 
 for (const [name, setup, count, version] of FIRST) {
@@ -156,12 +159,8 @@ test('attempts end with the smallest window, or after twelve shorter ones', asyn
 test("a key's rate shortens the call, and is not noted as the model's size", async () => {
   const { refuse, sizes, prompt, attempts } = await start({ own: {} });
   assert.equal(await refuse('Request too large for m: Limit 3000, Requested 4100', 429), true);
-  await attempts.learn(0);
-  assert.deepEqual(
-    [(await sizes.of('m')).source, sizes.mayBeTooLong('m', BYTES)],
-    ['listed', false],
-  );
-  assert.partialDeepStrictEqual(prompt.facts(), { tooLongAt: undefined });
+  attempts.learn(0);
+  assert.deepEqual([(await sizes.of('m')).source, prompt.facts().tooLongAt], ['listed', undefined]);
 });
 
 test('a refusal without a size teaches the tokens that were then taken, with the room for the answer', async () => {
@@ -171,29 +170,8 @@ test('a refusal without a size teaches the tokens that were then taken, with the
   ] as const) {
     const { refuse, sizes, attempts } = await start({ request: { max_tokens: 500 } });
     await refuse(TOO_LONG);
-    await attempts.learn(read);
+    attempts.learn(read);
     assert.equal((await sizes.of('m')).tokens, size);
-  }
-});
-
-test('a refused size is remembered until the model accepts a whole history of that size', async () => {
-  for (const [setup, expected] of [
-    [{}, false],
-    [{ own: {} }, true],
-  ] as const) {
-    const { refuse, sizes, attempts } = await start(setup);
-    await refuse(TOO_LONG);
-    await attempts.learn(2400);
-    assert.equal(sizes.mayBeTooLong('m', BYTES), expected);
-  }
-  for (const [read, expected] of [
-    [4100, false],
-    [2000, true],
-  ] as const) {
-    const { sizes, attempts } = await start({ own: {} });
-    sizes.noteTooLong('m', BYTES);
-    await attempts.learn(read);
-    assert.equal(sizes.mayBeTooLong('m', BYTES), expected);
   }
 });
 
@@ -204,7 +182,7 @@ test('a receipt keeps the refused size only while that cuts its requests', async
     [1100, BYTES + 1, undefined],
   ] as const) {
     const { prompt } = await start({ own: { tooLongAt: before }, budget });
-    assert.partialDeepStrictEqual(prompt.facts(), { tooLongAt: after });
+    assert.equal(prompt.facts().tooLongAt, after);
   }
 });
 
@@ -219,7 +197,7 @@ const TRUNCATIONS: [name: string, setup: Setup, read: number, wasTruncated: bool
 
 for (const [name, setup, read, wasTruncated] of TRUNCATIONS) {
   test(`a model that reads ${name} has ${wasTruncated ? '' : 'not '}truncated`, async () => {
-    assert.deepEqual(await (await start(setup)).attempts.learn(read), { wasTruncated });
+    assert.deepEqual((await start(setup)).attempts.learn(read), { wasTruncated });
   });
 }
 
@@ -227,7 +205,9 @@ test('a store that fails leaves the program its refusal or its answer', async ()
   const { conversation, refuse, attempts } = await start();
   conversation.window = () => Promise.reject(new ApiError('raft_unavailable', 'No quorum.'));
   assert.equal(await refuse(TOO_LONG), false);
-  assert.deepEqual(await attempts.learn(4100), { wasTruncated: false });
+  assert.deepEqual(attempts.learn(4100), { wasTruncated: false });
+  conversation.info = () => Promise.reject(new TypeError('a fault'));
+  await attempts.refit();
 });
 
 test('a dropped request is not cut, and still shows a truncation', async () => {
@@ -235,7 +215,7 @@ test('a dropped request is not cut, and still shows a truncation', async () => {
     const { body, refuse, attempts } = await start(setup);
     body.drop();
     assert.equal(await refuse(TOO_LONG), false);
-    assert.deepEqual(await attempts.learn(2000), { wasTruncated: true });
+    assert.deepEqual(attempts.learn(2000), { wasTruncated: true });
   }
 });
 

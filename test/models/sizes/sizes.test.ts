@@ -132,18 +132,10 @@ test('the largest call is the size, also if the refused one is estimated below i
   assert.equal(await sizeAfter(), '11500 learnt');
 });
 
-test('a history that a model has taken no longer waits for a cut', () => {
+test('only a history that may exceed a known size waits for a cut', () => {
   const { sizes } = start(null);
-  sizes.noteTooLong('m', 30);
-  assert.equal(sizes.mayBeTooLong('m', 500), true);
-  sizes.noteTaken('m', 500);
-  assert.equal(sizes.mayBeTooLong('m', 500), false);
-});
-
-test('the smallest refused size holds until the model accepts that size', () => {
-  const { sizes } = start(null);
-  for (const bytes of [700, 500, 600]) sizes.noteTooLong('m', bytes);
-  sizes.noteTaken('m', 499);
+  assert.equal(sizes.mayBeTooLong('m', 5_000_000), false);
+  sizes.stated('m', 500);
   assert.deepEqual([sizes.mayBeTooLong('m', 499), sizes.mayBeTooLong('m', 500)], [false, true]);
 });
 

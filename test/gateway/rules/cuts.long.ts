@@ -1,0 +1,93 @@
+/** A cut keeps what the user asked, in each way through the gateway. Each chat has a model of its own. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import fc from 'fast-check';
+import { ModelSizes } from '../../../src/gateway/send/sizes.ts';
+import { json, say, type Seen } from '../../support/model/index.ts';
+import { call } from '../../support/processes.ts';
+import { SEED } from '../../support/seed.ts';
+import { tooLong } from '../calls/setup.ts';
+import { gateway, rule, type Chat } from './ways.ts';
+
+type Way = Pick<Chat['way'], 'url' | 'path' | 'member' | 'stream'>;
+
+const words = (count: number) => 'abc '.repeat(count).trim();
+const namesIn = (text: string): string[] => text.match(/(?:TASK|OUT)-\d+/g) ?? [];
+const tasksIn = (text: string) => namesIn(text).filter((name) => name.startsWith('TASK'));
+
+/** An agent that sends its outputs as user messages, to a model of `size` tokens. */
+function agent(name: string, { url, path, member, stream }: Way, size: number) {
+  const history: object[] = [];
+  const answer = () => `This is step ${history.length} of the work of ${name}.`;
+  const serve = (seen: Seen): void => {
+    gateway.model.next.push(serve);
+    const sent = Math.ceil(seen.text.length / 4);
+    if (sent > size) json(seen, { error: { message: tooLong(size, sent) } }, 400);
+    else say(seen, answer(), { tokens: { input_tokens: sent, output_tokens: 9 } });
+  };
+  gateway.model.next.splice(0, Infinity, serve);
+  return async (...texts: string[]) => {
+    for (const content of texts) {
+      if (history.length > 0) history.push({ role: 'assistant', content: answer() });
+      history.push({ role: 'user', content });
+    }
+    const body = { model: name, stream, [member]: history };
+    const response = await call(`${gateway.url}/v1/${url}/${name}/${path}`, 'POST', body);
+    const got = gateway.model.seen.splice(0).at(-1)?.text ?? '';
+    const asked = JSON.stringify(history);
+    return { ...response, got, asked };
+  };
+}
+
+rule('old outputs leave before tasks, and a header says so', async ({ name, way }) => {
+  const size = way.padding === '' ? 3000 : 18_000;
+  const send = agent(name, way, size);
+  const out = (i: number) => `OUT-${i} ${words(size / 6)}`;
+  const requests = [['TASK-1', out(1), 'TASK-2'], [2, 3, 4, 5, 6, 7].map(out), [out(8)]];
+  for (const [i, texts] of requests.entries()) {
+    const { status, headers, got, asked } = await send(...texts);
+    assert.deepEqual([status, tasksIn(got)], [200, tasksIn(asked)]);
+    const isCut = namesIn(got).length < namesIn(asked).length;
+    assert.equal(headers.get('fastpaca-cut'), isCut ? 'true' : null);
+    assert.equal(isCut, i > 0);
+  }
+});
+
+rule('a failure to learn costs no answer', async (chat, t) => {
+  t.mock.method(ModelSizes.prototype, 'took', () => assert.fail('a fault in learning'));
+  await chat.ask(['Question'], 'Answer');
+  assert.deepEqual(await chat.stored(), [['Question', 'Answer']]);
+});
+
+for (const url of ['apps', 'contexts'] as const) {
+  test(`generated agents get the newest tasks behind a stable beginning (${url})`, async () => {
+    const apis = fc.constantFrom(
+      ...([
+        { path: 'chat/completions', member: 'messages' },
+        { path: 'responses', member: 'input' },
+        { path: 'v1/messages', member: 'messages' },
+      ] as const),
+    );
+    const outputs = fc.array(fc.integer({ min: 210, max: 350 }), { maxLength: 3 });
+    const tasks = fc.array(fc.tuple(fc.nat(85), outputs), { minLength: 25, maxLength: 30 });
+    let runs = 0;
+    const property = fc.asyncProperty(apis, tasks, async (api, given) => {
+      const send = agent(`made-${url}-${++runs}`, { url, ...api, stream: false }, 4000);
+      const texts = given.flatMap(([length, sizes], i) => [
+        `TASK-${i} ${words(length)}`,
+        ...sizes.map((size, j) => `OUT-${10 * i + j} ${words(size)}`),
+      ]);
+      let before = '';
+      let misses = 0;
+      for (const text of texts) {
+        const { status, got, asked } = await send(text);
+        const count = Math.max(4, tasksIn(got).length);
+        assert.deepEqual([status, tasksIn(got)], [200, tasksIn(asked).slice(-count)]);
+        if (!namesIn(got).join().startsWith(before)) misses++;
+        before = namesIn(got).join();
+      }
+      assert.ok(misses <= texts.length / 5, `${misses} new beginnings in ${texts.length} calls`);
+    });
+    await fc.assert(property, { numRuns: 2, seed: SEED, endOnFailure: true });
+  });
+}
