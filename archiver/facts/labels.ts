@@ -1,10 +1,11 @@
 /** Labels of a context: its tenant, the metadata that bills and listings know it by, and its branches. */
 import type { SeqRanges } from '../../src/base/seq-ranges.ts';
-import { indexedFields, plainId, tenantOf } from '../../src/contexts/records/index.ts';
+import { indexedFields, plainId, storedId, tenantOf } from '../../src/contexts/records/index.ts';
 import type { ContextSlice } from '../backlog.ts';
 import { fromExcluded, storableText } from '../parameters.ts';
 
-const CHANGING = 'app, user_id, session_id, incarnation, config_revision, version, branches';
+const CHANGING =
+  'app, user_id, session_id, continues, incarnation, config_revision, version, branches';
 
 /** Whether the message `m` is in a branch of the labels `l`. An erasure empties the role, and may not make a version. */
 export const IS_BRANCH = `(l.branches @> m.seq AND m.role <> '')`;
@@ -22,6 +23,8 @@ export const insertLabels = (labels: string): string => `
 /** A row of `fastpaca_labels`. */
 export function labelRow({ context, state }: ContextSlice): object {
   const fields = indexedFields(state.metadataText);
+  // Outside a family, the field may be a client's own.
+  const continues = fields.has('root_context') ? fields.get('continues') : undefined;
   return {
     context_id: context,
     tenant: storableText(tenantOf(context)),
@@ -29,6 +32,7 @@ export function labelRow({ context, state }: ContextSlice): object {
     app: storableText(fields.get('app')),
     user_id: storableText(fields.get('user_id')),
     session_id: storableText(fields.get('session_id')),
+    continues: storableText(continues && storedId(tenantOf(context), continues)),
     incarnation: state.restored?.incarnation ?? 0,
     config_revision: state.configRevision,
     version: state.version,

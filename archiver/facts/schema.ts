@@ -69,15 +69,18 @@ CREATE TABLE fastpaca_labels (
   app text COLLATE "C",
   user_id text COLLATE "C",
   session_id text COLLATE "C",
+  continues text COLLATE "C",
   plain_id text COLLATE "C" NOT NULL,
   incarnation bigint NOT NULL,
   config_revision bigint NOT NULL,
   version bigint NOT NULL,
   branches int8multirange
 ) WITH (fillfactor = 90);
-ALTER TABLE fastpaca_labels ALTER app SET STATISTICS 0, ALTER user_id SET STATISTICS 0, ALTER session_id SET STATISTICS 0;
+ALTER TABLE fastpaca_labels ALTER app SET STATISTICS 0, ALTER user_id SET STATISTICS 0, ALTER session_id SET STATISTICS 0,
+  ALTER continues SET STATISTICS 0;
 CREATE INDEX fastpaca_labels_user ON fastpaca_labels (user_id) WHERE user_id IS NOT NULL;
 CREATE INDEX fastpaca_labels_session ON fastpaca_labels (session_id) WHERE session_id IS NOT NULL;
+CREATE INDEX fastpaca_labels_beside ON fastpaca_labels (context_id) INCLUDE (continues) WHERE continues IS NOT NULL;
 CREATE INDEX fastpaca_labels_id ON fastpaca_labels (plain_id);
 COMMENT ON TABLE fastpaca_labels IS 'Query context_labels instead'`;
 

@@ -55,13 +55,17 @@ SELECT c.context_id, c.seq, c.ordinal, c.call_id COLLATE "default" AS call_id, c
   r.inserted_at - c.inserted_at AS latency
 FROM fastpaca_tools c
 LEFT JOIN messages m USING (context_id, seq)
+-- A call that was stored beside its conversation gets its result there.
+LEFT JOIN fastpaca_labels l ON l.context_id = c.context_id AND l.continues IS NOT NULL
 LEFT JOIN LATERAL (
   SELECT r.seq, r.inserted_at, r.is_error, r.is_copy FROM fastpaca_tools r
   WHERE c.kind = 'call' AND r.kind = 'result' AND r.is_current
-    AND r.context_id = c.context_id AND r.call_id = c.call_id AND (r.seq, r.ordinal) > (c.seq, c.ordinal)
-    AND (r.call_seq IS NULL OR r.call_seq = c.seq AND (r.call_ordinal = c.ordinal OR NOT c.shares_id))
+    AND r.context_id = coalesce(l.continues, c.context_id) AND r.call_id = c.call_id AND (r.seq, r.ordinal) > (c.seq, c.ordinal)
+    AND CASE WHEN l.continues IS NOT NULL THEN r.inserted_at >= c.inserted_at
+      ELSE r.call_seq IS NULL OR r.call_seq = c.seq AND (r.call_ordinal = c.ordinal OR NOT c.shares_id) END
   ORDER BY r.seq, r.ordinal LIMIT 1) AS r ON true
-WHERE c.kind <> 'result' AND c.is_current AND (NOT c.is_copy OR NOT r.is_copy) AND ${IS_FILLED};
+WHERE c.kind <> 'result' AND c.is_current AND (NOT c.is_copy OR NOT r.is_copy)
+  AND (l.continues IS NULL OR r.is_copy IS NOT FALSE) AND ${IS_FILLED};
 COMMENT ON VIEW tool_calls IS 'Calls with their first result. A copy counts only with a result of its own';
 
 CREATE OR REPLACE VIEW tool_call_stats AS

@@ -76,6 +76,21 @@ test('a transcript has each message once, also of a long chat that goes on from 
   );
 });
 
+test('a tool call beside another request of a long chat counts once, with its result', async () => {
+  const agent = new Agent(url, 'cyd');
+  for (let turn = 0; turn < 9; turn++) await agent.refund();
+  await agent.beside(() => agent.callTool());
+  await agent.goOn();
+  await agent.beside(() => agent.refund('Error: too late'));
+  await agent.refund();
+  await untilRows(
+    postgres,
+    `SELECT count(*)::int AS calls, count(result_seq)::int AS answered, sum(is_error::int)::int
+    FROM tool_calls JOIN context_labels USING (context_id) WHERE user_id = 'cyd'`,
+    [[12, 12, 1]],
+  );
+});
+
 test('a fork counts only what it adds or changes', async () => {
   await append('source', QUESTION, QUESTION, calling('a'), answering('a'), calling('b'));
   await send('DELETE', 'source/messages/1');

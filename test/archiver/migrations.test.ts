@@ -15,9 +15,9 @@ test('a change of the schema needs a new migration', () => {
       'a06abc6e',
       '51ae850e',
       'fdb94cd4',
-      'e03f8179',
+      '23cdd89f',
       'a0c106c2',
-      '78315e0b',
+      '51edaa6d',
     ],
   );
 });

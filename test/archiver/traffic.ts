@@ -49,10 +49,18 @@ export class Agent {
 
   /** Two model calls, and one run of the tool. */
   async refund(result = 'Done'): Promise<void> {
+    await this.callTool(result);
+    await this.goOn();
+  }
+
+  async callTool(result = 'Done'): Promise<void> {
     this.messages.push(user(`Refund order ${this.messages.length}.`));
     const asking = await this.#answer(this.messages);
     const id = asking.tool_calls?.[0]?.id ?? assert.fail();
     this.messages.push(asking, { role: 'tool', tool_call_id: id, content: result });
+  }
+
+  async goOn(): Promise<void> {
     this.messages.push(await this.#answer(this.messages));
   }
 
@@ -68,6 +76,20 @@ export class Agent {
     );
     for (const answer of held.splice(0)) answer();
     return Promise.all(exchanges);
+  }
+
+  /** Runs `work` while a side request is open in the conversation. */
+  async beside(work: () => Promise<void>): Promise<void> {
+    const question = `Together a hint on ${this.messages.length}.`;
+    const side = this.#answer([...this.messages, user(question)]);
+    const recall = `${this.#url}/v1/recall?q=hint&metadata.user_id=${this.#headers['fastpaca-user']}`;
+    await until(
+      'the side request',
+      async () => held.length === 1 && (await call(recall)).text.includes(question),
+    );
+    await work();
+    held.pop()?.();
+    await side;
   }
 
   /** Two refused calls, one that breaks off, one with a retry, and one without a price. */
