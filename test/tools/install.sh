@@ -110,4 +110,5 @@ install_npm ../frameworks "$prefix/frameworks"
 install_python . "$prefix/python"
 install_python ../programs/pydantic-ai "$prefix/pydantic-ai"
 install_python ../programs/llamaindex "$prefix/llamaindex"
+install_python ../programs/branching "$prefix/branching"
 install_models
