@@ -121,6 +121,7 @@ export function renderContext(id: string, config: ContextConfig, header: Context
       `,"ttl_seconds":${config.ttlSeconds === 0 ? 'null' : config.ttlSeconds},"version":${header.version},"config_revision":${header.configRevision},"last_seq":${header.lastSeq},"message_count":${header.lastSeq - header.removedCount},"archived_seq":${header.archivedSeq},"trimmed_seq":${header.trimmedSeq},` +
         `"used_tokens":${usedTokens(header.window.tokens, header)},"needs_compaction":${needsCompaction},` +
         `"calibration":${calibrationRatio(header.calibration)},"fixed_tokens":${header.fixedTokens},"last_usage":${usageText(header.lastUsage)},` +
+        (header.checksumKey === undefined ? '' : `"checksum_key":${text(header.checksumKey)},`) +
         `"created_at":"${timestamp(header.createdAt)}","updated_at":"${timestamp(header.updatedAt)}"${header.erasing ? ',"erasing":true' : ''}${header.imported === undefined ? '' : `,"imported_seq":${header.imported.seq}`}${forkedFrom === null ? '' : `,"forked_from":${text({ ...forkedFrom, id: plainId(forkedFrom.id) })}`}}`,
     ),
   ]);

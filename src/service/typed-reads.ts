@@ -17,6 +17,7 @@ export interface ContextInfo {
   readonly version: number;
   readonly config_revision: number;
   readonly last_seq: number;
+  readonly checksum_key?: string;
   readonly forked_from?: { readonly seq: number };
   readonly model?: string | null;
   readonly token_budget: number;

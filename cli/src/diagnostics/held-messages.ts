@@ -8,9 +8,13 @@ import { hasCode } from '../../../sdk/src/client/errors.ts';
 import type { ContextInfo, Message } from '../../../sdk/src/client/types.ts';
 import type { JsonObject } from '../../../src/base/json.ts';
 import { SUM_BYTES, type ItemSums } from '../../../src/base/parts/item-keys.ts';
+import { keyedSum, type KeyedSum } from '../../../src/base/parts/keyed-sums.ts';
 import { NOTES } from '../../../src/base/parts/notes.ts';
 import { ItemLog, sumOf, type ShownMessage, type StoredItem } from './item-log.ts';
 import type { OwnRequest } from './own-requests.ts';
+
+/** A record's key is looked for in so many sources of a fork. */
+const SOURCES_MAX = 16;
 
 /** A message that the model got. */
 export interface HeldMessage {
@@ -28,6 +32,10 @@ export type HeldMessages = readonly (HeldMessage | null)[];
 /** The first message of an answer, and the version before it. */
 type Place = Pick<Message, 'seq' | 'version' | 'inserted_at'>;
 
+interface KeyedRecord extends ItemSums {
+  readonly encrypt: KeyedSum;
+}
+
 interface Options {
   readonly info: ContextInfo;
   /** No later answer is asked for. */
@@ -40,6 +48,7 @@ export class RequestReader {
   readonly #client: Client;
   readonly #options: Options;
   readonly #log: ItemLog;
+  readonly #infos = new Map<string, ContextInfo | null>();
   /** Of the conversation that has the history, if this one has only an exchange. */
   #continued: ItemLog | null | undefined;
 
@@ -49,14 +58,39 @@ export class RequestReader {
     this.#log = new ItemLog(client, { ...options, id: options.info.id });
   }
 
-  /** Null if the answer has no record, as those of earlier releases. */
+  /** Null if the answer has no record, as those of earlier releases, or its key was erased. */
   async messagesOf({ held, kept }: OwnRequest, answer: Place): Promise<HeldMessages | null> {
     if (held === undefined) return null;
     if (held === 'all') return this.#all(kept, answer);
-    let items = this.#match(held, answer);
-    while (items.includes(null) && (await this.#readOlder())) items = this.#match(held, answer);
-    if (items.includes(null)) items = this.#match(held, answer, await this.#added(answer));
+    const encrypt = await this.#cipherOf(held);
+    if (encrypt === null) return null;
+    const record = { ...held, encrypt };
+    let items = this.#match(record, answer);
+    while (items.includes(null) && (await this.#readOlder())) items = this.#match(record, answer);
+    if (items.includes(null)) items = this.#match(record, answer, await this.#added(answer));
     return byMessage(items);
+  }
+
+  /** A fork has the records of its source, but not the key. */
+  async #cipherOf({ key }: ItemSums): Promise<KeyedSum | null> {
+    let info: ContextInfo | null = this.#options.info;
+    for (let i = 0; info !== null && i <= SOURCES_MAX; i++) {
+      const own = info.checksum_key ?? '';
+      const continued = await this.#infoOf(info.metadata['continues']);
+      const ciphers = [keyedSum([own]), keyedSum([own, continued?.checksum_key ?? ''])];
+      const cipher = ciphers.find((encrypt) => encrypt(0) === key);
+      if (cipher !== undefined) return cipher;
+      info = await this.#infoOf(info.forked_from?.id);
+    }
+    return null;
+  }
+
+  async #infoOf(id: unknown): Promise<ContextInfo | null> {
+    if (typeof id !== 'string' || id === '') return null;
+    const { signal } = this.#options;
+    if (!this.#infos.has(id))
+      this.#infos.set(id, await this.#client.context(id).info({ signal }).catch(orNone));
+    return this.#infos.get(id) ?? null;
   }
 
   async #all(count: number, answer: Place): Promise<HeldMessages> {
@@ -78,18 +112,19 @@ export class RequestReader {
     const { info, signal } = this.#options;
     const id = info.metadata['continues'];
     if (typeof id === 'string' && this.#continued === undefined) {
-      const other = await this.#client.context(id).info({ signal }).catch(orNone);
+      const other = await this.#infoOf(id);
       this.#continued = other && new ItemLog(this.#client, { id, toSeq: other.last_seq, signal });
     }
     return this.#continued?.readOlder() ?? false;
   }
 
   /** Of equal texts, it takes the nearest one before the request's next message. */
-  #match(held: ItemSums, answer: Place, added: readonly StoredItem[] = []) {
+  #match(held: KeyedRecord, answer: Place, added: readonly StoredItem[] = []) {
     const own = this.#log.items.filter(({ message }) => (message.seq ?? 0) < answer.seq);
     const all = [...added, ...(this.#continued?.items ?? []), ...own];
     const places = new Map<number | null, number[]>();
-    for (const [place, { sum }] of all.entries()) {
+    for (const [place, item] of all.entries()) {
+      const sum = held.encrypt(item.sum);
       if (!places.has(sum)) places.set(sum, []);
       places.get(sum)?.push(place);
     }

@@ -62,7 +62,7 @@ export type Verdict =
     }
   /** So many messages of the request are unknown, and the others lack the phrase. */
   | { readonly state: 'uncertain'; readonly unknown: number }
-  /** The model got another request, which an earlier release has not recorded. */
+  /** The model got another request, whose record is missing or erased. */
   | ({ readonly state: 'differed' } & OwnRequest)
   | { readonly state: 'unsaid' | 'unavailable' | 'imported' };
 

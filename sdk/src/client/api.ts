@@ -114,6 +114,8 @@ export interface components {
             };
             /** Present while erased messages are being removed from all disks. */
             erasing?: boolean;
+            /** Encrypts the checksums of messages that the gateway records. Any erasure in the context deletes it. */
+            checksum_key?: string;
             /** Of an imported context: the last message that an import added. The windows of answers up to it are unknown. */
             imported_seq?: number;
             /** Of a fork: the source, its last copied message, and its version then. */

@@ -19,7 +19,9 @@ export type Held = ItemSums | 'all';
 export interface ItemSums {
   /** Items of the request. */
   readonly count: number;
-  /** Base64 of the CRC-32 of each of the last items' keys, big-endian. */
+  /** Identifies the keys that encrypt the sums (keyed-sums.ts). */
+  readonly key: number;
+  /** Base64 of the encrypted CRC-32 of each of the last items, big-endian. */
   readonly sums: string;
   /** The CRC-32 of the sums of all items. */
   readonly digest: number;

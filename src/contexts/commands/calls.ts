@@ -119,6 +119,8 @@ function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | n
     tx.add({ writes: [copiesWrite(tx.rows, context, copies)] });
   }
   moveBranches(tx, turn, before.header);
+  if (turn.checksumKey !== undefined && before.header.checksumKey === undefined)
+    tx.addWithHeader({ header: { ...tx.target().header, checksumKey: turn.checksumKey } });
   if (turn.idempotency !== null) rememberKey(tx, turn.idempotency, 0);
   const { ended } = open.length === 0 ? drafts : listDrafts(tx.rows, context);
   tx.add({

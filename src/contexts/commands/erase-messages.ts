@@ -32,15 +32,16 @@ export function canErase({ rows, context, header }: Target): boolean {
   return !header.erasing || erasuresOf(rows, context).length < ERASURES_MAX;
 }
 
-/** Lists removed messages to be erased, and discards ended drafts, which may hold their text. */
+/** Lists removed messages to be erased, and discards ended drafts and the key of checksums, which may tell their text. */
 export function eraseRange({ rows, context, header }: Target, { fromSeq, endSeq }: Pick<ErasedRange, 'fromSeq' | 'endSeq'>, rest: Partial<Pick<ErasedRange, 'sinceVersion'>> = {}): Step {
   const { version } = header;
   // Every past summary since the first message may hold its text.
   const sinceVersion = header.summary === undefined ? version : Math.max(1, versionOfSeq(rows, context, fromSeq));
   const erasure = { version, fromSeq, endSeq, sinceVersion, ...rest };
   const drafts = discardDrafts(rows, context, { withOpen: erasure.sinceVersion === 0 });
+  const { checksumKey: _deleted, ...kept } = withoutBranches(header, [fromSeq, endSeq]);
   return {
-    header: { ...withoutBranches(header, [fromSeq, endSeq]), erasing: true, erasedVersion: version },
+    header: { ...kept, erasing: true, erasedVersion: version },
     writes: [{ table: 'purging', context, key: '', value: encodeErasures([...erasuresOf(rows, context), erasure]) }, ...drafts.writes],
     events: [...drafts.events, { type: 'erasing', context, version }],
   };

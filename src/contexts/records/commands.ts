@@ -140,7 +140,9 @@ const BASE_TURN = record({
   copies: list(record({ index: UINT, seq: UINT })),
 });
 /** `keepsBranch`: the messages that `append` takes back become a branch. Needs BRANCH_FORMAT. */
-const TURN = withOptional(BASE_TURN, 'keepsBranch', BOOL);
+const BRANCHING_TURN = withOptional(BASE_TURN, 'keepsBranch', BOOL);
+/** `checksumKey`: for a context that has none. Needs FACTS_FORMAT. */
+const TURN = withOptional(BRANCHING_TURN, 'checksumKey', STRING, 1);
 export interface TurnChanges extends ValueOf<typeof TURN> {}
 
 /** In the order of their type codes, from 1. Logs hold the codes: append only. */

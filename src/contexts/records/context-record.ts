@@ -185,7 +185,7 @@ const IMPORTED = record({ seq: UINT, stampMs: UINT });
 /** See cold.ts. `image`: its number, which is the time at which it was begun. `pagesBack`: its pages that have returned. */
 const COLD = record({ phase: oneOf('copying', 'leaving', 'cold', 'returning'), image: UINT, digest: STRING, pagesBack: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly checksumKey?: string }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
@@ -201,8 +201,10 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   const withBranches = withOptional(withLedger, 'branches', ASCENDING, 16);
   // The first version whose window keeps tasks (first-messages.ts). The first turn of FACTS_FORMAT sets it.
   const withTasks = withOptional(withBranches, 'tasksSince', UINT, 17);
+  // See base/parts/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it.
+  const withKey = withOptional(withTasks, 'checksumKey', STRING, 18);
   // `warmedAt`: when `cold` was removed last. Both need COLD_FORMAT.
-  return withOptional(withOptional(withTasks, 'warmedAt', UINT, 10), 'cold', COLD, 11);
+  return withOptional(withOptional(withKey, 'warmedAt', UINT, 10), 'cold', COLD, 11);
 }
 
 const BASE_CALL_MARKS = record({

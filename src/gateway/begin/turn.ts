@@ -1,14 +1,16 @@
 /** Proposes the plan of a turn for the version of its context that was read. */
+import { randomBytes } from 'node:crypto';
 import { ApiError, nullIfRefused } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { CHECKSUM_KEY_BYTES } from '../../base/parts/keyed-sums.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { PutSettings } from '../../ingest/index.ts';
 import { OpenCall, type CallMeter } from '../../models/index.ts';
 import { TURN_PREFIX } from '../../service/index.ts';
 import type { Beginning, BeginOutcome, Begun, CallKey, Ending } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
-import { heldOf } from '../end/held.ts';
+import { heldOf, type Recording } from '../end/held.ts';
 import { keyOf, ownPlaces, receiptOf, type Receipt } from '../end/receipt.ts';
 import { attemptOf, type PlannedTurn, type Replay } from '../find/finding.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
@@ -39,7 +41,7 @@ export interface OpenTurn
   readonly key: CallKey | null;
   /** Of the answer before. See Receipt. */
   readonly freshCount?: number | undefined;
-  readonly heldBefore?: Receipt['held'];
+  readonly recording: Recording;
   /** Absent if the store keeps the history. */
   readonly own?: OwnHistory | undefined;
 }
@@ -59,6 +61,7 @@ export async function beginTurn(
   if (settings === null) return null;
   const open = await OpenCall.prepare(parts, { context, client, meter, abort });
   const { version: ifVersion, last_seq: lastSeq } = info ?? { version: 0, last_seq: 0 };
+  const recording = await recordingOf(planned);
   const turn = {
     ifVersion,
     ifRevision,
@@ -69,6 +72,7 @@ export async function beginTurn(
     edits: plan.edits,
     rewindTo: plan.rewindTo,
     keepsBranch: call.destination.kind === 'sought',
+    checksumKey: recording.newKey,
     ...batchOf(plan, 0),
   };
   const create = settings.create && withMetadata(settings.create, metadata);
@@ -86,7 +90,6 @@ export async function beginTurn(
   const begun = await storeRest(open, outcome, { plan, caller, firstSeq });
   conversation.reached(begun.version);
 
-  const { freshCount, held: heldBefore } = planned.previous ?? {};
   const isRequestWhole = settings.isTransparent && !plan.needsWindow && plan.wholeCount !== null;
   return {
     kind: 'turn',
@@ -108,19 +111,31 @@ export async function beginTurn(
       echo: ownPlaces(plan.echo, info),
     },
     key: turn.key,
-    freshCount,
-    heldBefore,
-    own: ownHistoryOf(call, planned, isRequestWhole),
+    freshCount: planned.previous?.freshCount,
+    recording,
+    own: ownHistoryOf(call, planned, { isRequestWhole, recording }),
     marksOf: planned.marksOf,
   };
 }
 
+async function recordingOf({ conversation, info, own, previous }: PlannedTurn) {
+  const infos = [info];
+  if (own && own.conversation !== conversation) infos.push(await own.conversation.info());
+  const randomKey = () => randomBytes(CHECKSUM_KEY_BYTES).toString('hex');
+  const keys = infos.map((each) => each?.checksum_key ?? randomKey());
+  return { keys, newKey: info?.checksum_key ? undefined : keys[0], before: previous?.held };
+}
+
 /** A provider that is to shorten the history gets the request's own too. */
-function ownHistoryOf(call: Turn, planned: PlannedTurn, isRequestWhole: boolean) {
+function ownHistoryOf(
+  call: Turn,
+  planned: PlannedTurn,
+  { isRequestWhole, recording }: Pick<OpenTurn, 'isRequestWhole' | 'recording'>,
+) {
   const { conversation, messages, previous, own } = planned;
   const isLeftToProvider = isRequestWhole && call.protocol.isEditedByProvider(call.body.fields);
   if (own === undefined && !isLeftToProvider) return undefined;
-  const held = own?.isExact === false ? heldOf(messages, previous?.held) : 'all';
+  const held: Receipt['held'] = own?.isExact === false ? heldOf(messages, recording) : 'all';
   const tooLongAt = refusedBytes(call, previous);
   return { isExact: true, conversation, ...own, count: messages.length, held, tooLongAt };
 }

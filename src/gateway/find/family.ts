@@ -14,8 +14,7 @@ export const NEAR_MESSAGES = 64;
 /** Metadata of a first answer. Its keys are digests of the ways to go on from it. */
 const WAYS = 'fastpaca_ways';
 const WAYS_MAX = 3;
-/** Too few to tell a question after its erasure. */
-const WAY_CHARS = 4;
+const WAY_CHARS = 8;
 /** The ways of a larger answer are not counted. */
 const BYTES_MAX = 256 * 1024;
 
@@ -43,12 +42,14 @@ export async function joinFamily(running: RunningCall, found: Found, request: An
   if (removed.length === 0 || added.length === 0 || info?.metadata['root_context']) return true;
   const near = await conversation.logEnd(log.messages.length + NEAR_MESSAGES);
   const [first, second] = near.messages.filter((each) => each.seq <= keptSeq && receiptOf(each));
-  if (first?.seq !== seq || second !== undefined) return true;
+  const secret = info?.checksum_key;
+  if (first?.seq !== seq || second !== undefined || secret === undefined) return true;
 
-  const way = wayOf(messages.slice(end));
+  const way = wayOf(secret, messages.slice(end));
   let ways = waysOf(first);
   if (ways.length < WAYS_MAX && !ways.includes(way)) {
-    const present = ways[0] ?? wayOf(log.messages.filter((each) => each.seq > seq));
+    const later = log.messages.filter((each) => each.seq > seq);
+    const present = ways[0] ?? wayOf(secret, later);
     const patchText = Buffer.from(JSON.stringify({ [WAYS]: { [present]: true, [way]: true } }));
     await running.parts.store
       .patchMessage(conversation.context, { seq, id: '' }, { patchText, bytesMax: BYTES_MAX })
@@ -58,13 +59,13 @@ export async function joinFamily(running: RunningCall, found: Found, request: An
   return ways.length < WAYS_MAX || ways.slice(0, WAYS_MAX).includes(way);
 }
 
-/** A digest of the messages before the first stored answer among them. */
-function wayOf(messages: readonly ItemMessage[]): string {
+/** A digest of the messages before the first stored answer among them. Erasures delete `secret`. */
+function wayOf(secret: string, messages: readonly ItemMessage[]): string {
   const last = messages.findIndex(receiptOf);
   const receipt = receiptOf(messages[last]);
   const asked = receipt ? messages.slice(0, last + 1 - receipt.count) : messages;
   const keys = itemsOf(asked).map(({ key }) => key);
-  return `#${hash('sha256', keys.join()).slice(0, WAY_CHARS)}`;
+  return `#${hash('sha256', secret + keys.join()).slice(0, WAY_CHARS)}`;
 }
 
 function waysOf(answer: ItemMessage | null): string[] {

@@ -131,7 +131,7 @@ export class OwnPrompt extends Prompt {
     this.freshCount = protocol.withFreshThinking && cut.freshCount;
     const got = protocol.messagesOf({ fields: body.fields, messages: cut.messages });
     const differs = { sent: this.#own.count, kept: cut.kept };
-    this.record = { differs, held: heldOf(got, this.turn.heldBefore) };
+    this.record = { differs, held: heldOf(got, this.turn.recording) };
     return true;
   }
 }

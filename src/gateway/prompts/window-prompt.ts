@@ -35,6 +35,6 @@ export class WindowPrompt extends Prompt {
     const request = { fields: { system: fields.system }, messages };
     const got = messages.length === 0 ? [] : this.call.protocol.messagesOf(request);
     const prompt = { role: 'system', parts: [{ type: 'text', text: fields.instructions }] };
-    return heldOf(fields.instructions ? [prompt, ...got] : got, this.turn.heldBefore);
+    return heldOf(fields.instructions ? [prompt, ...got] : got, this.turn.recording);
   }
 }

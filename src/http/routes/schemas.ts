@@ -261,6 +261,7 @@ export const COMPONENTS: readonly Component[] = [
         description: 'Present if the server does not list the model: the encoding that counts for it, and why.',
       },
       erasing: { ...flag, description: 'Present while erased messages are being removed from all disks.' },
+      checksum_key: { type: 'string', description: 'Encrypts the checksums of messages that the gateway records. Any erasure in the context deletes it.' },
       imported_seq: { ...count, description: 'Of an imported context: the last message that an import added. The windows of answers up to it are unknown.' },
       forked_from: { ...closed({ id: text, seq: count, version: count }), description: 'Of a fork: the source, its last copied message, and its version then.' },
     }),

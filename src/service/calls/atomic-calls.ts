@@ -8,6 +8,7 @@ import {
   CALL_FORMAT,
   decodeCommand,
   encodeCommand,
+  FACTS_FORMAT,
   removalOf,
   RETENTION_FORMAT,
   type Command,
@@ -151,7 +152,8 @@ export class AtomicCalls {
 
   async #changesOf(beginning: Beginning, turn: TurnWrite) {
     const { context } = beginning;
-    const { ifVersion, arrivalVersion, replaces, key, rewindTo, messages, copies } = turn;
+    const { ifVersion, arrivalVersion, replaces, key, rewindTo, messages, copies, checksumKey } =
+      turn;
     const steps: AnyStep[] = [];
     const edits: TurnChanges['edits'][number][] = [];
     for (const { seq, message } of turn.edits) {
@@ -172,6 +174,7 @@ export class AtomicCalls {
       append: append && append.command,
       copies,
       ...(keepsBranch && this.#options.hasFormat(BRANCH_FORMAT) && { keepsBranch }),
+      ...(checksumKey && this.#options.hasFormat(FACTS_FORMAT) && { checksumKey }),
     };
     return { changes, steps };
   }

@@ -32,6 +32,8 @@ export interface TurnWrite {
   readonly rewindTo: number | null;
   /** The messages after `rewindTo` become a branch, unless they are the whole log. */
   readonly keepsBranch?: boolean;
+  /** A new one, for a context that has none. */
+  readonly checksumKey?: string | undefined;
   /** At most MESSAGES_MAX. Further ones need another `begin` of the same call. */
   readonly messages: readonly ItemMessage[];
   readonly copies: TurnChanges['copies'];

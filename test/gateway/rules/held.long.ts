@@ -8,6 +8,7 @@ import { markOf } from '../../../cli/src/diagnostics/own-requests.ts';
 import { reasonOf } from '../../../cli/src/diagnostics/why-text.ts';
 import { tracePhrase } from '../../../cli/src/diagnostics/why.ts';
 import { createClient } from '../../../sdk/src/index.ts';
+import { keyedSum } from '../../../src/base/parts/keyed-sums.ts';
 import { refuse, say } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
 import { textsOf, tooLong } from '../calls/setup.ts';
@@ -123,6 +124,8 @@ test('an exchange that is stored beside its conversation has its history there',
   const id = (await chat.contexts()).find((other) => other !== first) ?? '';
   assert.deepEqual(await seen(id), lastSent(chat));
   assert.deepEqual(await reasons(id, 'P3X'), [`The request had it in message 5 of ${first}.`]);
+  await call(`${url}/v1/contexts/${first}/messages/5?erase=true`, 'DELETE');
+  assert.equal(await seen(id), undefined);
 });
 
 test('a growing request records only its new messages, and a plain turn nothing', async () => {
@@ -133,7 +136,7 @@ test('a growing request records only its new messages, and a plain turn nothing'
   const log = await Array.fromAsync(client.context(id).messages());
   const records = log.flatMap((message) => markOf(message)?.request.held ?? []);
   assert.equal(records.length, 38);
-  assert.equal(records.filter((held) => JSON.stringify(held).length > 80).length, 1);
+  assert.equal(records.filter((held) => JSON.stringify(held).length > 100).length, 1);
   // The fork lacks an answer, and with it a record.
   await call(`${url}/v1/contexts/${id}/messages/10`, 'DELETE');
   await call(`${url}/v1/contexts/${id}/fork`, 'POST', { id: 'grown' });
@@ -165,4 +168,43 @@ test("the AI SDK's default requests, which only name the answers, are known", as
     Array(6).fill('The request had it in message 5.'),
   );
   assert.equal((await reasons(id, 'Leeds')).at(-1), 'The request had it in message 16.');
+});
+
+test('after an erasure, no record confirms a guess of the erased text', async () => {
+  const chat = new Chat('erased', PLAIN);
+  const id = await talk(chat, 1);
+  const secret = ['4711', answer(2)];
+  await chat.ask([...turns(1), '4711'], answer(2));
+  await chat.ask([...secret, question(3)], answer(3));
+  assert.deepEqual(await seen(id), lastSent(chat));
+  const context = client.context(id);
+  const key = (await context.info()).checksum_key;
+  await call(`${url}/v1/contexts/${id}/messages/3?erase=true`, 'DELETE');
+
+  // The guess takes the place of another message, where a reader of the record would find it.
+  const message = { role: 'user', parts: [{ type: 'text', text: '4711' }] };
+  assert.equal((await call(`${url}/v1/contexts/${id}/messages/1`, 'PUT', { message })).status, 200);
+  assert.equal(await seen(id), undefined);
+  await new Chat(id, { ...PLAIN, url: 'contexts' }).ask([question(4)], answer(4));
+  assert.notEqual((await context.info()).checksum_key ?? key, key);
+});
+
+test('equal texts have other checksums in each conversation', async () => {
+  const checksums = async (name: string) => {
+    const chat = new Chat(name, PLAIN);
+    const id = await talk(chat, 2);
+    await chat.ask([...turns(1), '4711'], answer(3));
+    await chat.ask(['4711', answer(3), question(4)], answer(4));
+    const log = await Array.fromAsync(client.context(id).messages());
+    const held = markOf(log.at(-1) ?? {})?.request.held;
+    return { sums: typeof held === 'object' && held.sums, ways: log[1]?.metadata['fastpaca_ways'] };
+  };
+  const one = await checksums('one');
+  const other = await checksums('other');
+  assert.notDeepEqual(one.ways, other.ways);
+  assert.notEqual(one.sums, other.sums);
+});
+
+test("stored checksums depend on XTEA's known answer", () => {
+  assert.equal(keyedSum(['0'.repeat(32)])(0), 0xdee9d4d8);
 });

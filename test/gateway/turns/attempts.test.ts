@@ -54,6 +54,7 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
   const turn = {
     version: 7,
     budget,
+    recording: { keys: [] },
     countedTokens: 4100,
     usedTokens: 4100,
     isWindowWhole: budget >= 4100,

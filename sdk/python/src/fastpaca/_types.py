@@ -135,6 +135,7 @@ class ContextInfo(_Context, total=False):
     tokenizer: dict[str, str]
     model_fit: dict[str, Any]
     forked_from: dict[str, Any]
+    checksum_key: str
     imported_seq: int
     erasing: bool
     last_message: Message | None
