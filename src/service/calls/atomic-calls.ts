@@ -136,6 +136,8 @@ export class AtomicCalls {
     // A repetition may be refused because its own question was stored, and then erased.
     const mayBeStale = turn.ifRevision !== undefined && proposals === 1;
     if (mayBeStale || OVERTAKEN.has(reply.code)) return { kind: 'overtaken' };
+    if (reply.code === 'context_purged' && proposals > 1)
+      throw replyError(context, { ok: false, code: 'call_erased' });
     const error = replyError(context, reply);
     if (reply.code === 'call_answered') return { kind: 'answered', seq: reply.seq, error };
     throw error;

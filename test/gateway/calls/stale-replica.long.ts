@@ -53,6 +53,17 @@ async function lag(t: TestContext, id: string): Promise<() => number> {
   return () => mock.callCount();
 }
 
+/** The node's next command is applied, but its reply is lost. */
+function loseReply(t: TestContext, meanwhile: () => Promise<unknown>): void {
+  const { mock } = t.mock.method(node.router, 'propose');
+  mock.mockImplementationOnce(async (...proposal) => {
+    mock.restore();
+    await node.router.propose(...proposal);
+    await meanwhile();
+    throw new ApiError('timeout', 'No reply.', { outcome: 'unknown' });
+  });
+}
+
 let chats = 0;
 
 /** A chat with one exchange, after which the node lags. The model answers `Qn` with `An`. */
@@ -120,17 +131,24 @@ for (const url of ['contexts', 'apps']) {
 
   test(`a question that is erased while its reply is lost does not return (${url})`, async (t) => {
     const { send, change, stored } = await startChat(t, url);
-    const { mock } = t.mock.method(node.router, 'propose');
-    mock.mockImplementationOnce(async (...proposal) => {
-      mock.restore();
-      await node.router.propose(...proposal);
-      await change('DELETE', '/messages/3?erase=true');
-      throw new ApiError('timeout', 'No reply.', { outcome: 'unknown' });
-    });
-    assert.equal((await send(lagging, 'Q1 A1 Q2')).status, 409);
+    loseReply(t, () => change('DELETE', '/messages/3?erase=true'));
+    assert.equal((await send(lagging, 'Q1 A1 Q2')).status, url === 'apps' ? 404 : 409);
     assert.equal(await stored(), 'Q1 A1');
   });
 }
+
+test('a chat that is purged while a reply is lost gets no new context', async (t) => {
+  const { send, change } = await startChat(t, 'apps');
+  loseReply(t, () => change('DELETE', '?purge=true'));
+  assert.equal((await send(lagging, 'Q1 A1 Q2')).status, 404);
+});
+
+test('a user whom the replica lacks keeps another one out', async (t) => {
+  const { send, change, stored } = await startChat(t, 'contexts');
+  await change('PATCH', '/metadata', { metadata: { user_id: 'ada' } });
+  assert.equal((await send(lagging, 'Q1 A1 Q2', { 'fastpaca-user': 'bob' })).status, 404);
+  assert.equal(await stored(), 'Q1 A1');
+});
 
 test('an erased answer is neither replayed nor shown to the model', async (t) => {
   for (const [question, retries] of Object.entries({ Q1: '1', Q2: '0' })) {
