@@ -102,3 +102,9 @@ export class StartError extends Error {}
 
 /** A restore is refused or has failed. The message is one line, written for people. */
 export class RestoreError extends Error {}
+
+/** Whether an erasure has ended the call that got this error. */
+export function isErasure(error: unknown): boolean {
+  if (!(error instanceof ApiError)) return false;
+  return error.code === 'context_purged' || error.fields['reason'] === 'erased';
+}

@@ -79,6 +79,8 @@ export type ModelCall = Call & Turn;
 export interface App {
   /** Conversations of different scopes never meet. */
   readonly scope: string;
+  /** That of the same call without its user. */
+  readonly anonymousScope: string;
   /** Whose Idempotency-Key the call has. */
   readonly caller: string;
   /** Of a new context. */

@@ -8,7 +8,7 @@ import { Pacer } from '../base/pacer.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { within } from '../base/pause.ts';
 import { contextNotFound } from '../service/index.ts';
-import { isErasure, type Upstream } from '../models/index.ts';
+import type { Upstream } from '../models/index.ts';
 import type { Call, ModelCall } from './call.ts';
 import { chatCompletions } from './protocols/chat-completions.ts';
 import { messages } from './protocols/messages.ts';
@@ -101,14 +101,8 @@ export class Gateway {
     return this.passOn(path, call, WITHOUT_STATE);
   }
 
-  async answer(call: ModelCall): Promise<void> {
-    try {
-      await this.#run(call, (abort) => new Exchange(this.#partsOf(call), call, abort).run());
-    } catch (error) {
-      if (!['sought', 'new'].includes(call.destination.kind) || !isErasure(error)) throw error;
-      // Some packages retry every 409, and the retry would begin a context with the erased text.
-      throw new ApiError('context_not_found', 'An erasure has ended this call.');
-    }
+  answer(call: ModelCall): Promise<void> {
+    return this.#run(call, (abort) => new Exchange(this.#partsOf(call), call, abort).run());
   }
 
   /** A stored response of the Responses API. `remove` takes its input too. Throws ApiError not_found. */

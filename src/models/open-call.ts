@@ -1,5 +1,5 @@
 /** A call of the upstream in a context, from the command that begins it to the one that ends it. */
-import { ApiError, type ErrorCode } from '../base/errors.ts';
+import { ApiError, isErasure, type ErrorCode } from '../base/errors.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { reasonOf, type JobLog } from '../base/job.ts';
 import { isOutcomeUnknown } from '../base/repeat-write.ts';
@@ -176,12 +176,6 @@ export class OpenCall {
       return { wasLost: true };
     }
   }
-}
-
-/** Whether an erasure has ended the call that got this error. */
-export function isErasure(error: unknown): boolean {
-  if (!(error instanceof ApiError)) return false;
-  return error.code === 'context_purged' || error.fields['reason'] === 'erased';
 }
 
 export function warnUnrecorded(logger: CallParts['logger'], error: unknown): void {

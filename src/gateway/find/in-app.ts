@@ -9,7 +9,8 @@
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { groupOf, GROUP_COUNT } from '../../base/constants.ts';
-import { ApiError } from '../../base/errors.ts';
+import { ApiError, nullOn } from '../../base/errors.ts';
+import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { Consistency, MarkHit, StoredMessage } from '../../service/index.ts';
 import type { App, ModelCall } from '../call.ts';
@@ -96,6 +97,21 @@ export class AppSearch {
     const owner = await this.#ownerAmong(hits);
     yield* this.#append(twinsOf(newest, hits).filter(({ context }) => context !== owner?.context));
     if (owner !== null) yield* this.#goOn(owner);
+    else if (hits.length === 0) await this.#claimAnonymous();
+  }
+
+  /** The chat may have begun before its user signed in. Erasing that user must find the beginning. */
+  async #claimAnonymous(): Promise<void> {
+    const { user_id, session_id } = this.#call.owner;
+    // A single answer may be a greeting that visitors share.
+    if (!user_id || (this.#trail.steps.length < 2 && !session_id)) return;
+    const search = new AppSearch(this.#running, { ...this.#app, scope: this.#app.anonymousScope });
+    const marks = search.#trail.steps.slice(0, 1).map(({ exact }) => exact);
+    const [hit, other] = await search.#find(marks, 'linearizable');
+    if (!hit?.isLast || other !== undefined) return;
+    if ((await this.#conversation(hit.context).info())?.metadata['user_id']) return;
+    const claim = () => this.#running.parts.store.patchMetadata(hit.context, { user_id });
+    await repeatIfUnknown(claim).catch(nullOn('context_purged', 'context_tombstoned'));
   }
 
   /** An answer that speaks for a conversation alone, and is not borne out by it, does not count. */
@@ -150,7 +166,8 @@ export class AppSearch {
       if (earlier !== null) return yield earlier;
       // A request with a later answer of the conversation returns to a way that it has.
       const isKnown = owner.anchors.some(({ seq }) => seq > found.anchor.seq);
-      if (!isKnown && !(await joinFamily(this.#running, found, this.#requestIn(found))))
+      const isOfChat = isKnown || 'session_id' in this.#call.owner;
+      if (!isOfChat && !(await joinFamily(this.#running, found, this.#requestIn(found))))
         return yield this.#opening(this.#messagesFor(null));
       const drafts = await found.conversation.openDrafts();
       if (isBusy(drafts, this.#call) || tries > TRIES_MAX) return yield this.#openingBeside(found);

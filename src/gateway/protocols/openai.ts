@@ -28,7 +28,7 @@ export const openai = {
     return [response['output'], ...Object.values(said)].some(hasValue);
   },
   userOf({ user, safety_identifier }) {
-    const id = user ?? safety_identifier;
+    const id = user === '' ? safety_identifier : (user ?? safety_identifier);
     return typeof id === 'string' || typeof id === 'number' ? String(id) : null;
   },
   isStreamed: ({ stream }) => stream === true,

@@ -1,4 +1,5 @@
 /** The application, the user and the session of a model call: one rule for every URL. */
+import { isUtf8 } from 'node:buffer';
 import type { FastifyRequest } from 'fastify';
 import { isTenantName, TENANT_NAMES, TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { invalid } from '../../base/validation.ts';
@@ -43,6 +44,7 @@ export function appOf(request: FastifyRequest, sent: Sent, { record }: ApiRouteD
   const prefix = prefixToCreate(grant, `${metadata.app}-`);
   return {
     scope: JSON.stringify([grant.tenant, prefix, metadata]),
+    anonymousScope: JSON.stringify([grant.tenant, prefix, { ...metadata, user_id: undefined }]),
     caller: grant.client,
     metadata: { ...metadata, ...parentOf(request, metadata.session_id) },
     isLimited: request.quota != null,
@@ -95,7 +97,9 @@ function parentOf(request: FastifyRequest, session: string | undefined) {
   return isUsable && parent !== session ? { [PARENT]: parent } : {};
 }
 
-/** Node reads the bytes of a header as Latin-1. '' if there is none. */
-function headerOf({ headers }: FastifyRequest, name: string): string {
-  return Buffer.from(String(headers[name] ?? ''), 'latin1').toString();
+/** Clients send UTF-8, but fetch sends Latin-1, which is how Node reads both. '' if there is none. */
+function headerOf({ headers }: Pick<FastifyRequest, 'headers'>, name: string): string {
+  const text = String(headers[name] ?? '');
+  const bytes = Buffer.from(text, 'latin1');
+  return isUtf8(bytes) ? bytes.toString() : text;
 }

@@ -3,11 +3,11 @@ import type { IncomingMessage, OutgoingHttpHeaders } from 'node:http';
 import { setImmediate } from 'node:timers/promises';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { BASE_URLS, type BaseUrl } from '../../base/base-urls.ts';
-import { ApiError, type ErrorCode } from '../../base/errors.ts';
+import { ApiError, isErasure, type ErrorCode } from '../../base/errors.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
 import { ModelRequest, ModelUpload, type ModelBody, type OnWait } from '../../ingest/index.ts';
-import type { Call, Gateway } from '../../gateway/index.ts';
+import type { Call, Gateway, Turn } from '../../gateway/index.ts';
 import { unsupportedMediaType } from '../error-answers.ts';
 import { clip } from '../hooks/audit-details.ts';
 import { hasKnownEncoding } from '../hooks/packed-bodies.ts';
@@ -141,7 +141,12 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   if (mayBeProviders && (await isProvidersChat(request, body.fields, deps)))
     return gateway.passOn(path, call);
   const turn = protocol && turnOf(request, { protocol, body }, deps);
-  if (turn !== null) return gateway.answer({ ...call, ...turn });
+  if (turn !== null) {
+    return gateway.answer({ ...call, ...turn }).catch((error: unknown) => {
+      if (!isErasure(error) || !mayRetryConflict(request, turn)) throw error;
+      throw new ApiError('context_not_found', 'An erasure has ended this call.');
+    });
+  }
 
   // A compaction or a count of tokens may go on from a stored conversation.
   const { conversation, previous_response_id: previous } = body.fields;
@@ -150,6 +155,11 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   if (after === null || after.destination.kind === 'sought') return gateway.passOn(path, call);
   assertRight(request.grant, 'read');
   return gateway.passOnAfter(path, { ...call, ...after }, after.destination.context);
+}
+
+/** Whether a retry after 409 might store erased text again. The AI SDK ignores `x-should-retry`. */
+function mayRetryConflict({ headers }: FastifyRequest, { destination: { kind } }: Turn): boolean {
+  return kind === 'sought' || kind === 'new' || String(headers['user-agent']).includes('ai-sdk/');
 }
 
 function noteFailure(reply: FastifyReply, { code, message }: ApiError, deps: ApiRouteDeps): void {

@@ -1,6 +1,8 @@
 /** Whose conversation a call stores in, and contexts that were made before their first call. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { createOpenAI } from '@ai-sdk/openai';
+import { generateText } from 'ai';
 import { bearer, jwt, OPERATOR, SECRET } from '../../access/setup.ts';
 import { json, say, type Script } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
@@ -20,9 +22,35 @@ const keyless = await startGateway({ hasKey: false });
 const at = (path: string) => `${gateway.url}/v1/contexts/${path}`;
 
 rule('Fastpaca-User names the user', async (chat) => {
-  await chat.ask(['Q'], 'A1', { 'fastpaca-user': 'ada' });
+  await chat.ask(['Q'], 'A1', { 'fastpaca-user': 'José' });
   const [id = ''] = await chat.contexts();
-  assert.partialDeepStrictEqual(await gateway.get(id), { metadata: { user_id: 'ada' } });
+  assert.partialDeepStrictEqual(await gateway.get(id), { metadata: { user_id: 'José' } });
+});
+
+rule('a user who is named late owns the beginning too', async (chat) => {
+  await chat.ask(['Q1'], 'A1');
+  await chat.ask(['Q1', 'A1', 'Q2'], 'A2');
+  await chat.ask(['Q1', 'A1', 'Q2', 'A2', 'Q3'], 'A3', { 'fastpaca-user': 'ada' });
+  for (const id of await chat.contexts())
+    assert.partialDeepStrictEqual(await gateway.get(id), { metadata: { user_id: 'ada' } });
+});
+
+rule('edits within a session stay in its conversation', async (chat) => {
+  const session = { 'fastpaca-session': 'one' };
+  const answer = 'An answer that is long enough to tell its conversation.';
+  await chat.ask(['Q'], answer, session);
+  for (const edit of 'abcd') await chat.ask(['Q', answer, edit], `A-${edit}`, session);
+  assert.deepEqual(await chat.stored(), [['Q', answer, 'd', 'A-d']]);
+});
+
+test('the AI SDK does not send an erased question again', async () => {
+  gateway.model.next.splice(0, Infinity, async (seen) => {
+    await call(at('erased/messages/1?erase=true'), 'DELETE');
+    say(seen, 'A');
+  });
+  const model = createOpenAI({ baseURL: at('erased'), apiKey: 'none' }).chat('gpt-4o');
+  await assert.rejects(generateText({ model, prompt: 'secret' }), /erasure/);
+  assert.deepEqual(await gateway.stored('erased'), []);
 });
 
 const ENDS: Record<string, Script> = {
