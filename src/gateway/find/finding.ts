@@ -1,12 +1,9 @@
 /** The results of the search for a call's conversation, and the steps that all URLs share in it. */
-import { nullIfRefused } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import type { Consistency, ContextInfo, Ending } from '../../service/index.ts';
-import type { OpenDraft, StoredMessage } from '../../service/index.ts';
+import type { ContextInfo, Ending, OpenDraft, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
 import { keyOf, type Receipt } from '../end/receipt.ts';
-import type { RunningCall } from '../parts.ts';
 import type { LogEnd, WritePlan } from '../plan/named.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
@@ -60,22 +57,6 @@ export interface Aside extends Pick<PlannedTurn, 'conversation' | 'info' | 'meta
 export interface Replay extends Pick<Found, 'conversation'> {
   readonly kind: 'replay';
   readonly last: StoredMessage;
-}
-
-/**
- * Searches without a barrier first, where `search` must neither wait nor write. Only a turn in an
- * existing context counts then, because only its command checks all that was read.
- */
-export async function* replicaFirst(
-  { parts }: RunningCall,
-  search: (consistency: Consistency) => Findings,
-): Findings {
-  // Without a quorum a barrier fails cleanly, whereas the fate of a command stays unknown.
-  const first = parts.mayRefuseWrites() ? null : await search('stale').next().catch(nullIfRefused);
-  const found = first?.value;
-  if (found?.kind === 'turn' && found.info !== null)
-    yield { ...found, ifRevision: found.info.config_revision };
-  yield* search('linearizable');
 }
 
 /** Names a call in its draft. Equal bodies with different keys are different calls. */

@@ -9,7 +9,7 @@
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { groupOf, GROUP_COUNT } from '../../base/constants.ts';
-import { ApiError, nullOn } from '../../base/errors.ts';
+import { ApiError, nullIfRefused, nullOn } from '../../base/errors.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { Consistency, MarkHit, StoredMessage } from '../../service/index.ts';
@@ -23,7 +23,7 @@ import type { SentMessage } from '../protocols/spelling.ts';
 import { answerSameQuestion, ownerOf, questionOf, sourcesOf, twinsOf } from './evidence.ts';
 import type { Anchor, Candidate } from './evidence.ts';
 import { fork, joinFamily, NEAR_MESSAGES, rootOf } from './family.ts';
-import { isBusy, replicaFirst } from './finding.ts';
+import { isBusy } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 import { besideMark, marksIn, Trail } from './trail.ts';
@@ -89,7 +89,13 @@ export class AppSearch {
     if (newest === undefined) return;
     // Nearly all calls end here, without asking a leader.
     const known = (await this.#find([newest.exact], 'stale')).filter(({ isLast }) => isLast);
-    yield* replicaFirst(this.#running, (how) => this.#append(twinsOf(newest, known), how));
+    // Without a quorum a barrier fails cleanly, whereas the fate of a command stays unknown.
+    const twins = this.#running.parts.mayRefuseWrites() ? [] : twinsOf(newest, known);
+    const local = (await this.#append(twins, 'stale').next().catch(nullIfRefused))?.value;
+    // Only the command of a turn checks all that was read.
+    if (local?.kind === 'turn' && local.info !== null)
+      yield { ...local, ifRevision: local.info.config_revision };
+    yield* this.#append(twins);
 
     const marks = [...steps.flatMap(marksIn), ...steps.map(besideMark)];
     const hits = await this.#find(marks, 'linearizable');

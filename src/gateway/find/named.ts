@@ -1,13 +1,13 @@
 /** Reads the conversation that a call names, waits for the answer before it, and plans. */
 import { ApiError } from '../../base/errors.ts';
 import { pause } from '../../base/pause.ts';
-import { contextNotFound, type Consistency, type ContextInfo } from '../../service/index.ts';
+import { contextNotFound, type ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { isSideRequest, planTurn, type TurnRequest } from '../plan/named.ts';
 import { fork } from './family.ts';
-import { isBusy, replicaFirst, type Findings, type Found } from './finding.ts';
+import { isBusy, type Findings, type Found } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 
 /** Messages that are read beyond the number of those in the request. */
@@ -16,20 +16,14 @@ const SLACK = 16;
 const WAIT_MS_MAX = 60_000;
 const POLL_MS = 100;
 
-type Search = RunningCall & Pick<TurnRequest, 'messages'>;
-
-/** Throws ApiError. */
+/** Its first read needs a barrier, to tell erasures and retries since the call arrived. Throws ApiError. */
 export async function* findNamed(running: RunningCall, context: string): Findings {
-  const messages = [...running.call.protocol.messagesOf(running.call.body)];
-  yield* replicaFirst(running, (how) => search({ ...running, messages }, context, how));
-}
-
-async function* search(running: Search, context: string, consistency: Consistency): Findings {
-  const { parts, call, messages } = running;
+  const { parts, call } = running;
+  const messages = [...call.protocol.messagesOf(call.body)];
   const { body, mode, isRetry, previous, isAside } = call;
   const conversation = new StoredConversation(parts.store, context, call.client);
   const deadline = performance.now() + WAIT_MS_MAX;
-  let info = await readInfo(call, conversation, consistency);
+  let info = await readInfo(call, conversation);
   if (isAside === true) return yield { kind: 'aside', conversation, info };
   const { version: arrivalVersion, last_seq: arrivalSeq } = info ?? { version: 0, last_seq: 0 };
   const request = {
@@ -51,7 +45,6 @@ async function* search(running: Search, context: string, consistency: Consistenc
 
     const drafts = info === null ? [] : await conversation.openDrafts();
     if (isBusy(drafts, call)) {
-      if (consistency === 'stale') return;
       await waitForAnswer(running, conversation, deadline);
       continue;
     }
@@ -60,7 +53,6 @@ async function* search(running: Search, context: string, consistency: Consistenc
     const plan = await planIn(found, { ...request, afterSeq });
     if (plan.kind === 'replay') return yield { ...plan, conversation };
     if (plan.kind === 'branch') {
-      if (consistency === 'stale') return;
       const id = call.newContext();
       await fork(running, found, { id, atSeq: plan.atSeq });
       return yield* findNamed({ ...running, call: { ...call, previous: null } }, id);
@@ -81,8 +73,8 @@ async function* search(running: Search, context: string, consistency: Consistenc
 }
 
 /** Null if the context is still to be created. */
-async function readInfo(call: ModelCall, conversation: StoredConversation, how?: Consistency) {
-  const info = await conversation.info(how);
+async function readInfo(call: ModelCall, conversation: StoredConversation) {
+  const info = await conversation.info();
   const isMissing = info === null ? call.destination.kind === 'stored' : isOfAnother(info, call);
   if (isMissing) throw contextNotFound(conversation.context);
   return info;

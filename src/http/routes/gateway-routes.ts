@@ -159,7 +159,7 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
 
 /** Whether a retry after 409 might store erased text again. The AI SDK ignores `x-should-retry`. */
 function mayRetryConflict({ headers }: FastifyRequest, { destination: { kind } }: Turn): boolean {
-  return kind === 'sought' || kind === 'new' || String(headers['user-agent']).includes('ai-sdk/');
+  return kind === 'sought' || kind === 'new' || String(headers['user-agent']).includes('ai-sdk');
 }
 
 function noteFailure(reply: FastifyReply, { code, message }: ApiError, deps: ApiRouteDeps): void {

@@ -92,10 +92,10 @@ async function startChat(t: TestContext, url: string) {
 }
 
 for (const url of ['contexts', 'apps']) {
-  test(`a replica that has the last answer needs no barrier (${url})`, async (t) => {
+  test(`a replica that has the last answer needs a barrier only for a named context (${url})`, async (t) => {
     const { ask, stored, barriers } = await startChat(t, url);
     await ask(lagging, 'Q1 A1 Q2');
-    assert.deepEqual([barriers(), await stored()], [0, 'Q1 A1 Q2 A2']);
+    assert.deepEqual([barriers(), await stored()], [url === 'apps' ? 0 : 1, 'Q1 A1 Q2 A2']);
   });
 
   test(`one that lacks it stores nothing twice (${url})`, async (t) => {
