@@ -12,6 +12,7 @@ import { TURN_PREFIX } from '../service/index.ts';
 import { beginCall, findingsOf, type OpenAside } from './begin/begin.ts';
 import type { OpenTurn } from './begin/turn.ts';
 import type { ModelCall } from './call.ts';
+import { receiptOf } from './end/receipt.ts';
 import { storeEnd } from './end/turn-end.ts';
 import type { Findings, Replay } from './find/finding.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
@@ -182,14 +183,13 @@ export class Exchange {
   async #replay({ conversation, last }: Replay): Promise<void> {
     const { protocol, body } = this.#call;
     const response = protocol.responseOf(await conversation.answerEndingWith(last));
-    const replayed = { 'idempotent-replayed': 'true' };
+    this.#headers['idempotent-replayed'] = 'true';
+    if (receiptOf(last)?.isCut) this.#headers['fastpaca-cut'] = 'true';
     if (protocol.isStreamed(body.fields)) {
       const events = protocol.eventsOf(response, body.fields);
-      this.#respond(200, { ...replayed, ...STREAM_HEADERS }).end(events.map(eventText).join(''));
+      this.#respond(200, STREAM_HEADERS).end(events.map(eventText).join(''));
     } else {
-      this.#respond(200, { ...replayed, 'content-type': 'application/json' }).end(
-        JSON.stringify(response),
-      );
+      this.#respond(200, { 'content-type': 'application/json' }).end(JSON.stringify(response));
     }
   }
 

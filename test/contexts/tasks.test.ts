@@ -78,13 +78,17 @@ it('a version from before the first turn keeps its answers', () => {
 });
 
 it('generated agents keep their rules and their newest tasks, at any budget', () => {
-  const turns = fc.array(fc.tuple(fc.integer({ min: 1, max: 100 }), fc.nat(4)), { minLength: 15 });
+  const turnsUpTo = (max: number) =>
+    fc.array(fc.tuple(fc.integer({ min: 1, max }), fc.nat(4)), { minLength: 15, maxLength: 26 });
+  const turns = fc.oneof(turnsUpTo(100), turnsUpTo(1200));
   const property = fc.property(turns, fc.boolean(), fc.nat(BUDGET), (given, hasTools, budget) => {
     const rows = start();
     beginTurn(rows);
     const tasks = [3];
+    const keptMin = given.every(([tokens]) => tokens <= 100) ? 4 : 0;
     for (const [i, [tokens, outputs]] of given.entries()) {
-      rows.run(append(asking(tokens)));
+      const words = text(`${String.fromCodePoint(65 + i)} is to be done`);
+      rows.run(append([assistant(), message('user', [words], { each: tokens })]));
       tasks.push(rows.head.lastSeq);
       for (let j = 0; j < outputs; j++)
         rows.run(append(hasTools ? step(`${i}.${j}`) : asking(450)));
@@ -94,9 +98,9 @@ it('generated agents keep their rules and their newest tasks, at any budget', ()
         const kept = tasks.filter((seq) => seqs.includes(seq));
         assert.deepEqual(kept, tasks.slice(tasks.length - kept.length));
         if (smaller !== null) continue;
-        assert.ok(seqs.includes(RULES_SEQ) && kept.length >= Math.min(4, tasks.length));
+        assert.ok(seqs.includes(RULES_SEQ) && kept.length >= Math.min(keptMin, tasks.length));
       }
     }
   });
-  fc.assert(property, { numRuns: 40, seed: SEED });
+  fc.assert(property, { numRuns: 60, seed: SEED });
 });

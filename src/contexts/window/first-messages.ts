@@ -13,7 +13,7 @@ import { forEachSeq, lastOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { isOfModel, isQuestion } from './floor.ts';
-import { tasksAmong, TASKS_SHARE, type UserMessage } from './tasks.ts';
+import { loneTaskMax, tasksAmong, TASKS_SHARE, type UserMessage } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
 
 /** Of the budget, and of the policy's limit. */
@@ -52,7 +52,7 @@ export function findPinned(source: RowSource, input: FirstMessagesInput): FirstM
   const { window, policy, budget, cost } = input;
   const first = findFirstMessages(source, input);
   if (input.keepsTasks !== true || !policy.pin || policy.strategy === 'manual') return first;
-  const { messages, results, promptTokens } = readUserMessages(source, input);
+  const { messages, hasTools, promptTokens } = readUserMessages(source, input);
   const counted = (budget * CALIBRATION_ONE) / cost.calibration;
   let room = TASKS_SHARE * (counted - promptTokens - first.tokens);
   const lastFirst = messages.findLast(({ seq }) => seq < first.end)?.seq ?? 0;
@@ -63,18 +63,23 @@ export function findPinned(source: RowSource, input: FirstMessagesInput): FirstM
 
   const tasks: number[] = [];
   const pinned = { ...first, end, seqs: first.seqs.filter((seq) => seq < end), tasks };
-  for (const task of tasksAmong(later, { room, results }).toReversed()) {
+  for (const task of tasksAmong(later, { room, hasTools }).toReversed()) {
     if (floor.includes(task)) continue;
+    const tokensMax = tasks.length === 0 ? loneTaskMax(room) : room;
+    if (task.tokens > tokensMax || tasks.length === countMax) return pinned;
     room -= task.tokens;
-    if (room < 0 || tasks.length === countMax) return pinned;
     tasks.unshift(task.seq);
   }
-  if (first.seqs.includes(end)) tasks.unshift(end);
+  if ((room >= 0 || tasks.length === 0) && first.seqs.includes(end)) tasks.unshift(end);
   return pinned;
 }
 
 function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: FirstMessagesInput) {
-  const read = { messages: [] as (UserMessage & { seq: number })[], results: 0, promptTokens: 0 };
+  const read = {
+    messages: [] as (UserMessage & { seq: number })[],
+    hasTools: false,
+    promptTokens: 0,
+  };
   const all = logRanges(window, lastSeq);
   let callTokens = 0;
   forEachSeq(within(all, lastOf(all, 2 * SPAN_MAX), lastSeq + 1), (seq) => {
@@ -82,13 +87,19 @@ function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: Fi
     if (row === null) return;
     if (seq <= leadingSeq) read.promptTokens += row.tokens;
     if (row.calls) callTokens = row.tokens;
-    if (row.linkCount > 0) read.results++;
+    if (row.linkCount > 0) read.hasTools = true;
     if (!row.beginsTurn) return;
     // A remark stays with the call that it answers.
     const isRemark = !isQuestion(row);
-    read.messages.push({ seq, isRemark, tokens: row.tokens + (isRemark ? callTokens : 0) });
+    const tokens = row.tokens + (isRemark ? callTokens : 0);
+    read.messages.push({ seq, isRemark, tokens, partsJson: () => readParts(source, seq) });
   });
   return read;
+}
+
+function readParts(source: RowSource, seq: number): string {
+  const row = source.withTexts().peek(seq);
+  return new TextDecoder().decode(row?.bytes.subarray(row.partsStart, row.partsEnd));
 }
 
 /** Takes them in order, and skips each that does not fit beside the earlier ones. */

@@ -1,13 +1,15 @@
 /**
  * Tasks: the user's messages that a cut keeps after their answers and results have left.
  *
- * Some agents send the output of their tools in the user's role, so the role alone does not tell a
- * task. Short messages are tasks. Longer ones are too while all of their size fit the room, or if
- * the program has tool calls for its results. Tasks that exceed the room leave oldest first.
+ * Each text of the user is a task, with one exception. Agents without tool calls send their outputs
+ * in the user's role, under a label such as "Observation:". So long messages that begin alike, and
+ * make up half of the long ones, are outputs. Tasks that exceed the room leave oldest first.
  */
 import { tokensOf } from './shrink-results.ts';
 
 const SHORT_TOKENS = 100;
+/** The first characters of the first text in a list of parts. */
+const LABEL = /"text":\s*"([^"]{1,3})/;
 /** Of the budget that the system prompt and the first messages leave. */
 export const TASKS_SHARE = 0.25;
 
@@ -16,18 +18,31 @@ export interface UserMessage {
   readonly tokens: number;
   /** It has tool results beside them. */
   readonly isRemark: boolean;
+  /** Called only for long messages. */
+  readonly partsJson: () => string;
 }
 
-/** `results`: the number of the conversation's messages with tool results. */
 export function tasksAmong<T extends UserMessage>(
   messages: readonly T[],
-  { room, results }: { readonly room: number; readonly results: number },
+  { room, hasTools }: { readonly room: number; readonly hasTools: boolean },
 ): T[] {
   const upTo = (limit: number) => messages.filter((each) => each.isRemark || each.tokens <= limit);
-  const longCount = messages.length - upTo(SHORT_TOKENS).length;
-  // A screenshot may follow each result, in the user's role.
-  if (results > 2 * longCount) return [...messages];
   let limit = SHORT_TOKENS;
   while (limit < room && tokensOf(upTo(2 * limit)) <= room) limit *= 2;
-  return upTo(limit);
+  const long = messages.filter((each) => !each.isRemark && each.tokens > limit);
+  const byLabel = Map.groupBy(long, labelOf);
+  const prevails = (alike: T[]) => alike.length > 1 && 2 * tokensOf(alike) >= tokensOf(long);
+  // A screenshot may follow each result, in the user's role.
+  const outputs = new Set(hasTools ? byLabel.get(undefined) : [...byLabel.values()].find(prevails));
+  return messages.filter((each) => !outputs.has(each));
+}
+
+/** The tokens up to which a task stays beyond the room, in place of all earlier ones. */
+export function loneTaskMax(room: number): number {
+  return Math.max(SHORT_TOKENS, 2 * room);
+}
+
+/** Undefined without a text. Outputs may be numbered. */
+function labelOf({ partsJson }: UserMessage): string | undefined {
+  return LABEL.exec(partsJson())?.[1]?.replaceAll(/\d/g, '0');
 }

@@ -31,6 +31,7 @@ export interface Receipt {
   readonly history?: number | undefined;
   /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
+  readonly isCut?: true | undefined;
   /** With `differs`: the messages that it got. */
   readonly held?: Held | undefined;
   /** The bytes of its program's history that the model did not take. A request with as many is cut at once. */
@@ -52,7 +53,7 @@ export interface Receipt {
 /** The facts of a receipt that its prompt knows. */
 export type PromptFacts = Pick<
   Receipt,
-  'differs' | 'held' | 'tooLongAt' | 'tooLongFor' | 'freshCount'
+  'differs' | 'isCut' | 'held' | 'tooLongAt' | 'tooLongFor' | 'freshCount'
 >;
 
 /** The digest of a call's Idempotency-Key. */

@@ -9,7 +9,7 @@
  */
 import type { JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../base/roles.ts';
-import { tasksAmong, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
+import { loneTaskMax, tasksAmong, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
@@ -80,15 +80,16 @@ function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, bud
   const opening = first.filter(({ key }) => isSmall || shown.includes(key));
   const rules = opening.filter((message) => message !== first.at(-1));
   const room = TASKS_SHARE * (budget - estimate(promptOf(request)) - tokensOf(opening));
-  const results = request.filter(hasResults).length;
-  const later = tasksAmong(asked.slice(first.length), { room, results });
+  const later = tasksAmong(asked.slice(first.length), { room, hasTools: request.some(hasResults) });
   const tasks = [...opening.slice(rules.length), ...later];
-  if (tokensOf(later.slice(0, -1)) > room) {
-    // The oldest leave when the window's do, and not one in each call.
-    const older = tasks.filter(({ index }) => index < tailStart).map(({ key }) => key);
-    const lost = older.length - shown.filter((key) => older.includes(key)).length;
-    tasks.splice(0, Math.min(lost, tasks.length - 1));
-  }
+  const older = tasks.filter(({ index }) => index < tailStart);
+  const unshown = later.filter((task) => task !== asked.at(-1) && !shown.includes(task.key));
+  const tooLong = unshown.filter(({ tokens }) => tokens > loneTaskMax(room));
+  const start = older.findLastIndex((task) => tooLong.includes(task)) + 1;
+  // The oldest leave when the window's do, and not one in each call.
+  const lost = older.length - shown.filter((key) => older.some((task) => task.key === key)).length;
+  const isFull = tokensOf(later.filter((task) => task !== asked.at(-1))) > room;
+  if (isFull) tasks.splice(0, Math.max(start, Math.min(lost, tasks.length - 1)));
   return [...rules, ...tasks].map(({ index }) => index);
 }
 
@@ -100,7 +101,8 @@ function userMessages(messages: Messages) {
     if (words.length === 0) return [];
     const isRemark = words.length < items.length;
     const tokens = estimate(isRemark ? words : message.parts);
-    return { index, key: words.join(), isRemark, tokens };
+    const partsJson = () => JSON.stringify(message.parts);
+    return { index, key: words.join(), isRemark, tokens, partsJson };
   });
 }
 

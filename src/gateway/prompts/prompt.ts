@@ -47,7 +47,8 @@ export abstract class Prompt {
   /** For the answer's receipt. */
   facts(): PromptFacts {
     const freshCount = this.freshCount === undefined ? undefined : this.freshCount + 1;
-    return { freshCount, ...(this.version === null && this.record) };
+    const isCut = this.call.body.isCut || undefined;
+    return { freshCount, isCut, ...(this.version === null && this.record) };
   }
 
   protected withFreshThinking(messages: MessageList, count = this.freshCount): MessageList {

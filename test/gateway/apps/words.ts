@@ -1,4 +1,4 @@
-/** Histories in short. A word's first letter is its role; `c` is a call, `r` its result, `O` a long user message, `t` reasoning and `&` a reference. */
+/** Histories in short. A word's first letter is its role; `c` is a call, `r` its result, `O` and `L` long user messages, `t` reasoning and `&` a reference. */
 import { responses } from '../../../src/gateway/protocols/responses.ts';
 import { madeRequest } from '../turns/made-request.ts';
 
@@ -7,7 +7,7 @@ function itemOf(word: string): object {
   if (word[0] === 'c') return { type: 'function_call', call_id, name: 'f', arguments: '{}' };
   if (word[0] === 'r') return { type: 'function_call_output', call_id, output: word };
   if (word[0] === 't') return { type: 'reasoning', id: word, summary: [], encrypted_content: word };
-  if (word[0] === 'O') return { role: 'user', content: `${word} `.repeat(999) };
+  if (/^[OL]/.test(word)) return { role: 'user', content: `${word} `.repeat(999) };
   if (word[0] === '&') return { type: 'item_reference', id: word };
   return { role: { S: 'system', Q: 'user', A: 'assistant' }[word[0] ?? ''], content: word };
 }

@@ -110,7 +110,9 @@ test('a cut has no citation of a document that it lacks, and system messages onl
     let history: Json[] = [user(text('Hi')), MACHINE, assistant(text('Hello'))];
     for (let turn = 1; turn <= 10; turn++) {
       const question =
-        turn === 1 ? user(document, text('Read it.')) : user(text(filler(`Q${turn}`)));
+        turn === 1
+          ? user(document, text('Read it.'))
+          : user(text(filler(`${String.fromCodePoint(64 + turn)}:`)));
       const messages = [...history, question, { role: 'system', content: `Turn ${turn}.` }];
       const reply = () => [
         text(`A${turn}`, countGot('document') > 0 ? { citations: [citation] } : {}),

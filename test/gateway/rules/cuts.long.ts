@@ -16,7 +16,7 @@ const namesIn = (text: string): string[] => text.match(/(?:TASK|OUT)-\d+/g) ?? [
 const tasksIn = (text: string) => namesIn(text).filter((name) => name.startsWith('TASK'));
 
 /** An agent that sends its outputs as user messages, to a model of `size` tokens. */
-function agent(name: string, { url, path, member, stream }: Way, size: number) {
+function agent(name: string, { url, path, member, stream }: Way, size: number, hasKeys = false) {
   const history: object[] = [];
   const answer = () => `This is step ${history.length} of the work of ${name}.`;
   const serve = (seen: Seen): void => {
@@ -32,7 +32,13 @@ function agent(name: string, { url, path, member, stream }: Way, size: number) {
       history.push({ role: 'user', content });
     }
     const body = { model: name, stream, [member]: history };
-    const response = await call(`${gateway.url}/v1/${url}/${name}/${path}`, 'POST', body);
+    const key = { 'idempotency-key': `${name}-${history.length}` };
+    const response = await call(
+      `${gateway.url}/v1/${url}/${name}/${path}`,
+      'POST',
+      body,
+      hasKeys ? key : {},
+    );
     const got = gateway.model.seen.splice(0).at(-1)?.text ?? '';
     const asked = JSON.stringify(history);
     return { ...response, got, asked };
@@ -51,6 +57,16 @@ rule('old outputs leave before tasks, and a header says so', async ({ name, way 
     assert.equal(headers.get('fastpaca-cut'), isCut ? 'true' : null);
     assert.equal(isCut, i > 0);
   }
+});
+
+rule('a long task stays among outputs, and a replay tells of the cut', async ({ name, way }) => {
+  const send = agent(name, way, 3000, true);
+  const outputs = [1, 2, 3, 4, 5, 6].map((i) => `OUT-${i} ${words(500)}`);
+  const { got } = await send('TASK-1', `TASK-2 ${words(500)}`, ...outputs);
+  assert.equal(tasksIn(got).at(-1), 'TASK-2');
+  const { headers } = await send();
+  assert.equal(headers.get('idempotent-replayed'), 'true');
+  assert.equal(headers.get('fastpaca-cut'), 'true');
 });
 
 rule('a failure to learn costs no answer', async (chat, t) => {
