@@ -71,7 +71,8 @@ export class Exchange {
     if (destination.app.isLimited || this.#parts.mayRefuseWrites()) return false;
     // It may have its answer already.
     if (isRetry) return false;
-    return cuts === 'never' || (cuts === 'ifTooLong' && !this.#mayBeTooLong);
+    if (cuts !== 'ifTooLong') return cuts === 'never';
+    return !this.#parts.sizes.mayBeTooLong(sizedName(this.#call), this.#call.body.messageBytes);
   }
 
   /** Whether the answer must not begin before its conversation is known. */
@@ -211,10 +212,6 @@ export class Exchange {
       usageRequest: protocol.usageRequestOf(body.fields),
       signal: this.#abort.signal,
     });
-  }
-
-  get #mayBeTooLong(): boolean {
-    return this.#parts.sizes.mayBeTooLong(sizedName(this.#call), this.#call.body.messageBytes);
   }
 
   #respond(status: number, headers: OutgoingHttpHeaders) {

@@ -80,15 +80,10 @@ export class Gateway {
 
   /** A call without a conversation. */
   passOn(path: string, call: Call, changes: JsonObject = {}): Promise<void> {
+    const protocol = this.protocolAt(path);
     const later = (work: Promise<unknown>) => void this.#track(work);
     return this.#run(call, ({ signal }) =>
-      passOn(this.#partsOf(call), call, {
-        path,
-        protocol: this.protocolAt(path),
-        changes,
-        signal,
-        later,
-      }),
+      passOn(this.#partsOf(call), call, { path, protocol, changes, signal, later }),
     );
   }
 

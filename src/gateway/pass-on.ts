@@ -33,16 +33,11 @@ export interface Passing {
 export async function passOn(parts: GatewayParts, call: Call, passing: Passing): Promise<void> {
   const { path, protocol, changes, signal, later } = passing;
   const vendor = protocol ?? openai;
-  const meter = new CallMeter(parts, {
-    prefix: 'passed-',
-    model: vendor.modelOf(call.body?.fields ?? {}),
-    isAside: true,
-  });
-  const stream = protocol && {
-    protocol,
-    accumulator: protocol.accumulator(call.body?.fields ?? {}, {}),
-  };
-  const usageRequest = protocol?.usageRequestOf(call.body?.fields ?? {}) ?? {};
+  const fields = call.body?.fields ?? {};
+  const model = vendor.modelOf(fields);
+  const meter = new CallMeter(parts, { prefix: 'passed-', model, isAside: true });
+  const stream = protocol && { protocol, accumulator: protocol.accumulator(fields, {}) };
+  const usageRequest = protocol?.usageRequestOf(fields) ?? {};
   await assertWaiting(call, signal);
   meter.start();
   const sending = { path, vendor, changes, usageRequest, mayBeRefusedUnnamed: true, signal };
@@ -58,12 +53,8 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   });
   // A GET, such as for the list of models, makes nothing.
   if (call.body !== null) {
-    const recording = recordWithoutContext(parts, {
-      call,
-      meter,
-      outcome,
-      mayBeFree: protocol === null,
-    });
+    const mayBeFree = protocol === null;
+    const recording = recordWithoutContext(parts, { call, meter, outcome, mayBeFree });
     later(recording);
     await within(RECORD_WAIT_MS, recording, undefined);
   }

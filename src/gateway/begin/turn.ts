@@ -1,6 +1,6 @@
 /** Proposes the plan of a turn for the version of its context that was read. */
 import { randomBytes } from 'node:crypto';
-import { ApiError, nullIfRefused } from '../../base/errors.ts';
+import { ApiError, isErasure, nullIfRefused } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { CHECKSUM_KEY_BYTES } from '../../base/parts/keyed-sums.ts';
@@ -176,7 +176,9 @@ async function storeRest(open: OpenCall, first: Begun, { plan, caller, firstSeq 
     return begun;
   } catch (error) {
     await open.cancel(questionOf(plan, { firstSeq, lastSeq: begun.lastSeq }));
-    throw error;
+    if (!isErasure(error)) throw error;
+    // Once a part is stored, a purge no longer means a wrong guess.
+    throw new ApiError('draft_ended', 'An erasure has ended this call.', { reason: 'erased' });
   }
 }
 

@@ -88,6 +88,21 @@ test('a question of several commands is taken back if one of them is overtaken',
   assert.deepEqual([await stored('halved'), (await get('halved/drafts'))['drafts']], [[], []]);
 });
 
+test('a purge between the commands of a question ends its call at an application', async (t) => {
+  const ask = (messages: readonly object[]) =>
+    call(`${url}/v1/apps/long/chat/completions`, 'POST', { model: 'gpt-4o', messages });
+  says('A');
+  await ask([user('Q')]);
+  const writes = await node.store.atomicCalls();
+  const begin = writes.begin.bind(writes);
+  t.mock.method(writes, 'begin').mock.mockImplementationOnce(async (beginning) => {
+    await node.store.purge(beginning.context);
+    return begin(beginning);
+  }, 1);
+  const { status } = await ask([user('Q'), { role: 'assistant', content: 'A' }, ...chat(1001)]);
+  assert.equal(status, 404);
+});
+
 test('an erasure reaches the copies in each command of a long question', async () => {
   await post('batches', chat(1003));
   await post('batches', [system('S'), ...chat(1003)], { 'fastpaca-history': 'whole' });
