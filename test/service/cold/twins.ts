@@ -5,9 +5,9 @@ import { call, type Answer } from '../../support/processes.ts';
 import { SseClient } from '../../support/stream-client.ts';
 import type { Store } from './store.ts';
 
-/** Durations, the progress of jobs, and random ids. */
+/** Durations, the progress of jobs, random ids, and what a random key has encrypted. */
 const VARYING =
-  /"(\w+_ms|archived_seq|trimmed_seq)":(\{[^}]*\}|[\w.]+)|,"erasing":\w+|gateway-[\w-]{36}/g;
+  /"(\w+_ms|archived_seq|trimmed_seq|held|fastpaca_ways)":(\{[^}]*\}|[\w.]+)|(?<="checksum_key":")\w+|,"erasing":\w+|gateway-[\w-]{36}/g;
 const EXCERPT_CHARS = 300;
 
 export class Twins {
