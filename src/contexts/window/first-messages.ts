@@ -9,6 +9,7 @@
  * then its first task, and stays only with all later ones. `firstMessagesEnd` is that message's
  * seq, so that the rules before it are not taken for a task once it has left.
  */
+import { textOf } from '../../base/codec.ts';
 import { forEachSeq, lastOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
@@ -99,7 +100,7 @@ function readUserMessages(source: RowSource, { window, lastSeq, leadingSeq }: Fi
 
 function readParts(source: RowSource, seq: number): string {
   const row = source.withTexts().peek(seq);
-  return new TextDecoder().decode(row?.bytes.subarray(row.partsStart, row.partsEnd));
+  return row ? textOf(row.bytes.subarray(row.partsStart, row.partsEnd)) : '';
 }
 
 /** Takes them in order, and skips each that does not fit beside the earlier ones. */
