@@ -173,11 +173,12 @@ export class AppSearch {
       // A request with a later answer of the conversation returns to a way that it has.
       const isKnown = owner.anchors.some(({ seq }) => seq > found.anchor.seq);
       const isOfChat = isKnown || 'session_id' in this.#call.owner;
-      if (!isOfChat && !(await joinFamily(this.#running, found, this.#requestIn(found))))
+      const request = this.#requestIn(found);
+      if (!isOfChat && !(await joinFamily(this.#running, found, request)))
         return yield this.#opening(this.#messagesFor(null));
       const drafts = await found.conversation.openDrafts();
       if (isBusy(drafts, this.#call) || tries > TRIES_MAX) return yield this.#openingBeside(found);
-      const plan = planAfter(found.log, this.#requestIn(found));
+      const plan = planAfter(found.log, request);
       if (plan.kind === 'branch') owner = await this.#fork(found, plan.atSeq);
       else yield { ...this.#turnIn(found, plan), replaces: drafts[0] };
     }

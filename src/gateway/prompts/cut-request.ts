@@ -83,12 +83,15 @@ function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, bud
   const later = tasksAmong(asked.slice(first.length), { room, hasTools: request.some(hasResults) });
   const tasks = [...opening.slice(rules.length), ...later];
   const older = tasks.filter(({ index }) => index < tailStart);
-  const unshown = later.filter((task) => task !== asked.at(-1) && !shown.includes(task.key));
-  const tooLong = unshown.filter(({ tokens }) => tokens > loneTaskMax(room));
-  const start = older.findLastIndex((task) => tooLong.includes(task)) + 1;
+  const shownKeys = new Set(shown);
+  const olderKeys = new Set(older.map(({ key }) => key));
+  const past = later.filter((task) => task !== asked.at(-1));
+  const unshown = past.filter(({ key }) => !shownKeys.has(key));
+  const tooLong = new Set(unshown.filter(({ tokens }) => tokens > loneTaskMax(room)));
+  const start = older.findLastIndex((task) => tooLong.has(task)) + 1;
   // The oldest leave when the window's do, and not one in each call.
-  const lost = older.length - shown.filter((key) => older.some((task) => task.key === key)).length;
-  const isFull = tokensOf(later.filter((task) => task !== asked.at(-1))) > room;
+  const lost = older.length - shown.filter((key) => olderKeys.has(key)).length;
+  const isFull = tokensOf(past) > room;
   if (isFull) tasks.splice(0, Math.max(start, Math.min(lost, tasks.length - 1)));
   return [...rules, ...tasks].map(({ index }) => index);
 }
