@@ -1,4 +1,4 @@
-/** Carries a write over the loss of its leader, which leaves the outcome unknown. */
+/** Retries an idempotent write whose outcome is unknown, as after a leader failure. */
 import { ApiError } from './errors.ts';
 
 const REPETITIONS_MAX = 2;

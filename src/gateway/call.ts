@@ -37,7 +37,7 @@ export type Destination =
   | { readonly kind: 'stored'; readonly context: string }
   /** The request begins it, under an id of the store's choice. */
   | { readonly kind: 'new'; readonly context: string }
-  /** The request's history must tell. */
+  /** It is looked up by the request's history. */
   | { readonly kind: 'sought'; readonly app: App };
 
 /** The part of a call that concerns its conversation. */
@@ -79,7 +79,7 @@ export type ModelCall = Call & Turn;
 export interface App {
   /** Conversations of different scopes never meet. */
   readonly scope: string;
-  /** That of the same call without its user. */
+  /** The scope without the user. */
   readonly anonymousScope: string;
   /** Whose Idempotency-Key the call has. */
   readonly caller: string;

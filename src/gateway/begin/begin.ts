@@ -1,5 +1,5 @@
 /**
- * Begins a call, at whatever URL. That only finds the conversation and plans. A plan is proposed for
+ * Begins a call at any URL, with the plans from find/. Each plan is proposed for
  * the version that was read: if the context has changed, nothing is stored and the search goes on.
  */
 import { ApiError, nullOn } from '../../base/errors.ts';

@@ -177,7 +177,7 @@ async function storeRest(open: OpenCall, first: Begun, { plan, caller, firstSeq 
   } catch (error) {
     await open.cancel(questionOf(plan, { firstSeq, lastSeq: begun.lastSeq }));
     if (!isErasure(error)) throw error;
-    // Once a part is stored, a purge no longer means a wrong guess.
+    // Not context_purged: beginCall would store the erased history in a new context.
     throw new ApiError('draft_ended', 'An erasure has ended this call.', { reason: 'erased' });
   }
 }
@@ -190,7 +190,7 @@ async function replayOf(
 ): Promise<Replay> {
   await conversation.info();
   let last = await conversation.message(seq);
-  // There a side request may have rewound it.
+  // At an application's URL, a side request may have rewound the answer.
   if (call.destination.kind === 'sought') last ??= await conversation.removedMessage(seq);
   if (last === null || receiptOf(last)?.key !== keyOf(call)) throw error;
   return { kind: 'replay', conversation, last };

@@ -1,4 +1,4 @@
-/** Records which messages the model got. It reads nothing: whoever asks finds them in the log. */
+/** Checksums of the messages sent to the model. Readers match them against the log. */
 import { crc32 } from 'node:zlib';
 import { idKey, SUM_BYTES, type Held } from '../../base/parts/item-keys.ts';
 import { keyedSum } from '../../base/parts/keyed-sums.ts';

@@ -9,7 +9,7 @@ import { itemsOf } from '../plan/history.ts';
 import { overlapAfter, type AnchoredRequest } from '../plan/in-app.ts';
 import type { Found } from './finding.ts';
 
-/** So far back from an answer, its question or the answer before it is looked for. */
+/** Messages searched before an answer, for its question or the previous answer. */
 export const NEAR_MESSAGES = 64;
 /** Metadata of a first answer. Its keys are digests of the ways to go on from it. */
 const WAYS = 'fastpaca_ways';

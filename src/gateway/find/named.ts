@@ -16,7 +16,7 @@ const SLACK = 16;
 const WAIT_MS_MAX = 60_000;
 const POLL_MS = 100;
 
-/** Its first read needs a barrier, to tell erasures and retries since the call arrived. Throws ApiError. */
+/** The first read is linearizable, to detect later erasures and retries. Throws ApiError. */
 export async function* findNamed(running: RunningCall, context: string): Findings {
   const { parts, call } = running;
   const messages = [...call.protocol.messagesOf(call.body)];

@@ -47,7 +47,7 @@ export interface IndexesOptions {
 export type IndexReader = Pick<Indexes, 'of' | 'update'>;
 
 export class Indexes {
-  /** Only keeps their health. */
+  /** Reports failures. It runs no work. */
   readonly job: Job;
   readonly #options: IndexesOptions;
   readonly #parts: IndexParts;

@@ -158,7 +158,7 @@ test('an erasure during a read causes a retryable error, not a report of lost da
   assert.deepEqual(cooling.errors, []);
 });
 
-test('a write that a purge overtakes is told of the purge, not of a lost image', async (t) => {
+test('a write that races with a purge fails with context_purged', async (t) => {
   const { id } = await newChat();
   await letCool([]);
   const url = `${cooling.url}/v1/contexts/${id}`;
