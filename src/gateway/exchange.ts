@@ -17,7 +17,7 @@ import { storeEnd } from './end/turn-end.ts';
 import type { Findings, Replay } from './find/finding.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
-import { sizedName } from './plan/budgets.ts';
+import { sizeKeyOf } from './plan/budgets.ts';
 import { eventText } from './relay/event-relay.ts';
 import { STREAM_HEADERS } from './relay/program-stream.ts';
 import type { Relayed } from './relay/relay.ts';
@@ -72,7 +72,8 @@ export class Exchange {
     // It may have its answer already.
     if (isRetry) return false;
     if (cuts !== 'ifTooLong') return cuts === 'never';
-    return !this.#parts.sizes.mayBeTooLong(sizedName(this.#call), this.#call.body.messageBytes);
+    const { sizes } = this.#parts.upstream;
+    return !sizes.mayBeTooLong(sizeKeyOf(this.#call), this.#call.body.messageBytes);
   }
 
   /** Whether the answer must not begin before its conversation is known. */

@@ -19,7 +19,6 @@ import type { Protocol } from './protocols/protocol.ts';
 import { receiptOf } from './end/receipt.ts';
 import { responses, WITHOUT_STATE } from './protocols/responses.ts';
 import { Sender } from './send/sender.ts';
-import { ModelSizes } from './send/sizes.ts';
 import { StoredConversation } from './find/stored-conversation.ts';
 import { prependWindow } from './prompts/unkept.ts';
 
@@ -30,7 +29,7 @@ const TOTAL_FACTOR = 6;
 const LAST_WRITES_MS = 1500;
 const CHECKPOINTS_MAX = 4096;
 
-type OfUpstream = 'upstream' | 'sender' | 'sizes' | 'pacer' | 'trails';
+type OfUpstream = 'upstream' | 'sender' | 'pacer' | 'trails';
 
 export interface GatewayOptions extends Omit<GatewayParts, OfUpstream> {
   /** One for each API. That of OpenAI's serves Anthropic's too if it is alone. */
@@ -92,7 +91,7 @@ export class Gateway {
     const conversation = new StoredConversation(this.#store, context, call.client);
     const info = await conversation.info();
     if (info === null) throw contextNotFound(context);
-    await prependWindow(call, { conversation, info }, this.#partsOf(call).sizes);
+    await prependWindow(call, { conversation, info }, this.#partsOf(call).upstream.sizes);
     return this.passOn(path, call, WITHOUT_STATE);
   }
 
@@ -147,7 +146,6 @@ export class Gateway {
 }
 
 function partsAt(upstream: Upstream, options: GatewayOptions): GatewayParts {
-  const sizes = new ModelSizes(upstream);
   const trails: GatewayParts['trails'] = new LruCache(CHECKPOINTS_MAX, () => 1);
-  return { ...options, upstream, sizes, trails, sender: new Sender(upstream), pacer: new Pacer() };
+  return { ...options, upstream, trails, sender: new Sender(upstream), pacer: new Pacer() };
 }

@@ -6,13 +6,11 @@ import type { CallParts, Upstream } from '../models/index.ts';
 import type { Call, ModelCall } from './call.ts';
 import type { Checkpoint } from './find/trail.ts';
 import type { Sender } from './send/sender.ts';
-import type { ModelSizes } from './send/sizes.ts';
 
 export interface GatewayParts extends CallParts {
   readonly upstream: Upstream;
   readonly sender: Sender;
   readonly pacer: Pacer;
-  readonly sizes: ModelSizes;
   readonly trails: LruCache<Checkpoint>;
   /** A disk is low, or a group may lack its quorum. */
   readonly mayRefuseWrites: () => boolean;

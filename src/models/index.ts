@@ -14,10 +14,11 @@ import { Upstream, type UpstreamSettings } from './upstream.ts';
 
 export { withReaders } from './answer-body.ts';
 export { brokenOff, CallMeter, completed, refused, type CallOutcome } from './call-meter.ts';
-export { listModels, type ListedModel } from './model-list.ts';
 export { OpenCall, warnUnrecorded, type CallParts } from './open-call.ts';
 export { persist } from './persist.ts';
 export { SHRINK, withoutQuotes, type Refusal, type TooLong } from './refusal.ts';
+export type { ModelSizes, SizeKey } from './sizes.ts';
+export { isTruncated, leastTokensIn } from './truncation.ts';
 export { type UpstreamReport } from './upstream-check.ts';
 export {
   errorWithin,

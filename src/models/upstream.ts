@@ -13,6 +13,7 @@ import { reportReader, type ReportReader } from '../service/index.ts';
 import { decompressed, type AnswerBody } from './answer-body.ts';
 import { createDispatcher, explainFailure, type ConnectionSettings } from './connection.ts';
 import { readRefusal, type Refusal } from './refusal.ts';
+import { ModelSizes } from './sizes.ts';
 
 /** A larger body is sent in pieces, which undici does not keep. */
 const JOINED_BYTES_MAX = 64 * 1024;
@@ -116,6 +117,7 @@ export class Upstream {
   readonly api: ModelApi;
   /** Of its settings, for advice. */
   readonly names: SettingNames;
+  readonly sizes: ModelSizes;
   readonly #base: URL;
   readonly #key: string | null;
   /** Texts that no answer may show. */
@@ -138,6 +140,7 @@ export class Upstream {
       ...parameters.map(([, value]) => value),
     ];
     this.#agent = createDispatcher(settings);
+    this.sizes = new ModelSizes(this);
   }
 
   get hasKey(): boolean {

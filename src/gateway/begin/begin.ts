@@ -63,11 +63,11 @@ async function beginAside(
   const { context } = conversation;
   let members = {};
   if (info !== null && call.mode === 'new') {
-    await prependWindow(call, { conversation, info }, parts.sizes);
+    await prependWindow(call, { conversation, info }, parts.upstream.sizes);
     members = protocol.ownOf(body.fields, { context: plainId(context), seq: info.last_seq + 1 });
   }
   // A title may be asked for before the first question, and its record needs the context.
-  const settings = info === null ? await settingsFor(call, null, parts.sizes) : null;
+  const settings = info === null ? await settingsFor(call, null, parts.upstream.sizes) : null;
   const create = settings && withMetadata(settings.create, metadata);
   const model = protocol.modelOf(body.fields);
   const meter = new CallMeter(parts, { prefix: 'gateway-aside-', model, isAside: true });

@@ -56,7 +56,7 @@ export async function beginTurn(
   const { conversation, info, metadata, ifRevision } = planned;
   const { context } = conversation;
   const plan = { ...planned.plan, copies: await copiesOf(planned) };
-  const fitting = settingsFor(call, info, parts.sizes);
+  const fitting = settingsFor(call, info, parts.upstream.sizes);
   const settings = await (ifRevision === undefined ? fitting : fitting.catch(nullIfRefused));
   if (settings === null) return null;
   const open = await OpenCall.prepare(parts, { context, client, meter, abort });

@@ -1,12 +1,13 @@
 /** Fits a context to the model of a request: its budget is the model's size, less the answer and the tools. */
 import { isDeepStrictEqual } from 'node:util';
 import type { ModelFit } from '../../contexts/index.ts';
+import type { ModelSizes, SizeKey } from '../../models/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
-import type { Turn } from '../call.ts';
+import type { ModelCall } from '../call.ts';
 import type { Receipt } from '../end/receipt.ts';
-import type { ModelSizes } from '../send/sizes.ts';
 
-type Request = Pick<Turn, 'protocol' | 'body'>;
+type Request = Pick<ModelCall, 'protocol' | 'body'>;
+type TenantRequest = Request & Pick<ModelCall, 'tenant'>;
 
 const ANSWER_TOKENS_MAX = 16_384;
 /** A request that names no length for its answer leaves it this share of the size. */
@@ -23,7 +24,7 @@ const KEEPS_ROOM = { models: /(?:^|\/)gpt-[5-9]/, fromSize: 400_000, tokens: 128
 
 /** `info` null: the context does not exist. */
 export async function fitOf(
-  request: Request,
+  request: TenantRequest,
   info: ContextInfo | null,
   sizes: ModelSizes,
   { wasRefused = false } = {},
@@ -32,7 +33,7 @@ export async function fitOf(
   const stored = storedFit(info);
   const isKept = stored?.model === model && stored.learntAt > 0;
   const kept = isKept ? { tokens: stored.size, learntAt: stored.learntAt } : null;
-  const { tokens, source, learntAt } = await sizes.of(model, kept);
+  const { tokens, source, learntAt } = await sizes.of(sizeKeyOf(request), kept);
   const size = source === 'learnt' || source === 'listed' ? tokens : 0;
   const within = budgetWithin(tokens, request, info?.fixed_tokens ?? 0);
   // A refusal shows that the provider frees too little, and the context then keeps the plain budget.
@@ -55,6 +56,10 @@ export function hasFit(info: ContextInfo, fit: ModelFit): boolean {
 /** The name under which the size of a request's model is known. */
 export function sizedName({ protocol, body }: Request): string {
   return protocol.modelOf(body.fields).slice(0, MODEL_CHARS_MAX);
+}
+
+export function sizeKeyOf(request: TenantRequest): SizeKey {
+  return { tenant: request.tenant, model: sizedName(request) };
 }
 
 /** The size of a history that this request's model has refused, if the last receipt records one. */

@@ -7,10 +7,10 @@ import {
   type ModelFit,
 } from '../../contexts/index.ts';
 import { parsePut, type PutSettings } from '../../ingest/index.ts';
+import type { ModelSizes } from '../../models/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import { fitOf, hasFit } from './budgets.ts';
-import type { Turn } from '../call.ts';
-import type { ModelSizes } from '../send/sizes.ts';
+import type { ModelCall, Turn } from '../call.ts';
 
 const MODEL_NAME = /^[!-~]{1,128}$/;
 /** The settings here are of our own making. */
@@ -32,7 +32,7 @@ export interface CallSettings {
 
 /** `info` null: the context does not exist. Throws ApiError invalid_request. */
 export async function settingsFor(
-  turn: Turn,
+  turn: ModelCall,
   info: ContextInfo | null,
   sizes: ModelSizes,
   after = { wasRefused: false },

@@ -1,9 +1,9 @@
 /** A request that goes on from a stored conversation, and is not stored in it. */
+import type { ModelSizes } from '../../models/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
-import type { Turn } from '../call.ts';
+import type { ModelCall } from '../call.ts';
 import { settingsFor } from '../plan/settings.ts';
-import type { ModelSizes } from '../send/sizes.ts';
 import type { StoredConversation } from '../find/stored-conversation.ts';
 
 interface Stored {
@@ -13,7 +13,7 @@ interface Stored {
 
 /** Puts the window before the request's messages: that of its previous response, or else the present one. Throws ApiError. */
 export async function prependWindow(
-  turn: Turn,
+  turn: ModelCall,
   { conversation, info }: Stored,
   sizes: ModelSizes,
 ): Promise<void> {

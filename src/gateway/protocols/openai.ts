@@ -1,15 +1,11 @@
 /** The rules that OpenAI's APIs have in common. */
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
+import { leastTokensIn } from '../../models/index.ts';
 import type { Protocol } from './protocol.ts';
 
 /** A quotation mark within a string has a backslash, so only a member matches. */
 const UNCOUNTED = /"(?:file_url|file_id|file_data|video_url|input_audio)":/;
-/** Tokenizers split a text at least into these pieces. */
-const PIECE =
-  /[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}]{1,4}|[^\s\p{L}\p{N}]?[\p{L}\p{M}']+|\p{N}+|[^\s\p{L}\p{N}]+/gu;
-/** A long text is counted by so many samples. */
-const SAMPLES = { count: 64, chars: 1024 };
 const OPENING = /^response\.(?:created|in_progress|queued)$/;
 
 export const openai = {
@@ -49,7 +45,7 @@ export const openai = {
     // The provider reads nothing before its own compaction.
     const read = items.slice(items.findLastIndex(({ type }) => type === 'compaction') + 1);
     const texts = read.filter(({ type }) => type !== 'reasoning').flatMap(textsOf);
-    return piecesIn(texts.map(withoutThoughts).join('\n'));
+    return leastTokensIn(texts.map(withoutThoughts).join('\n'));
   },
   isOpening: ({ type }) => type === undefined || OPENING.test(String(type)),
   isLast: ({ data }) => data === '[DONE]',
@@ -58,14 +54,6 @@ export const openai = {
 /** Templates leave out the thoughts of earlier answers. */
 function withoutThoughts(text: string): string {
   return text.split('</think>').at(-1) ?? '';
-}
-
-function piecesIn(text: string): number {
-  const stride = Math.max(SAMPLES.chars, text.length / SAMPLES.count);
-  let count = 0;
-  for (let at = 0; at < text.length; at += stride)
-    count += text.slice(at, at + SAMPLES.chars).match(PIECE)?.length ?? 0;
-  return Math.floor((count * stride) / SAMPLES.chars);
 }
 
 function firstChoice({

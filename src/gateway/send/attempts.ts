@@ -1,8 +1,9 @@
 /** The attempts of one turn at the upstream: whether a refusal is worth another, and what their end shows about the model's size. */
 import { reasonOf } from '../../base/job.ts';
 import { pause, within } from '../../base/pause.ts';
-import { SHRINK, withoutQuotes, type Refusal, type TooLong } from '../../models/index.ts';
-import { budgetWithin, sizedName } from '../plan/budgets.ts';
+import { isTruncated, SHRINK, withoutQuotes } from '../../models/index.ts';
+import type { Refusal, SizeKey, TooLong } from '../../models/index.ts';
+import { budgetWithin, sizeKeyOf } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
 import type { GatewayParts } from '../parts.ts';
 import { OwnPrompt } from '../prompts/own-prompt.ts';
@@ -15,10 +16,6 @@ import type { OpenTurn } from '../begin/turn.ts';
 const SHORTER_MAX = 12;
 /** The pauses after refusals of a crowded server. Each is up to twice as long, so that callers part. */
 const CROWDED_MS = [250, 500, 1000, 2000, 4000];
-/** A model that has read fewer tokens may have had the others in its cache. */
-const TRUNCATED_TOKENS_MIN = 1024;
-/** Below this share of the tokens that it was sent, a model has not read them all. */
-const READ_SHARE_MIN = 0.9;
 const REFIT_WAIT_MS = 1000;
 
 export class Attempts {
@@ -26,7 +23,7 @@ export class Attempts {
   readonly #parts: GatewayParts;
   readonly #call: ModelCall;
   readonly #turn: OpenTurn;
-  readonly #model: string;
+  readonly #model: SizeKey;
   readonly #leastTokens: () => number;
   #pauses = 0;
   #shortenings = 0;
@@ -40,7 +37,7 @@ export class Attempts {
     this.#parts = parts;
     this.#call = call;
     this.#turn = turn;
-    this.#model = sizedName(call);
+    this.#model = sizeKeyOf(call);
     this.#leastTokens = call.body.measure(
       (messages) => this.#guarded(() => call.protocol.leastTokensOf(messages)) || 0,
     );
@@ -65,16 +62,24 @@ export class Attempts {
   }
 
   #learn(read: number): boolean {
-    const { sizes } = this.#parts;
+    const { sizes } = this.#parts.upstream;
     const least = this.#tokensIfTruncated(read);
-    if (least !== null && sizes.truncated(this.#model, { taken: read, sent: least }))
+    if (
+      least !== null &&
+      sizes.observe(this.#model, { kind: 'truncated', taken: read, sent: least })
+    )
       this.prompt.isTooLong = true;
     if (this.#refusedTokens !== null) {
       const taken = read || this.prompt.tokens;
       const sent = (this.#refusedTokens * taken) / this.prompt.tokens;
-      sizes.refused(this.#model, { taken, sent, answerTokens: this.#answerTokens });
+      sizes.observe(this.#model, {
+        kind: 'refused',
+        taken,
+        sent,
+        answerTokens: this.#answerTokens,
+      });
     }
-    sizes.took(this.#model, read);
+    sizes.observe(this.#model, { kind: 'took', tokens: read });
     this.#isFitDue = least !== null || this.#shortenings > 0;
     return least !== null;
   }
@@ -85,7 +90,8 @@ export class Attempts {
     const refusal = withoutQuotes(given, body.sentJson, JSON.stringify(body.fields));
     const { isOfModel, limit } = refusal;
     this.prompt.isTooLong ||= isOfModel;
-    if (isOfModel && limit !== null) this.#parts.sizes.stated(this.#model, limit);
+    if (isOfModel && limit !== null)
+      this.#parts.upstream.sizes.observe(this.#model, { kind: 'stated', tokens: limit });
     const isTelling = isOfModel && limit === null && !protocol.hasUncounted(body.sentJson);
     this.#refusedTokens = isTelling ? this.prompt.tokens : null;
     const share = this.#shareThatFits(refusal);
@@ -112,17 +118,15 @@ export class Attempts {
     const { protocol, body } = this.#call;
     if (protocol.isEditedByProvider(body.fields)) return null;
     const counted = this.prompt.version === null ? this.prompt.tokens : this.#turn.countedTokens;
-    if (read < TRUNCATED_TOKENS_MIN || read >= READ_SHARE_MIN * counted) return null;
-    // Our own count would not do: tokenizers differ, and templates leave out reasoning.
-    const least = this.#leastTokens();
-    return read < READ_SHARE_MIN * least ? least : null;
+    return isTruncated(read, counted, this.#leastTokens) ? this.#leastTokens() : null;
   }
 
   async #refit(): Promise<void> {
-    const { store, sizes } = this.#parts;
+    const { store, upstream } = this.#parts;
     const info = await this.#turn.conversation.info();
     if (info === null) return;
-    const fit = (await settingsFor(this.#call, info, sizes, { wasRefused: true })).change?.fit;
+    const fit = (await settingsFor(this.#call, info, upstream.sizes, { wasRefused: true })).change
+      ?.fit;
     if (fit !== undefined) await store.put(this.#turn.conversation.context, { fit });
   }
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { ModelSizes } from '../../../src/gateway/send/sizes.ts';
+import { ModelSizes } from '../../../src/models/sizes.ts';
 import { json, say, type Seen } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import { SEED } from '../../support/seed.ts';
@@ -70,7 +70,7 @@ rule('a long task stays among outputs, and a replay tells of the cut', async ({ 
 });
 
 rule('a failure to learn costs no answer', async (chat, t) => {
-  t.mock.method(ModelSizes.prototype, 'took', () => assert.fail('a fault in learning'));
+  t.mock.method(ModelSizes.prototype, 'observe', () => assert.fail('a fault in learning'));
   await chat.ask(['Question'], 'Answer');
   assert.deepEqual(await chat.stored(), [['Question', 'Answer']]);
 });

@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { ApiError } from '../../../src/base/errors.ts';
 import { Attempts } from '../../../src/gateway/send/attempts.ts';
 import { chatCompletions } from '../../../src/gateway/protocols/chat-completions.ts';
-import { ModelSizes } from '../../../src/gateway/send/sizes.ts';
+import { ModelSizes } from '../../../src/models/sizes.ts';
 import { readRefusal } from '../../../src/models/refusal.ts';
 import { SUMMARY_PREFIX } from '../../../src/service/index.ts';
 import { listOf, madeRequest, sentFields } from './made-request.ts';
@@ -13,6 +13,7 @@ const HISTORY = Array.from({ length: 41 }, (_, i) => ({
   role: i % 2 ? 'assistant' : 'user',
   content: `${i} ${'abc '.repeat(91)}`,
 }));
+const M = { tenant: '', model: 'm' };
 const BYTES = JSON.stringify(HISTORY).length;
 const TOO_LONG = 'The input exceeds the context window.';
 const EDITS = { context_management: [{ type: 'compaction' }] };
@@ -67,10 +68,10 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
     url: '',
     call: async () => ({ data: [{ id: 'm', n_ctx: 5000 }] }),
   });
-  await sizes.of('m');
-  const call = { protocol: chatCompletions, body, cuts: 'aboveBudget', ...setup.call };
+  await sizes.of(M);
+  const call = { tenant: '', protocol: chatCompletions, body, cuts: 'aboveBudget', ...setup.call };
   const attempts = new Attempts(
-    { sizes, logger: { warn() {} } } as never,
+    { upstream: { sizes }, logger: { warn() {} } } as never,
     call as never,
     turn as never,
   );
@@ -161,7 +162,7 @@ test("a key's rate shortens the call, and is not noted as the model's size", asy
   const { refuse, sizes, prompt, attempts } = await start({ own: {} });
   assert.equal(await refuse('Request too large for m: Limit 3000, Requested 4100', 429), true);
   attempts.learn(0);
-  assert.deepEqual([(await sizes.of('m')).source, prompt.facts().tooLongAt], ['listed', undefined]);
+  assert.deepEqual([(await sizes.of(M)).source, prompt.facts().tooLongAt], ['listed', undefined]);
 });
 
 test('a refusal without a size teaches the tokens that were then taken, with the room for the answer', async () => {
@@ -172,7 +173,7 @@ test('a refusal without a size teaches the tokens that were then taken, with the
     const { refuse, sizes, attempts } = await start({ request: { max_tokens: 500 } });
     await refuse(TOO_LONG);
     attempts.learn(read);
-    assert.equal((await sizes.of('m')).tokens, size);
+    assert.equal((await sizes.of(M)).tokens, size);
   }
 });
 

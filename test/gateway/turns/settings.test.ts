@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { NO_BUDGET } from '../../../src/contexts/index.ts';
-import type { Turn } from '../../../src/gateway/call.ts';
+import type { ModelCall } from '../../../src/gateway/call.ts';
 import { responses } from '../../../src/gateway/protocols/responses.ts';
 import { settingsFor } from '../../../src/gateway/plan/settings.ts';
-import type { ModelSizes } from '../../../src/gateway/send/sizes.ts';
+import type { ModelSizes } from '../../../src/models/sizes.ts';
 import type { ContextInfo } from '../../../src/service/index.ts';
 
 const SIZES = {
@@ -15,7 +15,7 @@ const FIT = { model: 'm', size: 6000, learnt_at: null, budget: 4999, is_budget_s
 const SETTINGS = ['fit', 'model', 'policy', 'tokenBudget', 'triggerRatio'];
 const PINNED = { pin_first_messages: true };
 
-interface Request extends Partial<Pick<Turn, 'settings' | 'rights'>> {
+interface Request extends Partial<Pick<ModelCall, 'settings' | 'rights'>> {
   readonly fields?: object;
 }
 
@@ -33,7 +33,7 @@ function settingsOf(stored: Partial<ContextInfo> | null, { fields, ...more }: Re
     metadata: {},
   };
   const info = stored && { ...plain, policy: { strategy: 'last_n' as const }, ...stored };
-  return settingsFor(turn as unknown as Turn, info, SIZES);
+  return settingsFor(turn as unknown as ModelCall, info, SIZES);
 }
 
 const lastN = (config: Record<string, unknown>) =>
@@ -77,7 +77,7 @@ for (const [name, stored, request, changed] of CHANGES) {
 }
 
 test('a new context has a fit only if its model bounds its budget', async () => {
-  const first = async (settings: Turn['settings']) => {
+  const first = async (settings: ModelCall['settings']) => {
     const { create, budget, model } = await settingsOf(null, { settings });
     return [
       create?.tokenBudget,

@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { ModelSizes } from '../../../src/gateway/send/sizes.ts';
+import { ModelSizes } from '../../../src/models/sizes.ts';
 import { UpstreamError } from '../../../src/models/upstream.ts';
 
+const M = { tenant: '', model: 'm' };
 const HOUR_MS = 3_600_000;
 
 function start(listed: number | null) {
@@ -17,9 +18,9 @@ function start(listed: number | null) {
   const sizes = new ModelSizes({ url: 'http://models.example/v1', call }, () => server.now);
   const sizeAfter = async (ms = 0) => {
     server.now += ms;
-    await sizes.of('m');
+    await sizes.of(M);
     await setImmediate();
-    const { tokens, source } = await sizes.of('m');
+    const { tokens, source } = await sizes.of(M);
     return `${tokens} ${source}`;
   };
   return { server, sizes, sizeAfter };
@@ -27,7 +28,7 @@ function start(listed: number | null) {
 
 test('a learnt size holds for an hour', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.stated('m', 4096);
+  sizes.observe(M, { kind: 'stated', tokens: 4096 });
   assert.equal(await sizeAfter(HOUR_MS), '4096 learnt');
   assert.equal(await sizeAfter(1), '128000 default');
 });
@@ -35,7 +36,7 @@ test('a learnt size holds for an hour', async () => {
 test('a learnt size overrules the list, until the list changes', async () => {
   const { server, sizes, sizeAfter } = start(8192);
   assert.equal(await sizeAfter(), '8192 listed');
-  sizes.stated('m', 2048);
+  sizes.observe(M, { kind: 'stated', tokens: 2048 });
   assert.equal(await sizeAfter(10_000), '2048 learnt');
   server.listed = 32_768;
   assert.equal(await sizeAfter(10_000), '32768 listed');
@@ -43,41 +44,41 @@ test('a learnt size overrules the list, until the list changes', async () => {
 
 test('a larger call that succeeds raises a learnt size', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.stated('m', 2048);
-  sizes.took('m', 5000);
+  sizes.observe(M, { kind: 'stated', tokens: 2048 });
+  sizes.observe(M, { kind: 'took', tokens: 5000 });
   assert.equal(await sizeAfter(), '5000 learnt');
 });
 
 test('a context brings a learnt size to a node that lacks it', async () => {
   const { server, sizes, sizeAfter } = start(null);
-  await sizes.of('m', { tokens: 4096, learntAt: server.now - 1000 });
+  await sizes.of(M, { tokens: 4096, learntAt: server.now - 1000 });
   assert.equal(await sizeAfter(), '4096 learnt');
 });
 
 test("of a context's learnt size and the node's own, the newer one holds", async () => {
   const { server, sizes, sizeAfter } = start(null);
-  sizes.stated('m', 8192);
-  await sizes.of('m', { tokens: 2048, learntAt: server.now - 1000 });
+  sizes.observe(M, { kind: 'stated', tokens: 8192 });
+  await sizes.of(M, { tokens: 2048, learntAt: server.now - 1000 });
   assert.equal(await sizeAfter(2000), '8192 learnt');
-  await sizes.of('m', { tokens: 4096, learntAt: server.now - 1000 });
+  await sizes.of(M, { tokens: 4096, learntAt: server.now - 1000 });
   assert.equal(await sizeAfter(), '4096 learnt');
 });
 
 test('against the list, only a second refusal in a row teaches', async () => {
   const { sizes, sizeAfter } = start(100_000);
   await sizeAfter();
-  sizes.refused('m', { taken: 2000, sent: 3000, answerTokens: 0 });
-  sizes.took('m', 3100);
-  sizes.refused('m', { taken: 2000, sent: 3000, answerTokens: 0 });
+  sizes.observe(M, { kind: 'refused', taken: 2000, sent: 3000, answerTokens: 0 });
+  sizes.observe(M, { kind: 'took', tokens: 3100 });
+  sizes.observe(M, { kind: 'refused', taken: 2000, sent: 3000, answerTokens: 0 });
   assert.equal(await sizeAfter(), '100000 listed');
-  sizes.refused('m', { taken: 2100, sent: 3200, answerTokens: 0 });
+  sizes.observe(M, { kind: 'refused', taken: 2100, sent: 3200, answerTokens: 0 });
   assert.equal(await sizeAfter(), '3100 learnt');
 });
 
 test('a size that no model has is not learnt', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.stated('m', 8);
-  sizes.refused('m', { taken: 30, sent: 60, answerTokens: 0 });
+  sizes.observe(M, { kind: 'stated', tokens: 8 });
+  sizes.observe(M, { kind: 'refused', taken: 30, sent: 60, answerTokens: 0 });
   assert.equal(await sizeAfter(), '128000 default');
 });
 
@@ -94,8 +95,8 @@ test('the list is asked for again until the upstream is up, and outlasts its out
 test('a server without a list is not asked for it by every call', async () => {
   const { server, sizes, sizeAfter } = start(null);
   server.status = 500;
-  await sizes.of('m');
-  sizes.took('m', 10);
+  await sizes.of(M);
+  sizes.observe(M, { kind: 'took', tokens: 10 });
   await sizeAfter(10_000);
   await sizeAfter(1000);
   assert.equal(server.lists, 2);
@@ -103,59 +104,59 @@ test('a server without a list is not asked for it by every call', async () => {
 
 test('a request far below the refused one shows no size', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.refused('m', { taken: 600, sent: 40_000, answerTokens: 0 });
+  sizes.observe(M, { kind: 'refused', taken: 600, sent: 40_000, answerTokens: 0 });
   assert.equal(await sizeAfter(), '128000 default');
 });
 
 test('the room for an answer is part of a size', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.refused('m', { taken: 1600, sent: 2400, answerTokens: 30_000 });
+  sizes.observe(M, { kind: 'refused', taken: 1600, sent: 2400, answerTokens: 30_000 });
   assert.equal(await sizeAfter(), '31600 learnt');
 });
 
 test('a usage shows a size only if it stays while requests grow', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.truncated('m', { taken: 1100, sent: 6000 });
-  sizes.truncated('m', { taken: 4000, sent: 7000 });
+  sizes.observe(M, { kind: 'truncated', taken: 1100, sent: 6000 });
+  sizes.observe(M, { kind: 'truncated', taken: 4000, sent: 7000 });
   assert.equal(await sizeAfter(), '128000 default');
-  sizes.truncated('m', { taken: 3900, sent: 8000 });
+  sizes.observe(M, { kind: 'truncated', taken: 3900, sent: 8000 });
   assert.equal(await sizeAfter(), '4000 learnt');
 });
 
 test('the largest call is the size, also if the refused one is estimated below it', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.took('m', 23_400);
-  sizes.refused('m', { taken: 12_000, sent: 21_000, answerTokens: 0 });
+  sizes.observe(M, { kind: 'took', tokens: 23_400 });
+  sizes.observe(M, { kind: 'refused', taken: 12_000, sent: 21_000, answerTokens: 0 });
   assert.equal(await sizeAfter(), '23400 learnt');
   for (const taken of [11_000, 11_500])
-    sizes.refused('m', { taken, sent: 10_500 + taken / 2, answerTokens: 0 });
+    sizes.observe(M, { kind: 'refused', taken, sent: 10_500 + taken / 2, answerTokens: 0 });
   assert.equal(await sizeAfter(), '11500 learnt');
 });
 
 test('only a history that may exceed a known size waits for a cut', () => {
   const { sizes } = start(null);
-  assert.equal(sizes.mayBeTooLong('m', 5_000_000), false);
-  sizes.stated('m', 500);
-  assert.deepEqual([sizes.mayBeTooLong('m', 499), sizes.mayBeTooLong('m', 500)], [false, true]);
+  assert.equal(sizes.mayBeTooLong(M, 5_000_000), false);
+  sizes.observe(M, { kind: 'stated', tokens: 500 });
+  assert.deepEqual([sizes.mayBeTooLong(M, 499), sizes.mayBeTooLong(M, 500)], [false, true]);
 });
 
 type Step = (sizes: ModelSizes) => unknown;
 const took =
   (tokens: number): Step =>
   (sizes) =>
-    sizes.took('m', tokens);
+    sizes.observe(M, { kind: 'took', tokens });
 const stated =
   (tokens: number): Step =>
   (sizes) =>
-    sizes.stated('m', tokens);
+    sizes.observe(M, { kind: 'stated', tokens });
 const refused =
   (taken: number, sent: number, answerTokens = 0): Step =>
   (sizes) =>
-    sizes.refused('m', { taken, sent, answerTokens });
+    sizes.observe(M, { kind: 'refused', taken, sent, answerTokens });
 const truncated =
   (taken: number, sent: number): Step =>
   (sizes) =>
-    sizes.truncated('m', { taken, sent });
+    sizes.observe(M, { kind: 'truncated', taken, sent });
 
 // prettier-ignore
 const LESSONS: [name: string, listed: number | null, steps: Step[], size: string][] = [
@@ -189,14 +190,17 @@ for (const [name, listed, steps, size] of LESSONS) {
 
 test('against the bundled prices, one refusal teaches nothing', async () => {
   const { sizes } = start(null);
-  await sizes.of('gpt-4o');
-  sizes.refused('gpt-4o', { taken: 2000, sent: 3000, answerTokens: 0 });
-  assert.equal((await sizes.of('gpt-4o')).source, 'catalogue');
+  await sizes.of({ ...M, model: 'gpt-4o' });
+  sizes.observe(
+    { ...M, model: 'gpt-4o' },
+    { kind: 'refused', taken: 2000, sent: 3000, answerTokens: 0 },
+  );
+  assert.equal((await sizes.of({ ...M, model: 'gpt-4o' })).source, 'catalogue');
 });
 
 test('a server with one model has its size under any name', async () => {
   const call = async () => ({ data: [{ id: 'file.gguf', max_model_len: 4096 }] });
-  assert.equal((await new ModelSizes({ url: '', call }).of('any')).tokens, 4096);
+  assert.equal((await new ModelSizes({ url: '', call }).of({ ...M, model: 'any' })).tokens, 4096);
 });
 
 test('the list is read once for all calls, and again after a pause that depends on its answer', async () => {
@@ -207,7 +211,7 @@ test('the list is read once for all calls, and again after a pause that depends 
   ] as const) {
     const { server, sizes, sizeAfter } = start(8192);
     server.status = status;
-    if (status === 500) sizes.took('m', 10);
+    if (status === 500) sizes.observe(M, { kind: 'took', tokens: 10 });
     await Promise.all([sizeAfter(), sizeAfter()]);
     await sizeAfter(ms - 1);
     assert.equal(server.lists, 1, `status ${status}`);
@@ -224,8 +228,23 @@ test('a list that is too slow for one call serves the later ones', async () => {
     return { data: [{ id: 'm', max_model_len: 8192 }] };
   };
   const sizes = new ModelSizes({ url: 'http://models.example/v1', call });
-  assert.equal((await sizes.of('m')).source, 'default');
+  assert.equal((await sizes.of(M)).source, 'default');
   late.resolve();
   await setImmediate();
-  assert.equal((await sizes.of('m')).tokens, 8192);
+  assert.equal((await sizes.of(M)).tokens, 8192);
+});
+
+test('nothing that one tenant learns reaches another', async () => {
+  const { sizes, sizeAfter } = start(null);
+  sizes.observe({ ...M, tenant: 'a' }, { kind: 'stated', tokens: 2048 });
+  assert.equal(await sizeAfter(), '128000 default');
+});
+
+test('ids and sizes share one list, and a reader of ids gets its failure', async () => {
+  const { server, sizes, sizeAfter } = start(8192);
+  server.status = 429;
+  await assert.rejects(sizes.list.ids(), { status: 429 });
+  server.status = 200;
+  assert.deepEqual(await sizes.list.ids(), ['m', 'other']);
+  assert.deepEqual([await sizeAfter(), server.lists], ['8192 listed', 2]);
 });

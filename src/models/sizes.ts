@@ -6,12 +6,11 @@
  *   guessed   the bundled prices have it, or nobody does
  *
  * A learnt size holds for an hour, so a wrong one corrects itself. Contexts keep it with their
- * budget, and so it reaches the other nodes and outlasts a restart.
+ * budget, and so it reaches the other nodes and outlasts a restart. Each tenant learns alone.
  */
-import { LruCache } from '../../base/lru-cache.ts';
-import { within } from '../../base/pause.ts';
-import { loadPricePackage } from '../../service/index.ts';
-import { listModels, UpstreamError, type ListedModel, type Upstream } from '../../models/index.ts';
+import { LruCache } from '../base/lru-cache.ts';
+import { loadPricePackage } from '../service/index.ts';
+import { ModelList, type ListServer } from './model-list.ts';
 
 const SIZE_DEFAULT = 128_000;
 /** No model that holds a conversation takes fewer tokens, and none takes more. */
@@ -19,11 +18,13 @@ const SIZE_MIN = 256;
 const SIZE_MAX = 100_000_000;
 const ESTIMATE_ERROR = 1.5;
 const LEARNT_MS = 3_600_000;
-const MODELS_MAX = 1000;
-/** A slower list serves only later calls. */
-const LIST_WAIT_MS = 3000;
-/** A short list is that of a server nearby, which may be restarted with another size at any time. */
-const LIST_MS = { perModel: 1000, min: 5000, max: 300_000 };
+const MODELS_MAX = 10_000;
+
+export interface SizeKey {
+  /** '': none. */
+  readonly tenant: string;
+  readonly model: string;
+}
 
 export interface Size {
   readonly tokens: number;
@@ -41,6 +42,16 @@ interface Shortfall {
   readonly taken: number;
 }
 
+export type Observation =
+  /** A call with so many tokens has succeeded; 0 if its usage is unknown. */
+  | { readonly kind: 'took'; readonly tokens: number }
+  /** A refusal has stated the size. */
+  | { readonly kind: 'stated'; readonly tokens: number }
+  /** The model has refused `sent` tokens, and then taken fewer. */
+  | ({ readonly kind: 'refused'; readonly answerTokens: number } & Shortfall)
+  /** The model has read less than it was sent: see truncation.ts. */
+  | ({ readonly kind: 'truncated' } & Shortfall);
+
 interface Model {
   learnt: Learnt | null;
   /** Its size in the list, and when that last changed. */
@@ -55,66 +66,73 @@ interface Model {
 }
 
 export class ModelSizes {
-  readonly #upstream: Pick<Upstream, 'call' | 'url'>;
+  readonly list: ModelList;
+  readonly #url: string;
   readonly #now: () => number;
   readonly #models = new LruCache<Model>(MODELS_MAX, () => 1);
-  #list: readonly ListedModel[] = [];
-  #listing: Promise<void> | null = null;
-  #listDueAt = 0;
-  /** Until the upstream has answered once, each call asks for the list and waits for it. */
-  #isUp = false;
 
-  constructor(upstream: Pick<Upstream, 'call' | 'url'>, now = Date.now) {
-    this.#upstream = upstream;
+  constructor(upstream: ListServer & { readonly url: string }, now = () => Date.now()) {
+    this.list = new ModelList(upstream, now);
+    this.#url = upstream.url;
     this.#now = now;
   }
 
   /** `kept`: what a context has of this model. Never rejects. */
-  async of(name: string, kept: Learnt | null = null): Promise<Size> {
-    if (!this.#isUp || this.#listDueAt <= this.#now()) {
-      this.#listing ??= within(LIST_WAIT_MS, this.#readList(), undefined);
-    }
-    if (!this.#isUp) await this.#listing;
-    const model = this.#model(name);
+  async of(key: SizeKey, kept: Learnt | null = null): Promise<Size> {
+    await this.list.refresh();
+    const model = this.#model(key);
     if (kept !== null && kept.learntAt > (model.learnt?.learntAt ?? 0)) model.learnt = kept;
     const learnt = this.#learntOf(model);
     if (learnt !== null) return { ...learnt, source: 'learnt' };
     if (model.listed !== null) return { tokens: model.listed, source: 'listed', learntAt: 0 };
     if (model.catalogued === undefined)
-      model.catalogued = await this.#catalogued(name).catch(() => null);
+      model.catalogued = await this.#catalogued(key.model).catch(() => null);
     const source = model.catalogued === null ? 'default' : 'catalogue';
     return { tokens: model.catalogued ?? SIZE_DEFAULT, source, learntAt: 0 };
   }
 
-  /** A call with so many tokens has succeeded; 0 if its usage is unknown. */
-  took(name: string, tokens: number): void {
-    const model = this.#model(name);
-    this.#isUp = true;
+  /** Whether a history may exceed a size that the upstream has shown. A token takes at least a byte. */
+  mayBeTooLong(key: SizeKey, bytes: number): boolean {
+    const { learnt, listed } = this.#model(key);
+    return bytes >= (learnt?.tokens ?? listed ?? SIZE_MAX);
+  }
+
+  /** Returns whether it has learnt a size from this. */
+  observe(key: SizeKey, seen: Observation): boolean {
+    const model = this.#model(key);
+    const before = model.learnt;
+    switch (seen.kind) {
+      case 'took':
+        this.#took(model, seen.tokens);
+        break;
+      case 'stated':
+        this.#stated(model, seen.tokens);
+        break;
+      case 'refused':
+        this.#refused(model, seen, seen.answerTokens);
+        break;
+      case 'truncated':
+        this.#truncated(model, seen);
+        break;
+    }
+    return model.learnt !== before;
+  }
+
+  #took(model: Model, tokens: number): void {
+    this.list.noteAnswer();
     model.largest = Math.max(model.largest, tokens);
     if (model.doubted !== null && tokens >= model.doubted.sent) model.doubted = null;
     const learnt = this.#learntOf(model);
     if (learnt !== null && tokens > learnt.tokens) this.#learn(model, tokens);
   }
 
-  /** Whether a history may exceed a size that the upstream has shown. A token takes at least a byte. */
-  mayBeTooLong(name: string, bytes: number): boolean {
-    const { learnt, listed } = this.#model(name);
-    return bytes >= (learnt?.tokens ?? listed ?? SIZE_MAX);
-  }
-
-  /** A refusal has stated the size. */
-  stated(name: string, tokens: number): void {
-    const model = this.#model(name);
+  #stated(model: Model, tokens: number): void {
     if (tokens === model.listed && this.#learntOf(model) === null) return;
     this.#learn(model, tokens);
   }
 
-  /**
-   * The model has refused `sent` tokens, and then taken fewer. Against other evidence that counts
-   * only the second time: a search at the provider, for one, can overflow any request.
-   */
-  refused(name: string, { taken, sent, answerTokens }: Shortfall & { answerTokens: number }): void {
-    const model = this.#model(name);
+  /** Against other evidence only the second counts: a provider's search can overflow any request. */
+  #refused(model: Model, { taken, sent }: Shortfall, answerTokens: number): void {
     // `sent` is a rough estimate, unless the request was fitted to a learnt size.
     const hasTakenMore =
       model.largest >= (this.#learntOf(model) === null ? ESTIMATE_ERROR : 1) * sent;
@@ -128,16 +146,13 @@ export class ModelSizes {
     }
   }
 
-  /** The model has read less than it was sent. That is its size if it reads about as much of a larger request, and this returns whether it is. */
-  truncated(name: string, { taken, sent }: Shortfall): boolean {
-    const model = this.#model(name);
+  /** The tokens that a model has read are its size if it reads about as many of a larger request. */
+  #truncated(model: Model, { taken, sent }: Shortfall): void {
     const before = model.doubted;
     const most = Math.max(taken, before?.taken ?? 0);
     model.doubted = { taken, sent };
-    if (before === null || before.sent >= sent || most > 2 * Math.min(taken, before.taken))
-      return false;
+    if (before === null || before.sent >= sent || most > 2 * Math.min(taken, before.taken)) return;
     this.#learn(model, model.largest < before.sent ? Math.max(model.largest, most) : most);
-    return true;
   }
 
   #learn(model: Model, tokens: number): void {
@@ -151,11 +166,9 @@ export class ModelSizes {
     return learnt !== null && learnt.learntAt >= since ? learnt : null;
   }
 
-  #model(name: string): Model {
-    // A server with one model takes any name for it.
-    const entry =
-      this.#list.length === 1 ? this.#list[0] : this.#list.find(({ id }) => id === name);
-    const listed = entry?.size ?? null;
+  #model(key: SizeKey): Model {
+    const listed = this.list.sizeOf(key.model);
+    const name = `${key.tenant} ${key.model}`;
     let model = this.#models.get(name);
     if (model === undefined) {
       model = { learnt: null, listed, changedAt: 0, largest: 0, doubted: null };
@@ -167,27 +180,9 @@ export class ModelSizes {
     return model;
   }
 
-  async #readList(): Promise<void> {
-    let ms = LIST_MS.max;
-    try {
-      this.#list = await listModels(this.#upstream);
-      this.#isUp = true;
-      ms = Math.min(ms, Math.max(LIST_MS.min, this.#list.length * LIST_MS.perModel));
-    } catch (error) {
-      // A server may have no list, or give it only to callers with a key of their own.
-      const status = error instanceof UpstreamError ? error.status : 0;
-      const hasAnswered = status > 0 && status < 500;
-      this.#isUp ||= hasAnswered;
-      if (!hasAnswered) ms = LIST_MS.min;
-    }
-    this.#listDueAt = this.#now() + ms;
-    this.#listing = null;
-  }
-
   async #catalogued(name: string): Promise<number | null> {
     const { calcPrice } = await loadPricePackage();
-    const known =
-      calcPrice({}, name, { providerApiUrl: this.#upstream.url }) ?? calcPrice({}, name);
+    const known = calcPrice({}, name, { providerApiUrl: this.#url }) ?? calcPrice({}, name);
     return known?.model.context_window ?? null;
   }
 }
