@@ -1,7 +1,7 @@
 /** One message as people read it: calls beside their results, files, and its JSON on demand. */
 import type { ContextInfo, Message } from 'client/types.ts';
 import { isImported } from 'diagnostics/imported.ts';
-import { ANSWER_MESSAGES_MAX, ownRequestOf, requestText, sizeText } from 'diagnostics/own-requests.ts';
+import { ANSWER_MESSAGES_MAX, leftOutText, ownRequestOf, requestText, sizeText } from 'diagnostics/own-requests.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { counted } from '../../src/base/amounts.ts';
@@ -80,7 +80,8 @@ function promptView({ seq, info, log }: Pick<MessageProps, 'seq' | 'info' | 'log
   const request = ownRequestOf(answer);
   if (request !== null && request.held === undefined) return html`<span title=${requestText(request)}>request differed from the window, ${sizeText(request)}</span>`;
   if (request === null && isImported(seq, info)) return html`<span>imported, window unknown</span>`;
-  return html`<a class="saw" href=${window}>What the model saw</a>`;
+  const leftOut = request?.leftOut && html`<span class="warn">${leftOutText(request.leftOut)}</span>`;
+  return html`${leftOut}<a class="saw" href=${window}>What the model saw</a>`;
 }
 
 function formerView(message: Message): Html {

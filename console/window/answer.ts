@@ -27,7 +27,7 @@ export function AnswerLine({
   if (next?.request && held !== null) {
     const { message, request } = next;
     const source =
-      request.kept < request.sent
+      request.kept < request.sent || request.leftOut
         ? 'a request that the gateway cut to'
         : "the program's request of";
     return html`<p class="notice written ways">

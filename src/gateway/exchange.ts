@@ -15,6 +15,7 @@ import type { ModelCall } from './call.ts';
 import { receiptOf } from './end/receipt.ts';
 import { storeEnd } from './end/turn-end.ts';
 import type { Findings, Replay } from './find/finding.ts';
+import { Omissions } from './omit/omissions.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
 import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
 import { sizeKeyOf } from './plan/budgets.ts';
@@ -24,7 +25,7 @@ import type { Relayed } from './relay/relay.ts';
 import { Reply } from './relay/reply.ts';
 import { Attempts } from './send/attempts.ts';
 
-type AttemptedTurn = OpenTurn & { readonly attempts: Attempts };
+type AttemptedTurn = OpenTurn & { readonly attempts: Attempts; readonly omissions: Omissions };
 
 /** How the store has taken a call that goes to the model. */
 type Start = AttemptedTurn | OpenAside | { readonly kind: 'unstored'; readonly error: ApiError };
@@ -37,11 +38,14 @@ export class Exchange {
   readonly #headers: OutgoingHttpHeaders = {};
   /** Chunks for the call's draft, until the call has begun. */
   #draft: OpenCall | string[] = [];
+  /** The request, and then the prompt of its turn. */
+  #sent: { readonly isCut: boolean };
 
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
     this.#parts = parts;
     this.#call = call;
     this.#abort = abort;
+    this.#sent = call.body;
   }
 
   /** Throws ApiError, unless the answer has begun. */
@@ -72,6 +76,7 @@ export class Exchange {
     // It may have its answer already.
     if (isRetry) return false;
     if (cuts !== 'ifTooLong') return cuts === 'never';
+    if (this.#parts.omissions.hasScope(destination.app.scope)) return false;
     const { sizes } = this.#parts.upstream;
     return !sizes.mayBeTooLong(sizeKeyOf(this.#call), this.#call.body.messageBytes);
   }
@@ -89,7 +94,15 @@ export class Exchange {
     if (begun.kind !== 'turn') return begun;
     if (Array.isArray(this.#draft)) for (const json of this.#draft) begun.open.show(json);
     this.#draft = begun.open;
-    return { ...begun, attempts: new Attempts(this.#parts, this.#call, begun) };
+    const attempts = new Attempts(this.#parts, this.#call, begun);
+    const { prompt } = attempts;
+    const memory = this.#parts.omissions;
+    this.#sent = prompt;
+    return {
+      ...begun,
+      attempts,
+      omissions: new Omissions({ call: this.#call, turn: begun, prompt, memory }),
+    };
   }
 
   /** Begins once the request is on its way. A failure ends the call of the model. */
@@ -106,9 +119,16 @@ export class Exchange {
     }
   }
 
-  async #preparePrompt({ open, question, attempts, version }: AttemptedTurn): Promise<void> {
+  async #preparePrompt({
+    open,
+    question,
+    attempts,
+    omissions,
+    version,
+  }: AttemptedTurn): Promise<void> {
     try {
       await attempts.prompt.prepare();
+      omissions.apply();
       this.#abort.signal.throwIfAborted();
     } catch (error) {
       await open.cancel(question);
@@ -136,11 +156,17 @@ export class Exchange {
   }
 
   /** Repeats a refused attempt, of which the program sees nothing. */
-  async #repeat({ attempts, members }: AttemptedTurn, reply: Reply, first: Relayed) {
+  async #repeat({ attempts, omissions, members }: AttemptedTurn, reply: Reply, first: Relayed) {
     let relayed = first;
     while (relayed.refusal !== undefined && reply.mayRepeat) {
-      if (!(await attempts.prepareNext(relayed.refusal, this.#abort.signal))) break;
-      if (!this.#call.body.isWhole) break;
+      const { refusal, outcome } = relayed;
+      // An attempt that was paid is not repeated on a guess.
+      const mayHelp =
+        refusal.kind === 'content'
+          ? outcome.isRefused && omissions.afterRefusal(refusal)
+          : await attempts.prepareNext(refusal, this.#abort.signal);
+      if (!mayHelp || !this.#call.body.isWhole) break;
+      omissions.apply();
       relayed = await reply.relay(await this.#send(), members);
     }
     return relayed;
@@ -151,7 +177,8 @@ export class Exchange {
     switch (start.kind) {
       case 'turn': {
         const report = await this.#reportOf(outcome, start.open, start.attempts);
-        const facts = start.attempts.prompt.facts();
+        const omitted = start.omissions.afterResponse(outcome.response);
+        const facts = { ...start.attempts.prompt.facts(), omitted };
         const error = await storeEnd(this.#call.protocol, start, { outcome, report, facts });
         await start.attempts.refit();
         return error;
@@ -216,7 +243,7 @@ export class Exchange {
   }
 
   #respond(status: number, headers: OutgoingHttpHeaders) {
-    if (this.#call.body.isCut) this.#headers['fastpaca-cut'] = 'true';
+    if (this.#sent.isCut) this.#headers['fastpaca-cut'] = 'true';
     return this.#call.respond(status, { ...headers, ...this.#headers });
   }
 }

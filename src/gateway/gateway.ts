@@ -13,6 +13,7 @@ import type { Call, ModelCall } from './call.ts';
 import { chatCompletions } from './protocols/chat-completions.ts';
 import { messages } from './protocols/messages.ts';
 import { Exchange } from './exchange.ts';
+import { OmissionMemory } from './omit/memory.ts';
 import { programLeft, type GatewayParts } from './parts.ts';
 import { passOn } from './pass-on.ts';
 import type { Protocol } from './protocols/protocol.ts';
@@ -29,7 +30,7 @@ const TOTAL_FACTOR = 6;
 const LAST_WRITES_MS = 1500;
 const CHECKPOINTS_MAX = 4096;
 
-type OfUpstream = 'upstream' | 'sender' | 'pacer' | 'trails';
+type OfUpstream = 'upstream' | 'sender' | 'pacer' | 'trails' | 'omissions';
 
 export interface GatewayOptions extends Omit<GatewayParts, OfUpstream> {
   /** One for each API. That of OpenAI's serves Anthropic's too if it is alone. */
@@ -147,5 +148,12 @@ export class Gateway {
 
 function partsAt(upstream: Upstream, options: GatewayOptions): GatewayParts {
   const trails: GatewayParts['trails'] = new LruCache(CHECKPOINTS_MAX, () => 1);
-  return { ...options, upstream, trails, sender: new Sender(upstream), pacer: new Pacer() };
+  return {
+    ...options,
+    upstream,
+    trails,
+    sender: new Sender(upstream),
+    pacer: new Pacer(),
+    omissions: new OmissionMemory(),
+  };
 }

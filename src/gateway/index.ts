@@ -7,6 +7,7 @@
  *   plan/        decide what it changes there
  *   begin/       store its question, with the first command
  *   prompts/     leave its messages as they came, cut them, or put a window in their place
+ *   omit/        leave out the earlier contents that the model refuses
  *   send/        ask the model, and again after a refusal
  *   relay/       give the program the answer, but for its end
  *   end/         store the answer and its record, with the second command

@@ -5,12 +5,14 @@ import type { LruCache } from '../base/lru-cache.ts';
 import type { CallParts, Upstream } from '../models/index.ts';
 import type { Call, ModelCall } from './call.ts';
 import type { Checkpoint } from './find/trail.ts';
+import type { OmissionMemory } from './omit/memory.ts';
 import type { Sender } from './send/sender.ts';
 
 export interface GatewayParts extends CallParts {
   readonly upstream: Upstream;
   readonly sender: Sender;
   readonly pacer: Pacer;
+  readonly omissions: OmissionMemory;
   readonly trails: LruCache<Checkpoint>;
   /** A disk is low, or a group may lack its quorum. */
   readonly mayRefuseWrites: () => boolean;

@@ -55,6 +55,7 @@ export class ModelRequest extends ModelBody implements RequestParts {
   #list: Buffer;
   #messages: MessageList | null = null;
   #replacement: Buffer | null = null;
+  #withOmissions: Buffer | null = null;
   #beforeDrop: (() => unknown) | null = null;
 
   /** Throws ApiError unless the body is a JSON object. */
@@ -88,6 +89,11 @@ export class ModelRequest extends ModelBody implements RequestParts {
 
   /** The JSON of the messages that the upstream gets; an empty list once it is dropped. */
   get sentJson(): Buffer {
+    return this.#withOmissions ?? this.chosenJson;
+  }
+
+  /** The same before `omit`. */
+  get chosenJson(): Buffer {
     return this.#replacement ?? this.#list;
   }
 
@@ -96,7 +102,15 @@ export class ModelRequest extends ModelBody implements RequestParts {
     if (!this.isWhole) return;
     this.isCut = isCut;
     this.#replacement = joinMessages(messages);
+    this.#withOmissions = null;
     change(this.#texts, fields).set(this.#member, this.#replacement);
+  }
+
+  /** Sends these in place of the chosen messages, until the next `replace`. Null takes that back. */
+  omit(messages: MessageList | null): void {
+    if (!this.isWhole || (messages === null && this.#withOmissions === null)) return;
+    this.#withOmissions = messages && joinMessages(messages);
+    this.#texts.set(this.#member, this.sentJson);
   }
 
   /** Defers a measurement of the sent messages until it is read, or until they are dropped. */
@@ -117,7 +131,7 @@ export class ModelRequest extends ModelBody implements RequestParts {
 
   protected compact(): number {
     this.#messages = null;
-    return this.#bytes + (this.#replacement?.length ?? 0);
+    return this.#bytes + (this.#replacement?.length ?? 0) + (this.#withOmissions?.length ?? 0);
   }
 
   protected free(): void {
@@ -130,6 +144,7 @@ export class ModelRequest extends ModelBody implements RequestParts {
     this.#list = EMPTY_LIST;
     this.#messages = null;
     this.#replacement = null;
+    this.#withOmissions = null;
   }
 }
 

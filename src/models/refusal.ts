@@ -1,8 +1,9 @@
 /**
- * Reads what an upstream means by an error. No other file matches an error's text.
+ * Reads what an upstream means by an error. Only content-refusal.ts also matches an error's text.
  * test/models/sizes/refusals.ts has the words of real servers.
  */
 import { isObject, parseOr } from '../base/json.ts';
+import { contentRefusalIn, type ContentRefusal } from './content-refusal.ts';
 
 export interface TooLong {
   readonly kind: 'tooLong';
@@ -19,6 +20,7 @@ export interface TooLong {
 
 export type Refusal =
   | TooLong
+  | ContentRefusal
   /** Other requests fill the server's memory. The same request will fit when they have ended. */
   | { readonly kind: 'crowded' }
   /** The server does not know a member that the store has chosen. */
@@ -91,6 +93,8 @@ export function readRefusal(status: number, text: string): Refusal {
   if (STALE_THINKING.test(words)) return { kind: 'staleThinking' };
   const tooLong = tooLongIn(words, meant);
   if (tooLong !== null) return tooLong;
+  const content = OUTAGES.includes(meant) ? null : contentRefusalIn(words);
+  if (content !== null) return content;
   if (words.includes('stream_options')) return { kind: 'unknownField', field: 'stream_options' };
   if (words.includes('max_completion_tokens')) return { kind: 'unknownField', field: 'max_tokens' };
   return { kind: isOutage(meant) ? 'outage' : 'refused' };

@@ -32,6 +32,17 @@ describe('why the model did not know a phrase', () => {
     });
   });
 
+  test('an answer says that refused contents were left out', async () => {
+    const receipt = { differs: { sent: 1, kept: 1 }, held: 'all', leftOut: { texts: 2, files: 1 } };
+    await browser.client.context('refused', {}).append([
+      { role: 'user', content: TURNS[0][0] },
+      { role: 'assistant', content: TURNS[0][1], metadata: { fastpaca_answer: receipt } },
+    ]);
+    await browser.inAllViews('left-out', '#/conversations/refused', (page) =>
+      page.getByText('without 2 earlier texts and 1 earlier file after a refusal').waitFor(),
+    );
+  });
+
   test('a request that differed from the stored window shows no window', async () => {
     const answer = { role: 'assistant', content: TURNS[1][1] };
     const metadata = { fastpaca_answer: { count: 2, differs: { sent: 12, kept: 8 } } };

@@ -26,6 +26,8 @@ export interface OwnRequest {
   readonly kept: number;
   /** Which they were. Earlier releases have not recorded it. */
   readonly held?: Held;
+  /** Earlier contents that gave way to a note, because the model server had refused some. */
+  readonly leftOut?: { readonly texts: number; readonly files: number };
 }
 
 export interface NextAnswer {
@@ -50,13 +52,16 @@ function receiptOf({ metadata }: Partial<Marked>) {
 
 /** The mark on the last message of an answer, which has `count` messages. */
 export function markOf(message: Partial<Marked>): { request: OwnRequest; count: number } | null {
-  const { differs, held, count } = receiptOf(message) ?? {};
+  const { differs, held, leftOut, count } = receiptOf(message) ?? {};
   if (!isObject(differs)) return null;
   const { sent, kept } = differs;
   if (typeof sent !== 'number' || typeof kept !== 'number') return null;
   const messages = typeof count === 'number' ? Math.min(count, ANSWER_MESSAGES_MAX) : 1;
   const hasRecord = kept <= ITEMS_MAX && isHeld(held);
-  return { request: { sent, kept, ...(hasRecord && { held }) }, count: messages };
+  const omission = isObject(leftOut) && {
+    leftOut: { texts: Number(leftOut['texts']), files: Number(leftOut['files']) },
+  };
+  return { request: { sent, kept, ...(hasRecord && { held }), ...omission }, count: messages };
 }
 
 /** Any client can write metadata. */
@@ -112,8 +117,17 @@ function orEmpty(error: unknown): Page {
 }
 
 /** Such as "12 messages", or "8 of 12 messages" if the request was cut. */
-export function sizeText({ sent, kept }: OwnRequest): string {
-  return `${kept < sent ? `${numberOf(kept)} of ` : ''}${counted(sent, 'message')}`;
+export function sizeText({ sent, kept, leftOut }: OwnRequest): string {
+  const size = `${kept < sent ? `${numberOf(kept)} of ` : ''}${counted(sent, 'message')}`;
+  return leftOut === undefined ? size : `${size}, ${leftOutText(leftOut)}`;
+}
+
+export function leftOutText({ texts, files }: NonNullable<OwnRequest['leftOut']>): string {
+  const kinds = [
+    texts > 0 && counted(texts, 'earlier text'),
+    files > 0 && counted(files, 'earlier file'),
+  ];
+  return `without ${kinds.filter(Boolean).join(' and ')} after a refusal`;
 }
 
 /** One sentence: what the model got in place of the window. */

@@ -39,8 +39,8 @@ export interface OpenTurn
   readonly isRequestWhole: boolean;
   readonly receipt: Pick<Receipt, 'request' | 'key' | 'isRetry' | 'history' | 'echo'>;
   readonly key: CallKey | null;
-  /** Of the answer before. See Receipt. */
-  readonly freshCount?: number | undefined;
+  /** Of the answer before. */
+  readonly previous?: Pick<Receipt, 'request' | 'freshCount' | 'omitted'> | undefined;
   readonly recording: Recording;
   /** Absent if the store keeps the history. */
   readonly own?: OwnHistory | undefined;
@@ -111,11 +111,15 @@ export async function beginTurn(
       echo: ownPlaces(plan.echo, info),
     },
     key: turn.key,
-    freshCount: planned.previous?.freshCount,
+    previous: planned.previous && handedOn(planned.previous),
     recording,
     own: ownHistoryOf(call, planned, { isRequestWhole, recording }),
     marksOf: planned.marksOf,
   };
+}
+
+function handedOn({ request, freshCount, omitted }: Receipt): OpenTurn['previous'] {
+  return { request, freshCount, omitted };
 }
 
 async function recordingOf({ conversation, info, own, previous }: PlannedTurn) {

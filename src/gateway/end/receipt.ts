@@ -5,6 +5,7 @@ import type { Held } from '../../base/parts/item-keys.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
+import type { SearchState } from '../omit/search.ts';
 import type { Answer } from '../protocols/protocol.ts';
 
 const RECEIPT = 'fastpaca_answer';
@@ -40,6 +41,10 @@ export interface Receipt {
   readonly tooLongFor?: string | undefined;
   /** Present once a cut or a refusal may have outdated thinking: that of so many of the newest answers holds. */
   readonly freshCount?: number | undefined;
+  /** With `differs`: the earlier contents that gave way to a note, because of a refusal. */
+  readonly leftOut?: { readonly texts: number; readonly files: number } | undefined;
+  /** The contents that the next request for this model leaves out. */
+  readonly omitted?: (SearchState & { readonly model: string }) | undefined;
   /** A digest of the history up to here, while the log equals that of its program (find/trail.ts). */
   readonly chain?: string | undefined;
   /** Messages of the answer. */
@@ -53,7 +58,7 @@ export interface Receipt {
 /** The facts of a receipt that its prompt knows. */
 export type PromptFacts = Pick<
   Receipt,
-  'differs' | 'isCut' | 'held' | 'tooLongAt' | 'tooLongFor' | 'freshCount'
+  'differs' | 'isCut' | 'held' | 'tooLongAt' | 'tooLongFor' | 'freshCount' | 'leftOut' | 'omitted'
 >;
 
 /** The digest of a call's Idempotency-Key. */

@@ -8,7 +8,6 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { SUMMARY_PREFIX } from '../../service/index.ts';
 import { CHARS_PER_TOKEN, sizedName } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
-import { heldOf } from '../end/held.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/named.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
@@ -38,7 +37,7 @@ export class OwnPrompt extends Prompt {
     this.#own = own;
     this.tokens = call.body.messageBytes / CHARS_PER_TOKEN;
     this.record = { differs: { sent: own.count, kept: own.count }, held: own.held };
-    if (!own.isExact || !turn.isWindowWhole) this.version = null;
+    if (!own.isExact || !turn.isWindowWhole) this.windowVersion = null;
   }
 
   async prepare(): Promise<void> {
@@ -126,12 +125,11 @@ export class OwnPrompt extends Prompt {
     const { protocol, body } = this.call;
     if (cut.kept >= this.#own.count) return false;
     body.replace({ messages: cut.messages, isCut: true });
-    this.version = cut.isWindow ? cut.window.fields.version : null;
+    this.windowVersion = cut.isWindow ? cut.window.fields.version : null;
     this.tokens = tokensByBytes(cut);
     this.freshCount = protocol.withFreshThinking && cut.freshCount;
-    const got = protocol.messagesOf({ fields: body.fields, messages: cut.messages });
     const differs = { sent: this.#own.count, kept: cut.kept };
-    this.record = { differs, held: heldOf(got, this.turn.recording) };
+    this.record = { differs, held: this.held(cut.messages) };
     return true;
   }
 }

@@ -1,9 +1,13 @@
 /** The store keeps the history: the model gets the context's window, or the request if that has the same. */
+import type { MessageList } from '../../ingest/index.ts';
 import { heldOf } from '../end/held.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt } from './prompt.ts';
 
 export class WindowPrompt extends Prompt {
+  /** Null while the model gets the request. */
+  #fields: Window['fields'] | null = null;
+
   async prepare(): Promise<void> {
     const { isRequestWhole, isWindowWhole, budget } = this.turn;
     if (isRequestWhole && isWindowWhole && this.freshCount === undefined) return;
@@ -23,15 +27,21 @@ export class WindowPrompt extends Prompt {
     const window = await this.turn.conversation.window(protocol.format, budget);
     const { fields, messages } = protocol.withWindow(body, window);
     body.replace({ fields, messages: this.withFreshThinking(messages), isCut: window.fields.cut });
+    this.#fields = window.fields;
     const kept = window.messages.length;
     const sent = budget === null ? kept : (this.record.differs?.sent ?? body.messages.length);
-    this.record = { differs: { sent, kept }, ...(budget !== null && { held: this.#held(window) }) };
-    this.version = budget === null ? window.fields.version : null;
+    this.record = {
+      differs: { sent, kept },
+      ...(budget !== null && { held: this.held(window.messages) }),
+    };
+    this.windowVersion = budget === null ? window.fields.version : null;
     this.tokens = Math.max(1, window.fields.used_tokens);
     return window.fields;
   }
 
-  #held({ fields, messages }: Window) {
+  protected override held(messages: MessageList) {
+    const fields = this.#fields;
+    if (fields === null) return super.held(messages);
     const request = { fields: { system: fields.system }, messages };
     const got = messages.length === 0 ? [] : this.call.protocol.messagesOf(request);
     const prompt = { role: 'system', parts: [{ type: 'text', text: fields.instructions }] };

@@ -233,7 +233,7 @@ test('refused thinking is dropped once, if the gateway may have outdated it', as
   for (const [setup, isDropped] of [
     [{ call }, true],
     [{ call, own: {}, budget: 1100 }, true],
-    [{ call, own: {}, turn: { freshCount: 3 } }, true],
+    [{ call, own: {}, turn: { previous: { freshCount: 3 } } }, true],
     [{ call, own: {} }, false],
     [{}, false],
     [{ own: {}, budget: 1100 }, false],
@@ -251,7 +251,7 @@ test('refused thinking is dropped once, if the gateway may have outdated it', as
 test('thinking that was dropped stays out of a later whole history', async () => {
   const { got, prompt } = await start({
     call: { protocol: THINKING },
-    turn: { freshCount: 3, isRequestWhole: true },
+    turn: { previous: { freshCount: 3 }, isRequestWhole: true },
   });
   assert.deepEqual([got().at(-1)?.fresh, prompt.facts().freshCount], [3, 4]);
 });

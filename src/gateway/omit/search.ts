@@ -1,0 +1,199 @@
+/**
+ * Finds the earlier contents of a conversation that its model refuses. An attempt that succeeds is
+ * paid and final, so a call only guesses, and later calls bring back what was left out in vain:
+ *
+ *   contents   1 2 3 4 5 6 7 8      the server refuses 4, and does not say so
+ *   call 1     - - 3 4 5 6 7 8      refused
+ *              1 2 - - 5 6 7 8      answered
+ *   call 2     1 2 3 4 5 6 7 8      a trial of the group 3 4 is refused, and splits it
+ *              1 2 3 - 5 6 7 8      answered
+ *   call 3     1 2 3 4 5 6 7 8      refused, so 4 stays out from now on
+ *              1 2 3 - 5 6 7 8      answered
+ */
+import type { ContentRefusal } from '../../models/index.ts';
+import type { Content } from '../protocols/contents.ts';
+
+/** Few, because each guess sends the question again, which may be what the server refuses. */
+const GUESSED_GROUPS = 4;
+const TRIALS_MAX = 2;
+/** Links expire together, and a server names one at a time. After so many, all files go. */
+const NAMED_MAX = 6;
+const REPEATS_MAX = 12;
+/** A single content gets its one trial after so long, as its host may have been down. */
+const TRIAL_DELAY_MS = 600_000;
+/** So many different questions in a row are declined before the history is suspected. */
+const DECLINED_MAX = 3;
+
+export interface Suspect extends Content {
+  readonly sum: number;
+  /** The call is about it, so it is never left out. */
+  readonly isNew: boolean;
+}
+
+interface Group {
+  readonly sums: readonly number[];
+  /** Of its trial, in milliseconds since the epoch. */
+  readonly dueAt: number;
+}
+
+/** All that is left out. One call hands it to the next. */
+export interface SearchState {
+  readonly refused: readonly number[];
+  readonly groups: readonly Group[];
+  /** The questions that were declined since the last answer. */
+  readonly declined: number;
+}
+
+export const NOTHING_REFUSED: SearchState = { refused: [], groups: [], declined: 0 };
+
+/** Any client can write a message's metadata. */
+export function isWellFormed({ refused, groups }: SearchState): boolean {
+  return (
+    Array.isArray(refused) &&
+    Array.isArray(groups) &&
+    groups.every((group) => Array.isArray(group?.sums))
+  );
+}
+
+export class OmissionSearch {
+  readonly #now: number;
+  #refused: readonly number[];
+  #groups: Group[];
+  readonly #declined: number;
+  /** The group that this attempt has again. */
+  #trial: Group | undefined;
+  #guess: readonly number[] = [];
+  /** Null before the first guess. */
+  #guesses: number[][] | null = null;
+  readonly #counts = { trials: 0, named: 0, repeats: 0 };
+
+  constructor({ refused, groups, declined }: SearchState, now: number) {
+    this.#now = now;
+    this.#refused = refused;
+    this.#groups = [...groups];
+    this.#declined = declined;
+    if (declined === 0) this.#beginTrial();
+  }
+
+  /** Those that the next attempt lacks. */
+  leftOut(suspects: readonly Suspect[]): Suspect[] {
+    const sums = new Set([...this.#knownSums(), ...this.#guess]);
+    return suspects.filter(({ sum, isNew }) => !isNew && sums.has(sum));
+  }
+
+  /** False if no other attempt can help. */
+  afterRefusal(refusal: ContentRefusal, suspects: readonly Suspect[]): boolean {
+    if (++this.#counts.repeats > REPEATS_MAX) return false;
+    const known = this.#knownSums();
+    const sent = suspects.filter(
+      (one) => isMeant(refusal, one) && (one.isNew || !known.has(one.sum)),
+    );
+    const old = sent.filter(({ isNew }) => !isNew);
+
+    const surplus = sent.length - (refusal.countMax ?? sent.length);
+    if (surplus > old.length) return false;
+    if (surplus > 0) {
+      this.#refused = this.#refused.concat(sumsOf(old.slice(0, surplus)));
+      return true;
+    }
+
+    const named = namedAmong(sent, refusal);
+    if (named?.isNew) return false;
+    const tried = new Set(this.#trial?.sums);
+    if ((named ? [named] : old).some(({ sum }) => tried.has(sum))) {
+      this.#failTrial();
+      this.#beginTrial();
+      return true;
+    }
+    if (named !== undefined) {
+      this.#addGroup(sumsOf(++this.#counts.named > NAMED_MAX ? old : [named]));
+      return true;
+    }
+
+    this.#guesses ??= guessesAmong(old, refusal);
+    this.#guess = this.#guesses.shift() ?? [];
+    return this.#guess.length > 0;
+  }
+
+  /** `present`: the sums that the request lacked. Others have left the window, or were accepted. */
+  afterAnswer(present: ReadonlySet<number>): SearchState {
+    this.#addGroup(this.#guess);
+    const stays = (sum: number) => present.has(sum);
+    const groups = this.#groups.map(({ sums, dueAt }) => ({ sums: sums.filter(stays), dueAt }));
+    return {
+      refused: this.#refused.filter(stays),
+      groups: groups.filter(({ sums }) => sums.length > 0),
+      declined: 0,
+    };
+  }
+
+  /** That attempt is paid, so only the next call goes without the turn. `turn`: its sums. */
+  afterDecline(turn: readonly number[], suspects: readonly Suspect[]): SearchState {
+    this.#addGroup(this.#guess);
+    if (this.#trial !== undefined) {
+      this.#failTrial();
+      this.#addGroup(turn);
+      return { refused: this.#refused, groups: this.#groups, declined: 1 };
+    }
+    const known = this.#knownSums();
+    const isRetry = suspects.every(({ sum, isNew }) => !isNew || known.has(sum));
+    const declined = this.#declined + (isRetry ? 0 : 1);
+    if (declined >= DECLINED_MAX)
+      this.#addGroup(sumsOf(suspects.filter(({ sum, isNew }) => !isNew && !known.has(sum))));
+    return { refused: [...new Set(this.#refused.concat(turn))], groups: this.#groups, declined };
+  }
+
+  #knownSums(): Set<number> {
+    return new Set(this.#refused.concat(this.#groups.flatMap(({ sums }) => sums)));
+  }
+
+  #addGroup(sums: readonly number[]): void {
+    if (sums.length === 0) return;
+    this.#groups.push({ sums, dueAt: sums.length === 1 ? this.#now + TRIAL_DELAY_MS : 0 });
+  }
+
+  #beginTrial(): void {
+    if (++this.#counts.trials > TRIALS_MAX) return;
+    this.#trial = this.#groups.find(({ dueAt }) => dueAt <= this.#now);
+    this.#groups = this.#groups.filter((group) => group !== this.#trial);
+  }
+
+  #failTrial(): void {
+    const sums = this.#trial?.sums ?? [];
+    this.#trial = undefined;
+    if (sums.length === 1) this.#refused = this.#refused.concat(sums);
+    else this.#groups.push(...split(sums, 2).map((half) => ({ sums: half, dueAt: 0 })));
+  }
+}
+
+export function isFile({ kind }: Content): boolean {
+  return kind !== 'text' && kind !== 'reasoning';
+}
+
+function isMeant({ subject }: ContentRefusal, content: Content): boolean {
+  if (subject === 'any') return content.kind !== 'reasoning';
+  return subject === 'file' ? isFile(content) : subject === content.kind;
+}
+
+/** One address may be the beginning of another. */
+function namedAmong(sent: readonly Suspect[], { words }: ContentRefusal): Suspect | undefined {
+  const named = sent.filter((one) => isFile(one) && words.includes(one.value));
+  return named.toSorted((a, b) => b.value.length - a.value.length)[0];
+}
+
+/** The message that the server names, each of a few groups, and then all. */
+function guessesAmong(old: readonly Suspect[], refusal: ContentRefusal): number[][] {
+  const all = sumsOf(old);
+  const named = sumsOf(old.filter(({ index }) => index === refusal.index));
+  const smaller = [named, ...split(all, GUESSED_GROUPS)];
+  return [...smaller.filter(({ length }) => length > 0 && length < all.length), all];
+}
+
+function split(sums: readonly number[], count: number): number[][] {
+  const startOf = (group: number) => Math.floor((group * sums.length) / count);
+  return Array.from({ length: count }, (_, i) => sums.slice(startOf(i), startOf(i + 1)));
+}
+
+function sumsOf(suspects: readonly Suspect[]): number[] {
+  return [...new Set(suspects.map(({ sum }) => sum))];
+}

@@ -1,0 +1,154 @@
+/**
+ * The texts and files in the messages of any API. Each can give way to a note, so roles, calls and
+ * results stay in their places and the request stays valid.
+ */
+import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
+import { speakerNamed } from '../../base/roles.ts';
+import { WireMessage, type MessageList } from '../../ingest/index.ts';
+import type { Medium } from '../../models/index.ts';
+import { SUMMARY_PREFIX } from '../../service/index.ts';
+import { MARK } from './cache-marks.ts';
+
+const NOTE = '[Left out: the model server has refused some earlier content.]';
+const MEDIA = new Map<unknown, Medium>([
+  ['image', 'image'],
+  ['image_url', 'image'],
+  ['input_image', 'image'],
+  ['audio_url', 'audio'],
+  ['input_audio', 'audio'],
+  ['video_url', 'video'],
+  ['document', 'document'],
+  ['file', 'document'],
+  ['input_file', 'document'],
+  ['container_upload', 'document'],
+]);
+/** Members with a text or a list of blocks. */
+const HOLDERS = ['content', 'output', 'reasoning_content'];
+/** Members of a file's block that have its address, its id or its data, or an object with them. */
+const SOURCES = /^(?:source|file|input_audio|(?:\w+_)?(?:url|data)|file_id)$/;
+
+export interface Content {
+  readonly kind: Medium | 'text' | 'reasoning';
+  /** The text, or a file's address, id or data. It is the same wherever the content stands. */
+  readonly value: string;
+  /** Of its message. */
+  readonly index: number;
+}
+
+type Drops = (kind: Content['kind'], value: string) => boolean;
+
+export function contentsOf(list: MessageList): Content[] {
+  const contents: Content[] = [];
+  for (const [index, message] of list.entries()) {
+    withNotes(message.value, (kind, value) => {
+      contents.push({ kind, value, index });
+      return false;
+    });
+  }
+  return contents;
+}
+
+/** Messages without such a content keep their spelling. */
+export function without(list: MessageList, contents: readonly Content[]): MessageList {
+  const byIndex = Map.groupBy(contents, ({ index }) => index);
+  let lacksReasoning = false;
+  return list.flatMap((message, index) => {
+    const values = new Set(byIndex.get(index)?.map(({ value }) => value));
+    lacksReasoning &&= isAnswer(message) && message.value['type'] !== 'reasoning';
+    if (values.size === 0 && !lacksReasoning) return message;
+    const changed = withNotes(message.copy(), (_, value) => values.has(value));
+    lacksReasoning ||= changed === null;
+    if (changed === null) return [];
+    // An item with an id needs the reasoning that led to it.
+    return WireMessage.of(lacksReasoning ? { ...changed, id: undefined } : changed);
+  });
+}
+
+/** The messages since the last answer. The first words of the next one may end them. */
+export function unanswered(list: MessageList): MessageList {
+  const end = list.findLastIndex((message) => !isAnswer(message));
+  return list.slice(list.findLastIndex((message, i) => i < end && isAnswer(message)) + 1);
+}
+
+/** The last text of the user's newest message, which an agent's steps may follow. */
+export function newestQuestion(list: MessageList): string | undefined {
+  const isResult = (block: unknown) => asObject(block)['type'] === 'tool_result';
+  const question = list.findLast(
+    ({ value }) => value['role'] === 'user' && !listIn(value['content']).some(isResult),
+  );
+  return question && contentsOf([question]).findLast(({ kind }) => kind === 'text')?.value;
+}
+
+/** Whether Claude has declined to go on. Proxies give that the name of OpenAI's filter of output. */
+export function isDeclined(response: JsonObject, model: string): boolean {
+  const reason =
+    response['stop_reason'] ??
+    asObject(listIn(response['choices'])[0])['finish_reason'] ??
+    asObject(response['incomplete_details'])['reason'];
+  const isClaude = /claude/i.test(`${model} ${response['model']}`);
+  return reason === 'refusal' || (reason === 'content_filter' && isClaude);
+}
+
+function isAnswer({ value: { role, type } }: WireMessage): boolean {
+  return role === undefined ? !/_(?:output|response)$/.test(String(type)) : role === 'assistant';
+}
+
+/** Null removes the message. */
+function withNotes(message: JsonObject, drops: Drops): JsonObject | null {
+  const { role, type, encrypted_content: encrypted } = message;
+  if (type === 'reasoning')
+    return typeof encrypted === 'string' && drops('reasoning', encrypted) ? null : message;
+  if (role === undefined || speakerNamed(String(role)) !== 'system')
+    return holderWithNotes(message, drops);
+  // A model without its instructions could do harm.
+  return holderWithNotes(
+    message,
+    (kind, value) => value.startsWith(SUMMARY_PREFIX) && drops(kind, value),
+  );
+}
+
+/** Of a message, a call or a result. */
+function holderWithNotes(holder: JsonObject, drops: Drops): JsonObject {
+  const changed = { ...holder };
+  for (const name of HOLDERS) {
+    const held = holder[name];
+    if (dropsText(held, drops)) changed[name] = NOTE;
+    if (Array.isArray(held)) changed[name] = held.map((block) => blockWithNotes(block, drops));
+  }
+  if (dropsText(holder['arguments'], drops)) changed['arguments'] = '{}';
+  if (Array.isArray(holder['tool_calls']))
+    changed['tool_calls'] = holder['tool_calls'].map((call) => blockWithNotes(call, drops));
+  return changed;
+}
+
+function blockWithNotes(block: unknown, drops: Drops): unknown {
+  if (!isObject(block)) return block;
+  const { type, text, input, function: called } = block;
+  const medium = MEDIA.get(type);
+  if (medium !== undefined) {
+    if (!drops(medium, sourceOf(block) ?? plainJson(block['source']))) return block;
+    const textType = type === 'input_image' || type === 'input_file' ? 'input_text' : 'text';
+    return { type: textType, text: NOTE, [MARK]: block[MARK] };
+  }
+  if (type === 'tool_result') return holderWithNotes(block, drops);
+  if (type === 'tool_use') return drops('text', plainJson(input)) ? { ...block, input: {} } : block;
+  if (isObject(called)) return { ...block, function: holderWithNotes(called, drops) };
+  if (!dropsText(text, drops)) return block;
+  return { ...block, text: NOTE, citations: undefined, annotations: block['annotations'] && [] };
+}
+
+function dropsText(text: unknown, drops: Drops): boolean {
+  return typeof text === 'string' && text.trim() !== '' && drops('text', text.trim());
+}
+
+function sourceOf(block: JsonObject): string | undefined {
+  const [, source] =
+    Object.entries(block).find(([name, value]) => value && SOURCES.test(name)) ?? [];
+  if (isObject(source)) return sourceOf(source);
+  return typeof source === 'string' ? source : undefined;
+}
+
+/** The same for a message's value and its copy, which spell numbers differently. */
+function plainJson(value: unknown): string {
+  return JSON.stringify(JSON.parse(JSON.stringify(value ?? null)));
+}
