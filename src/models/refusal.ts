@@ -57,7 +57,8 @@ const ABOVE_BYTES =
 /** Groq names the context in its bound of the answer. */
 const ANSWER_TOO_LONG = /message: `?max_(?:completion_)?tokens`? must be less/i;
 const CONTEXT_FULL = /context.{0,20}?(?:length|size|window|limit|overflow)/i;
-const CODE_OF_MODEL = /context_length_exceeded|ContextWindowExceeded|exceed_context_size/i;
+const CODE_OF_MODEL =
+  /context_(?:length|window)_exceeded|ContextWindowExceeded|exceed_context_size/i;
 /** Vaguer words, which a rate limit or a timeout may use too. */
 const INPUT_TOO_LONG = anyOf(
   /\b(?:prompt|input|messages?|conversation)(?: token)?(?: length)?(?: is| are| was)? ?(?:too long|too large|超长)/,
@@ -80,7 +81,7 @@ const LIMITS = [
 const SENT = [
   /\bn_prompt_tokens\W{1,4}#/,
   /# (?:in (?:the|your) (?:messages|prompt)|input tokens|`inputs` tokens|of text input)/,
-  /(?:resulted in|(?:request|prompt) (?:has|contains)|requested:?(?: about)?|too long:|current length is) #/,
+  /(?:resulted in|(?:request|prompt) (?:has|contains)|requested:?(?: about)?|too long:|current length is) #(?![\d,]* (?:output|characters))/,
   /(?:token count(?: of)?|input length|input|request) \(?#/,
 ].map(withNumber);
 

@@ -24,6 +24,8 @@ export interface SizeKey {
   /** '': none. */
   readonly tenant: string;
   readonly model: string;
+  /** Tells apart requests that may get other sizes of one model. '' or absent: the usual one. */
+  readonly route?: string;
 }
 
 export interface Size {
@@ -77,12 +79,22 @@ export class ModelSizes {
     this.#now = now;
   }
 
-  /** `kept`: what a context has of this model. Never rejects. */
-  async of(key: SizeKey, kept: Learnt | null = null): Promise<Size> {
+  /**
+   * `kept`: what a context has of this model. `mayShrink` false: a smaller size that other calls
+   * have shown does not apply to it. Never rejects.
+   */
+  async of(key: SizeKey, kept: Learnt | null = null, { mayShrink = true } = {}): Promise<Size> {
     await this.list.refresh();
     const model = this.#model(key);
     if (kept !== null && kept.learntAt > (model.learnt?.learntAt ?? 0)) model.learnt = kept;
-    const learnt = this.#learntOf(model);
+    const shared = await this.#sizeOf(key, model, model.learnt);
+    if (mayShrink) return shared;
+    const own = await this.#sizeOf(key, model, kept);
+    return shared.tokens >= (kept ?? own).tokens ? shared : own;
+  }
+
+  async #sizeOf(key: SizeKey, model: Model, candidate: Learnt | null): Promise<Size> {
+    const learnt = this.#learntOf({ ...model, learnt: candidate });
     if (learnt !== null) return { ...learnt, source: 'learnt' };
     if (model.listed !== null) return { tokens: model.listed, source: 'listed', learntAt: 0 };
     if (model.catalogued === undefined)
@@ -168,7 +180,7 @@ export class ModelSizes {
 
   #model(key: SizeKey): Model {
     const listed = this.list.sizeOf(key.model);
-    const name = `${key.tenant} ${key.model}`;
+    const name = `${key.tenant} ${key.route ?? ''} ${key.model}`;
     let model = this.#models.get(name);
     if (model === undefined) {
       model = { learnt: null, listed, changedAt: 0, largest: 0, doubted: null };

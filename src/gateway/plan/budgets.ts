@@ -1,4 +1,5 @@
 /** Fits a context to the model of a request: its budget is the model's size, less the answer and the tools. */
+import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { ModelFit } from '../../contexts/index.ts';
 import type { ModelSizes, SizeKey } from '../../models/index.ts';
@@ -7,7 +8,15 @@ import type { ModelCall } from '../call.ts';
 import type { Receipt } from '../end/receipt.ts';
 
 type Request = Pick<ModelCall, 'protocol' | 'body'>;
-type TenantRequest = Request & Pick<ModelCall, 'tenant'>;
+type TenantRequest = Request & Pick<ModelCall, 'tenant' | 'headers'>;
+
+/** The end of a turn's first attempts. */
+export interface FitCause {
+  /** One was too long, by any bound. */
+  readonly wasRefused?: boolean;
+  /** That bound was the model's. */
+  readonly isOfModel?: boolean;
+}
 
 const ANSWER_TOKENS_MAX = 16_384;
 /** A request that names no length for its answer leaves it this share of the size. */
@@ -27,13 +36,14 @@ export async function fitOf(
   request: TenantRequest,
   info: ContextInfo | null,
   sizes: ModelSizes,
-  { wasRefused = false } = {},
+  { wasRefused = false, isOfModel = false }: FitCause = {},
 ): Promise<ModelFit> {
   const model = sizedName(request);
   const stored = storedFit(info);
-  const isKept = stored?.model === model && stored.learntAt > 0;
-  const kept = isKept ? { tokens: stored.size, learntAt: stored.learntAt } : null;
-  const { tokens, source, learntAt } = await sizes.of(sizeKeyOf(request), kept);
+  const kept = learntIn(stored, model);
+  // Another caller may reach a smaller host of the model, and a refusal costs less than a cut.
+  const mayShrink = isOfModel || info === null || info.last_seq === 0;
+  const { tokens, source, learntAt } = await sizes.of(sizeKeyOf(request), kept, { mayShrink });
   const size = source === 'learnt' || source === 'listed' ? tokens : 0;
   const within = budgetWithin(tokens, request, info?.fixed_tokens ?? 0);
   // A refusal shows that the provider frees too little, and the context then keeps the plain budget.
@@ -59,12 +69,19 @@ export function sizedName({ protocol, body }: Request): string {
 }
 
 export function sizeKeyOf(request: TenantRequest): SizeKey {
-  return { tenant: request.tenant, model: sizedName(request) };
+  const { tenant, protocol, body, headers } = request;
+  const route = protocol.routeOf(body.fields, headers);
+  return { tenant, model: sizedName(request), route: route && hash('sha256', route) };
 }
 
 /** The size of a history that this request's model has refused, if the last receipt records one. */
 export function refusedBytes(request: Request, last: Receipt | undefined): number | undefined {
   return last?.tooLongFor === sizedName(request) ? last.tooLongAt : undefined;
+}
+
+function learntIn(stored: ModelFit | null, model: string) {
+  const isLearnt = stored?.model === model && stored.learntAt > 0;
+  return isLearnt ? { tokens: stored.size, learntAt: stored.learntAt } : null;
 }
 
 function storedFit(info: ContextInfo | null): ModelFit | null {

@@ -9,7 +9,7 @@ import {
 import { parsePut, type PutSettings } from '../../ingest/index.ts';
 import type { ModelSizes } from '../../models/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
-import { fitOf, hasFit } from './budgets.ts';
+import { fitOf, hasFit, type FitCause } from './budgets.ts';
 import type { ModelCall, Turn } from '../call.ts';
 
 const MODEL_NAME = /^[!-~]{1,128}$/;
@@ -35,7 +35,7 @@ export async function settingsFor(
   turn: ModelCall,
   info: ContextInfo | null,
   sizes: ModelSizes,
-  after = { wasRefused: false },
+  after: FitCause = {},
 ): Promise<CallSettings> {
   const fit = await fitOf(turn, info, sizes, after);
   if (info === null) return firstSettings(turn, fit);

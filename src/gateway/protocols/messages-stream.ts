@@ -76,7 +76,7 @@ export class MessageAccumulator implements Accumulator {
   #grow(index: unknown, { type, ...delta }: JsonObject): void {
     const open = this.#blocks.get(index);
     if (open === undefined) return;
-    this.hasOutput = true;
+    this.hasOutput ||= delta['text'] !== '';
     const { block } = open;
     switch (type) {
       case 'text_delta':

@@ -1,6 +1,5 @@
 /** Anthropic's Messages API in the gateway. `system` is stored as the first message, and each block as a part. */
-import { isObject, parseOr, type JsonObject } from '../../base/json.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
+import { asObject, isObject, parseOr, type JsonObject } from '../../base/json.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
 import { messagesWithRoles, typedPart, withSpelling, type SentMessage } from './spelling.ts';
 import { withoutMarks } from './cache-marks.ts';
@@ -32,9 +31,11 @@ export const messages: Protocol = {
   // Servers that have both APIs often give OpenAI's errors and headers in this one too.
   answerHeaders: openai.answerHeaders,
   errorOf: openai.errorOf,
+  stopErrorOf: openai.stopErrorOf,
+  routeOf: openai.routeOf,
   modelOf: openai.modelOf,
   isStreamed: openai.isStreamed,
-  hasOutput: ({ content }) => hasValue(content),
+  hasOutput: ({ content }) => blocksOf(content).some((block) => asObject(block)['text'] !== ''),
 
   messagesOf(request) {
     const parts = promptBlocks(request.fields['system']).map(withoutMarks);
@@ -54,9 +55,9 @@ export const messages: Protocol = {
   isEditedByProvider: openai.isEditedByProvider,
 
   hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
-  leastTokensOf(list) {
+  leastTokensOf(list, request) {
     const isCompacted = list.some(({ value }) => blocksOf(value['content']).some(isCompaction));
-    return isCompacted ? 0 : openai.leastTokensOf(list);
+    return isCompacted ? 0 : openai.leastTokensOf(list, request);
   },
 
   // A thread is a history that the provider keeps.
@@ -84,6 +85,7 @@ export const messages: Protocol = {
   },
 
   answerOf({ content, ...head }) {
+    if (openai.stopErrorOf(head) !== null && !messages.hasOutput({ content })) return null;
     if (!Array.isArray(content)) return null;
     if (content.length === 0 && UNANSWERED.includes(head['stop_reason'])) return null;
     const message = { role: 'assistant', content };

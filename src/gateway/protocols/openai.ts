@@ -1,11 +1,12 @@
 /** The rules that OpenAI's APIs have in common. */
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
 import { leastTokensIn } from '../../models/index.ts';
 import type { Protocol } from './protocol.ts';
 
 /** A quotation mark within a string has a backslash, so only a member matches. */
 const UNCOUNTED = /"(?:file_url|file_id|file_data|video_url|input_audio)":/;
+const OVERFLOW = /^(?:model_context_window_exceeded|context_length_exceeded|model_length)$/;
 const OPENING = /^response\.(?:created|in_progress|queued)$/;
 
 export const openai = {
@@ -19,6 +20,14 @@ export const openai = {
     if (!error) return null;
     return isObject(error) ? error : { message: error };
   },
+  stopErrorOf(response) {
+    const reason =
+      firstChoice(response)?.finish_reason ??
+      response['stop_reason'] ??
+      asObject(response['incomplete_details'])['reason'];
+    if (typeof reason !== 'string' || !OVERFLOW.test(reason)) return null;
+    return { code: 'context_length_exceeded', message: `The model gave no answer: ${reason}.` };
+  },
   hasOutput(response) {
     const { role: _, ...said } = { role: '', ...firstChoice(response)?.message };
     return [response['output'], ...Object.values(said)].some(hasValue);
@@ -30,8 +39,13 @@ export const openai = {
   isStreamed: ({ stream }) => stream === true,
   roomOf({ max_completion_tokens, max_output_tokens, max_tokens, tools = '', instructions = '' }) {
     const asked = Number(max_completion_tokens ?? max_output_tokens ?? max_tokens);
-    const fixedChars = JSON.stringify([tools, instructions]).length;
+    const fixedChars = JSON.stringify([loadedTools(tools), instructions]).length;
     return { answerTokens: asked > 0 ? asked : null, fixedChars };
+  },
+  routeOf({ provider, models }, headers) {
+    // OpenRouter's choice of hosts and fallbacks, and Anthropic's beta for long contexts.
+    const choices = [provider, models, headers['anthropic-beta']?.match(/context-\d+[km]/)?.[0]];
+    return choices.some(Boolean) ? JSON.stringify(choices) : '';
   },
   hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
   isEditedByProvider({ context_management: given }) {
@@ -40,16 +54,30 @@ export const openai = {
     // Claude Code names the edit of thinking in every request, and that bounds no history.
     return edits.some(({ type }) => !String(type).startsWith('clear_thinking'));
   },
-  leastTokensOf(messages) {
+  leastTokensOf(messages, { system, instructions } = {}) {
     const items = messages.map(({ value }) => value);
     // The provider reads nothing before its own compaction.
     const read = items.slice(items.findLastIndex(({ type }) => type === 'compaction') + 1);
     const texts = read.filter(({ type }) => type !== 'reasoning').flatMap(textsOf);
-    return leastTokensIn(texts.map(withoutThoughts).join('\n'));
+    const prompt = textsOf({ content: system ?? instructions });
+    return leastTokensIn([...prompt, ...texts.map(withoutThoughts)].join('\n'));
   },
   isOpening: ({ type }) => type === undefined || OPENING.test(String(type)),
   isLast: ({ data }) => data === '[DONE]',
 } satisfies Partial<Protocol>;
+
+/** A deferred tool is not in the prompt until a search finds it. The usage then shows its size. */
+function loadedTools(tools: unknown): unknown {
+  if (!Array.isArray(tools)) return tools;
+  return tools.filter(isLoaded).map((tool) => {
+    const members = asObject(tool)['tools'];
+    return Array.isArray(members) ? { ...tool, tools: members.filter(isLoaded) } : tool;
+  });
+}
+
+function isLoaded(tool: unknown): boolean {
+  return asObject(tool)['defer_loading'] !== true;
+}
 
 /** Templates leave out the thoughts of earlier answers. */
 function withoutThoughts(text: string): string {
@@ -58,7 +86,7 @@ function withoutThoughts(text: string): string {
 
 function firstChoice({
   choices,
-}: JsonObject): { error?: unknown; message?: JsonObject } | undefined {
+}: JsonObject): { error?: unknown; finish_reason?: unknown; message?: JsonObject } | undefined {
   return Array.isArray(choices) ? choices.find(isObject) : undefined;
 }
 
@@ -66,6 +94,7 @@ function firstChoice({
 function textsOf({ content, output }: JsonObject): string[] {
   const parts: unknown[] = [content ?? output].flat();
   return parts
+    .flatMap((part) => (isObject(part) && part['type'] === 'tool_result' ? part['content'] : part))
     .map((part) => (isObject(part) ? part['text'] : part))
     .filter((text) => typeof text === 'string');
 }

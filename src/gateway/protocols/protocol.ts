@@ -57,6 +57,8 @@ export interface Vendor {
   modelOf(request: JsonObject): string;
   /** The error in a response or a chunk that came with status 200; null if there is none. */
   errorOf(response: JsonObject): JsonObject | null;
+  /** The error that a response's reason to stop stands for if it has no output; null if none. */
+  stopErrorOf(response: JsonObject): JsonObject | null;
   /** Whether a whole response has anything that the model wrote. */
   hasOutput(response: JsonObject): boolean;
 }
@@ -78,13 +80,15 @@ export interface Protocol extends Vendor {
     readonly answerTokens: number | null;
     readonly fixedChars: number;
   };
+  /** The choices beside the model's name that may change its size; '' if there are none. */
+  routeOf(request: JsonObject, headers: Readonly<Record<string, string>>): string;
   /** Whether the request asks the provider to shorten its history. */
   isEditedByProvider(request: JsonObject): boolean;
 
   /** Whether the JSON of a window has files whose tokens the store cannot tell. */
   hasUncounted(window: Buffer): boolean;
-  /** The fewest tokens that any model counts when it reads all of them. */
-  leastTokensOf(messages: MessageList): number;
+  /** The fewest tokens that any model counts when it reads them and the system prompt. */
+  leastTokensOf(messages: MessageList, request?: JsonObject): number;
 
   /** Members that the upstream gets otherwise in a conversation; undefined removes one. */
   changesOf(request: JsonObject): JsonObject;

@@ -115,7 +115,7 @@ export class EventRelay {
       meter.noteOutput();
       this.#release();
     }
-    this.#noteEnding(error);
+    this.#noteEnding(error ?? this.#stopError());
     if (chunk !== null && shown === null) return;
     const data = shown === chunk || isVerbatim === true ? event.data : JSON.stringify(shown);
     const text = eventText({ event: event.event, data });
@@ -140,6 +140,12 @@ export class EventRelay {
     const masked = objectIn(data);
     const error = (masked && protocol.errorOf(masked)) ?? masked ?? { message: data };
     return { event: { ...given, data }, chunk: masked, error };
+  }
+
+  #stopError(): JsonObject | null {
+    const { protocol, accumulator } = this.#options;
+    if (accumulator.hasOutput || !accumulator.isComplete) return null;
+    return protocol.stopErrorOf(accumulator.response(true));
   }
 
   /** The first error counts: it says the most. */

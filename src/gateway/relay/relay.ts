@@ -95,7 +95,7 @@ export async function relayWhole(
   try {
     let body = Buffer.from(await answer.body.arrayBuffer());
     let given = objectIn(String(body));
-    const isError = given !== null && vendor.errorOf(given) !== null;
+    const isError = given !== null && errorIn(vendor, given) !== null;
     if (isError) {
       // It may quote the upstream's key.
       body = Buffer.from(answer.withoutSecrets(String(body)));
@@ -146,8 +146,13 @@ export async function relayBytes(
   };
 }
 
-function outcomeOf(vendor: Vendor, response: JsonObject): Omit<Relayed, 'finish'> {
+function errorIn(vendor: Vendor, response: JsonObject): JsonObject | null {
   const error = vendor.errorOf(response);
+  return error !== null || vendor.hasOutput(response) ? error : vendor.stopErrorOf(response);
+}
+
+function outcomeOf(vendor: Vendor, response: JsonObject): Omit<Relayed, 'finish'> {
+  const error = errorIn(vendor, response);
   if (error === null) return { outcome: completed(response) };
   return failedWithin(error, response, { hasOutput: vendor.hasOutput(response) });
 }

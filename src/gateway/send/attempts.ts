@@ -14,6 +14,8 @@ import type { OpenTurn } from '../begin/turn.ts';
 
 /** Enough to come from the largest guess down to the smallest model. */
 const SHORTER_MAX = 12;
+/** The most that the first shorter attempts keep, whatever the server counts. Then it is SHRINK. */
+const SHARES_MAX = [1, 0.9];
 /** The pauses after refusals of a crowded server. Each is up to twice as long, so that callers part. */
 const CROWDED_MS = [250, 500, 1000, 2000, 4000];
 const REFIT_WAIT_MS = 1000;
@@ -30,6 +32,7 @@ export class Attempts {
   /** Of the last refused attempt, if only they tell the model's size. */
   #refusedTokens: number | null = null;
   #isFitDue = false;
+  #wasTruncated = false;
 
   constructor(parts: GatewayParts, call: ModelCall, turn: OpenTurn) {
     this.prompt =
@@ -39,7 +42,8 @@ export class Attempts {
     this.#turn = turn;
     this.#model = sizeKeyOf(call);
     this.#leastTokens = call.body.measure(
-      (messages) => this.#guarded(() => call.protocol.leastTokensOf(messages)) || 0,
+      (messages) =>
+        this.#guarded(() => call.protocol.leastTokensOf(messages, call.body.fields)) || 0,
     );
   }
 
@@ -80,8 +84,9 @@ export class Attempts {
       });
     }
     sizes.observe(this.#model, { kind: 'took', tokens: read });
-    this.#isFitDue = least !== null || this.#shortenings > 0;
-    return least !== null;
+    this.#wasTruncated = least !== null;
+    this.#isFitDue = this.#wasTruncated || this.#shortenings > 0;
+    return this.#wasTruncated;
   }
 
   async #shorten(given: TooLong): Promise<boolean> {
@@ -90,11 +95,13 @@ export class Attempts {
     const refusal = withoutQuotes(given, body.sentJson, JSON.stringify(body.fields));
     const { isOfModel, limit } = refusal;
     this.prompt.isTooLong ||= isOfModel;
-    if (isOfModel && limit !== null)
+    if (isOfModel && limit !== null) {
       this.#parts.upstream.sizes.observe(this.#model, { kind: 'stated', tokens: limit });
+      this.#isFitDue = true;
+    }
     const isTelling = isOfModel && limit === null && !protocol.hasUncounted(body.sentJson);
     this.#refusedTokens = isTelling ? this.prompt.tokens : null;
-    const share = this.#shareThatFits(refusal);
+    const share = Math.min(this.#shareThatFits(refusal), SHARES_MAX[this.#shortenings] ?? SHRINK);
     return ++this.#shortenings <= SHORTER_MAX && share > 0 && this.prompt.shorten(share);
   }
 
@@ -104,7 +111,9 @@ export class Attempts {
     // The input alone would fit, so the server counts the answer too.
     const countsAnswer = sent !== null && sent < limit && this.#answerTokens > 0;
     const room = countsAnswer ? limit - this.#answerTokens : budgetWithin(limit, this.#call, 0);
-    const share = room / (sent ?? this.prompt.tokens);
+    // vLLM stops counting at its limit, and not every version says so.
+    const isCounted = sent !== null && Math.abs(sent + this.#answerTokens - limit) > 1;
+    const share = room / (isCounted ? sent : this.prompt.tokens);
     return share < 1 ? share : SHRINK;
   }
 
@@ -125,8 +134,8 @@ export class Attempts {
     const { store, upstream } = this.#parts;
     const info = await this.#turn.conversation.info();
     if (info === null) return;
-    const fit = (await settingsFor(this.#call, info, upstream.sizes, { wasRefused: true })).change
-      ?.fit;
+    const cause = { wasRefused: true, isOfModel: this.prompt.isTooLong || this.#wasTruncated };
+    const fit = (await settingsFor(this.#call, info, upstream.sizes, cause)).change?.fit;
     if (fit !== undefined) await store.put(this.#turn.conversation.context, { fit });
   }
 

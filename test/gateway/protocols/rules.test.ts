@@ -310,3 +310,19 @@ test("an item is bound to the reasoning before it only until the user's next mes
     [false, true, false, false],
   );
 });
+
+test('deferred tools take no room, also within a namespace', () => {
+  const deferred = { name: 'b', defer_loading: true };
+  const toolsWith = (...more: object[]) => [...more, { type: 'namespace', tools: [{}, ...more] }];
+  for (const { roomOf } of [chat, responses, messages])
+    assert.deepEqual(roomOf({ tools: toolsWith(deferred) }), roomOf({ tools: toolsWith() }));
+});
+
+test('a model must read the system prompt and the results of tools, in each API', () => {
+  for (const content of ['a b', [{ type: 'text', text: 'a b' }]]) {
+    const result = { role: 'user', content: [{ type: 'tool_result', content }] };
+    assert.equal(messages.leastTokensOf(listOf([result]), { system: content }), 4);
+    assert.equal(responses.leastTokensOf(listOf([{ output: content }]), { instructions: 'c' }), 3);
+    assert.equal(chat.leastTokensOf(listOf([{ role: 'tool', content }])), 2);
+  }
+});

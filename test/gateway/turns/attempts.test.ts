@@ -69,7 +69,14 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
     call: async () => ({ data: [{ id: 'm', n_ctx: 5000 }] }),
   });
   await sizes.of(M);
-  const call = { tenant: '', protocol: chatCompletions, body, cuts: 'aboveBudget', ...setup.call };
+  const call = {
+    tenant: '',
+    headers: {},
+    protocol: chatCompletions,
+    body,
+    cuts: 'aboveBudget',
+    ...setup.call,
+  };
   const attempts = new Attempts(
     { upstream: { sizes }, logger: { warn() {} } } as never,
     call as never,
@@ -145,17 +152,23 @@ test('the receipt counts the messages of the first attempt and of the last', asy
   }
 });
 
-test('attempts end with the smallest window, or after twelve shorter ones', async () => {
+test('attempts end with the smallest window, whatever the server counts', async () => {
   for (const [setup, words, expected] of [
     [{}, TOO_LONG, 6],
     [{ own: {} }, 'context length is 256, requested 90000', 1],
-    [{ request: { max_tokens: 100 } }, 'context length is 4100, requested 4099', 12],
+    [{ request: { max_tokens: 100 } }, 'context length is 4100, requested 4099', 8],
   ] as const) {
     const { refuse } = await start(setup);
     let count = 0;
     while (count < 20 && (await refuse(words))) count++;
     assert.equal(count, expected, words);
   }
+});
+
+test('a history that can always be shorter gets twelve shorter attempts', async (t) => {
+  const { refuse, prompt } = await start();
+  t.mock.method(prompt, 'shorten', async () => true);
+  for (let count = 1; count <= 13; count++) assert.equal(await refuse(TOO_LONG), count <= 12);
 });
 
 test("a key's rate shortens the call, and is not noted as the model's size", async () => {

@@ -22,7 +22,15 @@ interface Request extends Partial<Pick<ModelCall, 'settings' | 'rights'>> {
 /** `stored` null: the context does not exist. */
 function settingsOf(stored: Partial<ContextInfo> | null, { fields, ...more }: Request = {}) {
   const body = { fields: { model: 'm', ...fields } };
-  const turn = { protocol: responses, body, owner: {}, settings: {}, rights: ['write'], ...more };
+  const turn = {
+    protocol: responses,
+    body,
+    headers: {},
+    owner: {},
+    settings: {},
+    rights: ['write'],
+    ...more,
+  };
   const plain = {
     version: 1,
     config_revision: 0,

@@ -8,6 +8,7 @@ import { madeRequest } from '../../gateway/turns/made-request.ts';
 
 const requestOf = (fields: object) => ({
   tenant: '',
+  headers: {},
   protocol,
   body: madeRequest({ model: 'm', instructions: '.', ...fields }),
 });

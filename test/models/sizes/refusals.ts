@@ -36,6 +36,7 @@ export const TOO_LONG: readonly Row[] = [
   ['vLLM', 400, error("This model's maximum context length is 4096 tokens. However, your request has 5012 input tokens. Please reduce the length of the input messages.", { code: 400 }), '4096/5012'],
   ['vLLM, with max_tokens', 400, error("'max_tokens' or 'max_completion_tokens' is too large: 1000. This model's maximum context length is 4096 tokens and your request has 3500 input tokens (1000 > 4096 - 3500)."), '4096/3500'],
   ['vLLM, in its engine', 400, error('The decoder prompt (length 5000) is longer than the maximum model length of 4096.'), '4096/?'],
+  ['vLLM, by characters', 400, error("This model's maximum context length is 4096 tokens. However, you requested 4096 output tokens and your prompt contains 669 characters (more than 0 characters, which is the upper bound for 0 input tokens)."), '4096/?'],
   ['vLLM, newer', 400, error("Input length (5000) exceeds model's maximum context length (4096)."), '4096/5000'],
   ['llama.cpp', 400, error('request (2600 tokens) exceeds the available context size (2048 tokens), try increasing it', { code: 400, type: 'exceed_context_size_error', n_prompt_tokens: 2600, n_ctx: 2048 }), '2048/2600'],
   ['LM Studio', 200, { message: 'Trying to keep the first 15857 tokens when context the overflows. However, the model is loaded with context length of only 4096 tokens, which is not enough.' }, '4096/?'],

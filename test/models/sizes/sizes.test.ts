@@ -248,3 +248,15 @@ test('ids and sizes share one list, and a reader of ids gets its failure', async
   assert.deepEqual(await sizes.list.ids(), ['m', 'other']);
   assert.deepEqual([await sizeAfter(), server.lists], ['8192 listed', 2]);
 });
+
+test("others raise or renew a running conversation's size, and never lower it", async () => {
+  const { server, sizes } = start(8192);
+  const sizeWith = async (tokens: number, age: number) =>
+    (await sizes.of(M, { tokens, learntAt: server.now - age }, { mayShrink: false })).tokens;
+  await sizes.of(M);
+  sizes.observe(M, { kind: 'stated', tokens: 2048 });
+  assert.equal(await sizeWith(1024, 1), 2048);
+  assert.equal(await sizeWith(4096, 1), 4096);
+  assert.equal(await sizeWith(2048, HOUR_MS + 1), 2048);
+  assert.equal(await sizeWith(4096, HOUR_MS + 1), 8192);
+});
