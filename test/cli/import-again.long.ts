@@ -143,7 +143,7 @@ test('a chat has its own dates, also after it has grown, and its answers have no
 
 async function store(id: string, entries: readonly Entry[]): Promise<void> {
   const plan = new Plan({});
-  plan.add(id, { arrangement: 'tree', entries }, { place: id, format: 'test', copy: 1 });
+  plan.add(id, { arrangement: 'tree', entries }, { place: id, format: 'test', source: 1, copy: 1 });
   const nodes = new Store({ client, access: await client.access() }, plan, {});
   for (const conversation of plan.conversations()) await nodes.add(conversation, () => {});
 }

@@ -92,6 +92,7 @@ const SEQ_FIELDS = [
 const PARENT_FIELDS = ['parentid', 'parentmessageid'];
 /** Unknown roles that probably name the user. */
 const ASKER = /customer|client|visitor|guest|patient|student|caller|user|^in(bound|coming)?$/;
+const ANSWERER = /agent|support|operator|assistant|bot$|^out(bound|going)?$/;
 const ROLE_SHOWN = 100;
 
 /** Names of data sets and products that the renderer does not know. */
@@ -103,13 +104,30 @@ const FOREIGN_ROLES: ReadonlyMap<string, string> = new Map([
   ['prompter', 'user'],
 ]);
 
-export class UnknownRole extends Refusal {}
+export class UnknownRole extends Refusal {
+  /** Only if the name says which side speaks. */
+  readonly guess: { readonly name: string; readonly role: string } | undefined;
+
+  constructor(message: string, name: string) {
+    super(message);
+    const isClear = /^\w[\w -]{0,40}$/.test(name) && ASKER.test(name) !== ANSWERER.test(name);
+    this.guess = isClear ? { name, role: ASKER.test(name) ? 'user' : 'assistant' } : undefined;
+  }
+}
 
 export function isChatMessage(record: Json): boolean {
   // An answer of Gemini that was blocked has only its role.
   if (record['role'] === 'model' && Object.keys(record).length === 1) return true;
   const fields = new Fields(record);
   return roleField(fields) !== '' && fields.has(...CONTENT_FIELDS, ...CALL_FIELDS);
+}
+
+/** The reason why a record is no message. */
+export function missingField(record: Json): string {
+  const fields = new Fields(record);
+  if (roleField(fields) !== '') return 'It has a role, but no "content" beside it.';
+  if (fields.has(...CONTENT_FIELDS)) return 'It has content, but no "role" beside it.';
+  return 'Give it "role" and "content".';
 }
 
 export function readChatMessage(record: Json, reading: Reading): Entry {
@@ -173,6 +191,7 @@ export function readRole(
   if (!isOpen)
     throw new UnknownRole(
       `the role ${quoted(given)} is unknown. Pass ${remedy}, or =${other}, =system or =tool.`,
+      name,
     );
   reading.note(
     `windows show the unknown role ${quoted(given)} as the user; ${remedy} names its role`,
@@ -242,7 +261,9 @@ function takeContent(fields: Fields, role: string, { isCsv }: Reading): unknown 
   const isData = [value ?? []]
     .flat()
     .some((part) => isJson(part) && !('type' in part) && !('text' in part));
-  return isData && speakerNamed(role) === 'tool' ? JSON.stringify(value) : value;
+  if (isData && speakerNamed(role) === 'tool') return JSON.stringify(value);
+  const isWrapped = Object.keys(objectIn(value)).join() === 'content';
+  return isWrapped ? objectIn(value)['content'] : value;
 }
 
 /** Tells a JSON column from text that somebody typed. */

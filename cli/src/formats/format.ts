@@ -126,7 +126,10 @@ export function exportedSettings(from: JsonObject): Settings {
 }
 
 /** A fault of a record, with its remedy. The caller adds the place. */
-export class Refusal extends Error {}
+export class Refusal extends Error {
+  /** A guess of the `--map` that reads the record. */
+  map: FieldMap | undefined;
+}
 
 /** Adds a place to the refusals of `read`. */
 export function at<T>(place: string, read: () => T): T {

@@ -9,7 +9,7 @@ import { described, Fields, isJson, objectIn, type Json } from './fields.ts';
 import { Refusal, type Format, type Reading, type ReadOptions, type Result } from './format.ts';
 import { geminiCli } from './gemini-cli.ts';
 import { BEDROCK_LOG, PREFERENCE, REQUEST } from './logs.ts';
-import { adviceOf, guessMap } from './map-advice.ts';
+import { guessMap } from './map-advice.ts';
 import { MappedRows } from './mapped.ts';
 import { isMessage } from './messages.ts';
 import { pi } from './pi.ts';
@@ -18,11 +18,20 @@ import { claudeCode, codex } from './sessions.ts';
 import { OPENTELEMETRY } from './spans.ts';
 import { LANGFUSE, LANGSMITH } from './traces.ts';
 
-export { chatFieldsIn, knownRole } from './chat-messages.ts';
+export { chatFieldsIn, knownRole, UnknownRole } from './chat-messages.ts';
 export { isStreamable } from './conversations.ts';
+export { eventNote, isEvent } from './events.ts';
 export * from './fields.ts';
 export { at, Refusal } from './format.ts';
-export type { Arrangement, Entry, ForeignMessage, Piece, Position, ReadOptions } from './format.ts';
+export type {
+  Arrangement,
+  Entry,
+  FieldMap,
+  ForeignMessage,
+  Piece,
+  Position,
+  ReadOptions,
+} from './format.ts';
 export { isMessage, readMessages } from './messages.ts';
 export { isToolPart, pairable, partsOfChat, readParts } from './parts.ts';
 
@@ -62,10 +71,11 @@ export function readRecord(format: Format, record: Json, reading: Reading): Resu
     try {
       new MappedRows(map).read(record, { ...reading, note: () => {} });
     } catch (fault) {
-      // The next refusal then names the --role that the map needs.
+      // The advice then names the --role that the map needs.
       if (!(fault instanceof UnknownRole) || error instanceof UnknownRole) throw error;
     }
-    throw new Refusal(`${error.message} ${adviceOf(map)}`);
+    error.map = map;
+    throw error;
   }
 }
 
@@ -147,10 +157,13 @@ export class UnknownFormat extends Refusal {
     const known = name === undefined ? general : `It looks like ${name}. ${remedy}`;
     // A map without a question also fits a response that lacks its question.
     const isExplained = map === undefined || (!isVague && map.question === undefined);
-    const guess = [isExplained && known, map && adviceOf(map)].filter(Boolean).join(' ');
-    const advice = lacksHeader(objectIn(value)) ? `${ADD_HEADER} ${guess}` : guess;
-    super(
-      `found no conversation or message, but ${described(value, Infinity)}. ${advice} 'fastpaca import --help' lists the formats.`,
-    );
+    const sentences = [
+      `found no conversation or message, but ${described(value, Infinity)}.`,
+      lacksHeader(objectIn(value)) && ADD_HEADER,
+      isExplained && known,
+      "'fastpaca import --help' lists the formats.",
+    ];
+    super(sentences.filter(Boolean).join(' '));
+    this.map = map;
   }
 }

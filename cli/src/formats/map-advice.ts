@@ -1,5 +1,4 @@
 /** Guesses the `--map` for a record of an unknown layout, by the names and values of its fields. */
-import { shellWord } from '../../../src/base/shell-word.ts';
 import { CHAT_FIELDS, knownRole, TIME_FIELDS } from './chat-messages.ts';
 import { answerIn } from './conversations.ts';
 import {
@@ -44,13 +43,6 @@ const ANSWERS = [
   /^(assistant|bot|chatbot|ai|a)$/,
 ];
 const LABEL = /(name|title|summary|description|agent|date|time|timestamp)$/;
-
-/** The sentence of a refusal that offers a map. */
-export function adviceOf(map: FieldMap): string {
-  const pairs = Object.entries(map).filter(([, path]) => path !== undefined);
-  const option = shellWord(pairs.map((pair) => pair.join('=')).join(','));
-  return `If these fields are right, pass --map ${option} to read it.`;
-}
 
 /** `byProse`: any two fields with sentences may be a question and its answer. */
 export function guessMap(record: Json, { byProse = true } = {}): FieldMap | undefined {
@@ -134,8 +126,15 @@ function guessRow(fields: readonly Field[]): FieldMap | undefined {
   const role =
     fields.find(({ value }) => knownRole(value) !== undefined) ??
     fields.find(({ name, value }) => ROLE.test(name) && isScalar(value));
-  const text = named(fields, [TEXT]) ?? proseIn(fields).find((field) => field !== role);
+  const text =
+    named(fields, [TEXT, /^(parts|blocks)$/], isPartList) ??
+    proseIn(fields).find((field) => field !== role);
   return role && text && { role: role.path, text: text.path, time: timeOf(fields) };
+}
+
+function isPartList(value: unknown): boolean {
+  const first = objectIn(listIn(value)[0]);
+  return (isText(first['type']) || isText(first['text'])) && !isMessage(first);
 }
 
 /** Names in another language: the first two fields with sentences. */
@@ -156,7 +155,11 @@ function proseIn(fields: readonly Field[]): Field[] {
 function timeOf(fields: readonly Field[]): string | undefined {
   const outer = Object.fromEntries(fields.map(({ path, value }) => [path, value]));
   if (new Fields(outer).has(...TIME_FIELDS)) return undefined;
-  return fields.find(({ value }) => isText(value) && /^\d{4}-\d\d-\d\d[T ]\d\d:/.test(value))?.path;
+  const isDate = ({ value }: Field): boolean =>
+    isText(value) && /^\d{4}-\d\d-\d\d[T ]\d\d:/.test(value);
+  const isEpoch = ({ name, value }: Field): boolean =>
+    TIME_FIELDS.includes(name) && /^1\d{9}(\d{3})?(\.\d+)?$/.test(idOf(value) ?? '');
+  return (fields.find(isDate) ?? fields.find(isEpoch))?.path;
 }
 
 /** The outer ones first. A path leads through a list only if that has one element. */

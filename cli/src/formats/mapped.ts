@@ -10,6 +10,7 @@ import {
   readConversation,
   WRAPPER,
 } from './conversations.ts';
+import { eventNote, isEvent } from './events.ts';
 import {
   described,
   Fields,
@@ -53,6 +54,7 @@ export class MappedRows implements Format {
     if (messages !== undefined && valueAt(record, messages) !== undefined) {
       return this.#readList(record, messages, reading);
     }
+    if (this.#skipsEvent(record, reading)) return null;
     if (messages === undefined && this.#isRow(record)) return this.#readRow(record, reading);
     const wanted = messages ?? this.#paths()[0];
     if (wanted === undefined && CONVERSATION.recognises(record)) {
@@ -76,8 +78,17 @@ export class MappedRows implements Format {
     return [text, role, question, answer].flatMap((path) => path ?? []);
   }
 
-  #isRow(record: Json): boolean {
-    return this.#paths().some((path) =>
+  /** The field of the role may also hold the type of an event. */
+  #skipsEvent(record: Json, { note }: Reading): boolean {
+    if (!isEvent(record)) return false;
+    const texts = this.#paths().filter((path) => path !== this.#map.role);
+    if (this.#isRow(record, texts)) return false;
+    note(eventNote(record));
+    return true;
+  }
+
+  #isRow(record: Json, paths = this.#paths()): boolean {
+    return paths.some((path) =>
       termsOf(record, path).some((term) => valueAt(record, term) !== undefined),
     );
   }
@@ -152,6 +163,7 @@ export class MappedRows implements Format {
 
   #entries(row: Json, reading: Reading): Entry[] {
     const { role, text, question, answer, time } = this.#map;
+    if (this.#skipsEvent(row, reading)) return [];
     if (!this.#isRow(row)) throw new Refusal(lacks(row, this.#paths()[0] ?? ''));
     const said = role === undefined ? this.#pair(row, reading) : this.#single(row, role, reading);
     if (said.length === 0) reading.note('rows without text are not stored');
@@ -214,7 +226,8 @@ export class MappedRows implements Format {
 
   #parts(row: Json, path: string | undefined): Json[] {
     const parts = termsOf(row, path).flatMap((term) => {
-      const value = this.#get(row, term);
+      const given = this.#get(row, term);
+      const value = /(^|\.)(parts|blocks)$/i.test(term) ? unpacked(given) : given;
       if (isJson(value) && !('type' in value || 'text' in value || 'parts' in value)) {
         throw new Refusal(
           `${quoted(term)} is ${described(value)}. Name its text, as A.B in --map.`,

@@ -8,7 +8,13 @@ import { isPydanticFile, isPydanticPart } from '../../../src/base/parts/part-typ
 import { isItem, messageOfItem } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { fromStored } from '../../../sdk/src/adapters/langchain/langchain-messages.ts';
-import { isChatMessage, readChatMessage, readPosition, readRole } from './chat-messages.ts';
+import {
+  isChatMessage,
+  missingField,
+  readChatMessage,
+  readPosition,
+  readRole,
+} from './chat-messages.ts';
 import {
   described,
   Fields,
@@ -56,7 +62,7 @@ export function isMessage(value: unknown): boolean {
 export function readMessage(value: unknown, reading: Reading): readonly Entry[] {
   const layout = isJson(value) ? LAYOUTS.find(({ recognises }) => recognises(value)) : undefined;
   if (layout === undefined) {
-    throw new Refusal(`${described(value)} is no message. Give it "role" and "content".`);
+    throw new Refusal(`${described(value)} is no message. ${missingField(objectIn(value))}`);
   }
   const record = objectIn(value);
   return layout.read(record, reading).map((entry) => {

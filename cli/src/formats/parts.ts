@@ -131,6 +131,16 @@ function typedPart(part: Json): Json {
     const call = { ...inner, ...objectIn(inner['function']) };
     return toolPart({ args: call['arguments'], ...call });
   }
+  // OpenCode.
+  if (type === 'tool' && isText(part['callID']) && isJson(part['state'])) {
+    const { input, output, error } = part['state'];
+    return toolPart({
+      id: part['callID'],
+      name: part['tool'],
+      args: input,
+      output: output ?? error,
+    });
+  }
   const renamed = isTracedTool(part) ? tracedTool(part) : renamedPart(part);
   if (renamed !== null) return renamed;
   return type !== 'text' && /^\s*text\s*$/i.test(String(type))

@@ -1,7 +1,7 @@
 /** Puts the messages of one conversation in order, and parts a tree into its branches. */
-import { speakerNamed } from '../../../src/base/roles.ts';
 import type { RecordedUsage } from '../formats/format.ts';
 import { quoted, Refusal, type Arrangement, type Position } from '../formats/index.ts';
+import { looksReversed, sortField, trendOf, type FileDirection } from './direction.ts';
 
 /** Each branch repeats the messages before it. */
 const BRANCHES_MAX = 1000;
@@ -20,6 +20,10 @@ export interface Slot extends Position {
   readonly isOwn?: boolean | undefined;
   /** Only of a message with a part that may be unknown. */
   readonly place?: string;
+  readonly callIds?: readonly string[] | undefined;
+  readonly resultIds?: readonly string[] | undefined;
+  /** Only of a message that repeats a call: the indexes of the parts to store. */
+  readonly kept?: readonly number[];
 }
 
 export interface OrderOptions {
@@ -30,6 +34,8 @@ export interface OrderOptions {
 interface Ordering extends OrderOptions {
   readonly arrangement: Arrangement;
   readonly current: string | undefined;
+  /** Of the conversation's file. The first call reads the index of the whole import. */
+  readonly direction: () => FileDirection;
   readonly note: (text: string) => void;
   /** Whether two slots have the same message. */
   readonly isSame: (a: Slot, b: Slot) => boolean;
@@ -74,10 +80,19 @@ function orderedWithFollowers(slots: readonly Slot[], ordering: Ordering): reado
   return ordered([...groups.keys()], ordering).flatMap((slot) => groups.get(slot) ?? []);
 }
 
-function ordered(slots: readonly Slot[], { arrangement, order, note }: Ordering): readonly Slot[] {
+/** The messages of a conversation that show the direction of its file. */
+export function directedSlots(slots: readonly Slot[], arrangement: Arrangement): Slot[] {
+  if (arrangement === 'log' || arrangement === 'tree') return [];
+  return slots.filter(
+    (slot) => hasMessage(slot) && !slot.edge && !slot.follows && slot.role !== 'system',
+  );
+}
+
+function ordered(slots: readonly Slot[], ordering: Ordering): readonly Slot[] {
+  const { arrangement, order, note } = ordering;
   if (order !== undefined) return order === 'oldest-first' ? slots : slots.toReversed();
-  if (slots.every(({ seq }) => seq !== undefined)) {
-    const rising = falls(slots.map(({ seq = 0 }) => seq)) ? slots.toReversed() : slots;
+  if (sortField(slots) === 'seq') {
+    const rising = oldestFirst(slots, ordering);
     return arrangement === 'rows'
       ? rising.toSorted((a, b) => Number(a.seq) - Number(b.seq))
       : rising;
@@ -85,12 +100,11 @@ function ordered(slots: readonly Slot[], { arrangement, order, note }: Ordering)
   // A system prompt that an application puts in front has no time, or that of the last request.
   const opening = slots[0]?.role === 'system' ? slots.slice(0, 1) : [];
   const rest = slots.slice(opening.length);
-  const times = rest.flatMap(({ time }) => time ?? []);
-  const isOpen = times.every((time) => time === times[0]) && looksReversed(slots);
-  const isReversed =
-    falls(times) || (isOpen && (arrangement === 'page' || arrangement === 'thread'));
-  if (isReversed) note('messages that are listed newest first are stored oldest first');
-  const rising = isReversed ? opening.concat(rest.toReversed()) : slots;
+  const isOpen = trendOf(rest) === 'flat' && looksReversed(slots);
+  const isPage = arrangement === 'page' || arrangement === 'thread';
+  const turned = isOpen && isPage ? rest.toReversed() : oldestFirst(rest, ordering);
+  if (turned !== rest) note('messages that are listed newest first are stored oldest first');
+  const rising = opening.concat(turned);
   const sorted = isRows(arrangement) ? sortedRows(rising, note) : rising;
   if (isOpen && looksReversed(sorted)) {
     note(
@@ -98,6 +112,21 @@ function ordered(slots: readonly Slot[], { arrangement, order, note }: Ordering)
     );
   }
   return sorted;
+}
+
+/** Returns `slots` itself unless they are listed newest first. */
+function oldestFirst(
+  slots: readonly Slot[],
+  { arrangement, direction }: Ordering,
+): readonly Slot[] {
+  const trend = trendOf(slots);
+  if (slots.length < 2 || trend === 'rising') return slots;
+  if (trend === 'falling') return direction().reverse(slots);
+  // One query sorts the rows of a table, but a file may gather lists of different origins.
+  const isSorted =
+    isRows(arrangement) && slots.every(({ seq, time }) => (seq ?? time) !== undefined);
+  const followsFile = isSorted || (trend === 'flat' && looksReversed(slots));
+  return followsFile && direction().isNewestFirst ? direction().reverse(slots) : slots;
 }
 
 /** By time, then by an id that the database counted up. */
@@ -111,19 +140,6 @@ function sortedRows(slots: readonly Slot[], note: Ordering['note']): readonly Sl
       (timed === slots.length ? Number(a.time) - Number(b.time) : 0) ||
       (isNumbered ? byNumber(a.node, b.node) : 0),
   );
-}
-
-function falls(values: readonly number[]): boolean {
-  return (
-    values[0] !== values.at(-1) &&
-    values.every((value, index) => value <= (values[index - 1] ?? value))
-  );
-}
-
-function looksReversed(slots: readonly Slot[]): boolean {
-  const isAnswer = (slot?: Slot): boolean =>
-    /^(assistant|tool)$/.test(speakerNamed(slot?.role ?? ''));
-  return isAnswer(slots[0]) && !isAnswer(slots.at(-1));
 }
 
 /** A parent may also mean "in reply to". In a tree of edits, siblings have one role, and a question follows an answer. */

@@ -4,6 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { CallPairs } from '../../../src/base/parts/call-pairs.ts';
+import { PartRole } from '../../../src/base/parts/tool-parts.ts';
 import { isMessageId } from '../../../src/base/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
@@ -19,13 +20,15 @@ import {
   type Json,
   type Piece,
 } from '../formats/index.ts';
-import { continuesSeq, haveOtherOwners, isSameMessage, isUniqueId } from './comparison.ts';
+import { continuesSeq, haveOtherOwners, isSameMessage, isUniqueId, rowKeys } from './comparison.ts';
+import { FileDirection } from './direction.ts';
 import { checkBytes, checkConversation, checkCount, checkMessage } from './limits.ts';
 import { depthOf, fileBytesOf } from './limits.ts';
 import { NamedResults } from './named-results.ts';
-import { branchesOf, hasMessage, isRows } from './order.ts';
+import { branchesOf, directedSlots, hasMessage, isRows } from './order.ts';
 import type { Branch, OrderOptions, Slot } from './order.ts';
 import { merged, ownerFields, type Owners } from './owners.ts';
+import { findRepeats, toolIds } from './repeated-calls.ts';
 import { callsOf, type Call } from './usage.ts';
 import { withoutJson } from './unknown-parts.ts';
 
@@ -45,6 +48,8 @@ interface Origin {
   readonly formerId?: string | undefined;
   /** Pieces of one id and one copy are joined. Other copies of that id must agree with them. */
   readonly copy: number;
+  /** Number of its file. */
+  readonly source: number;
   /** Only of a copy that several files may share. */
   readonly file?: string | undefined;
   readonly owners?: Owners;
@@ -59,7 +64,7 @@ interface Head
 /** Offsets of earlier links of the same conversation, and a piece. */
 type Link = readonly [before: readonly number[], head?: Head];
 
-export interface Conversation extends Omit<Origin, 'copy' | 'file' | 'owners'> {
+export interface Conversation extends Omit<Origin, 'copy' | 'source' | 'file' | 'owners'> {
   readonly id: string;
   readonly settings: Settings;
   /** The fields of its metadata that name its owner. */
@@ -91,7 +96,10 @@ export class Plan {
   readonly #extremes = new Map<string, { amount: number; place: string; offset: number }>();
   /** By the digest of a conversation without an id: the first file that has it. */
   readonly #digests = new Map<string, string>();
+  /** By the number of a file. Filled on first use, after all files are read. */
+  readonly #directions = new Map<number, FileDirection>();
   #copies = 0;
+  #sources = 0;
 
   constructor(options: PlanOptions, spool = new Spool()) {
     this.#options = options;
@@ -105,6 +113,10 @@ export class Plan {
 
   newCopy(): number {
     return ++this.#copies;
+  }
+
+  newSource(): number {
+    return ++this.#sources;
   }
 
   /** Whether an earlier file has this conversation. */
@@ -161,14 +173,9 @@ export class Plan {
                 settings: { ...settings, metadata: { ...settings.metadata, branch_of: id } },
               };
         at(place, () => checkConversation(named.id, named.settings));
-        const calls = new Map<number, readonly Call[]>();
-        for (const [index, slot] of branch.slots.entries()) {
-          const ofSlot = unbilled.get(slot);
-          if (ofSlot !== undefined) calls.set(index, ofSlot);
-          unbilled.delete(slot);
-        }
+        const { kept, calls } = this.#withoutRepeats(branch.slots, unbilled, place);
         const times = timesOf(branch.slots, [createdAt, branch.name ? undefined : updatedAt]);
-        const slots = this.#withUniqueIds(branch.slots, place);
+        const slots = this.#withUniqueIds(kept, place);
         yield { ...named, owner, place, format, slots, times, calls };
       }
     }
@@ -229,7 +236,9 @@ export class Plan {
         this.#extremes.set(measure, { amount, place, offset });
       }
     }
-    const slot = { ...position, node: position.node ?? id, id, role, offset };
+    const callIds = toolIds(message, PartRole.call);
+    const resultIds = toolIds(message, PartRole.result);
+    const slot = { ...position, node: position.node ?? id, id, role, offset, callIds, resultIds };
     return message.parts.some(isShownAsJson) ? { ...slot, place } : slot;
   }
 
@@ -265,7 +274,39 @@ export class Plan {
     return [...copies.values()].reverse();
   }
 
-  #branchesOf(id: string, { slots, arrangement, current, place }: Head): Generator<Branch, void> {
+  #directionOf(file: number): FileDirection {
+    if (this.#directions.size === 0) {
+      for (const offset of this.#links.values()) {
+        for (const { source, slots, arrangement } of this.#copiesAt(offset)) {
+          const direction = this.#directions.get(source) ?? new FileDirection();
+          direction.add(directedSlots(slots, arrangement));
+          this.#directions.set(source, direction);
+        }
+      }
+    }
+    return this.#directions.get(file) ?? new FileDirection();
+  }
+
+  /** Takes the model calls out of `unbilled`. Those of a dropped message go to the one before. */
+  #withoutRepeats(slots: readonly Slot[], unbilled: Map<Slot, Call[]>, place: string) {
+    const repeats = findRepeats(slots, (slot) => this.#messageAt(slot).parts);
+    if (repeats.size > 0) this.note(place, 'tool calls that the file repeats are stored once');
+    const kept: Slot[] = [];
+    const calls = new Map<number, readonly Call[]>();
+    for (const slot of slots) {
+      const parts = repeats.get(slot);
+      if (parts === undefined) kept.push(slot);
+      else if (parts.length > 0) kept.push({ ...slot, kept: parts });
+      const index = kept.length - 1;
+      const ofSlot = unbilled.get(slot);
+      if (ofSlot !== undefined) calls.set(index, [...(calls.get(index) ?? []), ...ofSlot]);
+      unbilled.delete(slot);
+    }
+    return { kept, calls };
+  }
+
+  #branchesOf(id: string, head: Head): Generator<Branch, void> {
+    const { slots, arrangement, current, place, source } = head;
     const note = (text: string): void => this.note(place, text);
     const seen = new Map<string, Slot>();
     const isJoined = slots.some(({ file }) => file !== slots[0]?.file);
@@ -313,6 +354,7 @@ export class Plan {
       ...this.#options,
       arrangement,
       current,
+      direction: () => this.#directionOf(source),
       note,
       isSame: (a, b) => this.#isSame(a, b),
     });
@@ -366,23 +408,12 @@ export class Plan {
     return a.role === b.role && partsOf(a) === partsOf(b);
   }
 
-  #messageAt({ offset }: Slot): ForeignMessage {
+  #messageAt({ offset, kept }: Slot): ForeignMessage {
     if (offset === undefined) throw new Error('a slot without a message is in a branch');
-    return parseExactly(this.#spool.textAt(offset)) as ForeignMessage;
+    const message = parseExactly(this.#spool.textAt(offset)) as ForeignMessage;
+    if (kept === undefined) return message;
+    return { ...message, parts: message.parts.filter((_, index) => kept.includes(index)) };
   }
-}
-
-/** Identifies rows in their order. Between files, a position does so too, with its count in the file. */
-function rowKeys(isJoined: boolean): (slot: Slot) => string | undefined {
-  const counts = new Map<string, number>();
-  return ({ node, seq, time, role, file }) => {
-    if (node !== undefined) return `id ${node}`;
-    if (!isJoined || (seq ?? time) === undefined) return undefined;
-    const position = seq === undefined ? `time ${time} ${role}` : `seq ${seq}`;
-    const count = (counts.get(`${position} ${file}`) ?? 0) + 1;
-    counts.set(`${position} ${file}`, count);
-    return `${position} ${count}`;
-  };
 }
 
 /** The span of the messages and of the conversation's own times. */

@@ -6,9 +6,11 @@ import { checkValues, MAX_RECORD_BYTES, tooLarge, type List } from '../files/rec
 import {
   at,
   createFormats,
+  eventNote,
   Fields,
   filtered,
   idOf,
+  isEvent,
   isFilled,
   isJson,
   isMessageList,
@@ -23,9 +25,10 @@ import {
   type Piece,
   type ReadOptions,
 } from '../formats/index.ts';
+import { adviceOf } from './advice.ts';
 import { depthOf } from './limits.ts';
 import { merged, ownersIn, ownersOf, PLACES, type Owners } from './owners.ts';
-import { UNNAMED, type Plan } from './plan.ts';
+import { Plan, UNNAMED } from './plan.ts';
 
 export interface FileOptions extends ReadOptions {
   readonly onProgress?: (bytes: number) => void;
@@ -33,6 +36,8 @@ export interface FileOptions extends ReadOptions {
 
 /** Rows with the id of their conversation, and with an id, seq or time, are joined across files. */
 const SHARED_COPY = 0;
+/** A guessed map is tried on this much of a file, so that a refusal comes soon. */
+const TRIAL_BYTES = 4 * 1024 * 1024;
 /** Version 0.1.0 took ids only from these fields, and only text. */
 const FORMER_ID_FIELDS = ['id', 'context', 'chatId', 'thread_id', 'session_id', 'conversation_id'];
 /** Fields that may tell conversations apart, but do not say so. */
@@ -43,17 +48,35 @@ const OWNER_FIELD =
 export async function readFile(file: string, plan: Plan, options: FileOptions): Promise<void> {
   using bytes = await openBytes(file);
   const sources = await sourcesIn(bytes);
-  const skipped: Refusal[] = [];
+  const skipped: { error: Refusal; source: Source }[] = [];
   for (const source of sources) {
     const reader = new SourceReader(source, plan, options);
-    await reader.read().catch((error: unknown) => {
+    await reader.read().catch(async (error: unknown) => {
+      if (!(error instanceof Refusal)) throw error;
+      if (reader.isRecognised) throw await withAdvice(error, source, options);
       // Archives of chat products also have files about the account.
-      if (!(error instanceof Refusal) || reader.isRecognised) throw error;
-      if (skipped.push(error) === sources.length) throw skipped[0];
+      skipped.push({ error, source });
+      const [first] = skipped;
+      if (first !== undefined && skipped.length === sources.length) {
+        throw await withAdvice(first.error, first.source, options);
+      }
       plan.note(file, `skipped ${source.label}, which has no conversation`);
     });
     for (const note of source.notes) plan.note(source.label, note);
   }
+}
+
+async function withAdvice(error: Refusal, source: Source, options: ReadOptions): Promise<Refusal> {
+  if (error.map === undefined) return error;
+  const advice = await adviceOf(error.map, options, async (guessed) => {
+    const plan = new Plan({});
+    try {
+      await new SourceReader(source, plan, { ...guessed, onProgress: () => {} }).read(TRIAL_BYTES);
+    } finally {
+      plan.close();
+    }
+  });
+  return new Refusal(`${error.message} ${advice}`);
 }
 
 /** An object whose list arrives element by element. */
@@ -82,6 +105,7 @@ interface Target {
 class SourceReader {
   isRecognised = false;
   readonly #source: Source;
+  readonly #number: number;
   readonly #plan: Plan;
   readonly #options: FileOptions;
   readonly #formats: ReturnType<typeof createFormats>;
@@ -101,16 +125,22 @@ class SourceReader {
   #unnamedRow: string | undefined;
   #skippedFormat = '';
   #lastNote = '';
+  /** Refusal of the first event, for a file that has nothing else. */
+  #onlyEvents: Refusal | undefined;
 
   constructor(source: Source, plan: Plan, options: FileOptions) {
     this.#source = source;
+    this.#number = plan.newSource();
     this.#plan = plan;
     this.#options = options;
     this.#formats = createFormats(options);
   }
 
-  async read(): Promise<void> {
+  async read(maxBytes?: number): Promise<void> {
+    let bytes = 0;
     for await (const record of this.#source.records()) {
+      if (maxBytes !== undefined && bytes > maxBytes) return this.#endLargeObject();
+      bytes += record.bytes;
       this.#readRecord(record);
       this.#options.onProgress?.(record.bytes);
     }
@@ -121,6 +151,7 @@ class SourceReader {
       this.#plan.nameRows(this.#name(undefined));
     }
     if (this.#count > 0) return;
+    if (this.#onlyEvents !== undefined) throw this.#onlyEvents;
     // Coding agents leave files with only a title beside their sessions.
     if (!['', 'Claude Code', 'mapped rows'].includes(this.#skippedFormat)) {
       throw new Refusal(
@@ -172,9 +203,13 @@ class SourceReader {
     const record = objectIn(value);
     const format = at(place, () => {
       const found = this.#formats.find(({ recognises }) => recognises(record));
-      if (found === undefined) throw new UnknownFormat(value);
+      if (found === undefined && !isEvent(record)) throw new UnknownFormat(value);
       return found;
     });
+    if (format === undefined) {
+      this.#onlyEvents ??= new Refusal(`${place}: ${new UnknownFormat(value).message}`);
+      return this.#plan.note(place, eventNote(record));
+    }
     const wasRecognised = this.isRecognised;
     this.isRecognised = true;
     const note = (text: string): void => this.#plan.note(place, (this.#lastNote = text));
@@ -210,7 +245,7 @@ class SourceReader {
         }
         const formerId = this.#count > count ? this.#formerId(piece, record) : undefined;
         const file = copy === SHARED_COPY ? this.#source.label : undefined;
-        const origin = { place, copy, file, formerId, format: format.name };
+        const origin = { place, copy, file, formerId, format: format.name, source: this.#number };
         const named = merged(ownersOf(piece, fields), owners);
         this.#plan.add(id, { settings, ...piece }, { ...origin, owners: named });
       });
