@@ -55,7 +55,8 @@ export async function summarise(rows: MemoryRows, stampMs: number): Promise<numb
   };
   // The cost is counted above, so the calls need no record.
   const writes = { begin: async () => ({ kind: 'unrecorded' }), end: async () => undefined };
-  const upstream = { api: 'openai', reader: reportReader('dummy'), timeoutMs: 60_000, call };
+  const sizes = { of: async () => ({ source: 'default' }), observe() {} };
+  const upstream = { api: 'openai', sizes, reader: reportReader('dummy'), timeoutMs: 60_000, call };
   const parts: object = {
     router: { upstreamOf: async () => upstream },
     store: { summaries, atomicCalls: async () => writes },

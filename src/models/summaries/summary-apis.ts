@@ -10,7 +10,10 @@ export interface SummaryRequest {
 }
 
 export interface Completion {
-  readonly choices?: readonly { message?: { content?: unknown }; finish_reason?: string }[];
+  readonly choices?: readonly {
+    message?: { content?: unknown; reasoning_content?: unknown; reasoning?: unknown };
+    finish_reason?: string;
+  }[];
   readonly usage?: {
     readonly prompt_tokens?: number;
     readonly total_tokens?: number;

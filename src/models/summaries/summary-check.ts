@@ -57,6 +57,20 @@ export function withExcerpts(base: string, transcript: string, chars: number): s
   return [base, '', EXCERPTS_HEADING, ...lines].join('\n').trim();
 }
 
+export function withoutExcerpts(summary: string): string {
+  return summary.split(EXCERPTS_HEADING, 1).join('').trim();
+}
+
+/** At most `count` runs of whole sentences or lines, which together are the text. */
+export function partsOf(text: string, count: number): string[] {
+  const sentences = text.split(/(?<=[.!?؟।] |[。！？\n])/u);
+  const each = Math.ceil(sentences.length / count);
+  const parts: string[] = [];
+  for (let at = 0; at < sentences.length; at += each)
+    parts.push(sentences.slice(at, at + each).join(''));
+  return parts;
+}
+
 /** Each `line` begins with the speaker of its message, so that a quotation keeps its source. */
 function sentencesOf(transcript: string): { text: string; line: string }[] {
   const sentences = transcript.split(/\n(?! )/).flatMap((entry) => {

@@ -1,29 +1,40 @@
-/**
- * Memory of the answers that failed the check of a summary. It bounds the paid calls for one piece,
- * and finds the models that fail again and again.
- */
-import { createHash } from 'node:crypto';
+/** The ways in which a call for a summary fails, and the report of a model that keeps failing. */
 import { LruCache } from '../../base/lru-cache.ts';
-import type { Piece } from '../../service/index.ts';
 
-/** Rounds of two calls for a piece. A further round needs a change of the context. */
-const ROUNDS_MAX = 2;
 /** Pieces in a row after which a model is reported, and for how long. */
 const [STREAK_MIN, REPORT_MS] = [3, 3_600_000];
 const ENTRIES_MAX = 50_000;
 
-interface Rounds {
-  /** The start of the piece. */
-  readonly start: string;
-  /** All that the last round depended on. */
-  readonly state: string;
-  readonly count: number;
+export const FAULTS = {
+  cutOff: {
+    hint: 'Your last answer was too long and was cut off. Be much briefer.',
+    fact: 'wrote summaries that exceed summary_tokens',
+  },
+  lossy: {
+    hint: 'Your last answer left out the summary so far. Repeat its facts, then add the new ones.',
+    fact: 'wrote texts that lose much of the last summary',
+  },
+} as const;
+
+/** Of an answer that fails the check. */
+export type Fault = keyof typeof FAULTS;
+
+/** A call without an answer, whose cause may be the text that it had. */
+export interface Failure {
+  /** `breakdown`: a timeout or an error of the server, which an outage causes too. */
+  readonly kind: 'refusal' | 'breakdown';
   readonly error: Error;
+  /** A refusal that came as an answer. */
+  readonly isPaid: boolean;
+  /** The answer has ended normally, without a text. */
+  readonly isEmpty?: boolean;
+}
+
+export function modelError(model: string, fact: string): Error {
+  return new Error(`the model ${model} ${fact}: set FASTPACA_SUMMARY_MODEL to another one`);
 }
 
 export class SummaryFaults {
-  /** By context. */
-  readonly #rounds = new LruCache<Rounds>(ENTRIES_MAX, () => 1);
   /** By model: pieces in a row for which it wrote no usable summary. */
   readonly #streaks = new LruCache<number>(ENTRIES_MAX, () => 1);
   #report: { readonly model: string; readonly reason: string; readonly until: number } | undefined;
@@ -35,22 +46,6 @@ export class SummaryFaults {
       : null;
   }
 
-  /** Throws the error of the last round, if that was the last one for the context as it is. */
-  assertMayAsk(context: string, piece: Piece): void {
-    const rounds = this.#roundsOf(context, piece);
-    if (rounds?.state === stateOf(piece) && rounds.count >= ROUNDS_MAX) throw rounds.error;
-  }
-
-  isLastRound(context: string, piece: Piece): boolean {
-    return (this.#roundsOf(context, piece)?.count ?? 0) + 1 >= ROUNDS_MAX;
-  }
-
-  /** The round has stored nothing. */
-  noteRound(context: string, piece: Piece, error: Error): void {
-    const count = (this.#roundsOf(context, piece)?.count ?? 0) + 1;
-    this.#rounds.keep(context, { start: startOf(piece), state: stateOf(piece), count, error });
-  }
-
   /** A piece was stored. `error`: why not with the model's own summary. */
   notePiece(model: string, error: Error | null): void {
     const streak = error === null ? 0 : (this.#streaks.get(model) ?? 0) + 1;
@@ -59,18 +54,4 @@ export class SummaryFaults {
     if (error !== null && streak >= STREAK_MIN)
       this.#report = { model, reason: error.message, until: Date.now() + REPORT_MS };
   }
-
-  #roundsOf(context: string, piece: Piece): Rounds | undefined {
-    const rounds = this.#rounds.get(context);
-    return rounds?.start === startOf(piece) ? rounds : undefined;
-  }
-}
-
-function startOf({ range }: Piece): string {
-  return JSON.stringify([range.incarnation, range.from]);
-}
-
-function stateOf({ range, model, summaryTokens, instructions }: Piece): string {
-  const settings = createHash('sha256').update(instructions).digest('base64');
-  return JSON.stringify([range.version, model, summaryTokens, settings]);
 }

@@ -2,23 +2,15 @@
  * Chooses the upstream that writes a summary. A conversation must not reach a provider that does
  * not have its model, so a node with two upstreams does not find out by trying.
  */
-import { listModels } from '../model-list.ts';
 import { UpstreamError, type Upstream } from '../upstream.ts';
 
 /** Anthropic's list lacks aliases such as claude-haiku-4-5. */
 const CLAUDE = /^claude/i;
-const LIST_MS = 60_000;
-
-interface ModelList {
-  readonly ids: readonly string[];
-  readonly expiresAt: number;
-}
 
 export class SummaryRouter {
   readonly #openai: Upstream;
   readonly #anthropic: Upstream;
   readonly #summaryModel: string | null;
-  readonly #lists = new Map<Upstream, ModelList>();
 
   /** One upstream, or OpenAI's and then Anthropic's. */
   constructor([first, second]: readonly Upstream[], summaryModel: string | null) {
@@ -37,7 +29,7 @@ export class SummaryRouter {
       ? [this.#anthropic, this.#openai]
       : [this.#openai, this.#anthropic]) {
       try {
-        if ((await this.#idsAt(upstream)).includes(model)) return upstream;
+        if ((await idsAt(upstream)).includes(model)) return upstream;
       } catch (error) {
         failures.push(error);
       }
@@ -48,18 +40,13 @@ export class SummaryRouter {
     if (model === this.#summaryModel) return this.#openai;
     throw new Error(`no upstream lists the model ${model}: set FASTPACA_SUMMARY_MODEL`);
   }
+}
 
-  async #idsAt(upstream: Upstream): Promise<readonly string[]> {
-    const known = this.#lists.get(upstream);
-    if (known !== undefined && known.expiresAt > Date.now()) return known.ids;
-    const models = await listModels(upstream).catch((error) => {
-      if (hasNoList(upstream, error)) return [];
-      throw error;
-    });
-    const ids = models.map(({ id }) => id);
-    this.#lists.set(upstream, { ids, expiresAt: Date.now() + LIST_MS });
-    return ids;
-  }
+function idsAt(upstream: Upstream): Promise<readonly string[]> {
+  return upstream.sizes.list.ids().catch((error) => {
+    if (hasNoList(upstream, error)) return [];
+    throw error;
+  });
 }
 
 /** A server may have no list, or give it only to callers with a key of their own. */

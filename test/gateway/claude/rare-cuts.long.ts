@@ -219,7 +219,7 @@ test('the summary of a model that only the first upstream lists is written there
   const upstream = (api: string, id: string) => ({
     api,
     hasKey: true,
-    call: async () => ({ data: [{ id }] }),
+    sizes: { list: { ids: async () => [id] } },
   });
   const router = new SummaryRouter(
     [

@@ -19,7 +19,7 @@ async function get(path: string): Promise<Json> {
 async function fill(id: string, model = REQUEST.model): Promise<void> {
   const messages = Array.from({ length: 30 }, (_, i) => ({
     role: i % 2 ? 'assistant' : 'user',
-    content: `${id} ${i} ${'and so on '.repeat(60)}`,
+    content: `${id} ${i} ${'many more words '.repeat(60)}`,
   }));
   const create = { token_budget: 2000, model, policy: { strategy: 'summary' } };
   const url = `/v1/contexts/${id}/messages`;
@@ -61,7 +61,7 @@ async function startJob(t: TestContext, { hasBoth = false, more = {} } = {}) {
 
 test('a summary is written through Messages, and billed with its cache counts', async (t) => {
   const { anthropic } = await startJob(t);
-  const usage = { input_tokens: 100, cache_read_input_tokens: 4000, output_tokens: 10 };
+  const usage = { input_tokens: 100, cache_read_input_tokens: 6000, output_tokens: 10 };
   const content = [THINKING, text('Said by '), text('Claude.')];
   anthropic.next.push((seen) => json(seen, { content, stop_reason: 'end_turn', usage }));
   await fill('plain');
@@ -73,8 +73,8 @@ test('a summary is written through Messages, and billed with its cache counts', 
   assert.equal(typeof body['system'], 'string');
   assert.match(JSON.stringify(body['messages']), /^\[{"role":"user","content":"<new_messages>/);
   const { calls } = await get('plain/costs?include=usd');
-  const call = calls.find(({ cached_tokens }: Json) => cached_tokens === 4000);
-  assert.deepEqual([call.input_tokens, call.usd], [4100, 0.00055]);
+  const call = calls.find(({ cached_tokens }: Json) => cached_tokens === 6000);
+  assert.deepEqual([call.input_tokens, call.usd], [6100, 0.00075]);
 });
 
 test('thinking that takes all the room gets more, and a long prompt is shortened', async (t) => {

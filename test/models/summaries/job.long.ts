@@ -189,7 +189,7 @@ const QUIRKS: Record<string, (request: Request) => Reply | false> = {
     room < 2000 && said('<think>Well', { finish_reason: 'length' }),
 };
 for (const [name, quirk] of Object.entries(QUIRKS)) {
-  test(`a model that ${name} gets other requests, and later contexts get them at once`, async (t) => {
+  test(`a model that ${name} gets other requests, and no other tenant does`, async (t) => {
     let quirks = 0;
     const { state } = await startJob(
       t,
@@ -199,9 +199,9 @@ for (const [name, quirk] of Object.entries(QUIRKS)) {
     await fill(id);
     await summarised(id);
     const first = quirks;
-    await fill(`${id}-too`);
-    await summarised(`${id}-too`);
-    assert.deepEqual([first > 0, quirks, state().error], [true, first, null]);
+    await fill(`${id}-too`, { tenant: 'other' });
+    await until('its own lesson', () => quirks > first && state().backlog === 0);
+    assert.deepEqual([first > 0, state().error], [true, null]);
   });
 }
 
@@ -303,24 +303,62 @@ test('a model that always refuses loses no fact, and shows in the state until it
   await until('the recovery', () => state().state === 'ok');
 });
 
-test('a refused piece waits for a write if the summary has no room for excerpts', async (t) => {
-  let refuses = true;
-  const { state, requests } = await startJob(t, (request) => {
-    if (!hasSummary(request)) return said(`${factsIn(request).join(' ')}${' so'.repeat(290)}`);
-    return refuses ? said(SORRY) : echo(request);
-  });
-  await fill('full');
+test('a full summary makes room for excerpts after four answers that lose it', async (t) => {
+  const { requests } = await startJob(t, (request) =>
+    said(hasSummary(request) ? SORRY : `${factsIn(request).join(' ')}${' so'.repeat(290)}`),
+  );
+  await fill('full', { count: 2 });
+  await tell('full', 2, 28);
   await summarised('full');
   await tell('full', 30);
-  await until('two rounds', () => requests.filter(hasSummary).length === 4);
-  for (let retries = 0; retries < 3; retries++) {
-    const at = state().error?.at;
-    await until('a retry', () => state().error?.at !== at);
+  await summarised('full', 40);
+  assert.equal(requests.filter(hasSummary).length, 4);
+});
+
+const echoWords = ({ messages }: Request): Reply =>
+  said([...new Set(messages[1]?.content.match(/[\w-]+/g))].join(' '));
+const FILTERS: Record<string, Reply> = {
+  filtered: said('The user', { finish_reason: 'content_filter' }),
+  forbidden: refusal(400, "The prompt triggered Azure OpenAI's content management policy."),
+  unanswered: said(''),
+  slow: refusal(504, 'Gateway Timeout'),
+};
+for (const [name, reply] of Object.entries(FILTERS)) {
+  // `echo` answers the control call without a text.
+  const answer = name === 'filtered' ? echo : echoWords;
+  for (const fact of ['F0', 'F13']) {
+    test(`summaries go on after the ${name} message ${fact}, and keep all others`, async (t) => {
+      const isBad = (request: Request) =>
+        name === 'slow'
+          ? JSON.stringify(request).split('<new_messages>')[1]?.includes(`${fact} `)
+          : factsIn(request).includes(fact);
+      const { requests, state, logs } = await startJob(t, (request) =>
+        isBad(request) ? reply : answer(request),
+      );
+      const id = `${name}-${fact.toLowerCase()}`;
+      await fill(id);
+      await tell(id, 30);
+      await until('the end of the job', () => state().backlog === 0);
+      const facts = factsIn((await send('GET', `${id}/context`)).messages);
+      assert.equal(facts.filter((each) => each !== fact).length, 39);
+      assert.deepEqual([facts.includes(fact), state().state], [name === 'slow', 'ok']);
+      assert.match(JSON.stringify(logs), /summary_skipped/);
+      assert.ok(requests.length <= 35, `${requests.length} calls`);
+    });
   }
-  assert.deepEqual([requests.filter(hasSummary).length, state().state], [4, 'failing']);
-  refuses = false;
-  await tell('full', 40, 2);
-  await summarised('full', 42);
+}
+
+test('a summary that the filter refuses loses only the part with that text', async (t) => {
+  const { state } = await startJob(t, (request) => {
+    if (JSON.stringify(request).includes('Rude')) return refusal(400, 'Filtered');
+    return said(`${factsIn(request).join(' ')}.${hasSummary(request) ? '' : ' Rude words.'}`);
+  });
+  await fill('spoilt');
+  await summarised('spoilt');
+  await tell('spoilt', 30);
+  await summarised('spoilt', 40);
+  await until('the recovery', () => state().state === 'ok');
+  assert.doesNotMatch(JSON.stringify(await send('GET', 'spoilt/context')), /Rude/);
 });
 
 test("a context's own instructions may make a summary forget", async (t) => {
@@ -387,11 +425,14 @@ test('a wrong key shows in the state without its text, and a timeout does not sh
   assert.equal(state().error?.reason, 'the upstream answered 401: check FASTPACA_UPSTREAM_KEY');
   assert.ok(logs.length > 0 && !JSON.stringify(logs).includes(KEY));
   reply = refusal(504, 'The request took too long.');
-  await until('the timeout', () => /504/.test(`${state().error?.reason}`));
+  await until(
+    'the control',
+    () => requests.filter((each) => factsIn(each).length === 0).length > 1,
+  );
   reply = null;
   await summarised('keyed');
   await until('the recovery', () => state().state === 'ok');
-  assert.equal(new Set(requests.map((request) => JSON.stringify(request))).size, 1);
+  assert.deepEqual(requests.at(-1), requests[0]);
 });
 
 test('a wrong model keeps the job failing while others get their summaries', async (t) => {

@@ -9,6 +9,7 @@ import { SUMMARY_APIS, type SummaryRequest } from '../../../src/models/summaries
 import { SummaryFaults } from '../../../src/models/summaries/summary-faults.ts';
 import { SummaryJob } from '../../../src/models/summaries/summary-job.ts';
 import { SummaryRouter } from '../../../src/models/summaries/summary-router.ts';
+import { ModelSizes } from '../../../src/models/sizes.ts';
 import { UpstreamError, type Upstream } from '../../../src/models/upstream.ts';
 import { reportReader, type Piece } from '../../../src/service/index.ts';
 
@@ -51,6 +52,7 @@ function summariser(replies: object[], changes: Partial<Piece> = {}, models = ['
       return typeof reply === 'function' ? reply(signal) : reply;
     },
   };
+  const sizes = new ModelSizes(upstream as unknown as Upstream);
   const store = {
     attention: { listen: () => () => {} },
     atomicCalls: () => ({
@@ -60,7 +62,7 @@ function summariser(replies: object[], changes: Partial<Piece> = {}, models = ['
     }),
     summaries: {
       async piece(_id: string, { tokens }: { tokens: number }) {
-        seen.sizes.push(tokens);
+        if (tokens > 16) seen.sizes.push(tokens);
         return { ...PIECE, ...changes };
       },
       density: async () => ({ unit: 'words', unitsPerToken: 1, charsPerToken: 4 }),
@@ -71,7 +73,7 @@ function summariser(replies: object[], changes: Partial<Piece> = {}, models = ['
   const options = {
     store,
     model: null,
-    router: { upstreamOf: async () => upstream },
+    router: { upstreamOf: async () => ({ ...upstream, sizes }) },
     metrics: { modelCalled() {} },
     logger: { warn() {} },
   };
@@ -93,18 +95,14 @@ test('a context without a model gets none of several', async () => {
   await assert.rejects(summariser([]).step('c', ''), /a context has no model/);
 });
 
-test('a stated limit holds for other contexts only after a success, and for an hour', async (t) => {
+test('a stated limit holds for an hour, but not for a context that has succeeded with more', async (t) => {
   t.mock.timers.enable({ apis: ['Date'] });
-  const { seen, step } = summariser([tooLong(1000)]);
-  for (const context of ['a', 'b', 'a', 'b']) await step(context);
+  const { seen, step } = summariser([said('Fine.'), tooLong(1000)]);
+  for (const context of ['large', 'a', 'a', 'b', 'large']) await step(context);
   await step('b', 'other');
-  t.mock.timers.tick(HOUR_MS);
+  t.mock.timers.tick(HOUR_MS + 1);
   await step('a');
-  assert.deepEqual(seen.sizes, [15_820, 15_820, 320, 320, 15_820, 15_820]);
-  assert.deepEqual(
-    seen.requests.map(({ max_tokens }) => max_tokens),
-    [400, 400, 250, 250, 400, 400],
-  );
+  assert.deepEqual(seen.sizes, [15_820, 15_820, 320, 320, 15_820, 15_820, 15_820]);
 });
 
 test('a limit that the refusal only quotes from the conversation is not believed', async () => {
@@ -150,13 +148,13 @@ test('a prompt counts as shortened only if a plausible count is far below both i
   const rows = [
     [1024, 4000, 16_000, 0],
     [1023, 4000, 16_000, 1],
-    [1024, 2048, 16_000, 1],
-    [1024, 4000, 8192, 1],
+    [1024, 900, 16_000, 1],
+    [1024, 4000, 2048, 1],
   ] as const;
   for (const [prompt_tokens, tokens, chars, stored] of rows) {
     const { seen, step } = summariser([said('Fine.', 'stop', { prompt_tokens })], {
       tokens,
-      transcript: 'a'.repeat(chars),
+      transcript: ' a'.repeat(chars / 2),
     });
     await step();
     assert.equal(seen.stored.length, stored);
@@ -219,7 +217,9 @@ test('the start of a cut answer replaces a full summary only if it keeps its fac
   const padded = (text: string) => text + ' so'.repeat(500);
   const after = (text: string) =>
     summariser(Array(2).fill(said(padded(text), 'length')), { summary: padded('A-1 A-2 A-3.') });
-  await assert.rejects(after('Other.').step(), /exceed summary_tokens/);
+  const other = after('Other.');
+  await other.step();
+  assert.match(String(other.seen.stored), /^A-1 A-2 A-3\..*Code 42/s);
   const { seen, step } = after('A-1 A-2.');
   await step();
   assert.match(String(seen.stored), /^A-1 A-2\..*A-3.*Code 42/s);
@@ -269,22 +269,60 @@ test('an answer of Messages is read with its cached input, its hidden thinking a
   );
 });
 
-test('a piece that failed twice is asked for again after any change that may mend it', () => {
-  const faults = new SummaryFaults();
-  for (let i = 0; i < 2; i++) faults.noteRound('c', PIECE, new Error('lossy'));
-  assert.throws(() => faults.assertMayAsk('c', PIECE), /lossy/);
-  const moved = (name: string) => ({ ...PIECE, range: { ...PIECE.range, [name]: 2 } });
-  for (const change of [
-    { model: 'n' },
-    { summaryTokens: 9 },
-    { instructions: 'New' },
-    moved('version'),
-  ])
-    faults.assertMayAsk('c', { ...PIECE, ...change });
-  assert.deepEqual(
-    ['version', 'from', 'incarnation'].map((name) => faults.isLastRound('c', moved(name))),
-    [true, false, false],
-  );
+test('a model that answers nothing gets five calls, and one more after an hour and a write', async (t) => {
+  t.mock.timers.enable({ apis: ['Date'] });
+  const piece = { range: { ...PIECE.range }, instructions: 'Old' };
+  const { seen, step } = summariser(Array(99).fill(said('')), piece);
+  const callsAfter = async (writes: number, ms: number) => {
+    t.mock.timers.tick(ms);
+    for (let i = 0; i < 10; i++) {
+      piece.range.version += writes;
+      await step().catch(() => {});
+    }
+    return seen.requests.length;
+  };
+  assert.equal(await callsAfter(0, 0), 5);
+  assert.equal(await callsAfter(0, HOUR_MS), 5);
+  assert.equal(await callsAfter(1, 0), 6);
+  piece.instructions = 'New';
+  assert.equal(await callsAfter(1, 0), 11);
+  assert.deepEqual(seen.stored, []);
+});
+
+test('no outage, wrong key or wrong model changes the summary, however long it lasts', async () => {
+  for (const status of [0, 400, 401, 403, 404, 429, 500, 503, 504]) {
+    for (const length of [1, 2, 3, 30]) {
+      const errors = Array.from({ length }, () => refusal(status));
+      const { seen, step } = summariser(errors, { tokens: 20 });
+      while (seen.stored.length === 0) await step().catch(() => {});
+      assert.deepEqual([seen.stored, seen.requests.at(-1)], [['Fine.'], seen.requests[0]]);
+    }
+  }
+});
+
+test('thoughts that the usage does not count get room too', async () => {
+  for (const thought of [
+    { reasoning_content: 'Hm' },
+    { reasoning: 'Hm' },
+    { content: '<think>Hm</think>Half' },
+  ]) {
+    const message = { content: 'Half', ...thought };
+    const { seen, step } = summariser([{ choices: [{ message, finish_reason: 'length' }] }]);
+    await step();
+    await step();
+    assert.equal(seen.requests[1]?.max_tokens, 8592);
+  }
+});
+
+test('the last call for a piece lacks the excerpts that the model may have declined', async () => {
+  const summary = 'Order A-1.\n\nExcerpts of later messages:\nuser: Bad B-1 B-2 B-3.';
+  const { seen, step } = summariser([...Array(3).fill(said('Sorry.')), said('Order A-1, 42.')], {
+    summary,
+  });
+  await assert.rejects(step());
+  await step();
+  assert.doesNotMatch(JSON.stringify(seen.requests[3]), /Bad/);
+  assert.deepEqual(seen.stored, ['Order A-1, 42.']);
 });
 
 test('a model is reported after three faults in a row, until its own success or for an hour', (t) => {
@@ -303,14 +341,14 @@ test('a model is reported after three faults in a row, until its own success or 
   assert.equal(faults.complaint, null);
 });
 
-test('a summary goes to the upstream that lists its model, and a list holds for a minute', async (t) => {
+test('a summary goes to the upstream that lists its model, and the list is cached', async (t) => {
   t.mock.timers.enable({ apis: ['Date'] });
   const listing = (api: string, list: string[] | number, hasKey = true) => {
     const call = async () =>
       typeof list === 'number'
         ? Promise.reject(refusal(list))
         : { data: list.map((id) => ({ id })) };
-    return { api, hasKey, call } as unknown as Upstream;
+    return { api, hasKey, sizes: new ModelSizes({ call, url: '' }) } as unknown as Upstream;
   };
   const ids = ['both', 'claude-both', 'claude-proxied'];
   const router = new SummaryRouter(
