@@ -3,6 +3,7 @@
  * order. It does not validate. Total: other text gives wrong spans within the same bounds.
  * Apply reads the spans, so a change of them needs a new command format.
  */
+import { ExactNumber } from './exact-json.ts';
 import { readUtf8 } from './codec.ts';
 
 export type JsonObject = Readonly<Record<string, unknown>>;
@@ -40,7 +41,12 @@ const NAME_BYTES_MAX = 1024;
 const STRING_LOOP_BYTES = 32;
 
 export function isObject(value: unknown): value is JsonObject {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
+  return (
+    typeof value === 'object' &&
+    value !== null &&
+    !Array.isArray(value) &&
+    !(value instanceof ExactNumber)
+  );
 }
 
 /** The members of an object; none for any other value. */
@@ -190,9 +196,13 @@ export function nameIn(bytes: Uint8Array, { start, end }: Span): string | null {
 }
 
 /** The value of a JSON text; `fallback` if the text is not JSON. */
-export function parseOr(text: string, fallback: unknown): unknown {
+export function parseOr(
+  text: string,
+  fallback: unknown,
+  parse: (text: string) => unknown = JSON.parse,
+): unknown {
   try {
-    return JSON.parse(text);
+    return parse(text);
   } catch {
     return fallback;
   }

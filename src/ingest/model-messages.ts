@@ -1,4 +1,5 @@
 /** The messages of a model's API as they are written. Each is parsed at most once, when it is read. */
+import { parseExact } from '../base/exact-json.ts';
 import { asObject, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
 
@@ -26,7 +27,7 @@ export class WireMessage {
 
   /** Empty unless it is an object. Throws ApiError invalid_json. */
   get value(): JsonObject {
-    return (this.#value ??= asObject(parseJson(this.json, () => {})));
+    return (this.#value ??= asObject(parseJson(this.json, () => {}, parseExact)));
   }
 
   /** A value to change. Written again, it has the same numbers, also those that a double cannot hold. */

@@ -14,13 +14,13 @@ function invalidJson(reason: string): ApiError {
 }
 
 /** Parses a body. `scan` runs first, to bound the nesting before JSON.parse allocates for it. Throws ApiError invalid_json. */
-export function parseJson(body: Buffer, scan: () => void): unknown {
+export function parseJson(body: Buffer, scan: () => void, parse: (text: string) => unknown = JSON.parse): unknown {
   if (body.length === 0) throw invalidJson('it is empty');
   if (!isUtf8(body)) throw invalidJson('it is not UTF-8');
   if (body[0] === 0xef) throw invalidJson('it starts with a byte order mark');
   scan();
   try {
-    return JSON.parse(body.toString());
+    return parse(body.toString());
   } catch (error) {
     throw invalidJson(messageOf(error));
   }

@@ -10,6 +10,7 @@
  * 5. Reasoning shares a turn with the message that it led to. Any other message is one turn; an empty one is none.
  * 6. A system note keeps its place. Where a format has no system messages, it is text of the user.
  */
+import { isDirective } from '../base/parts/directives.ts';
 import { fitsWithoutId } from '../base/parts/call-pairs.ts';
 import { speakerNamed, type Speaker } from '../base/roles.ts';
 import { NO_ID } from '../base/parts/tool-parts.ts';
@@ -46,6 +47,8 @@ interface Message {
   readonly isOfClaude: boolean;
   readonly isLegacy: boolean;
   readonly isSpelt: boolean;
+  /** A directive in a format without system messages. It keeps its place, even beside the system prompt. */
+  readonly isDirective: boolean;
   readonly read: WindowRead | undefined;
   /** It tells where each of the model's answers begins. */
   readonly hasSteps: boolean;
@@ -125,6 +128,7 @@ export class TurnBuilder {
       isOfClaude: speaker === 'assistant' && isAnswerOfClaude(parts),
       isLegacy,
       isSpelt: element.spelt != null,
+      isDirective: speaker === 'system' && !this.format.hasSystemMessages && element.spelt != null && isDirective({ role: speaker, parts: parts.map(({ value }) => value), spelt: element.spelt }),
       read,
       hasSteps,
       steps: hasSteps && keepsSteps && speaker === 'assistant' ? uiSteps(parts, shown, row) : NO_STEPS,
@@ -153,7 +157,7 @@ export class TurnBuilder {
       if (spelt === null || kept !== null) return;
       // A message of which no translation shows anything needs a turn too.
       if (message.speaker === 'assistant') this.touched.add(this.assistantTurn());
-      else if (message.speaker === 'system') this.systemTurn(message, this.opening.isNote);
+      else if (message.speaker === 'system' && !message.isDirective) this.systemTurn(message, this.opening.isNote);
       else this.userTurn();
     }
     const passage = joinPassages(this.touched);
@@ -276,7 +280,7 @@ export class TurnBuilder {
   }
 
   private addSystemText(message: Message, text: string): void {
-    const isNote = !message.isLegacy && this.opening.isNote;
+    const isNote = message.isDirective || (!message.isLegacy && this.opening.isNote);
     if (!isNote || this.format.hasSystemMessages) return void this.systemTurn(message, isNote).texts.push(text);
     this.thinking.rewrite();
     this.userTurn().content.push(noteText(text));

@@ -1,4 +1,5 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
+import { parseExact } from '../base/exact-json.ts';
 import { decoded } from '../base/codec.ts';
 import { CALIBRATION_ONE, NO_BUDGET, decodeMessageRow, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
 import { savingsJson, tokenizerOf } from '../ingest/index.ts';
@@ -43,7 +44,7 @@ export function renderMessage(seq: number | null, row: MessageRow, kept: readonl
 
 /** An answer with `messages`, with their parts as OpenAI items. Only this one parses the text of clients. */
 export function withItems(body: Buffer): Buffer {
-  const answer = JSON.parse(body.toString()) as { readonly messages: readonly ItemMessage[] };
+  const answer = parseExact(body.toString()) as { readonly messages: readonly ItemMessage[] };
   const messages = answer.messages.map((message) => ({ ...message, parts: itemsOfMessage(message, { isPlain: true }) }));
   return Buffer.from(`${JSON.stringify({ ...answer, messages })}\n`);
 }

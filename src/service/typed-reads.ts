@@ -4,6 +4,7 @@
  */
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
+import { parseExact } from '../base/exact-json.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { JsonObject } from '../base/json.ts';
 import { DEFAULT_CONFIG, type Strategy } from '../contexts/index.ts';
@@ -122,7 +123,7 @@ export class TypedReads {
   ) {
     const query = { ...range, toSeq: null, afterVersion: null };
     const answer = await this.#reads.read(id, { verb: 'messages', query }, freshness, client);
-    const page: { messages: StoredMessage[]; next_seq: number | null } = JSON.parse(
+    const page: { messages: StoredMessage[]; next_seq: number | null } = parseExact(
       String(await bytesOf(this.#attachments.render(id, answer, files))),
     );
     return { messages: page.messages, nextSeq: page.next_seq };
@@ -140,7 +141,7 @@ export class TypedReads {
       freshness,
       client,
     );
-    const { messages }: { messages: StoredMessage[] } = JSON.parse(
+    const { messages }: { messages: StoredMessage[] } = parseExact(
       String(await bytesOf(this.#attachments.renderTail(id, answer, files))),
     );
     return { messages, mayHaveFiles: answer.mayHaveAttachments === true };

@@ -14,7 +14,7 @@ import { PartialWindow } from './partial-window.ts';
 import { forEachSeq, gaps, lastOf, within, withRange } from '../../base/seq-ranges.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { namesTools, tokensOf } from './shrink-results.ts';
-import { addRun, isHiddenAlone, show } from './skip-parts.ts';
+import { addRun, isHiddenAlone, show, SPARES_DIRECTIVES } from './skip-parts.ts';
 import { takesSummaries } from './summary-ranges.ts';
 import { floorIn, UnitSet } from './unit-set.ts';
 import type { CutKind } from '../records/window-history.ts';
@@ -162,7 +162,7 @@ export function cutWindow(input: CutInput): CutWindow {
 }
 
 /** The window after one more run of skip_parts; the items are shown by it. */
-function skipParts({ config, cost, lastSeq, leadingSeq }: CutInput, window: WindowState, units: UnitSet): WindowState {
+function skipParts({ config, cost, lastSeq, leadingSeq, keepsTasks }: CutInput, window: WindowState, units: UnitSet): WindowState {
   const { items } = units;
   const { skipKinds, savings } = config.policy;
   const before = units.turnStart > 0 ? units.turnStart : Math.max(0, items[units.newest]?.place ?? 0);
@@ -173,6 +173,7 @@ function skipParts({ config, cost, lastSeq, leadingSeq }: CutInput, window: Wind
     next = withShrink(window, { maskedBefore, keepTools: savings.keepTools });
     kinds = skipKinds.filter((kind) => !namesTools(kind));
   }
+  if (keepsTasks === true) kinds = [SPARES_DIRECTIVES, ...kinds];
   next = { ...next, stripped: addRun({ before, through: lastSeq, kinds }, window.stripped, items, leadingSeq) };
   if (next.shrink !== undefined || next.reduced !== undefined) show(items, next, leadingSeq);
   return next;
@@ -258,7 +259,8 @@ function read({ source, window, lastSeq, leadingSeq }: CutInput, first: FirstMes
   if (firstSeq === 0) return { items: readWindow(source, window, lastSeq), window, clipped: false };
   const pinned = window.pinned.filter((seq) => seq <= leadingSeq);
   forEachSeq(gaps(window.excluded, window.firstSeq, leadingSeq + 1), (seq) => pinned.push(seq));
-  pinned.push(...first.seqs.filter((seq) => seq < firstSeq));
+  const staying = [...first.seqs, ...(first.directives ?? [])].filter((seq) => seq > leadingSeq && seq < firstSeq);
+  pinned.push(...staying.toSorted((a, b) => a - b));
   const clipped: WindowState = { ...window, firstSeq, pinned, excluded: within(window.excluded, firstSeq, lastSeq + 1) };
   const items = readWindow(source, clipped, lastSeq);
   const newest = items.at(-1)?.unit;

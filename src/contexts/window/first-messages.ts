@@ -13,6 +13,7 @@ import { textOf } from '../../base/codec.ts';
 import { forEachSeq, lastOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
+import { findDirectives } from './find-directives.ts';
 import { isOfModel, isQuestion } from './floor.ts';
 import { loneTaskMax, tasksAmong, TASKS_SHARE, type UserMessage } from './tasks.ts';
 import type { RowSource } from './window-items.ts';
@@ -33,6 +34,8 @@ export interface FirstMessages {
   readonly end: number;
   /** Pinned too, ascending. */
   readonly tasks?: readonly number[];
+  /** They stay under any policy. Ascending. */
+  readonly directives?: readonly number[];
 }
 
 export const NO_FIRST_MESSAGES: FirstMessages = { seqs: [], tokens: 0, end: 0 };
@@ -48,11 +51,17 @@ export interface FirstMessagesInput {
   readonly keepsTasks?: boolean;
 }
 
-/** The first messages, and the tasks if the context keeps them. For those it reads the whole window. */
+/** The first messages. If the context keeps tasks, also those and its directives, for which it reads the whole window. */
 export function findPinned(source: RowSource, input: FirstMessagesInput): FirstMessages {
+  if (input.keepsTasks !== true) return findFirstMessages(source, input);
+  const directives = findDirectives(source, input.window, input.lastSeq);
+  return { ...findWithTasks(source, input), directives };
+}
+
+function findWithTasks(source: RowSource, input: FirstMessagesInput): FirstMessages {
   const { window, policy, budget, cost } = input;
   const first = findFirstMessages(source, input);
-  if (input.keepsTasks !== true || !policy.pin || policy.strategy === 'manual') return first;
+  if (!policy.pin || policy.strategy === 'manual') return first;
   const { messages, hasTools, promptTokens } = readUserMessages(source, input);
   const counted = (budget * CALIBRATION_ONE) / cost.calibration;
   let room = TASKS_SHARE * (counted - promptTokens - first.tokens);

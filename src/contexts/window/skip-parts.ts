@@ -3,9 +3,11 @@
  * either part stays, the other stays too. What an older run took out stays out: a result that arrives for a call that has
  * gone goes as well, even if a later run would keep the two.
  */
+import { isDirectiveKind } from '../../base/parts/directives.ts';
 import { leaveSteps, limitResults } from './floor.ts';
 import { rowParts } from '../records/message.ts';
 import type { PartInfo, Place } from '../records/message.ts';
+import { unmarked } from '../records/part-marks.ts';
 import { shrinkItems } from './shrink-results.ts';
 import { NONE_SHRUNK } from './window-items.ts';
 import type { WindowItem } from './window-items.ts';
@@ -16,6 +18,8 @@ import { callPartOf } from '../records/tool-calls.ts';
 const RUNS_MAX = 4;
 const RUN_KINDS_MAX = 256;
 const STAYS = -1;
+/** Among the kinds of a run: it spares directives, though `tool` begins `tool_removal`. No policy has an empty kind. */
+export const SPARES_DIRECTIVES = '';
 
 /** Parts of a message, and for each the index of the run that took it out, or STAYS. */
 interface StrippedParts {
@@ -111,7 +115,8 @@ function applyRun(run: Stripped, index: number, stripped: ReadonlyMap<Place, Str
 }
 
 function matches(kind: string, prefixes: readonly string[]): boolean {
-  return prefixes.some((prefix) => kind.startsWith(prefix));
+  if (prefixes.includes(SPARES_DIRECTIVES) && isDirectiveKind(unmarked(kind))) return false;
+  return prefixes.some((prefix) => prefix !== SPARES_DIRECTIVES && kind.startsWith(prefix));
 }
 
 function showWithout(item: WindowItem, { parts, takenBy }: StrippedParts): void {

@@ -118,8 +118,10 @@ export class UnitSet {
   /**
    * Pins the first messages (first-messages.ts). No cut drops them. A read leaves them out while
    * the floor needs their room, so they are back afterwards. Tasks give way first, from the oldest.
+   * Directives never do.
    */
-  pinFirst({ seqs, tasks = [] }: Pick<FirstMessages, 'seqs' | 'tasks'>): void {
+  pinFirst({ seqs, tasks = [], directives = [] }: Omit<FirstMessages, 'tokens' | 'end'>): void {
+    for (const seq of directives) this.keep(seq);
     for (const seq of [...seqs, ...tasks.toReversed()]) {
       const item = this.items.find(({ place }) => place === seq);
       if (item === undefined || !this.keeps(item)) continue;

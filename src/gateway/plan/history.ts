@@ -3,6 +3,7 @@
  * only the new message. Both sides are compared as OpenAI's plain items, so the log may be in any
  * layout, and a program may drop reasoning or respell arguments.
  */
+import { settingChanges } from '../../base/parts/directives.ts';
 import { FILE, itemKey } from '../../base/parts/item-keys.ts';
 import { speakerNamed } from '../../base/roles.ts';
 import { itemsOfMessage, type ItemMessage } from '../../providers/index.ts';
@@ -18,21 +19,28 @@ export interface Item {
   readonly callId: unknown;
   /** Index of its message. */
   readonly owner: number;
+  /** The changes by the directives since the item before, which keys do not show. */
+  readonly settings?: string;
 }
 
 export function itemsOf(messages: readonly ItemMessage[]): Item[] {
+  let settings = '';
   return messages.flatMap((message, owner) => {
+    for (const change of settingChanges(message)) settings += JSON.stringify(change);
     const speaker = speakerNamed(message.role);
     const keys = keysOf(message, speaker);
     // Reasoning and hosted tools are messages of their own in the Responses API.
     const isEmpty = keys.length === 0 && message.parts.every(({ type }) => /text/.test(`${type}`));
     const isAnswer = speaker === 'assistant';
-    return (isEmpty ? [{ key: speaker }] : keys).map(({ key, callId }: Keyed) => ({
+    const items = (isEmpty ? [{ key: speaker }] : keys).map(({ key, callId }: Keyed) => ({
       key,
       callId,
       isAnswer,
       owner,
+      settings,
     }));
+    if (items.length > 0) settings = '';
+    return items;
   });
 }
 
@@ -158,6 +166,11 @@ function common(log: readonly Item[], sent: readonly Item[], { kept, known }: Ov
   const answered = sent.findLastIndex(({ isAnswer }) => isAnswer) + 1;
   const withFile = sent.findIndex(({ key }, i) => i >= answered && key.includes(FILE));
   if (withFile !== -1) more = Math.min(more, withFile - known);
+  // So is a question with other settings.
+  const reset = sent.findIndex(
+    ({ settings }, i) => i >= answered && settings && settings !== log[kept + i - known]?.settings,
+  );
+  if (reset !== -1) more = Math.min(more, reset - known);
   const splits = (items: readonly Item[], at: number): boolean =>
     at > 0 && items[at]?.owner === items[at - 1]?.owner;
   while (known + more > 0 && (splits(log, kept + more) || splits(sent, known + more))) more--;

@@ -6,6 +6,7 @@
  *   request     system     "Hi"     "Hello"     "Cancel it"
  *   plan      rewind to 3, and append "Cancel it"
  */
+import { isDirective } from '../../base/parts/directives.ts';
 import { ApiError } from '../../base/errors.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { speakerNamed } from '../../base/roles.ts';
@@ -334,7 +335,7 @@ export function isSystem({ role }: ItemMessage): boolean {
 }
 
 export function promptOf<T extends ItemMessage>(messages: readonly T[]): T[] {
-  const end = messages.findIndex((message) => !isSystem(message));
+  const end = messages.findIndex((message) => !isSystem(message) || isDirective(message));
   return messages.slice(0, Math.min(PROMPT_MAX, end === -1 ? messages.length : end));
 }
 

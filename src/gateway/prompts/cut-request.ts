@@ -7,6 +7,7 @@
  *
  * The tasks are found in the request, because the window may be of another history.
  */
+import { directivesInForce } from '../../base/parts/directives.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../base/roles.ts';
 import { loneTaskMax, tasksAmong, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
@@ -57,9 +58,11 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   const steps = parted.map((index) => index - 1).filter((index) => !kept.has(index));
   steps.push(request.findLastIndex(isCompaction));
   for (const index of steps.flatMap((i) => stepAround(request, i))) kept.add(index);
+  // One in the tail supersedes none, or it would change the cached start of the request.
+  for (const index of directivesInForce(request.slice(0, tailStart).entries())) kept.add(index);
 
   const promptEnd = promptOf(request).length;
-  // An agent describes its machine in such a message, or changes its tools.
+  // An agent describes its machine in such a message. An unknown block may be a directive.
   const setsUp = (i: number, message: ItemMessage) =>
     isSystem(message) && !alternates && (i < openingEnd || !message.parts.every(isText));
   return request.flatMap((message, i) =>

@@ -2,6 +2,7 @@
  * A program's marks for Claude's prompt cache, which also reach it through OpenRouter or LiteLLM.
  * The log keeps those of all earlier requests, and the API takes only some of them together.
  */
+import { cloneExact } from '../../base/exact-json.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { WireMessage, type MessageList } from '../../ingest/index.ts';
 
@@ -51,7 +52,7 @@ export function markHolders(object: JsonObject): Holder[] {
 
 export function withoutMarks(block: JsonObject): JsonObject {
   if (withInner(block).every((each) => !(MARK in each))) return block;
-  const copy = structuredClone(block);
+  const copy = cloneExact(block);
   for (const each of withInner(copy)) delete each[MARK];
   return copy;
 }

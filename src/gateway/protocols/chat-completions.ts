@@ -1,4 +1,5 @@
 /** OpenAI's Chat Completions in the gateway. Of several choices, the first is stored. */
+import { parseExact } from '../../base/exact-json.ts';
 import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
 import { chatParts, hasValue, isValidField } from '../../base/parts/chat-messages.ts';
 import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
@@ -96,7 +97,7 @@ function messageOf(message: JsonObject): ItemMessage {
   const parts = chatParts(fields, (field) => JSON.stringify(fields[field]), '');
   return {
     role: role === 'function' ? 'tool' : String(role),
-    parts: parts.map(({ json }) => typedPart(JSON.parse(json))),
+    parts: parts.map(({ json }) => typedPart(parseExact(json))),
   };
 }
 

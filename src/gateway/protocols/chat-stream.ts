@@ -2,6 +2,7 @@
  * Puts the answer of Chat Completions together from its chunks. The accumulator of the package
  * openai would keep only the last piece of other servers' reasoning.
  */
+import { cloneExact } from '../../base/exact-json.ts';
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
 import type { Accumulator } from './protocol.ts';
@@ -118,13 +119,13 @@ function addCall(calls: unknown[], piece: unknown): void {
     return addElement(calls, piece);
   const called = piece['function'];
   const begins = piece['id'] ? piece['id'] !== last['id'] : isObject(called) && called['name'];
-  if (begins) calls.push(structuredClone(piece));
+  if (begins) calls.push(cloneExact(piece));
   else merge(last, piece);
 }
 
 function addElement(list: unknown[], element: unknown): void {
   const known = isObject(element) ? continued(list, element) : undefined;
-  if (known === undefined) list.push(structuredClone(element));
+  if (known === undefined) list.push(cloneExact(element));
   else merge(known, element as JsonObject);
 }
 

@@ -1,4 +1,5 @@
 /** Keeps a request of the Messages API valid when it has only a part of its conversation. */
+import { isDirectiveKind } from '../../base/parts/directives.ts';
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
 import { RECALLED_OPENING } from '../../base/parts/quoted-text.ts';
@@ -22,7 +23,7 @@ export function validCut({ kept, dropped }: Choice, request: RequestParts): Mess
   const hasLostSource = dropped.some(({ json }) => CITABLE.test(json.toString('latin1')));
   const cited = hasLostSource ? withBlocks(kept, withoutCitations) : kept;
   const messages = withPassagesMarked(withNotesPlaced(withKnownCalls(cited)), request);
-  const first = messages[0]?.value ?? {};
+  const first = messages.find(({ value }) => value['role'] !== 'system')?.value ?? {};
   if (first['role'] !== 'assistant' || blocksOf(first['content']).some(isCompaction))
     return messages;
   return [STAND_IN, ...messages];
@@ -56,7 +57,8 @@ export function withNotesPlaced(list: MessageList): MessageList {
   };
   for (const message of list) {
     const { role, content } = message.value;
-    if (role === 'system' && hasValue(content)) {
+    // Changes of the effort keep their order.
+    if (role === 'system' && (hasValue(content) || notes.some(setsEffort))) {
       notes.push(message);
       continue;
     }
@@ -68,6 +70,10 @@ export function withNotesPlaced(list: MessageList): MessageList {
   }
   placeNotes();
   return placed;
+}
+
+function setsEffort({ value }: WireMessage): boolean {
+  return hasValue(value['output_config']);
 }
 
 export function withFreshThinking(list: MessageList, count: number): MessageList {
@@ -118,8 +124,25 @@ function fromCompaction(window: Window): Window {
       message.json.includes('"compaction"') && blocksOf(message.value['content']).some(isSigned),
   );
   if (start <= 0) return window;
-  const changed = (window.fields.changed ?? []).map((i) => i - start).filter((i) => i >= 0);
-  return { fields: { ...window.fields, changed }, messages: window.messages.slice(start) };
+  const carried = directivesBefore(window.messages, start);
+  const messages = window.messages.slice(start).toSpliced(1, 0, ...carried);
+  const others = window.fields.changed?.map((i) => window.messages[i]) ?? [];
+  const differing = new Set([...others, ...carried]);
+  const changed = messages.flatMap((message, i) => (differing.has(message) ? i : []));
+  return { fields: { ...window.fields, changed }, messages };
+}
+
+/** The directives that the summary at `start` does not record, without their texts. */
+function directivesBefore(list: MessageList, start: number): MessageList {
+  const summary = blocksOf(list[start]?.value['content']).find(isCompaction);
+  const isUnrecorded = (block: unknown) =>
+    !hasValue(summary?.['tool_changes']) && isDirectiveKind(asObject(block)['type']);
+  return list.slice(0, start).flatMap((message) => {
+    const { role, output_config } = message.value;
+    const content = blocksOf(message.value['content']).filter(isUnrecorded);
+    if (role !== 'system' || (content.length === 0 && !setsEffort(message))) return [];
+    return WireMessage.of({ role, content, output_config });
+  });
 }
 
 /** A translation drops cache marks. Without that of its last message, no request would fill the cache. */

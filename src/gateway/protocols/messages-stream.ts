@@ -2,6 +2,7 @@
  * Puts an answer of the Messages API together from its events, and takes it apart again. The
  * accumulator of Anthropic's package is private, and drops the deltas that it does not know.
  */
+import { cloneExact, parseExact } from '../../base/exact-json.ts';
 import { asObject, isObject, parseOr, type JsonObject } from '../../base/json.ts';
 import type { Accumulator, ServerEvent } from './protocol.ts';
 
@@ -67,7 +68,7 @@ export class MessageAccumulator implements Accumulator {
 
   #open(index: unknown, block: unknown): void {
     if (!isObject(block)) return;
-    this.#blocks.set(index, { block: structuredClone(block), json: '' });
+    this.#blocks.set(index, { block: cloneExact(block), json: '' });
     this.hasOutput ||= !GROWING.includes(block['type']) || hasWords(block);
     const model = block['type'] === 'fallback' && asObject(block['to'])['model'];
     if (model) this.#head = { ...this.#head, model };
@@ -119,7 +120,7 @@ function hasWords({ type, text, thinking, signature, data }: JsonObject): boolea
 /** `max_tokens` can end a call within its input, which must be an object in the next request. */
 function closed({ block, json }: OpenBlock): JsonObject {
   if (json === '') return block;
-  const input = parseOr(json, null);
+  const input = parseOr(json, null, parseExact);
   return { ...block, input: isObject(input) ? input : { INVALID_JSON: json } };
 }
 

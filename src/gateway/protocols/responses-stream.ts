@@ -1,4 +1,5 @@
 /** Puts a response together from its events, and adds what llama.cpp leaves out and clients require. */
+import { cloneExact } from '../../base/exact-json.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { hasValue } from '../../base/parts/chat-messages.ts';
 import type { Accumulator } from './protocol.ts';
@@ -121,7 +122,7 @@ export class ResponseAccumulator implements Accumulator {
     const before = this.#items.get(key);
     // The words may have come only as deltas.
     const keepsWords = before !== undefined && hasWords(before) && !hasWords(given);
-    const item = keepsWords && before['type'] === given['type'] ? before : structuredClone(given);
+    const item = keepsWords && before['type'] === given['type'] ? before : cloneExact(given);
     const isOther =
       before !== undefined && (this.#done.has(before) || before['type'] !== item['type']);
     if (isOther) this.#retire(key);
@@ -186,7 +187,7 @@ function write(holder: Fields, field: string, chunk: JsonObject): void {
 
 function replace(part: Fields, given: JsonObject): void {
   for (const name of Object.keys(part)) delete part[name];
-  Object.assign(part, structuredClone(given));
+  Object.assign(part, cloneExact(given));
 }
 
 function hasText(part: unknown): boolean {

@@ -94,15 +94,20 @@ class Respelling {
   }
 
   #shownAt(index: number): ItemMessage {
-    return this.#messageOf(this.#shown[index]?.value ?? {});
+    return this.#read(this.#shown[index]?.value ?? {});
   }
 
   #sentAt(index: number): ItemMessage {
-    return this.#messageOf(this.#sent[index]?.value ?? {});
+    return this.#read(this.#sent[index]?.value ?? {});
+  }
+
+  /** Only the spelling has the settings of a system message. */
+  #read(message: JsonObject) {
+    return { ...this.#messageOf(message), spelt: { message } };
   }
 }
 
 function keyOf(message: ItemMessage): string {
-  const keys = itemsOf([message]).map(({ key }) => key);
+  const keys = itemsOf([message]).map(({ key, settings }) => [key, settings]);
   return JSON.stringify(keys.length > 0 ? keys : (message.id ?? message.parts));
 }

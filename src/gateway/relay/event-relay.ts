@@ -7,6 +7,7 @@
  */
 import { StringDecoder } from 'node:string_decoder';
 import { createParser } from 'eventsource-parser';
+import { parseExact } from '../../base/exact-json.ts';
 import { isObject, parseOr, type JsonObject } from '../../base/json.ts';
 import type { CallMeter } from '../../models/index.ts';
 import type { ProgramStream } from './program-stream.ts';
@@ -166,6 +167,6 @@ export function eventText({ event, data }: ServerEvent): string {
 }
 
 export function objectIn(text: string): JsonObject | null {
-  const value = parseOr(text, null);
+  const value = parseOr(text, null, parseExact);
   return isObject(value) ? value : null;
 }

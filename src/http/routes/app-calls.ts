@@ -98,7 +98,7 @@ function parentOf(request: FastifyRequest, session: string | undefined) {
 }
 
 /** Clients send UTF-8, but fetch sends Latin-1, which is how Node reads both. '' if there is none. */
-function headerOf({ headers }: FastifyRequest, name: string): string {
+export function headerOf({ headers }: Pick<FastifyRequest, 'headers'>, name: string): string {
   const text = String(headers[name] ?? '');
   const bytes = Buffer.from(text, 'latin1');
   return isUtf8(bytes) ? bytes.toString() : text;

@@ -4,6 +4,7 @@
  */
 import { hash, randomUUID } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { parseExact } from '../../base/exact-json.ts';
 import { plainId, quotedId, storedId } from '../../contexts/index.ts';
 import { type JsonObject } from '../../base/json.ts';
 import { ID_BYTES_MAX } from '../../base/message-limits.ts';
@@ -92,7 +93,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     errors: WRITE_ERRORS,
   });
   api.post('/conversations', { schema: createConversation }, async (request, reply) => {
-    const { items: given, metadata } = parseFields(bodyOf(request), CREATE_BODY, config.depthMax).fields as { items?: readonly unknown[] | null; metadata?: JsonObject | null };
+    const { items: given, metadata } = exactFields(bodyOf(request), CREATE_BODY, config.depthMax) as { items?: readonly unknown[] | null; metadata?: JsonObject | null };
     const id = storedId(request.grant.tenant, checkContextId(`${prefixToCreate(request.grant, 'conv_')}${randomUUID().replaceAll('-', '')}`));
     request.audited = { to: plainId(id) };
     const settings = { metadata: metadata ?? {} };
@@ -140,6 +141,12 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
   });
 }
 
+/** The fields of a valid body, with all digits of the numbers in its items. */
+function exactFields(...given: Parameters<typeof parseFields>): JsonObject {
+  const { fields, texts } = parseFields(...given);
+  return { ...fields, items: parseExact(String(texts.get('items') ?? null)) };
+}
+
 function mountItems(api: Api, deps: ApiRouteDeps): void {
   const { store, sender, config, clientOf } = deps;
 
@@ -155,7 +162,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/conversations/:id/items', { schema: createItems }, async (request, reply) => {
     const { id } = request.params;
-    const { items: given } = parseFields(bodyOf(request), ITEMS_BODY, config.depthMax).fields as { items: readonly unknown[] };
+    const { items: given } = exactFields(bodyOf(request), ITEMS_BODY, config.depthMax) as { items: readonly unknown[] };
     const key = idempotencyKey(request.headers['idempotency-key']);
     const messages = messagesOf(given, key);
     const { body } = await store.append(id, toJson({ messages }), key, () => clientOf(request));
@@ -219,7 +226,7 @@ export async function sendItems(request: FastifyRequest, reply: FastifyReply, de
         ? store.tail(id, { offset: 0, limit: count, toSeq: seq }, 'linearizable', client)
         : store.messages(id, { fromSeq: seq ?? 1, toSeq, afterVersion: null, limit: count }, 'linearizable', client),
     );
-    const { messages, next_seq: following = null } = JSON.parse(body.toString()) as MessagePage;
+    const { messages, next_seq: following = null } = parseExact(body.toString()) as MessagePage;
     const found = messages.flatMap(itemsOf);
     for (const item of order === 'desc' ? found.reverse() : found) items.push(item);
     start = after === null ? 0 : items.findIndex((item) => item.id === afterId) + 1;
@@ -229,7 +236,7 @@ export async function sendItems(request: FastifyRequest, reply: FastifyReply, de
 }
 
 async function readMessage({ store }: ApiRouteDeps, id: string, item: string): Promise<StoredMessage> {
-  return JSON.parse((await store.message(id, nameOf(item), 'linearizable')).body.toString()) as StoredMessage;
+  return parseExact((await store.message(id, nameOf(item), 'linearizable')).body.toString()) as StoredMessage;
 }
 
 /** Sends JSON with files in place. */

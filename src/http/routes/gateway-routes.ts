@@ -20,7 +20,7 @@ import {
   UPSTREAM_CALLS,
   type UpstreamCall,
 } from '../upstream-calls.ts';
-import { APP, appNameOf, withoutApp } from './app-calls.ts';
+import { APP, appNameOf, headerOf, withoutApp } from './app-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
 import { HEADERS, isProvidersChat, turnOf } from './gateway-turn.ts';
 import { IDEMPOTENCY_KEY } from './message-routes.ts';
@@ -80,9 +80,7 @@ function rightsFor(kind: UpstreamCall['kind']): Right[] {
 /** A header or a response's id names the context as a path does, so that all hooks see it. */
 export function withContextInPath({ url: given = '', headers }: IncomingMessage): string {
   const url = withoutApp(given);
-  const header =
-    NAMED_CALL.test(url) &&
-    Buffer.from(String(headers['fastpaca-context'] ?? ''), 'latin1').toString();
+  const header = NAMED_CALL.test(url) && headerOf({ headers }, 'fastpaca-context');
   const context = header || placeOfResponse(RESPONSE_CALL.exec(url)?.[1])?.context;
   if (!context) return url;
   // A call keeps its /v1, without which Anthropic's would be an append.

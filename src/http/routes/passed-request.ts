@@ -7,12 +7,13 @@ import type { Config } from '../../config/config.ts';
 import type { Call } from '../../gateway/index.ts';
 import { credentialOf } from '../hooks/callers.ts';
 
-/** A list, because a proxy in front of the store adds its users' identities and tokens. */
+/** The providers' own headers pass, unless they may hold a secret or choose the account that pays. */
+const OF_PROVIDER = /^(?:anthropic|openai)-/;
+const OF_ACCOUNT = /key|token|secret|auth|credential|cookie|org|project|workspace|account/;
+/** The others are listed, because a proxy in front of the store adds its users' identities and tokens. */
 const HEADERS = [
   // Features.
-  'openai-beta',
-  'anthropic-version',
-  'anthropic-beta',
+  'x-anthropic-beta',
   'x-codex-beta-features',
   'x-openai-internal-codex-responses-lite',
   // Sessions, by which a router finds the server that has the prompt cache.
@@ -35,6 +36,7 @@ const HEADERS = [
   'x-client-request-id',
   'http-referer',
   'x-title',
+  'x-openrouter-title',
 ];
 /** Passed on only by a node that has neither keys nor a key for the call's upstream. */
 const CREDENTIALS = [
@@ -64,7 +66,10 @@ export function passedParts(
   const isHarmless = (text: string): boolean => credential === '' || !text.includes(credential);
   const own = passesKey(request, hasKey) ? CREDENTIALS : [];
   const headers: Record<string, string> = {};
-  for (const name of [...HEADERS, ...own, ...(upstream?.headers ?? [])]) {
+  const ofProvider = Object.keys(request.headers).filter(
+    (name) => OF_PROVIDER.test(name) && !OF_ACCOUNT.test(name),
+  );
+  for (const name of [...ofProvider, ...HEADERS, ...own, ...(upstream?.headers ?? [])]) {
     const value = request.headers[name];
     if (typeof value === 'string' && isHarmless(value)) headers[name] = value;
   }

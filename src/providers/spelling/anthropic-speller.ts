@@ -33,8 +33,12 @@ export const anthropicSpeller: Speller = {
     const blocks = messages.flatMap((message) => objectsOf(message, 'content'));
     if (!messages.every(saysSomething) || !hasReferents(blocks, new Sent(sent))) return null;
     for (const block of blocks) remember(block, sent);
+    const role = messages[0]?.['role'];
     const needsOpening =
-      sent.set('message') && messages[0]?.['role'] === 'assistant' && !blocks.some(isCompaction);
+      role !== 'system' &&
+      sent.set('message') &&
+      role === 'assistant' &&
+      !blocks.some(isCompaction);
     const opening = needsOpening ? [{ role: 'user', content: OPENING }] : [];
     return [...opening, ...messages].map((message) => wellFormed(JSON.stringify(message)));
   },
@@ -60,9 +64,9 @@ function sentBack({ message, isAnswer }: Source, lacksThinking: boolean): JsonOb
   return { ...message, content };
 }
 
-/** "The final block in an assistant message cannot be `thinking`", and no message may be empty. */
-function saysSomething({ content }: JsonObject): boolean {
-  if (!Array.isArray(content)) return true;
+/** "The final block in an assistant message cannot be `thinking`", and only a directive may be empty. */
+function saysSomething({ role, content }: JsonObject): boolean {
+  if (role === 'system' || !Array.isArray(content)) return true;
   const last: unknown = content.at(-1);
   return isObject(last) && !isReasoning(String(last['type']));
 }

@@ -3,6 +3,7 @@
  * with its messages: a question, or an answer with its results. It goes to the model as it was
  * spelt, unless a policy, a dialect or the rules of the API change it. Then it is translated.
  */
+import { parseExact } from '../../base/exact-json.ts';
 import type { Dialect } from '../../base/dialects.ts';
 import { isBlank } from '../conversation.ts';
 import type { AssistantItem, Content, MessageRun, Source, Speller, Turn } from '../conversation.ts';
@@ -45,7 +46,7 @@ export function isPlainMessage(message: JsonObject): boolean {
 }
 
 function parse(json: Uint8Array): unknown {
-  return JSON.parse(Buffer.from(json.buffer, json.byteOffset, json.length).toString());
+  return parseExact(Buffer.from(json.buffer, json.byteOffset, json.length).toString());
 }
 
 /** Makes one passage of the turns that a message has added to. */
