@@ -33,8 +33,8 @@ const HEAD_SHARE = 0.65;
 /** Size of a piece that is read only to find where it starts. */
 const START_TOKENS = 16;
 const CONTEXTS_MAX = 50_000;
-/** Stands for a first piece that was skipped. Too short for the check to miss it later. */
-const LEFT_OUT = '[messages left out]';
+/** Last line of a summary with a gap. The node carries it on, because a model might drop it. */
+const LEFT_OUT = '[Some content was left out after a refusal.]';
 
 export interface SummariserOptions extends Omit<CallParts, 'upstream'> {
   readonly router: Pick<SummaryRouter, 'upstreamOf'>;
@@ -85,10 +85,14 @@ export class Summariser {
     const piece = await read(attempts.pieceTokens(pieceTokensOf(limits)));
     if (piece === null) return false;
     const density = await store.summaries.density(context, piece, CLIENT);
-    const text = await this.#textFor({ ...caller, piece, density, limits }, attempts);
+    const hadGap = piece.summary.endsWith(LEFT_OUT);
+    const summary = hadGap ? piece.summary.slice(0, -LEFT_OUT.length).trimEnd() : piece.summary;
+    const task = { ...caller, piece: { ...piece, summary }, density, limits };
+    const text = await this.#textFor(task, attempts);
     if (text === null) return true;
     try {
-      await persist(() => store.summaries.store(context, piece, text, CLIENT));
+      const whole = hadGap || attempts.lacksParts ? await this.#withNote(task, text) : text;
+      await persist(() => store.summaries.store(context, piece, whole, CLIENT));
     } catch (error) {
       attempts.noteWaste(piece, error);
       throw error;
@@ -146,8 +150,16 @@ export class Summariser {
     this.#options.logger.warn(fields, 'messages skipped in a summary');
     this.#faults.notePiece(model, error);
     // A filter would refuse excerpts too, in later summaries and in the conversation's own calls.
-    const text = kind === 'refusal' ? piece.summary : await this.#withExcerpts(task, '');
-    return text || LEFT_OUT;
+    if (kind === 'refusal') return this.#withNote(task, piece.summary);
+    return (await this.#withExcerpts(task, '')) || LEFT_OUT;
+  }
+
+  /** In a full summary the note would displace facts. */
+  async #withNote(task: Task, text: string): Promise<string> {
+    if (text === '') return LEFT_OUT;
+    if (text.endsWith(LEFT_OUT)) return text;
+    const noted = `${text}\n${LEFT_OUT}`;
+    return (await this.#count(task, noted)) > task.piece.summaryTokens ? text : noted;
   }
 
   /** The last summary with excerpts. If it is full, its start, or that of a cut answer which keeps it. */

@@ -79,6 +79,11 @@ export class Attempts {
     return this.#stage.kind !== 'piece';
   }
 
+  /** The model gets the summary so far without its refused parts. */
+  get lacksParts(): boolean {
+    return this.#refusedParts.length > 0;
+  }
+
   pieceTokens(tokensMax: number): number {
     return Math.min(tokensMax, this.#search?.tokens ?? tokensMax);
   }

@@ -317,6 +317,7 @@ test('a full summary makes room for excerpts after four answers that lose it', a
 
 const echoWords = ({ messages }: Request): Reply =>
   said([...new Set(messages[1]?.content.match(/[\w-]+/g))].join(' '));
+const LEFT_OUT = '[Some content was left out after a refusal.]';
 const FILTERS: Record<string, Reply> = {
   filtered: said('The user', { finish_reason: 'content_filter' }),
   forbidden: refusal(400, "The prompt triggered Azure OpenAI's content management policy."),
@@ -339,7 +340,9 @@ for (const [name, reply] of Object.entries(FILTERS)) {
       await fill(id);
       await tell(id, 30);
       await until('the end of the job', () => state().backlog === 0);
-      const facts = factsIn((await send('GET', `${id}/context`)).messages);
+      const { messages } = await send('GET', `${id}/context`);
+      const facts = factsIn(messages);
+      assert.equal(JSON.stringify(messages).includes(LEFT_OUT), name !== 'slow');
       assert.equal(facts.filter((each) => each !== fact).length, 39);
       assert.deepEqual([facts.includes(fact), state().state], [name === 'slow', 'ok']);
       assert.match(JSON.stringify(logs), /summary_skipped/);
@@ -358,7 +361,9 @@ test('a summary that the filter refuses loses only the part with that text', asy
   await tell('spoilt', 30);
   await summarised('spoilt', 40);
   await until('the recovery', () => state().state === 'ok');
-  assert.doesNotMatch(JSON.stringify(await send('GET', 'spoilt/context')), /Rude/);
+  const window = JSON.stringify(await send('GET', 'spoilt/context'));
+  assert.doesNotMatch(window, /Rude/);
+  assert.ok(window.includes(LEFT_OUT));
 });
 
 test("a context's own instructions may make a summary forget", async (t) => {

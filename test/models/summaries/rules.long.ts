@@ -78,7 +78,7 @@ function summariser(replies: object[], changes: Partial<Piece> = {}, models = ['
     logger: { warn() {} },
   };
   const writer = new Summariser(options as unknown as SummariserOptions);
-  return { seen, writer, step: (context = 'c', model = 'm') => writer.step(context, model) };
+  return { seen, store, writer, step: (context = 'c', model = 'm') => writer.step(context, model) };
 }
 
 test('a piece without words keeps the summary, and costs a call only if there is none', async () => {
@@ -298,6 +298,23 @@ test('no outage, wrong key or wrong model changes the summary, however long it l
       assert.deepEqual([seen.stored, seen.requests.at(-1)], [['Fine.'], seen.requests[0]]);
     }
   }
+});
+
+test('the note of a refusal outlasts later summaries, but displaces no fact', async () => {
+  const note = '\n[Some content was left out after a refusal.]';
+  const full = 'Fine.'.repeat(320);
+  const { seen, step } = summariser([said('Fine.'), said(full)], { summary: `Old.${note}` });
+  await step();
+  await step();
+  assert.deepEqual(seen.stored, [`Fine.${note}`, full]);
+  assert.doesNotMatch(JSON.stringify(seen.requests), /refusal/);
+});
+
+test('a context rests after three summaries that could not be stored', async () => {
+  const { seen, step, store } = summariser([]);
+  store.summaries.store = () => Promise.reject(new Error('not stored'));
+  for (let i = 0; i < 6; i++) await assert.rejects(step(), /not stored/);
+  assert.equal(seen.requests.length, 3);
 });
 
 test('thoughts that the usage does not count get room too', async () => {
