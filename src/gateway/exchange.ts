@@ -101,7 +101,13 @@ export class Exchange {
     return {
       ...begun,
       attempts,
-      omissions: new Omissions({ call: this.#call, turn: begun, prompt, memory }),
+      omissions: new Omissions({
+        call: this.#call,
+        turn: begun,
+        prompt,
+        memory,
+        logger: this.#parts.logger,
+      }),
     };
   }
 

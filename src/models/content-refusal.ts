@@ -8,7 +8,7 @@ export type Medium = 'image' | 'audio' | 'video' | 'document';
 export interface ContentRefusal {
   readonly kind: 'content';
   /** `file`: of any medium. `any`: a filter has objected to a text or a file. */
-  readonly subject: Medium | 'file' | 'reasoning' | 'any';
+  readonly subject: Medium | 'file' | 'reasoning' | 'brokenCall' | 'any';
   /** How many of them the server takes, if it says so. */
   readonly countMax: number | null;
   /** The index of the message that it names. A proxy may count otherwise than the request. */
@@ -23,7 +23,7 @@ const AT_MOST = [
   /number of (?:allowed )?(?<medium>image)s.{0,40}?(?:\(|of |is )(?<count>\d+)/i,
 ];
 const NONE = [
-  /(?<medium>image|audio|video)(?:[ _](?:input|url|content))?s? (?:is|are) (?:not|only) supported/i,
+  /(?<medium>image|audio|video)[ _](?:input|url|content)s? (?:is|are) (?:not|only) supported/i,
   /(?:not|n't|endpoints found that) support (?<medium>image|audio|video)(?:s| input|_url)/i,
   /(?:unknown variant|text-only server:) \W?(?<medium>image|video)_url/i,
   /is not a multimodal model/i,
@@ -31,7 +31,9 @@ const NONE = [
 const BAD_FILE = [
   /(?:error|timeout) while downloading/i,
   /(?:could ?not|cannot|unable to|failed to) (?:process|download|fetch|retrieve|load|decode|identify) (?:the |input )?(?:image|file|pdf|media|audio|video|multimodal|content from)/i,
-  /(?:invalid|unsupported)[ _](?:base64 )?(?:image|file)|image_parse_error|not represent a valid image|image is not valid/i,
+  /(?:invalid|unsupported)[ _](?:base64 )?(?:(?:PNG |JPE?G )?image|file (?:data|type|format))|\b(?:invalid|unsupported)_file\b/i,
+  /image_parse_error|not (?:represent|contain) a valid .{0,30}image|image (?:is not valid|cannot be decoded)/i,
+  /unsupported content\[\]\.type|'input_file' is not supported|tool call should be 'Input text'/i,
   /\.(?:image|document|pdf)\.source\b|image (?:exceeds|dimensions)|PDF (?:pages|specified)/i,
   /too many images|too much media|disallowed by the website's robots/i,
   /(?:file not found|no such file object)\W+file[-_]|\bfile[-_]\w{6,}\W+(?:was |were )?not found/i,
@@ -47,6 +49,8 @@ const FILTERED = [
 /** OpenAI cannot read reasoning that another organisation or region has encrypted. */
 const FOREIGN_REASONING =
   /invalid_encrypted_content|encrypted content .{0,80}could not be verified/i;
+/** vLLM has only Python's words for that. They remove nothing unless a call's arguments are no JSON. */
+const BROKEN_CALL = /parse tool call arguments|: line \d+ column \d+ \(char \d+\)/i;
 const INDEX = /\b(?:messages|input)[.[](\d+)/;
 
 export function contentRefusalIn(words: string): ContentRefusal | null {
@@ -63,6 +67,7 @@ export function contentRefusalIn(words: string): ContentRefusal | null {
     return { ...said, subject: medium.toLowerCase() as Medium | 'file', countMax: Number(count) };
   }
   if (FOREIGN_REASONING.test(words)) return { ...said, subject: 'reasoning', countMax: 0 };
+  if (BROKEN_CALL.test(words)) return { ...said, subject: 'brokenCall', countMax: 0 };
   if (matchIn(words, BAD_FILE)) return { ...said, subject: 'file' };
   return matchIn(words, FILTERED) ? { ...said, subject: 'any' } : null;
 }

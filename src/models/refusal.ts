@@ -94,7 +94,8 @@ export function readRefusal(status: number, text: string): Refusal {
   if (STALE_THINKING.test(words)) return { kind: 'staleThinking' };
   const tooLong = tooLongIn(words, meant);
   if (tooLong !== null) return tooLong;
-  const content = OUTAGES.includes(meant) ? null : contentRefusalIn(words);
+  // llama.cpp and vLLM refuse files with 500.
+  const content = isOutage(meant) && meant !== 500 ? null : contentRefusalIn(words);
   if (content !== null) return content;
   if (words.includes('stream_options')) return { kind: 'unknownField', field: 'stream_options' };
   if (words.includes('max_completion_tokens')) return { kind: 'unknownField', field: 'max_tokens' };

@@ -243,14 +243,13 @@ export class Upstream {
     if (status < 300) return { ...answer, text: '', error: null };
     const text = withoutSecrets(await answer.body.text());
     const retryAfterMs = delayOf(String(answer.headers['retry-after']));
-    const error = new UpstreamError(
-      `the upstream answered ${status}${adviceFor(status, this.names)}`,
-      {
-        status,
-        body: text,
-        retryAfterMs,
-      },
-    );
+    const isOfContent = readRefusal(status, text).kind === 'content';
+    const advice = isOfContent ? ': it refuses the contents' : adviceFor(status, this.names);
+    const error = new UpstreamError(`the upstream answered ${status}${advice}`, {
+      status,
+      body: text,
+      retryAfterMs,
+    });
     return { ...answer, text, error };
   }
 }

@@ -3,6 +3,7 @@
  * them. Receipts name them by encrypted checksums, so an erasure leaves no trace of them there.
  */
 import { crc32 } from 'node:zlib';
+import { reasonOf, type JobLog } from '../../base/job.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { keyedSum } from '../../base/parts/keyed-sums.ts';
 import { splitMessages, type MessageList } from '../../ingest/index.ts';
@@ -37,13 +38,16 @@ interface Options {
   readonly turn: OpenTurn;
   readonly prompt: Prompt;
   readonly memory: OmissionMemory;
+  readonly logger: Pick<JobLog, 'warn'>;
 }
 
+/** No method throws: a fault here must not cost an answer. */
 export class Omissions {
   readonly #options: Options;
   readonly #model: string;
   /** In the memory. */
   readonly #key: string;
+  readonly #scope: string;
   readonly #before: SearchState;
   /** Null while the attempts are made without regard to refusals. */
   #search: OmissionSearch | null = null;
@@ -55,15 +59,34 @@ export class Omissions {
     this.#options = options;
     this.#model = sizedName(call);
     this.#key = `${turn.conversation.context} ${turn.previous?.request} ${this.#model}`;
+    this.#scope =
+      call.destination.kind === 'sought' ? call.destination.app.scope : turn.conversation.context;
     const stored = turn.previous?.omitted;
     const known = memory.unanswered.get(this.#key) ?? (stored?.model === this.#model && stored);
     this.#before = known && isWellFormed(known) && call.cuts !== 'never' ? known : NOTHING_REFUSED;
   }
 
-  /** Before an attempt, once its messages are chosen. Throws ApiError. */
+  /** Before an attempt, once its messages are chosen. */
   apply(): void {
-    if (this.#search === null && this.#before === NOTHING_REFUSED) return;
+    const { call, memory } = this.#options;
+    const mayOmit =
+      this.#search !== null || this.#before !== NOTHING_REFUSED || memory.hasScope(this.#scope);
+    if (mayOmit && call.cuts !== 'never') this.#guarded(() => this.#apply());
+  }
+
+  /** False if no other attempt can help. */
+  afterRefusal(refusal: ContentRefusal): boolean {
+    return this.#guarded(() => this.#afterRefusal(refusal)) ?? false;
+  }
+
+  /** For the answer's receipt. */
+  afterResponse(response: JsonObject): Receipt['omitted'] {
+    return this.#guarded(() => this.#afterResponse(response));
+  }
+
+  #apply(): void {
     const { call, prompt } = this.#options;
+    if (this.#search === null && sumCount(this.#firstState()) === 0) return;
     const chosen = splitMessages(call.body.chosenJson);
     const leftOut = this.#begunSearch().leftOut(this.#suspectsIn(chosen));
     this.#sums = new Set(leftOut.map(({ sum }) => sum));
@@ -78,47 +101,63 @@ export class Omissions {
     });
   }
 
-  /** False if no other attempt can help. Throws ApiError. */
-  afterRefusal(refusal: ContentRefusal): boolean {
-    const { body, cuts } = this.#options.call;
-    if (cuts === 'never' || !body.isWhole) return false;
+  #afterRefusal(refusal: ContentRefusal): boolean {
+    const { call, memory } = this.#options;
+    if (call.cuts === 'never' || !call.body.isWhole) return false;
     if (this.#wasSentEarly) return true;
-    return this.#begunSearch().afterRefusal(
-      refusal,
-      this.#suspectsIn(splitMessages(body.chosenJson)),
-    );
+    const suspects = this.#suspectsIn(splitMessages(call.body.chosenJson));
+    const mayHelp = this.#begunSearch().afterRefusal(refusal, suspects);
+    if (!mayHelp) memory.noteQuestion(this.#scope, this.#unanswered(), 'refused');
+    return mayHelp;
   }
 
-  /** For the answer's receipt. */
-  afterResponse(response: JsonObject): Receipt['omitted'] {
+  #afterResponse(response: JsonObject): Receipt['omitted'] {
     const { call, memory } = this.#options;
     if (call.cuts === 'never') return undefined;
-    const hasDeclined = isDeclined(response, this.#model);
+    const hasOutput = call.protocol.hasOutput(response);
+    const hasDeclined = isDeclined(response, { model: this.#model, hasOutput });
     const state = hasDeclined
       ? this.#afterDecline(response)
       : this.#search?.afterAnswer(this.#sums);
     if (hasDeclined && state) memory.unanswered.keep(this.#key, state);
-    else if (this.#before !== NOTHING_REFUSED && call.protocol.hasOutput(response))
-      memory.unanswered.delete(this.#key);
+    else if (hasOutput) memory.unanswered.delete(this.#key);
     if (state === undefined || sumCount(state) === 0 || sumCount(state) > SUMS_MAX)
       return undefined;
-    if (call.destination.kind === 'sought') memory.noteScope(call.destination.app.scope);
+    memory.noteScope(this.#scope);
     return { ...state, model: this.#model };
   }
 
   /** The request has left before its conversation was known, with contents that were refused before. */
   get #wasSentEarly(): boolean {
-    return this.#search === null && this.#before !== NOTHING_REFUSED;
+    return this.#search === null && sumCount(this.#before) > 0;
   }
 
   #begunSearch(): OmissionSearch {
-    return (this.#search ??= new OmissionSearch(this.#before, Date.now()));
+    return (this.#search ??= new OmissionSearch(this.#firstState(), Date.now()));
+  }
+
+  #firstState(): SearchState {
+    const { values, wasDeclined } = this.#options.memory.failedAmong(
+      this.#scope,
+      this.#unanswered(),
+    );
+    if (!wasDeclined) return this.#before;
+    return {
+      ...this.#before,
+      refused: [...new Set([...this.#before.refused, ...values.map(this.#summing())])],
+    };
+  }
+
+  /** The values of the request's contents since its last answer. */
+  #unanswered(): string[] {
+    return contentsOf(unanswered(this.#options.call.body.messages)).map(({ value }) => value);
   }
 
   #afterDecline(response: JsonObject): SearchState {
     if (this.#wasSentEarly) return this.#before;
     const { protocol, body } = this.#options.call;
-    const question = contentsOf(unanswered(body.messages)).map(({ value }) => value);
+    const question = this.#unanswered();
+    this.#options.memory.noteQuestion(this.#scope, question, 'declined');
     const parts = protocol.answerOf(response)?.messages.flatMap((message) => message.parts) ?? [];
     const words = parts.flatMap(({ text }) => (typeof text === 'string' ? text.trim() : []));
     const turn = [...question, ...words].map(this.#summing());
@@ -128,15 +167,28 @@ export class Omissions {
   #suspectsIn(chosen: MessageList): Suspect[] {
     const sumOf = this.#summing();
     // A window may join the question with older messages, so its place there does not tell.
-    const asked = contentsOf(unanswered(this.#options.call.body.messages));
-    const values = new Set([newestQuestion(chosen), ...asked.map(({ value }) => value)]);
+    const asked = this.#unanswered();
+    const kept = this.#options.memory.failedAmong(this.#scope, asked).values;
+    const failed = new Set(kept);
+    const values = new Set([newestQuestion(chosen), ...asked.slice(kept.length)]);
     const start = chosen.length - unanswered(chosen).length;
     return contentsOf(chosen).map((content) => ({
       ...content,
       sum: sumOf(content.value),
+      hasFailed: failed.has(content.value),
       // Equal screenshots count against a limit, so only the newest is safe.
       isNew: values.has(content.value) && (content.index >= start || !isFile(content)),
     }));
+  }
+
+  #guarded<T>(work: () => T): T | undefined {
+    try {
+      return work();
+    } catch (error) {
+      const fields = { type: 'contents_not_omitted', reason: reasonOf(error) };
+      this.#options.logger.warn(fields, 'refused contents could not be left out');
+      return undefined;
+    }
   }
 
   #summing(): (value: string) => number {

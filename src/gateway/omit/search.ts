@@ -17,8 +17,8 @@ import type { Content } from '../protocols/contents.ts';
 const GUESSED_GROUPS = 4;
 const TRIALS_MAX = 2;
 /** Links expire together, and a server names one at a time. After so many, all files go. */
-const NAMED_MAX = 6;
-const REPEATS_MAX = 12;
+const NAMED_MAX = 10;
+const REPEATS_MAX = 16;
 /** A single content gets its one trial after so long, as its host may have been down. */
 const TRIAL_DELAY_MS = 600_000;
 /** So many different questions in a row are declined before the history is suspected. */
@@ -28,6 +28,8 @@ export interface Suspect extends Content {
   readonly sum: number;
   /** The call is about it, so it is never left out. */
   readonly isNew: boolean;
+  /** It is of an earlier question that was refused, and that the program has kept. */
+  readonly hasFailed?: boolean;
 }
 
 interface Group {
@@ -167,7 +169,7 @@ export class OmissionSearch {
 }
 
 export function isFile({ kind }: Content): boolean {
-  return kind !== 'text' && kind !== 'reasoning';
+  return !['text', 'reasoning', 'brokenCall'].includes(kind);
 }
 
 function isMeant({ subject }: ContentRefusal, content: Content): boolean {
@@ -181,10 +183,10 @@ function namedAmong(sent: readonly Suspect[], { words }: ContentRefusal): Suspec
   return named.toSorted((a, b) => b.value.length - a.value.length)[0];
 }
 
-/** The message that the server names, each of a few groups, and then all. */
+/** The message that has failed or that the server names, each of a few groups, and then all. */
 function guessesAmong(old: readonly Suspect[], refusal: ContentRefusal): number[][] {
   const all = sumsOf(old);
-  const named = sumsOf(old.filter(({ index }) => index === refusal.index));
+  const named = sumsOf(old.filter(({ index, hasFailed }) => hasFailed || index === refusal.index));
   const smaller = [named, ...split(all, GUESSED_GROUPS)];
   return [...smaller.filter(({ length }) => length > 0 && length < all.length), all];
 }

@@ -2,7 +2,7 @@
  * The texts and files in the messages of any API. Each can give way to a note, so roles, calls and
  * results stay in their places and the request stays valid.
  */
-import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../base/roles.ts';
 import { WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { Medium } from '../../models/index.ts';
@@ -28,7 +28,7 @@ const HOLDERS = ['content', 'output', 'reasoning_content'];
 const SOURCES = /^(?:source|file|input_audio|(?:\w+_)?(?:url|data)|file_id)$/;
 
 export interface Content {
-  readonly kind: Medium | 'text' | 'reasoning';
+  readonly kind: Medium | 'text' | 'reasoning' | 'brokenCall';
   /** The text, or a file's address, id or data. It is the same wherever the content stands. */
   readonly value: string;
   /** Of its message. */
@@ -79,14 +79,17 @@ export function newestQuestion(list: MessageList): string | undefined {
   return question && contentsOf([question]).findLast(({ kind }) => kind === 'text')?.value;
 }
 
-/** Whether Claude has declined to go on. Proxies give that the name of OpenAI's filter of output. */
-export function isDeclined(response: JsonObject, model: string): boolean {
+/** Whether the model has declined the request. After some words, `content_filter` is of the output, unless a proxy says it for Claude. */
+export function isDeclined(
+  response: JsonObject,
+  { model, hasOutput }: { model: string; hasOutput: boolean },
+): boolean {
   const reason =
     response['stop_reason'] ??
     asObject(listIn(response['choices'])[0])['finish_reason'] ??
     asObject(response['incomplete_details'])['reason'];
   const isClaude = /claude/i.test(`${model} ${response['model']}`);
-  return reason === 'refusal' || (reason === 'content_filter' && isClaude);
+  return reason === 'refusal' || (reason === 'content_filter' && (isClaude || !hasOutput));
 }
 
 function isAnswer({ value: { role, type } }: WireMessage): boolean {
@@ -115,7 +118,12 @@ function holderWithNotes(holder: JsonObject, drops: Drops): JsonObject {
     if (dropsText(held, drops)) changed[name] = NOTE;
     if (Array.isArray(held)) changed[name] = held.map((block) => blockWithNotes(block, drops));
   }
-  if (dropsText(holder['arguments'], drops)) changed['arguments'] = '{}';
+  const { arguments: given } = holder;
+  if (
+    typeof given === 'string' &&
+    drops(parseOr(given, null) === null ? 'brokenCall' : 'text', given)
+  )
+    changed['arguments'] = '{}';
   if (Array.isArray(holder['tool_calls']))
     changed['tool_calls'] = holder['tool_calls'].map((call) => blockWithNotes(call, drops));
   return changed;

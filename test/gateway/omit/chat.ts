@@ -55,6 +55,8 @@ export function fail(seen: Seen, { status, message, code }: Words, url = ''): tr
 export class PhotoChat {
   readonly name = `photos-${++chats}`;
   model = 'claude-haiku-4-5';
+  /** An unanswered question stays in its history. */
+  keepsFailures = false;
   /** Returns true if it has answered in the model's place. */
   intercept: (seen: Seen, answer: string) => boolean = () => false;
   readonly #way: Way;
@@ -93,6 +95,7 @@ export class PhotoChat {
     );
     const isAnswered = response.text.includes(answer);
     if (isAnswered) this.#history.push(question, { role: 'assistant', content: answer });
+    else if (this.keepsFailures) this.#history.push(question);
     const got = marksIn(attempts.at(-1));
     const lacks = marksIn(JSON.stringify(this.#history)).filter(
       (mark) => mark !== `A-${turn}` && !got.includes(mark),

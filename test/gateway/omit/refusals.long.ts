@@ -3,7 +3,15 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import type { Message } from '../../../sdk/src/client/types.ts';
 import { markOf, sizeText } from '../../../cli/src/diagnostics/own-requests.ts';
-import { apiOf, encode, encodeMessage, send, type Seen } from '../../support/model/index.ts';
+import {
+  apiOf,
+  encode,
+  encodeMessage,
+  outputItem,
+  respond,
+  send,
+  type Seen,
+} from '../../support/model/index.ts';
 import { ROUNDS } from '../../support/seed.ts';
 import { fail, gateway, marksIn, PhotoChat, photoOf, WAYS, type Way } from './chat.ts';
 import { NOT_UNDERSTOOD, OF_ANY_IMAGE, OF_FILE, OF_FILTER } from './words.ts';
@@ -107,7 +115,7 @@ test('many links that expire together take few attempts', async () => {
     );
   };
   const { isAnswered, attempts, lacks } = await chat.ask();
-  assert.deepEqual([isAnswered, attempts.length, lacks.length], [true, 8, 20]);
+  assert.deepEqual([isAnswered, attempts.length, lacks.length], [true, 12, 20]);
 });
 
 test('a program that forbids cuts gets the refusal', async () => {
@@ -162,4 +170,60 @@ test('a chat gets past an old message that Claude declines, without repeating a 
     3,
   );
   assert.ok(turns.slice(-5).every(({ isAnswered, lacks }) => isAnswered && `${lacks}` === 'Q-2'));
+});
+
+test('a program that keeps its refused question gets an answer to the next one', async () => {
+  const refusals = [
+    {
+      lacks: ['P'],
+      refuse: (seen: Seen) => fail(seen, { status: 400, message: 'Could not process image' }),
+    },
+    { lacks: ['Q', 'P'], refuse: (seen: Seen) => decline(seen, '') },
+  ];
+  for (const way of WAYS.filter(({ sendsHistory }) => sendsHistory)) {
+    for (const { lacks, refuse } of refusals) {
+      const turn = way.stream ? 1 : 3;
+      const chat = new PhotoChat(way);
+      chat.keepsFailures = true;
+      chat.intercept = (seen) => has(seen, `P-${turn}`) && refuse(seen);
+      await chat.talk(turn);
+      for (let i = 0; i < 2; i++) {
+        const next = await chat.ask();
+        assert.ok(next.isAnswered, JSON.stringify(way));
+        assert.deepEqual(
+          next.lacks,
+          lacks.map((kind) => `${kind}-${turn}`),
+        );
+      }
+    }
+  }
+});
+
+test("an earlier answer's broken call or foreign reasoning is left out", async () => {
+  const items = {
+    'Failed to parse tool call arguments as JSON': {
+      type: 'function_call',
+      call_id: 'c',
+      name: 'f',
+      arguments: '{"broken',
+    },
+    'The encrypted content for item rs_1 could not be verified.': {
+      type: 'reasoning',
+      id: 'rs_1',
+      summary: [],
+      encrypted_content: 'broken',
+    },
+  };
+  for (const [message, item] of Object.entries(items)) {
+    const chat = new PhotoChat({ ...NEW_ONLY, api: 'responses' });
+    chat.model = 'gpt-5';
+    chat.intercept = (seen, answer) => {
+      respond(seen, [item, outputItem(answer, '1')]);
+      return true;
+    };
+    await chat.ask();
+    chat.intercept = (seen) => seen.text.includes('broken') && fail(seen, { status: 400, message });
+    const { isAnswered, attempts, lacks } = await chat.ask();
+    assert.deepEqual([isAnswered, attempts.length, lacks], [true, 2, []], message);
+  }
 });

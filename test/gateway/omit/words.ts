@@ -14,6 +14,10 @@ const invalid = (message: string, code?: string): Words => ({
 export const OF_FILE: readonly Words[] = [
   invalid('Error while downloading URL.', 'invalid_image_url'),
   invalid('Could not process image'),
+  invalid('Invalid PNG image.'),
+  invalid('Base64 string of provided image cannot be decoded.'),
+  invalid('Downloaded response does not contain a valid JPG, PNG, WebP, or ICO image.'),
+  invalid('unsupported content[].type'),
   invalid('Unable to download the file. Please verify the URL and try again.'),
   invalid(
     'messages.2.content.1.image.source.base64.data: At least one of the image dimensions exceed max allowed size: 8000 pixels',
@@ -57,6 +61,11 @@ export const NOT_UNDERSTOOD: readonly Words[] = [
   invalid('Something about this request is wrong.'),
   invalid("Invalid schema for function 'load_image': 'file' is not of type 'object'."),
   invalid('Output blocked by content filtering policy'),
+  invalid('Invalid file_search tool'),
+  invalid('Animated GIF images are not supported'),
+  invalid("Expecting ',' delimiter: line 1 column 54 (char 53)"),
+  { status: 500, message: 'error loading model: invalid file magic' },
+  { status: 503, message: 'Failed to process image, try again later' },
   invalid('Violated guardrail policy'),
   { status: 429, message: 'Rate limit reached: too many images per minute.' },
   { status: 500, message: 'The server had an error while processing your request.' },
