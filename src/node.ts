@@ -1,6 +1,7 @@
 /** Composition root: builds a node in four steps (disk, cluster, services, HTTP) and closes it in reverse. */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyInstance } from 'fastify';
 import { ColdReads, type Archive } from '../archiver/index.ts';
@@ -91,6 +92,7 @@ export class Node {
       const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster), openModels) };
       metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
       await services.ingest.warmUp();
+      await services.unbilled?.open();
       const app = await serve(base, cluster, services);
       logger.info({ type: 'listening', host: config.host, port: config.port, advertise: address, generation: identity.generation }, 'listening');
       const node = new Node(base, cluster, services, app);
@@ -166,6 +168,7 @@ export class Node {
     await archive?.close();
     cluster.host.stop();
     await threadsClosed;
+    await this.services.unbilled?.close();
     authenticator.close();
     audit?.close();
     await traces?.close();
@@ -267,7 +270,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   const sweeper = new Sweeper({ host, storage, router, erasure, archive: archive?.reader ?? null, logger, now });
   const expiry = new Expiry({ host, storage, indexes, router, logger, now });
   const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: indexedIdle(storage, indexes), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
-  const { summaries = null, gateway = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
+  const { summaries = null, gateway = null, unbilled = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
   const reportArchive = () => archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive');
   const jobs = () => [reportArchive(), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth(indexes.job)];
   metrics.jobsFrom(jobs);
@@ -321,18 +324,23 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
+  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
 }
 
-type OpenModels = (parts: Models.Parts) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway };
+type OpenModels = (parts: Omit<Models.Parts, 'unbilled'> & Pick<Base, 'metrics'>) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway; readonly unbilled: Models.UnbilledCalls };
 
 /** A node without an upstream does not load the code that calls models. */
-async function loadModels({ upstream: settings }: Config, cluster: ClusterNode): Promise<OpenModels | null> {
+async function loadModels({ upstream: settings, dataDir }: Config, cluster: ClusterNode): Promise<OpenModels | null> {
   if (settings === null) return null;
-  const { openModels, openUpstreams } = await import('./models/index.ts');
+  const { openModels, openUpstreams, UnbilledCalls } = await import('./models/index.ts');
   const { Gateway } = await import('./gateway/index.ts');
   const upstreams = await openUpstreams(settings);
-  return (parts) => ({ ...openModels(settings, upstreams, parts), gateway: new Gateway({ ...parts, upstreams, callsMax: settings.callsMax, mayRefuseWrites: () => cluster.mayRefuseWrites() }) });
+  return (given) => {
+    const unbilled = new UnbilledCalls({ ...given, file: join(dataDir, 'unbilled.jsonl') });
+    const parts = { ...given, unbilled };
+    const gateway = new Gateway({ ...parts, upstreams, callsMax: settings.callsMax, mayRefuseWrites: () => cluster.mayRefuseWrites() });
+    return { ...openModels(settings, upstreams, parts), gateway, unbilled };
+  };
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
@@ -377,7 +385,7 @@ async function serve({ config, logger, metrics, tls, traces, identity }: Base, c
 }
 
 /** Values for a scrape of the metrics. */
-function sample({ config, storage, tls }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, authenticator, reportCooling }: Services): NodeSample {
+function sample({ config, storage, tls }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, unbilled, authenticator, reportCooling }: Services): NodeSample {
   const groups = host.groups();
   const statuses = groups.map((group) => host.status(group));
   const { stats } = host;
@@ -401,6 +409,7 @@ function sample({ config, storage, tls }: Base, { host, sender, links, membershi
     peerBytesReceivedTotal: stats.bytesIn,
     certificateExpiresAt: tls === null ? 0 : tls.certificate.validToDate.getTime() / 1000,
     keysStale: Number(authenticator.isStale),
+    callsUnbilled: unbilled?.size ?? 0,
     streamsOpen: streams.open,
     streamsEvictedTotal: streams.evicted,
     levelZeroFiles: level0Files,

@@ -62,6 +62,8 @@ export interface Turn {
   };
   /** When a request with its own history is cut: `never`, once the model has shown that it is too long, or also above the budget. */
   readonly cuts: 'never' | 'ifTooLong' | 'aboveBudget';
+  /** Its application has `if_store_fails: "answer"`. */
+  readonly answersUnstored: boolean;
   readonly isRetry: boolean;
   readonly idempotencyKey: string | null;
   readonly rights: readonly Right[];

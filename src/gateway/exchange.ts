@@ -1,70 +1,52 @@
 /** Runs the steps of one call in a conversation (index.ts), from its request to its answer's end. */
 import type { OutgoingHttpHeaders } from 'node:http';
-import { setImmediate } from 'node:timers/promises';
-import { ApiError } from '../base/errors.ts';
-import { reasonOf } from '../base/job.ts';
+import type { ApiError } from '../base/errors.ts';
 import type { JsonObject } from '../base/json.ts';
-import { within } from '../base/pause.ts';
-import { plainId, type Usage } from '../contexts/index.ts';
-import { CallMeter } from '../models/index.ts';
-import type { CallOutcome, OpenCall, UpstreamAnswer } from '../models/index.ts';
+import { CallMeter, SHRINK, type Refusal, type UpstreamAnswer } from '../models/index.ts';
 import { TURN_PREFIX } from '../service/index.ts';
-import { beginCall, findingsOf, type OpenAside } from './begin/begin.ts';
-import type { OpenTurn } from './begin/turn.ts';
 import type { ModelCall } from './call.ts';
 import { receiptOf } from './end/receipt.ts';
-import { storeEnd } from './end/turn-end.ts';
-import type { Findings, Replay } from './find/finding.ts';
-import { Omissions } from './omit/omissions.ts';
+import type { Replay } from './find/finding.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
-import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
-import { sizeKeyOf } from './plan/budgets.ts';
+import { Patience } from './patience.ts';
+import { CHARS_PER_TOKEN, sizeKeyOf } from './plan/budgets.ts';
+import { cutAlone } from './prompts/cut-alone.ts';
 import { eventText } from './relay/event-relay.ts';
 import { STREAM_HEADERS } from './relay/program-stream.ts';
 import type { Relayed } from './relay/relay.ts';
 import { Reply } from './relay/reply.ts';
-import { Attempts } from './send/attempts.ts';
-
-type AttemptedTurn = OpenTurn & { readonly attempts: Attempts; readonly omissions: Omissions };
-
-/** How the store has taken a call that goes to the model. */
-type Start = AttemptedTurn | OpenAside | { readonly kind: 'unstored'; readonly error: ApiError };
+import { StoredCall, type Start } from './stored-call.ts';
 
 export class Exchange {
   readonly #parts: GatewayParts;
   readonly #call: ModelCall;
   readonly #abort: AbortController;
-  /** Of the answer. */
-  readonly #headers: OutgoingHttpHeaders = {};
-  /** Chunks for the call's draft, until the call has begun. */
-  #draft: OpenCall | string[] = [];
-  /** The request, and then the prompt of its turn. */
-  #sent: { readonly isCut: boolean };
+  readonly #meter: CallMeter;
+  readonly #patience: Patience;
+  readonly #stored: StoredCall;
 
+  /** Throws ApiError invalid_request. */
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
+    const model = call.protocol.modelOf(call.body.fields);
     this.#parts = parts;
     this.#call = call;
     this.#abort = abort;
-    this.#sent = call.body;
+    this.#meter = new CallMeter(parts, { prefix: TURN_PREFIX, model, isAside: false });
+    this.#patience = new Patience({ parts, call, abort });
+    this.#stored = new StoredCall({ parts, call, abort }, this.#meter, this.#patience);
   }
 
   /** Throws ApiError, unless the answer has begun. */
   async run(): Promise<void> {
-    const model = this.#call.protocol.modelOf(this.#call.body.fields);
-    const meter = new CallMeter(this.#parts, { prefix: TURN_PREFIX, model, isAside: false });
-    const findings = findingsOf(this.#running);
     if (this.#mayAskFirst()) {
       await assertWaiting(this.#call, this.#abort.signal);
-      return this.#answer(meter, this.#beginMeanwhile(findings, meter));
+      return this.#answer(this.#meter, this.#stored.beginMeanwhile());
     }
-    const start = await this.#begin(findings, meter);
+    const start = await this.#stored.begin();
     if (start.kind === 'replay') return this.#replay(start);
-    if (start.kind === 'turn') await this.#preparePrompt(start);
-    return this.#answer(start.open.meter, Promise.resolve(start));
-  }
-
-  get #running() {
-    return { parts: this.#parts, call: this.#call, abort: this.#abort };
+    if (start.kind === 'unstored') this.#cutToBudget();
+    this.#call.body.wait();
+    return this.#answer(start.kind === 'aside' ? start.open.meter : this.#meter, async () => start);
   }
 
   /** Whether the model may get the request while the store finds its conversation. */
@@ -72,7 +54,8 @@ export class Exchange {
     const { destination, isAside, isRetry, cuts } = this.#call;
     if (destination.kind !== 'sought' || isAside) return false;
     // The model would be paid for an answer that the program does not get.
-    if (destination.app.isLimited || this.#parts.mayRefuseWrites()) return false;
+    if (destination.app.isLimited) return false;
+    if (!this.#patience.isBounded && this.#parts.mayRefuseWrites()) return false;
     // It may have its answer already.
     if (isRetry) return false;
     if (cuts !== 'ifTooLong') return cuts === 'never';
@@ -88,116 +71,53 @@ export class Exchange {
     return protocol.namesContext || !protocol.isStreamed(body.fields);
   }
 
-  async #begin(findings: Findings, meter: CallMeter): Promise<AttemptedTurn | OpenAside | Replay> {
-    const begun = await beginCall(this.#running, findings, meter);
-    this.#headers['fastpaca-context'] = encodeURI(plainId(begun.conversation.context));
-    if (begun.kind !== 'turn') return begun;
-    if (Array.isArray(this.#draft)) for (const json of this.#draft) begun.open.show(json);
-    this.#draft = begun.open;
-    const attempts = new Attempts(this.#parts, this.#call, begun);
-    const { prompt } = attempts;
-    const memory = this.#parts.omissions;
-    this.#sent = prompt;
-    return {
-      ...begun,
-      attempts,
-      omissions: new Omissions({
-        call: this.#call,
-        turn: begun,
-        prompt,
-        memory,
-        logger: this.#parts.logger,
-      }),
-    };
+  #cutToBudget(): void {
+    const { protocol, body, settings } = this.#call;
+    if (settings.token_budget === undefined || protocol.isEditedByProvider(body.fields)) return;
+    cutAlone(this.#call, settings.token_budget * CHARS_PER_TOKEN);
   }
 
-  /** Begins once the request is on its way. A failure ends the call of the model. */
-  async #beginMeanwhile(findings: Findings, meter: CallMeter): Promise<Start> {
-    try {
-      await setImmediate();
-      const start = await this.#begin(findings, meter);
-      if (start.kind === 'replay') throw new Error('a call that is no retry has an earlier answer');
-      return start;
-    } catch (cause) {
-      const error = asApiError(cause, this.#parts);
-      this.#abort.abort(error);
-      return { kind: 'unstored', error };
-    }
-  }
-
-  async #preparePrompt({
-    open,
-    question,
-    attempts,
-    omissions,
-    version,
-  }: AttemptedTurn): Promise<void> {
-    try {
-      await attempts.prompt.prepare();
-      omissions.apply();
-      this.#abort.signal.throwIfAborted();
-    } catch (error) {
-      await open.cancel(question);
-      throw error;
-    }
-    this.#headers['fastpaca-version'] = attempts.prompt.version ?? version;
-  }
-
-  async #answer(meter: CallMeter, starting: Promise<Start>): Promise<void> {
+  async #answer(meter: CallMeter, started: () => Promise<Start>): Promise<void> {
     const reply = this.#replyOf(meter);
     meter.start();
     try {
-      const answer = this.#send();
-      void starting.then(() => this.#call.body.wait());
-      const members = this.#needsConversation() ? membersOf(await starting) : {};
-      const first = await reply.relay(await answer, members);
-      const start = await starting;
-      const last = start.kind === 'turn' ? await this.#repeat(start, reply, first) : first;
-      last.finish(await this.#end(start, meter, last.outcome));
+      const answer = await this.#send();
+      const members = this.#needsConversation() ? membersOf(await started()) : {};
+      const first = await reply.relay(answer, members);
+      const start = await started();
+      const last = await this.#repeat(start, reply, first);
+      last.finish(await this.#stored.end(start, last.outcome));
     } finally {
       reply.close();
-      const start = await starting;
+      const start = await started();
       if (start.kind !== 'unstored') start.open.release();
     }
   }
 
   /** Repeats a refused attempt, of which the program sees nothing. */
-  async #repeat({ attempts, omissions, members }: AttemptedTurn, reply: Reply, first: Relayed) {
+  async #repeat(start: Start, reply: Reply, first: Relayed): Promise<Relayed> {
     let relayed = first;
     while (relayed.refusal !== undefined && reply.mayRepeat) {
-      const { refusal, outcome } = relayed;
       // An attempt that was paid is not repeated on a guess.
-      const mayHelp =
-        refusal.kind === 'content'
-          ? outcome.isRefused && omissions.afterRefusal(refusal)
-          : await attempts.prepareNext(refusal, this.#abort.signal);
-      if (!mayHelp || !this.#call.body.isWhole) break;
-      omissions.apply();
-      relayed = await reply.relay(await this.#send(), members);
+      if (relayed.refusal.kind === 'content' && !relayed.outcome.isRefused) break;
+      if (!(await this.#prepareNext(start, relayed.refusal)) || !this.#call.body.isWhole) break;
+      if (start.kind === 'turn') start.omissions.apply();
+      relayed = await reply.relay(await this.#send(), membersOf(start));
     }
     return relayed;
   }
 
-  /** Resolves to the error for the program if the call was not stored. */
-  async #end(start: Start, meter: CallMeter, outcome: CallOutcome): Promise<ApiError | undefined> {
+  /** False if no other attempt can help. */
+  async #prepareNext(start: Start, refusal: Refusal): Promise<boolean> {
     switch (start.kind) {
-      case 'turn': {
-        const report = await this.#reportOf(outcome, start.open, start.attempts);
-        const omitted = start.omissions.afterResponse(outcome.response);
-        const facts = { ...start.attempts.prompt.facts(), omitted };
-        const error = await storeEnd(this.#call.protocol, start, { outcome, report, facts });
-        await start.attempts.refit();
-        return error;
-      }
+      case 'turn':
+        if (refusal.kind === 'content') return start.omissions.afterRefusal(refusal);
+        return start.attempts.prepareNext(refusal, this.#abort.signal);
       case 'aside':
-        await start.open.end(outcome);
-        return undefined;
-      case 'unstored': {
-        // The model may have been paid, so the tenant's bill has the call.
-        const recording = { call: this.#call, meter, outcome, mayBeFree: false };
-        await within(RECORD_WAIT_MS, recordWithoutContext(this.#parts, recording), undefined);
-        return start.error;
-      }
+        return false;
+      case 'unstored':
+        if (start.error !== undefined || refusal.kind !== 'tooLong') return false;
+        return cutAlone(this.#call, SHRINK * this.#call.body.sentJson.length);
     }
   }
 
@@ -208,9 +128,7 @@ export class Exchange {
       signal: this.#abort.signal,
       pacer: this.#parts.pacer,
       onChunk: (json) => {
-        if (meter.isAside) return;
-        if (Array.isArray(this.#draft)) this.#draft.push(json);
-        else this.#draft.show(json);
+        if (!meter.isAside) this.#stored.show(json);
       },
     });
   }
@@ -218,22 +136,14 @@ export class Exchange {
   async #replay({ conversation, last }: Replay): Promise<void> {
     const { protocol, body } = this.#call;
     const response = protocol.responseOf(await conversation.answerEndingWith(last));
-    this.#headers['idempotent-replayed'] = 'true';
-    if (receiptOf(last)?.isCut) this.#headers['fastpaca-cut'] = 'true';
+    this.#stored.headers['idempotent-replayed'] = 'true';
+    if (receiptOf(last)?.isCut) this.#stored.headers['fastpaca-cut'] = 'true';
     if (protocol.isStreamed(body.fields)) {
       const events = protocol.eventsOf(response, body.fields);
       this.#respond(200, STREAM_HEADERS).end(events.map(eventText).join(''));
     } else {
       this.#respond(200, { 'content-type': 'application/json' }).end(JSON.stringify(response));
     }
-  }
-
-  /** Its usage calibrates the context only if the model has read the whole window. */
-  async #reportOf(outcome: CallOutcome, { meter }: OpenCall, attempts: Attempts): Promise<Usage> {
-    const report = await meter.report(outcome, attempts.prompt.version);
-    if (outcome.status !== 'completed') return report;
-    const { wasTruncated } = attempts.learn(report.inputTokens);
-    return wasTruncated ? meter.report(outcome, null) : report;
   }
 
   #send(): Promise<UpstreamAnswer | ApiError> {
@@ -249,17 +159,11 @@ export class Exchange {
   }
 
   #respond(status: number, headers: OutgoingHttpHeaders) {
-    if (this.#sent.isCut) this.#headers['fastpaca-cut'] = 'true';
-    return this.#call.respond(status, { ...headers, ...this.#headers });
+    if (this.#call.body.isPartial) this.#stored.headers['fastpaca-cut'] = 'true';
+    return this.#call.respond(status, { ...headers, ...this.#stored.headers });
   }
 }
 
 function membersOf(start: Start): JsonObject {
   return start.kind === 'unstored' ? {} : start.members;
-}
-
-function asApiError(error: unknown, { logger }: GatewayParts): ApiError {
-  if (error instanceof ApiError) return error;
-  logger.warn({ type: 'call_not_stored', reason: reasonOf(error) }, 'a call could not be stored');
-  return new ApiError('internal', 'The call could not be stored.');
 }

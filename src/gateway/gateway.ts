@@ -32,7 +32,7 @@ const CHECKPOINTS_MAX = 4096;
 
 type OfUpstream = 'upstream' | 'sender' | 'pacer' | 'trails' | 'omissions';
 
-export interface GatewayOptions extends Omit<GatewayParts, OfUpstream> {
+export interface GatewayOptions extends Omit<GatewayParts, OfUpstream | 'later'> {
   /** One for each API. That of OpenAI's serves Anthropic's too if it is alone. */
   readonly upstreams: readonly Upstream[];
   readonly callsMax: number;
@@ -52,7 +52,8 @@ export class Gateway {
     const noWaiting = { waiting: 0, waitingPerClient: 0 };
     this.#queue = new FairQueue({ what: 'calls of the model', ...bounds, ...noWaiting });
     this.#store = options.store;
-    const parts = new Map(upstreams.map((upstream) => [upstream.api, partsAt(upstream, options)]));
+    const shared = { ...options, later: (work: Promise<unknown>) => void this.#track(work) };
+    const parts = new Map(upstreams.map((upstream) => [upstream.api, partsAt(upstream, shared)]));
     const openai = parts.get('openai') ?? null;
     this.#parts = { openai, anthropic: parts.get('anthropic') ?? openai };
   }
@@ -81,9 +82,8 @@ export class Gateway {
   /** A call without a conversation. */
   passOn(path: string, call: Call, changes: JsonObject = {}): Promise<void> {
     const protocol = this.protocolAt(path);
-    const later = (work: Promise<unknown>) => void this.#track(work);
     return this.#run(call, ({ signal }) =>
-      passOn(this.#partsOf(call), call, { path, protocol, changes, signal, later }),
+      passOn(this.#partsOf(call), call, { path, protocol, changes, signal }),
     );
   }
 
@@ -146,7 +146,7 @@ export class Gateway {
   }
 }
 
-function partsAt(upstream: Upstream, options: GatewayOptions): GatewayParts {
+function partsAt(upstream: Upstream, options: Omit<GatewayParts, OfUpstream>): GatewayParts {
   const trails: GatewayParts['trails'] = new LruCache(CHECKPOINTS_MAX, () => 1);
   return {
     ...options,

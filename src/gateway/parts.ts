@@ -3,6 +3,7 @@ import { ApiError } from '../base/errors.ts';
 import type { Pacer } from '../base/pacer.ts';
 import type { LruCache } from '../base/lru-cache.ts';
 import type { CallParts, Upstream } from '../models/index.ts';
+import type { Metrics } from '../telemetry/metrics.ts';
 import type { Call, ModelCall } from './call.ts';
 import type { Checkpoint } from './find/trail.ts';
 import type { OmissionMemory } from './omit/memory.ts';
@@ -10,6 +11,9 @@ import type { Sender } from './send/sender.ts';
 
 export interface GatewayParts extends CallParts {
   readonly upstream: Upstream;
+  readonly metrics: Pick<Metrics, 'modelCalled'> & { readonly callsUnstored: { inc(): void } };
+  /** Takes work that outlasts its answer, so that a stop waits for it. It must not reject. */
+  readonly later: (work: Promise<unknown>) => void;
   readonly sender: Sender;
   readonly pacer: Pacer;
   readonly omissions: OmissionMemory;

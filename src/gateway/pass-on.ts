@@ -1,10 +1,9 @@
 /** A call without a conversation. The gateway only asks for its usage, and keeps only its numbers. */
-import { randomInt } from 'node:crypto';
 import { createParser } from 'eventsource-parser';
 import { isObject, membersOf, parseOr, type JsonObject } from '../base/json.ts';
 import { within } from '../base/pause.ts';
 import { isMeasured } from '../contexts/index.ts';
-import { CallMeter, persist, warnUnrecorded, type CallOutcome } from '../models/index.ts';
+import { CallMeter, warnUnrecorded, type CallOutcome } from '../models/index.ts';
 import type { Call } from './call.ts';
 import { maskedAnswer } from './relay/masked-answer.ts';
 import { openai } from './protocols/openai.ts';
@@ -17,7 +16,6 @@ export const RECORD_WAIT_MS = 1000;
 /** The members of a response that its record is made of. Embeddings beside them can take megabytes. */
 const RECORDED = ['model', 'service_tier', 'usage', 'error'];
 const BEGINNING_BYTES = 4096;
-const TAG_MAX = 2 ** 47;
 
 export interface Passing {
   readonly path: string;
@@ -26,12 +24,10 @@ export interface Passing {
   /** Members that the upstream gets otherwise. */
   readonly changes: JsonObject;
   readonly signal: AbortSignal;
-  /** Takes the write of a record that outlasts the answer. */
-  readonly later: (work: Promise<unknown>) => void;
 }
 
 export async function passOn(parts: GatewayParts, call: Call, passing: Passing): Promise<void> {
-  const { path, protocol, changes, signal, later } = passing;
+  const { path, protocol, changes, signal } = passing;
   const vendor = protocol ?? openai;
   const fields = call.body?.fields ?? {};
   const model = vendor.modelOf(fields);
@@ -55,7 +51,7 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   if (call.body !== null) {
     const mayBeFree = protocol === null;
     const recording = recordWithoutContext(parts, { call, meter, outcome, mayBeFree });
-    later(recording);
+    parts.later(recording);
     await within(RECORD_WAIT_MS, recording, undefined);
   }
   finish();
@@ -100,20 +96,23 @@ interface Recording {
   readonly outcome: CallOutcome;
   /** Without a usage or a charge it is not billed, such as a count of tokens. */
   readonly mayBeFree: boolean;
+  /** The store has just failed, so no write is waited for. */
+  readonly isQueued?: boolean;
 }
 
 /** Never rejects. */
 export async function recordWithoutContext(
-  { store, logger }: GatewayParts,
-  { call, meter, outcome, mayBeFree }: Recording,
+  { unbilled, logger }: GatewayParts,
+  { call, meter, outcome, mayBeFree, isQueued = false }: Recording,
 ): Promise<void> {
   try {
     const report = await meter.report(outcome, null);
     meter.count(report);
     const hasUsage = isObject(outcome.response['usage']) || isMeasured(report);
     if (outcome.isRefused || (mayBeFree && !hasUsage)) return;
-    const entry = { report, atMs: Date.now(), tag: randomInt(TAG_MAX) };
-    await persist(() => store.addToLedger(call.tenant, entry, call.appName));
+    const ledger = { tenant: call.tenant, app: call.appName };
+    if (isQueued) unbilled.add(report, ledger);
+    else await unbilled.write(report, ledger);
   } catch (error) {
     warnUnrecorded(logger, error);
   }

@@ -97,6 +97,11 @@ export class ModelRequest extends ModelBody implements RequestParts {
     return this.#replacement ?? this.#list;
   }
 
+  /** The upstream gets a cut, or messages with omissions. */
+  get isPartial(): boolean {
+    return this.isCut || this.#withOmissions !== null;
+  }
+
   /** Gives the upstream other messages, such as a window, and the members that go with them. */
   replace({ messages, fields = {}, isCut = this.isCut }: Replacement): void {
     if (!this.isWhole) return;
@@ -144,7 +149,7 @@ export class ModelRequest extends ModelBody implements RequestParts {
     this.#list = EMPTY_LIST;
     this.#messages = null;
     this.#replacement = null;
-    this.#withOmissions = null;
+    this.#withOmissions &&= EMPTY_LIST;
   }
 }
 

@@ -1,7 +1,7 @@
 /** A call of the upstream in a context, from the command that begins it to the one that ends it. */
 import { ApiError, isErasure, type ErrorCode } from '../base/errors.ts';
 import type { ClientName } from '../base/fair-queue.ts';
-import { reasonOf, type JobLog } from '../base/job.ts';
+import type { JobLog } from '../base/job.ts';
 import { isOutcomeUnknown } from '../base/repeat-write.ts';
 import { resultOf, withResult, type Usage } from '../contexts/index.ts';
 import type {
@@ -15,11 +15,15 @@ import type {
 import type { CallMeter, CallOutcome, MeterParts } from './call-meter.ts';
 import { DraftWriter } from './draft-writer.ts';
 import { persist } from './persist.ts';
+import { isStoreFailure, warnUnrecorded, type UnbilledCalls } from './unbilled-calls.ts';
 
 const OF_FORM: readonly ErrorCode[] = ['invalid_request', 'invalid_json', 'payload_too_large'];
+/** Of a call that has cost nothing, or whose record is elsewhere. */
+const CANCELLED: CallOutcome = { status: 'failed', isRefused: true, error: null, response: {} };
 
 export interface CallParts extends MeterParts {
   readonly store: ContextService;
+  readonly unbilled: Pick<UnbilledCalls, 'add' | 'write'>;
   readonly logger: Pick<JobLog, 'warn'>;
 }
 
@@ -72,7 +76,10 @@ export class OpenCall {
       return outcome;
     } catch (error) {
       // If it has begun after all, it would block its context until it expires, and count as lost.
-      if (isOutcomeUnknown(error)) this.#writes.end(this.#ending(null, {})).catch(() => undefined);
+      if (isOutcomeUnknown(error))
+        this.#writes
+          .end(this.#ending(null, {}))
+          .catch((cause: unknown) => this.#endLater(null, cause));
       throw error;
     }
   }
@@ -172,15 +179,21 @@ export class OpenCall {
     } catch (error) {
       // A purge has recorded the call itself.
       if (error instanceof ApiError && error.code === 'context_purged') return { wasLost: false };
-      warnUnrecorded(this.#parts.logger, error);
+      if (!(await this.#endLater(ending.report, error))) warnUnrecorded(this.#parts.logger, error);
       return { wasLost: true };
     }
   }
-}
 
-export function warnUnrecorded(logger: CallParts['logger'], error: unknown): void {
-  const fields = { type: 'call_not_billed', reason: reasonOf(error) };
-  logger.warn(fields, 'the usage of a model call is missing from the costs');
+  /** Queues the record if the store has failed, and resolves to whether it has. */
+  async #endLater(report: Usage | null, error: unknown): Promise<boolean> {
+    if (!isStoreFailure(error)) return false;
+    const { context, call } = this.#name;
+    this.#parts.unbilled.add(report ?? (await this.meter.report(CANCELLED, null)), {
+      context,
+      call,
+    });
+    return true;
+  }
 }
 
 /** A call is completed only with its answer. */

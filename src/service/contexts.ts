@@ -176,13 +176,13 @@ export class ContextService {
     return this.calls;
   }
 
-  /** Records a call that has no context. A repetition with the same `tag` adds nothing. */
+  /** Records a call that has no context. A repetition with the same `tag` adds nothing. It only changes sums, so a low disk takes it. */
   async addToLedger(tenant: string, call: Pick<CommandOf<'ledger_add'>, 'report' | 'atMs' | 'tag'>, app?: string): Promise<void> {
     // The name only chooses a group.
     const context = storedId(tenant, String(call.tag % LEDGER_GROUPS));
     const deadline = this.newDeadline();
     const isNamed = app !== undefined && (await this.options.commandFormat(deadline)) >= APP_LEDGER_FORMAT;
-    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call, ...(isNamed && { app }) }, 'normal', deadline));
+    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call, ...(isNamed && { app }) }, 'essential', deadline));
   }
 
   /** One step of restoring a context from a backup. */

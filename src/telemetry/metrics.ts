@@ -75,6 +75,7 @@ export function createMetrics() {
     ofTenant: createTenantMetrics(registry),
     /** Called once per call of the upstream, when it has ended. */
     modelCalled: createModelMetrics(registry),
+    callsUnstored: new Counter({ name: 'fastpaca_calls_not_stored_total', help: 'Model calls that were answered without being stored, by if_store_fails.', registers }),
     auditLost: new Counter({ name: 'fastpaca_audit_lost_total', help: 'Audit lines that could not be written. Alert on any.', registers }),
     /** Sets the source of the sampled metrics. */
     sampleFrom: sampled,
@@ -155,6 +156,7 @@ const SAMPLED = {
   peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes of Raft frames received from peers.' },
   certificateExpiresAt: { name: 'fastpaca_tls_certificate_expires_seconds', help: 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.' },
   keysStale: { name: 'fastpaca_keys_stale', help: '1 while the keys file or the key set cannot be read, and the former keys stay in force.' },
+  callsUnbilled: { name: 'fastpaca_calls_unbilled', help: 'Records of model calls that wait on this node until the store takes them.' },
   streamsOpen: { name: 'fastpaca_streams_open', help: 'Open streams.' },
   streamsEvictedTotal: { name: 'fastpaca_streams_evicted_total', help: 'Streams closed because the client read too slowly.' },
   levelZeroFiles: { name: 'fastpaca_storage_level0_files', help: 'LevelDB files at level 0. Writes slow down from 8 files on.' },

@@ -3,7 +3,6 @@
  * the version that was read: if the context has changed, nothing is stored and the search goes on.
  */
 import { ApiError, nullOn } from '../../base/errors.ts';
-import type { JsonObject } from '../../base/json.ts';
 import { plainId } from '../../contexts/index.ts';
 import { CallMeter, OpenCall } from '../../models/index.ts';
 import type { Aside, Findings, Replay } from '../find/finding.ts';
@@ -14,11 +13,8 @@ import { settingsFor } from '../plan/settings.ts';
 import { prependWindow } from '../prompts/unkept.ts';
 import { beginTurn, withMetadata, type OpenTurn } from './turn.ts';
 
-export interface OpenAside extends Pick<Aside, 'kind' | 'conversation'> {
-  readonly open: OpenCall;
-  /** Members of its response that are ours. */
-  readonly members: JsonObject;
-}
+export type OpenAside = Pick<Aside, 'kind' | 'conversation'> &
+  Pick<OpenTurn, 'open' | 'isCreated' | 'members'>;
 
 const nullIfGone = nullOn(
   'context_not_found',
@@ -77,5 +73,5 @@ async function beginAside(
   const begin = () =>
     open.begin({ request: body.digest, rights, create, hasOwnId, model: '', turn: null });
   await (create === null ? begin() : call.creating(context, begin));
-  return { kind: 'aside', conversation, open, members };
+  return { kind: 'aside', conversation, open, members, isCreated: create !== null };
 }

@@ -29,6 +29,8 @@ export interface OpenTurn
     Pick<Begun, 'version' | 'countedTokens' | 'usedTokens'>,
     Pick<PlannedTurn, 'kind' | 'conversation' | 'marksOf'> {
   readonly open: OpenCall;
+  /** The call has made its context. */
+  readonly isCreated: boolean;
   /** Members of its response that are ours. */
   readonly members: JsonObject;
   readonly question: Ending['takeBack'];
@@ -94,6 +96,7 @@ export async function beginTurn(
   return {
     kind: 'turn',
     open,
+    isCreated: create !== null,
     conversation,
     version: begun.version,
     countedTokens: begun.countedTokens,

@@ -43,11 +43,6 @@ export abstract class Prompt {
     return this.#omissionRecord === null ? this.windowVersion : null;
   }
 
-  /** The model gets only a part of the history. */
-  get isCut(): boolean {
-    return this.call.body.isCut || this.#omissionRecord !== null;
-  }
-
   /** Before the first attempt. */
   abstract prepare(): Promise<void>;
 
@@ -59,7 +54,8 @@ export abstract class Prompt {
     const { protocol, body } = this.call;
     if (protocol.withFreshThinking === undefined || this.freshCount === 0) return false;
     // In its own history, only a cut is the gateway's doing. Any other refusal is for the program.
-    if (this.turn.own !== undefined && this.freshCount === undefined && !this.isCut) return false;
+    if (this.turn.own !== undefined && this.freshCount === undefined && !body.isPartial)
+      return false;
     this.freshCount = 0;
     body.replace({ messages: this.withFreshThinking(splitMessages(body.chosenJson)) });
     return true;
@@ -84,7 +80,11 @@ export abstract class Prompt {
   facts(): PromptFacts {
     const freshCount = this.freshCount === undefined ? undefined : this.freshCount + 1;
     const record = this.#omissionRecord ?? this.record;
-    return { freshCount, isCut: this.isCut || undefined, ...(this.version === null && record) };
+    return {
+      freshCount,
+      isCut: this.call.body.isPartial || undefined,
+      ...(this.version === null && record),
+    };
   }
 
   /** The record of these messages, and of the system prompt that goes with them. */

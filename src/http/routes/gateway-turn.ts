@@ -78,6 +78,7 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
     previous,
     mode: conversation === null && previous === null ? sentMode : 'new',
     isAside: isUnkept || isAside,
+    answersUnstored: false,
     isRetry: key !== null || isMarkedRetry(request, conversation),
     idempotencyKey: key,
     rights: grant.rights,

@@ -317,14 +317,15 @@ async function startPassing(
   const reader = await reportReader('http://127.0.0.1/v1');
   const program = startProgram(t);
   const [ledger, counted, later]: [object[], object[], unknown[]] = [[], [], []];
-  const addToLedger = async (tenant: string, { report }: { report: object }) => {
+  const write = async (report: object, { tenant }: { tenant: string }) => {
     await stored;
     ledger.push({ tenant, ...report });
   };
   const parts = {
     upstream: { reader },
     metrics: { modelCalled: (each: object) => counted.push(each) },
-    store: { addToLedger },
+    unbilled: { write },
+    later: (work: unknown) => later.push(work),
     logger: { warn() {} },
     sender: { send: async () => answerOf(type, program.body) },
   };
@@ -339,7 +340,6 @@ async function startPassing(
     protocol,
     changes: {},
     signal,
-    later: (work) => later.push(work),
   });
   await program.pass();
   return { ...program, ledger, counted, later, done };

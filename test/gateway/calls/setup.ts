@@ -1,6 +1,7 @@
 /** A store whose gateway calls the scripted model. */
 import OpenAI from 'openai';
 import { Gateway } from '../../../src/gateway/gateway.ts';
+import { UnbilledCalls } from '../../../src/models/unbilled-calls.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
 import type { CountedCall } from '../../../src/telemetry/metrics.ts';
 import { startApi } from '../../http/tables.ts';
@@ -43,7 +44,8 @@ export async function startGateway({
       new Gateway({
         store,
         logger,
-        metrics,
+        metrics: { ...metrics, callsUnstored: { inc() {} } },
+        unbilled: new UnbilledCalls({ store, logger, file: null }),
         callsMax,
         mayRefuseWrites: () => false,
         upstreams: [new Upstream(config)],

@@ -4,6 +4,7 @@ import { after, test, type TestContext } from 'node:test';
 import { groupOf, GROUP_COUNT } from '../../../src/base/constants.ts';
 import { ApiError } from '../../../src/base/errors.ts';
 import { Gateway } from '../../../src/gateway/index.ts';
+import { UnbilledCalls } from '../../../src/models/unbilled-calls.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
 import { startApp } from '../../support/http-double.ts';
 import { Mesh, until, type MeshNode } from '../../support/mesh.ts';
@@ -24,7 +25,8 @@ async function serve({ store }: MeshNode): Promise<string> {
   const gateway = new Gateway({
     store,
     logger: console,
-    metrics: { modelCalled() {} },
+    metrics: { modelCalled() {}, callsUnstored: { inc() {} } },
+    unbilled: new UnbilledCalls({ store, logger: console, file: null }),
     callsMax: 10,
     mayRefuseWrites: () => false,
     upstreams: [new Upstream({ url: model.url, key: null, timeoutMs })],

@@ -41,6 +41,7 @@ async function startJob(t: TestContext, { hasBoth = false, more = {} } = {}) {
   const { summaries } = openModels(settings, upstreams, {
     store: node.store,
     metrics: { modelCalled() {} },
+    unbilled: { add() {}, async write() {} },
     leads: () => true,
     configOf: (context) => node.machine.rowsOf(context).config(context),
     headers: (group, range) => node.storage.contexts(group, range),

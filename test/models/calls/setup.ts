@@ -48,6 +48,7 @@ export async function prepareCall(t: TestContext, { isAside = false } = {}) {
   const parts = {
     upstream,
     store: { atomicCalls: async () => writes, draftBytesMax: 100, attention: { listen } },
+    unbilled: { add: () => noted.warnings.push('queued') },
     metrics: { modelCalled: (call: CountedCall) => noted.counted.push(call) },
     logger: { warn: ({ type }: { type: string }) => noted.warnings.push(type) },
   } as unknown as CallParts;

@@ -88,6 +88,7 @@ async function startJob(
   const { summaries: job } = openModels({ summaryModel: null, summaryConcurrency }, [upstream], {
     store: node.store,
     metrics: { modelCalled() {} },
+    unbilled: { add() {}, async write() {} },
     leads: () => true,
     configOf: (context) => node.machine.rowsOf(context).config(context),
     headers: (group, range) => node.storage.contexts(group, range),

@@ -1,0 +1,200 @@
+/**
+ * The store's side of one call: its beginning, its draft and its end. If the call runs out of
+ * patience, its program is answered all the same:
+ *
+ *   at the beginning   no text is stored, and the ledger gets the record
+ *   at the end         the answer is stored if its draft is still open, and else only the record
+ */
+import type { OutgoingHttpHeaders } from 'node:http';
+import { setImmediate } from 'node:timers/promises';
+import { ApiError } from '../base/errors.ts';
+import { reasonOf } from '../base/job.ts';
+import { within } from '../base/pause.ts';
+import { plainId, type Usage } from '../contexts/index.ts';
+import { persist, type CallMeter, type CallOutcome, type OpenCall } from '../models/index.ts';
+import { beginCall, findingsOf, type OpenAside } from './begin/begin.ts';
+import type { OpenTurn } from './begin/turn.ts';
+import { storeEnd } from './end/turn-end.ts';
+import type { Findings, Replay } from './find/finding.ts';
+import { Omissions } from './omit/omissions.ts';
+import type { RunningCall } from './parts.ts';
+import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
+import type { Patience } from './patience.ts';
+import { Attempts } from './send/attempts.ts';
+
+type AttemptedTurn = OpenTurn & { readonly attempts: Attempts; readonly omissions: Omissions };
+
+interface Unstored {
+  readonly kind: 'unstored';
+  /** For the program. Absent: it gets its answer. */
+  readonly error?: ApiError;
+}
+
+/** How the store has taken a call that goes to the model. */
+export type Start = AttemptedTurn | OpenAside | Unstored;
+
+export class StoredCall {
+  /** Of the answer. */
+  readonly headers: OutgoingHttpHeaders = {};
+  readonly #running: RunningCall;
+  /** Ends the call of the model. */
+  readonly #abort: AbortController;
+  readonly #meter: CallMeter;
+  readonly #patience: Patience;
+  readonly #findings: Findings;
+  /** Chunks for the call's draft, until the call has begun. Null once it goes on without the store. */
+  #draft: OpenCall | string[] | null = [];
+
+  /** Throws ApiError invalid_request. */
+  constructor(running: RunningCall, meter: CallMeter, patience: Patience) {
+    this.#abort = running.abort;
+    this.#running = patience.isBounded
+      ? { ...running, abort: storeAbortOf(running.abort, patience) }
+      : running;
+    this.#meter = meter;
+    this.#patience = patience;
+    this.#findings = findingsOf(this.#running);
+  }
+
+  /** Before the model is asked. Throws ApiError. */
+  async begin(): Promise<Start | Replay> {
+    const start = (await this.#patience.wait(this.#begin())) ?? this.#giveUp();
+    if (start.kind === 'turn') await this.#preparePrompt(start);
+    return start;
+  }
+
+  /** Begins once the request is on its way. Only a call of the returned function waits for that. */
+  beginMeanwhile(): () => Promise<Start> {
+    const beginning = this.#beginOrAbort().finally(() => this.#running.call.body.wait());
+    let start: Promise<Start> | undefined;
+    return () =>
+      (start ??= this.#patience.wait(beginning).then((begun) => begun ?? this.#giveUp()));
+  }
+
+  show(json: string): void {
+    if (Array.isArray(this.#draft)) this.#draft.push(json);
+    else this.#draft?.show(json);
+  }
+
+  /** Resolves to the error that the program gets in place of its answer's end. */
+  async end(start: Start, outcome: CallOutcome): Promise<ApiError | undefined> {
+    if (start.kind === 'unstored') return this.#endUnstored(start, outcome);
+    const ending =
+      start.kind === 'turn'
+        ? this.#endTurn(start, outcome)
+        : start.open.end(outcome).then(() => undefined);
+    const error = await this.#patience.wait(ending);
+    if (error !== null && !this.#patience.forgives(error)) return error;
+    this.#running.parts.metrics.callsUnstored.inc();
+    return undefined;
+  }
+
+  async #begin(): Promise<Start | Replay> {
+    const { parts, call } = this.#running;
+    const begun = await beginCall(this.#running, this.#findings, this.#meter);
+    if (this.#draft === null) {
+      if (begun.kind !== 'replay') await this.#undo(begun);
+      return { kind: 'unstored' };
+    }
+    this.headers['fastpaca-context'] = encodeURI(plainId(begun.conversation.context));
+    if (begun.kind !== 'turn') return begun;
+    if (Array.isArray(this.#draft)) for (const json of this.#draft) begun.open.show(json);
+    this.#draft = begun.open;
+    const attempts = new Attempts(parts, call, begun);
+    const omissions = new Omissions({
+      call,
+      turn: begun,
+      prompt: attempts.prompt,
+      memory: parts.omissions,
+      logger: parts.logger,
+    });
+    return { ...begun, attempts, omissions };
+  }
+
+  async #beginOrAbort(): Promise<Start> {
+    try {
+      await setImmediate();
+      const start = await this.#begin();
+      if (start.kind === 'replay') throw new Error('a call that is no retry has an earlier answer');
+      return start;
+    } catch (cause) {
+      if (this.#draft === null || this.#patience.forgives(cause)) return this.#giveUp();
+      const error = asApiError(cause, this.#running.parts);
+      this.#abort.abort(error);
+      return { kind: 'unstored', error };
+    }
+  }
+
+  #giveUp(): Unstored {
+    this.#draft = null;
+    this.#running.abort.abort(new ApiError('timeout', 'The call has gone on without the store.'));
+    return { kind: 'unstored' };
+  }
+
+  /** A command that was on its way has begun the call after all. */
+  async #undo(begun: OpenTurn | OpenAside): Promise<void> {
+    await begun.open.cancel(begun.kind === 'turn' ? begun.question : null);
+    // An erasure of its user may have ended before the context existed. A key must keep its id.
+    const { parts, call } = this.#running;
+    const { context } = begun.conversation;
+    if (begun.isCreated && call.idempotencyKey === null)
+      await persist(() => parts.store.purge(context));
+  }
+
+  async #preparePrompt(turn: AttemptedTurn): Promise<void> {
+    const { prompt } = turn.attempts;
+    try {
+      await this.#patience.wait(prompt.prepare());
+      turn.omissions.apply();
+      this.#abort.signal.throwIfAborted();
+    } catch (error) {
+      await turn.open.cancel(turn.question);
+      throw error;
+    }
+    this.headers['fastpaca-version'] = prompt.version ?? turn.version;
+  }
+
+  async #endTurn(turn: AttemptedTurn, outcome: CallOutcome): Promise<ApiError | undefined> {
+    const report = await this.#reportOf(outcome, turn.attempts);
+    const omitted = turn.omissions.afterResponse(outcome.response);
+    const facts = { ...turn.attempts.prompt.facts(), omitted };
+    const error = await storeEnd(this.#running.call.protocol, turn, { outcome, report, facts });
+    await turn.attempts.refit();
+    return error;
+  }
+
+  /** The model may have been paid, so the bill has the call. */
+  async #endUnstored({ error }: Unstored, outcome: CallOutcome): Promise<ApiError | undefined> {
+    const { parts, call } = this.#running;
+    const isQueued = error === undefined;
+    if (isQueued) parts.metrics.callsUnstored.inc();
+    const recording = { call, meter: this.#meter, outcome, mayBeFree: false, isQueued };
+    await within(RECORD_WAIT_MS, recordWithoutContext(parts, recording), undefined);
+    return error;
+  }
+
+  /** Its usage calibrates the context only if the model has read the whole window. */
+  async #reportOf(outcome: CallOutcome, attempts: Attempts): Promise<Usage> {
+    const report = await this.#meter.report(outcome, attempts.prompt.version);
+    if (outcome.status !== 'completed') return report;
+    const { wasTruncated } = attempts.learn(report.inputTokens);
+    return wasTruncated ? this.#meter.report(outcome, null) : report;
+  }
+}
+
+/** An erasure or a stop still ends the call of the model. The expiry of its draft does not. */
+function storeAbortOf(model: AbortController, patience: Patience): AbortController {
+  const store = new AbortController();
+  model.signal.addEventListener('abort', () => store.abort(model.signal.reason));
+  store.signal.addEventListener('abort', () => {
+    if (!patience.forgives(store.signal.reason)) model.abort(store.signal.reason);
+  });
+  if (model.signal.aborted) store.abort(model.signal.reason);
+  return store;
+}
+
+function asApiError(error: unknown, { logger }: RunningCall['parts']): ApiError {
+  if (error instanceof ApiError) return error;
+  logger.warn({ type: 'call_not_stored', reason: reasonOf(error) }, 'a call could not be stored');
+  return new ApiError('internal', 'The call could not be stored.');
+}
