@@ -18,6 +18,7 @@ import { CompactionWebhook, Cooling, coolingReport, coolingTrigger, Erasure, Exp
 import type * as Models from './models/index.ts';
 import type { Gateway } from './gateway/index.ts';
 import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
+import { Apps } from './config/apps.ts';
 import type { Config } from './config/config.ts';
 import { readPricesFile, type OwnPrices } from './config/prices-file.ts';
 import { StartError, messageOf } from './base/errors.ts';
@@ -43,6 +44,7 @@ interface NodeHooks {
 /** Parts that exist before the node joins its cluster. */
 interface Base extends NodeParts {
   readonly traces: OtlpTraces | null;
+  readonly apps: Apps;
   readonly prices: OwnPrices;
   readonly indexes: Indexes;
 }
@@ -66,6 +68,7 @@ export class Node {
     let cluster: ClusterNode | null = null;
     const metrics = createMetrics();
     const prices = await readPricesFile(config.pricesFile);
+    const apps = await Apps.open(config);
     const address = await ownAddress(config);
     const storage = await openStorage(config, logger, {
       onError: fatal,
@@ -83,7 +86,7 @@ export class Node {
       // Loaded only if configured: it takes 50 ms.
       const traces = url === null ? null : new (await import('./telemetry/tracing.ts')).OtlpTraces(url, { node: identity.name, logger, counters: metrics.spans });
       const tls = config.tls === null ? null : await NodeTls.open(config.tls, { logger, reachedAt: config.clusterSeeds.length === 0 ? null : address });
-      const base: Base = { config, logger, metrics, storage, identity, tls, traces, prices, indexes };
+      const base: Base = { config, logger, metrics, storage, identity, tls, traces, apps, prices, indexes };
       cluster = new ClusterNode({ ...base, address, fatal, restart });
       cluster.checkFormats();
       indexes.open();
@@ -96,6 +99,7 @@ export class Node {
       const app = await serve(base, cluster, services);
       logger.info({ type: 'listening', host: config.host, port: config.port, advertise: address, generation: identity.generation }, 'listening');
       const node = new Node(base, cluster, services, app);
+      apps.watch(logger);
       void node.logUpstream();
       await cluster.open();
       return node;
@@ -170,6 +174,7 @@ export class Node {
     await threadsClosed;
     await this.services.unbilled?.close();
     authenticator.close();
+    this.base.apps.close();
     audit?.close();
     await traces?.close();
     tls?.close();
@@ -344,10 +349,11 @@ async function loadModels({ upstream: settings, dataDir }: Config, cluster: Clus
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
-async function serve({ config, logger, metrics, tls, traces, identity }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
+async function serve({ config, logger, metrics, tls, traces, identity, apps }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
   const { store, streams, backups } = services;
   const app = await buildApp({
     ...services,
+    apps,
     exports: messageExporter((id, query, consistency) => store.slice(id, query, consistency), store.attachments),
     health: cluster.health,
     formats: cluster.formats,

@@ -6,17 +6,15 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { FairQueue } from '../base/fair-queue.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { isOpen, type Config } from '../config/config.ts';
+import { RELOAD_MS, Source } from '../config/sources.ts';
 import { ApiError, StartError } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { parseMapping, type Mapping } from './claims.ts';
 import { covers, OPEN, type Grant, type Key } from './grant.ts';
 import { looksLikeJwt, parseKeySet, verifyJwt, type KeySet } from './jwt.ts';
 import { apiKey, digestOf, parseKeys } from './keys.ts';
-import { Source } from './sources.ts';
 import { isToken, signToken, verifyToken, type TokenRequest } from './tokens.ts';
 
-/** Interval at which files are examined, and the grants of long calls. */
-const TICK_MS = 1000;
 /** A key set at a URL is fetched at this interval. Unknown keys shorten it to the pause. */
 const FETCH_INTERVAL_MS = 60_000;
 const FETCH_PAUSE_MS = 1000;
@@ -198,11 +196,11 @@ export class Authenticator {
 
   async #refresh(source: Source<unknown>): Promise<void> {
     const { logger } = this.#options;
-    const { problem, label } = source;
-    if (await source.refresh()) {
+    const outcome = await source.refresh();
+    if (outcome === 'changed') {
       this.#index();
-      logger.info({ type: 'keys_loaded', source: label }, 'keys loaded');
-    } else if (source.problem !== null && source.problem !== problem) {
+      logger.info({ type: 'keys_loaded', source: source.label }, 'keys loaded');
+    } else if (outcome === 'refused') {
       const fields = { type: 'keys_refused', reason: source.problem };
       logger.error(fields, 'keys not loaded; the former ones stay in force');
     }
@@ -234,7 +232,7 @@ export class Authenticator {
       }
       this.#timer?.refresh();
     };
-    this.#timer = setTimeout(() => void tick(), TICK_MS).unref();
+    this.#timer = setTimeout(() => void tick(), RELOAD_MS).unref();
   }
 
   async #renew(watch: Watch): Promise<void> {

@@ -3,6 +3,7 @@ import { connectionWarnings } from '../../archiver/index.ts';
 import { auditProblem, Authenticator, jwtWarnings } from '../access/index.ts';
 import { OfflineStore } from '../storage/index.ts';
 import { IdentityError, TlsError, checkStoredName, nameProblem, readCertificate } from '../transport/index.ts';
+import { Apps } from '../config/apps.ts';
 import { ConfigError, isOpen, loadConfig } from '../config/config.ts';
 import { endpointsOf, upstreamName } from '../config/upstream-settings.ts';
 import { readPricesFile } from '../config/prices-file.ts';
@@ -24,6 +25,7 @@ export async function checkStart(environment: Environment): Promise<Findings> {
   notes.push(...config.traces.warnings, ...jwtWarnings(config.jwt));
   await checkTls(config, problems, notes);
   await checkKeys(config, problems);
+  await Apps.open(config).catch((error: unknown) => problems.push(messageOf(error)));
   await readPricesFile(config.pricesFile).catch((error: unknown) => problems.push(messageOf(error)));
   await checkDirectory(config, problems, notes);
   checkAudit(config, problems, notes);

@@ -9,7 +9,7 @@ import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
 import { readTraceSettings } from './trace-settings.ts';
 import { headerListProblem } from './upstream-headers.ts';
-import { ECHO, endpointsOf, UPSTREAM_SETTINGS, withV1, type Endpoint, type SettingNames } from './upstream-settings.ts';
+import { endpointsOf, isUpstreamUrl, UPSTREAM_KEY, UPSTREAM_SETTINGS, UPSTREAM_URLS, withV1, type Endpoint, type SettingNames } from './upstream-settings.ts';
 
 /** An invalid variable. The message is one line: its name, the value, what is allowed. */
 export class ConfigError extends Error {
@@ -80,6 +80,7 @@ export const VARIABLES = {
   FASTPACA_LOG_LEVEL: { defaultText: 'info', meaning: 'trace, debug, info, warn, error or silent.' },
   FASTPACA_STREAM_MAX_CONNECTIONS: { defaultText: '512', meaning: 'Maximum number of open streams.' },
   FASTPACA_TOKEN_ESTIMATOR: { defaultText: 'tiktoken:gpt-4o', meaning: 'Tokenizer for contexts without a model, as tiktoken:MODEL.' },
+  FASTPACA_APPS_FILE: { defaultText: '', meaning: 'JSON file with the settings of applications, such as retention, model server and daily limit. It is read again when it changes.' },
   FASTPACA_PRICES_FILE: { defaultText: '', meaning: 'JSON file with prices of models, which add to the bundled ones and override them. It is read at the start.' },
   FASTPACA_MAX_MESSAGE_BYTES: { defaultText: String(MiB), meaning: 'Maximum size of a message, in bytes of its JSON text without its files. In a larger message, the largest values are stored separately.' },
   FASTPACA_MAX_BODY_BYTES: { defaultText: String(BODY_BYTES_DEFAULT), meaning: 'Maximum size of a request body, in bytes. The default has room for 32 MiB of files in base64.' },
@@ -157,6 +158,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     clusterSecrets: Object.freeze(from.secrets('FASTPACA_CLUSTER_SECRET')),
     apiKeys: Object.freeze(from.secrets('FASTPACA_API_KEY')),
     keysFile: from.place('FASTPACA_KEYS_FILE'),
+    appsFile: from.path('FASTPACA_APPS_FILE') || null,
     pricesFile: from.place('FASTPACA_PRICES_FILE'),
     /** null: JWTs are refused. */
     jwt: jwtConfig(from),
@@ -296,14 +298,11 @@ function upstreamConfig(from: Reader) {
 }
 
 function endpoint(from: Reader, names: SettingNames): Endpoint | null {
-  const allowed = `${ECHO}, or a URL that starts with http:// or https://, without a user name`;
-  const url = from.optional(names.url, /^(?:echo|https?:\/\/[^\s#]+)$/, allowed);
-  const key = from.optional(names.key, /^(?!["'])[!-~]+$/, 'visible ASCII characters without spaces');
+  const url = from.given(names.url);
+  if (url !== null && !isUpstreamUrl(url)) throw from.bad(names.url, UPSTREAM_URLS);
+  const key = from.optional(names.key, UPSTREAM_KEY, 'visible ASCII characters without spaces');
   if (url === null && key !== null) throw missing(names.url, names.key);
-  if (url === null) return null;
-  const parsed = URL.parse(url);
-  if (url !== ECHO && (parsed === null || parsed.username !== '' || parsed.password !== '')) throw from.bad(names.url, allowed);
-  return { url, key };
+  return url === null ? null : { url, key };
 }
 
 /** Names in lower case. */

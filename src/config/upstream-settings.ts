@@ -31,6 +31,15 @@ interface Upstreams {
   readonly anthropic?: Endpoint;
 }
 
+export const UPSTREAM_URLS = `${ECHO}, or a URL that starts with http:// or https://, without a user name`;
+export const UPSTREAM_KEY = /^(?!["'])[!-~]+$/;
+
+export function isUpstreamUrl(url: string): boolean {
+  if (url === ECHO) return true;
+  const parsed = /^https?:\/\/[^\s#]+$/.test(url) ? URL.parse(url) : null;
+  return parsed?.username === '' && parsed.password === '';
+}
+
 /** The upstreams that are set, OpenAI's first. */
 export function endpointsOf(settings: Upstreams | null): ApiEndpoint[] {
   if (settings === null) return [];

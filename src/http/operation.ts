@@ -13,6 +13,7 @@ import { SETTINGS_BODY_BYTES_MAX } from '../ingest/index.ts';
 import type { BillApi, ExportApi, ListingApi, ReadAnswer, RecallApi, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
 import type { Gateway } from '../gateway/index.ts';
 import type { UpstreamReport } from '../models/index.ts';
+import type { Apps } from '../config/apps.ts';
 import type { Config } from '../config/config.ts';
 import type { ErrorCode } from '../base/errors.ts';
 import type { Logger } from '../telemetry/log.ts';
@@ -171,6 +172,7 @@ export interface RouteDeps {
   readonly recall: RecallApi;
   readonly exports: ExportApi;
   readonly tenants: TenantApi;
+  readonly apps: Apps;
   readonly authenticator: Authenticator;
   readonly shares: Shares;
   readonly cluster: ClusterApi;

@@ -6,6 +6,7 @@ import { Readable } from 'node:stream';
 import type { TestContext } from 'node:test';
 import type { FastifyInstance } from 'fastify';
 import { Authenticator, Shares } from '../../src/access/index.ts';
+import { Apps } from '../../src/config/apps.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import type { Config } from '../../src/config/config.ts';
 import { buildApp } from '../../src/http/app.ts';
@@ -225,7 +226,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const authenticator = await Authenticator.open({ config, logger, clusterKeys: () => [Buffer.from('the key of the cluster')] });
   const tenants = { count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0 }) };
   const noAnswer = async () => ({ body: Buffer.from('{}'), appliedIndex: null });
-  const app = await buildApp({ authenticator, tenants, shares: new Shares(config.tenantLimits), config, store, listing: store, bill: { priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, exports: store, logger, metrics, health, cluster, backups: { open: async () => Readable.from([]) }, ...extra });
+  const app = await buildApp({ apps: await Apps.open(config), authenticator, tenants, shares: new Shares(config.tenantLimits), config, store, listing: store, bill: { priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, exports: store, logger, metrics, health, cluster, backups: { open: async () => Readable.from([]) }, ...extra });
   app.server.once('close', () => authenticator.close());
   return { app, store, logger, metrics, health, config };
 }

@@ -1,11 +1,13 @@
 /**
- * JSON documents that change while a node runs: the keys file, and a key set in a file or at a URL.
+ * JSON documents that change while a node runs: the files of keys and applications, and a key set.
  * A document that cannot be read or is invalid leaves the last valid one in force.
  */
 import { readFile, stat } from 'node:fs/promises';
 import { messageOf } from '../base/errors.ts';
 import { decodeText } from '../base/text-files.ts';
 
+/** Interval at which files are examined. */
+export const RELOAD_MS = 1000;
 const DOCUMENT_BYTES_MAX = 32 * 1024 * 1024;
 const FETCH_MS = 4000;
 
@@ -30,21 +32,22 @@ export class Source<T> {
     this.#parse = parse;
   }
 
-  /** Resolves to whether `value` has changed. Never rejects. */
-  async refresh(): Promise<boolean> {
+  /** `changed`: `value` is new. `refused`: `problem` is new. Never rejects. */
+  async refresh(): Promise<'changed' | 'refused' | 'same'> {
+    const known = this.problem;
     try {
       const bytes = this.isRemote ? await download(this.#place) : await this.#readChanged();
-      if (bytes === null) return false;
+      if (bytes === null) return 'same';
       const text = decodeText(bytes);
       const isChanged = this.value === null || text !== this.#text;
       if (isChanged) this.value = this.#parse(parseJson(text));
       this.#text = text;
       this.problem = null;
-      return isChanged;
+      return isChanged ? 'changed' : 'same';
     } catch (error) {
       const cause = error instanceof TypeError && error.cause ? `: ${messageOf(error.cause)}` : '';
       this.problem = `${this.label} cannot be used: ${messageOf(error)}${cause}`;
-      return false;
+      return this.problem === known ? 'same' : 'refused';
     }
   }
 
