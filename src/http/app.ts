@@ -25,6 +25,7 @@ import { answerClientError, sendError, unknownCall } from './error-answers.ts';
 import { acceptOnlyJson, LargeAnswers, limitBodies } from './hooks/memory-limits.ts';
 import { mountFindRoutes } from './routes/find-routes.ts';
 import { mountForkRoutes } from './routes/fork-routes.ts';
+import { answersUnstored } from './routes/app-calls.ts';
 import { waitForFormat, type Formats } from './hooks/format-wait.ts';
 import { keepToOwnUser } from './hooks/own-user.ts';
 import { mountGatewayRoutes, withContextInPath } from './routes/gateway-routes.ts';
@@ -110,7 +111,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   limitRate(api, counter, config);
   authorizeCallers(api, callers);
   keepToOwnUser(api, config.depthMax);
-  if (deps.formats !== undefined) waitForFormat(api, deps.formats, config.requestTimeoutMs);
+  if (deps.formats !== undefined) waitForFormat(api, deps.formats, { timeoutMs: config.requestTimeoutMs, isImpatient: (request) => answersUnstored(request, deps) });
   // No tenant can take all streams.
   limitTenants(api, { ...deps, counter, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });
   shareTime(api, deps.shares, config.requestTimeoutMs);

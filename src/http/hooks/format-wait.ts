@@ -1,5 +1,5 @@
 /** Holds requests while the node serves no data (src/cluster/format-gate.ts). */
-import type { FastifyInstance } from 'fastify';
+import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { CallNeeds } from '../../base/rights.ts';
 
 export interface Formats {
@@ -8,9 +8,19 @@ export interface Formats {
   commandFormat(deadline: number): number | Promise<number>;
 }
 
-export function waitForFormat(api: FastifyInstance, formats: Formats, timeoutMs: number): void {
-  api.addHook('preHandler', ({ call }, _reply, done) => {
-    if (formats.isOpen || !needsData(call)) return done();
+interface Options {
+  readonly timeoutMs: number;
+  /** The gateway bounds the wait of such a call itself. */
+  readonly isImpatient: (request: FastifyRequest) => boolean;
+}
+
+export function waitForFormat(
+  api: FastifyInstance,
+  formats: Formats,
+  { timeoutMs, isImpatient }: Options,
+): void {
+  api.addHook('preHandler', (request, _reply, done) => {
+    if (formats.isOpen || !needsData(request.call) || isImpatient(request)) return done();
     Promise.resolve(formats.commandFormat(performance.now() + timeoutMs)).then(() => done(), done);
   });
 }

@@ -67,6 +67,15 @@ export function appNameOf(request: FastifyRequest): Pick<Call, 'appName'> {
   return app !== undefined && isTenantName(app) ? { appName: app } : {};
 }
 
+/** Whether the call is of an application that goes on while the store fails. */
+export function answersUnstored(
+  request: FastifyRequest,
+  { apps }: Pick<ApiRouteDeps, 'apps'>,
+): boolean {
+  const { appName } = appNameOf(request);
+  return appName !== undefined && apps.of(appName).ifStoreFails === 'answer';
+}
+
 function metadataOf(request: FastifyRequest, { protocol, body }: Sent) {
   const { app } = request.params as { readonly app?: string };
   if (app !== undefined && !isTenantName(app))

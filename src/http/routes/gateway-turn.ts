@@ -11,7 +11,7 @@ import { POLICIES, PUT_BODY } from '../../ingest/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { assertRight, prefixToCreate } from '../hooks/rights.ts';
 import { parseText, type ApiRouteDeps } from '../operation.ts';
-import { appOf, ownerOf, type Sent } from './app-calls.ts';
+import { answersUnstored, appOf, ownerOf, type Sent } from './app-calls.ts';
 import { idempotencyKey } from './message-routes.ts';
 
 export const HEADERS = {
@@ -78,7 +78,7 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
     previous,
     mode: conversation === null && previous === null ? sentMode : 'new',
     isAside: isUnkept || isAside,
-    answersUnstored: false,
+    answersUnstored: answersUnstored(request, deps),
     isRetry: key !== null || isMarkedRetry(request, conversation),
     idempotencyKey: key,
     rights: grant.rights,

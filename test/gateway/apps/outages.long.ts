@@ -1,0 +1,224 @@
+/** `if_store_fails: "answer"` on real nodes: without a quorum, within a stream, and on a full disk. */
+import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
+import { newDirectory } from '../../storage/stores.ts';
+import { delta, endChat, refuse, say, startModel, type Seen } from '../../support/model/index.ts';
+import {
+  call,
+  ClusterProcesses,
+  startCluster,
+  until,
+  type NodeProcess,
+} from '../../support/processes.ts';
+import { textsOf, tooLong } from '../calls/setup.ts';
+
+const APIS = { 'chat/completions': 'messages', responses: 'input', 'v1/messages': 'messages' };
+const model = await startModel();
+const files = newDirectory();
+const env = {
+  FASTPACA_UPSTREAM_URL: model.url,
+  FASTPACA_API_KEY: OPERATOR,
+  FASTPACA_APPS_FILE: join(files, 'apps.json'),
+  FASTPACA_KEYS_FILE: join(files, 'keys.json'),
+};
+await writeFile(
+  env.FASTPACA_APPS_FILE,
+  '{"*": {"if_store_fails": "answer"}, "bank": {"if_store_fails": "fail"}}',
+);
+await writeFile(env.FASTPACA_KEYS_FILE, keysJson({ reader: { rights: ['read'] } }));
+
+const api = ({ url }: NodeProcess, path: string, method = 'GET', body?: object) =>
+  call(`${url}/v1/${path}`, method, body, bearer(OPERATOR));
+const messagesOf = (texts: readonly string[]) =>
+  texts.map((content, i) => ({ role: i % 2 === 0 ? 'user' : 'assistant', content }));
+const answerTo = (question = '') => `This is a long and unmistakable answer to "${question}"`;
+
+function ask(node: NodeProcess, app: string, texts: readonly string[], more = {}) {
+  return api(node, `apps/${app}/chat/completions`, 'POST', {
+    model: 'gpt-4o',
+    messages: messagesOf(texts),
+    ...more,
+  });
+}
+
+/** The model waits for the store, so that a slow machine is not taken for an outage. */
+async function goOn(
+  node: NodeProcess,
+  history: string[],
+  question: string,
+  { isStoreUp = true } = {},
+) {
+  const untilStored = (text: string) =>
+    until(
+      `"${text}" is stored`,
+      async () => !isStoreUp || (await stored(node, 'chat')).flat().includes(text),
+    );
+  model.next.push((seen) => untilStored(question).then(() => say(seen, answerTo(question))));
+  const { status, text } = await ask(node, 'chat', [...history, question]);
+  assert.equal(status, 200, text);
+  await untilStored(answerTo(question));
+  history.push(question, answerTo(question));
+}
+
+/** Twelve calls. Those with a key ask the store before the model. */
+async function askInEachWay({ url }: NodeProcess): Promise<void> {
+  const calls = Object.entries(APIS).flatMap(([path, member]) =>
+    [false, true].flatMap((stream) =>
+      [{}, { 'idempotency-key': `${path}-${stream}` }].map((headers) => {
+        const body = { model: 'gpt-4o', stream, [member]: messagesOf(['Where is my order?']) };
+        return call(`${url}/v1/apps/shop/${path}`, 'POST', body, {
+          ...bearer(OPERATOR),
+          ...headers,
+        });
+      }),
+    ),
+  );
+  for (const { status, text } of await Promise.all(calls)) {
+    assert.equal(status, 200, text);
+    assert.match(text, /"A\d+"/);
+    assert.doesNotMatch(text, /"error":\s*\{/);
+  }
+}
+
+async function metric({ url }: NodeProcess, name: string): Promise<number> {
+  const { text } = await call(`${url}/metrics`, 'GET', undefined, bearer(OPERATOR));
+  return Number(new RegExp(`^fastpaca_${name} (.*)`, 'm').exec(text)?.[1]);
+}
+
+/** Each call has 20 tokens of input. */
+async function untilBilled(node: NodeProcess, app: string, calls: number): Promise<void> {
+  const read = async () => {
+    const { json } = await api(node, `costs?metadata.app=${app}`);
+    const sums = [json['total'], json['without_context']] as (
+      | { calls: number; input_tokens: number }
+      | undefined
+    )[];
+    const sum = (name: 'calls' | 'input_tokens') =>
+      sums.reduce((all, each) => all + (each?.[name] ?? 0), 0);
+    return `${sum('calls')} calls, ${sum('input_tokens')} tokens`;
+  };
+  const due = `${calls} calls, ${20 * calls} tokens`;
+  await until(`${app} has ${due}`, async () => (await read()) === due, undefined, read);
+}
+
+async function stored(node: NodeProcess, app: string): Promise<string[][]> {
+  const contexts = (await api(node, `contexts?metadata.app=${app}`)).json['contexts'] as {
+    id: string;
+  }[];
+  const windows = await Promise.all(
+    contexts.map(({ id }) => api(node, `contexts/${id}/context?for=openai`)),
+  );
+  return windows.map(({ json }) => textsOf(json['messages']));
+}
+
+/** Returns the function that lets the model end its stream. */
+async function beginStream(node: NodeProcess, app: string) {
+  const asked = new Promise<Seen>((resolve) => model.next.push(resolve));
+  const answer = ask(node, app, ['Tell me a story.'], { stream: true });
+  const seen = await asked;
+  delta(seen, { role: 'assistant', content: 'Once' });
+  await until('its question is stored', async () => (await stored(node, app)).length === 1);
+  return async (): Promise<string> => {
+    endChat(seen);
+    return (await answer).text;
+  };
+}
+
+test('without a quorum chats go on, and afterwards the store has their bills and histories', async (t) => {
+  const cluster = await startCluster(3, env, t);
+  const [node, others] = [cluster.node(0), cluster.nodes.slice(1)];
+  const history: string[] = [];
+  await goOn(node, history, 'before');
+  const endStream = await beginStream(node, 'stream');
+  const notStored = await metric(node, 'calls_not_stored_total');
+  await Promise.all(others.map((other) => other.kill('SIGKILL')));
+
+  await askInEachWay(node);
+  assert.match(await endStream(), /Once.*\[DONE\]\n\n$/s);
+  await goOn(node, history, 'during', { isStoreUp: false });
+  assert.equal(await metric(node, 'calls_not_stored_total'), notStored + 14);
+
+  model.next.push((seen) => refuse(seen, tooLong(100, 200)));
+  const long = Array.from({ length: 41 }, (_, i) => `Message ${i}`);
+  assert.equal(
+    (await ask(node, 'long', long, { model: 'other' })).headers.get('fastpaca-cut'),
+    'true',
+  );
+  assert.equal(textsOf(model.seen.at(-1)?.body['messages']).at(-1), 'Message 40');
+
+  const refused = await Promise.all([
+    ask(node, 'bank', ['Hello']),
+    api(node, 'contexts/c/chat/completions', 'POST', { messages: messagesOf(['Hello']) }),
+    call(`${node.url}/v1/apps/shop/chat/completions`, 'POST', {}, bearer(keyOf('reader'))),
+  ]);
+  assert.deepEqual(
+    refused.map(({ status }) => status),
+    [503, 503, 403],
+  );
+
+  for (const other of others) other.start();
+  await cluster.ready();
+  await untilBilled(node, 'shop', 12);
+  await untilBilled(node, 'stream', 1);
+  await untilBilled(node, 'chat', 2);
+  await goOn(node, history, 'after');
+  assert.deepEqual(await stored(node, 'chat'), [history]);
+
+  await t.test('a node that was cut off stores nothing that was erased meanwhile', async () => {
+    const [endErased, endExpired] = [
+      await beginStream(node, 'erased'),
+      await beginStream(node, 'expired'),
+    ];
+    const other = cluster.node(1);
+    process.kill(node.pid, 'SIGSTOP');
+    try {
+      const isLost = async () =>
+        (await api(other, 'costs?metadata.app=expired')).text.includes('"calls":1');
+      await until('the call has expired', isLost);
+      await api(other, 'contexts?metadata.app=erased&purge=true', 'DELETE');
+      assert.deepEqual(await stored(other, 'erased'), []);
+    } finally {
+      process.kill(node.pid, 'SIGCONT');
+    }
+    await endErased();
+    assert.match(await endExpired(), /\[DONE\]\n\n$/);
+    await untilBilled(other, 'expired', 1);
+    assert.deepEqual(await stored(other, 'erased'), []);
+  });
+});
+
+for (const limits of [['SOFT'], ['SOFT', 'HARD']]) {
+  test(`below the ${limits.at(-1)} limit of the disk calls are answered, and billed despite a crash`, async (t) => {
+    const cluster = await ClusterProcesses.start(1, env);
+    t.after(() => cluster.stop());
+    const node = cluster.node(0);
+    await node.kill('SIGTERM');
+    node.start(
+      Object.fromEntries(
+        limits.map((limit, i) => [`FASTPACA_DISK_${limit}_FREE_BYTES`, `${2 ** (41 - i)}`]),
+      ),
+    );
+    const state = limits.includes('HARD') ? '"read_only"' : '"ready"';
+    await until(state, async () => (await node.readiness()).text.includes(state));
+    await askInEachWay(node);
+    assert.equal(await metric(node, 'calls_not_stored_total'), 12);
+    assert.equal((await ask(node, 'bank', ['Hello'])).status, 503);
+    await node.restart('SIGKILL');
+    await untilBilled(node, 'shop', 12);
+    assert.deepEqual(await stored(node, 'shop'), []);
+  });
+}
+
+test('a node that has not found its cluster yet answers too', async (t) => {
+  const cluster = await ClusterProcesses.create(3, env);
+  t.after(() => cluster.stop());
+  const node = cluster.node(0);
+  node.start();
+  await until('it listens', async () => (await node.readiness()).status === 503);
+  await askInEachWay(node);
+  assert.equal((await ask(node, 'shop', ['Hello', answerTo('Hello'), 'And then?'])).status, 200);
+  assert.equal(await metric(node, 'calls_unbilled'), 13);
+});
