@@ -391,7 +391,7 @@ async function serve({ config, logger, metrics, tls, traces, identity, apps }: B
 }
 
 /** Values for a scrape of the metrics. */
-function sample({ config, storage, tls }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, unbilled, authenticator, reportCooling }: Services): NodeSample {
+function sample({ config, storage, tls, apps }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, unbilled, authenticator, reportCooling }: Services): NodeSample {
   const groups = host.groups();
   const statuses = groups.map((group) => host.status(group));
   const { stats } = host;
@@ -414,6 +414,7 @@ function sample({ config, storage, tls }: Base, { host, sender, links, membershi
     peerBytesSentTotal: stats.bytesOut,
     peerBytesReceivedTotal: stats.bytesIn,
     certificateExpiresAt: tls === null ? 0 : tls.certificate.validToDate.getTime() / 1000,
+    appsStale: Number(apps.problem !== null),
     keysStale: Number(authenticator.isStale),
     callsUnbilled: unbilled?.size ?? 0,
     streamsOpen: streams.open,

@@ -1,9 +1,9 @@
 /** The settings of applications that are in force: the last valid FASTPACA_APPS_FILE. */
 import { StartError } from '../base/errors.ts';
-import type { Logger } from '../telemetry/log.ts';
 import { EVERY_APP, parseApps, type AppEntries, type AppSettings } from './apps-file.ts';
-import type { Config } from './config.ts';
+import { isLoopback, isOpen, VARIABLES, type Config } from './config.ts';
 import { RELOAD_MS, Source } from './sources.ts';
+import { UPSTREAM_KEY, UPSTREAM_SETTINGS } from './upstream-settings.ts';
 
 const DEFAULTS: AppSettings = { ifStoreFails: 'fail' };
 
@@ -18,7 +18,7 @@ export class Apps {
   /** Throws StartError. */
   static async open(config: Config): Promise<Apps> {
     if (config.appsFile === null) return new Apps(null);
-    const parse = (json: unknown) => parseApps(json, (name) => process.env[name] ?? '');
+    const parse = (json: unknown) => parseApps(json, (name) => keyIn(name, config));
     const file = new Source('FASTPACA_APPS_FILE', config.appsFile, parse);
     await file.refresh();
     if (file.problem !== null) throw new StartError(`${file.problem}.`);
@@ -26,7 +26,12 @@ export class Apps {
   }
 
   /** Follows changes of the file until `close`. */
-  watch(logger: Pick<Logger, 'info' | 'error'>): void {
+  watch(
+    logger: Record<
+      'info' | 'error',
+      (fields: { type: string; source?: string }, message: string) => void
+    >,
+  ): void {
     const file = this.#file;
     if (file === null) return;
     const tick = async (): Promise<void> => {
@@ -63,4 +68,32 @@ export class Apps {
   names(): string[] {
     return [...(this.#file?.value?.keys() ?? [])].filter((name) => name !== EVERY_APP);
   }
+}
+
+function keyIn(name: string, config: Config): string {
+  // Any other text may be the key itself, which no message may show.
+  const field = /^[A-Z]+(?:_[A-Z0-9]+)*$/.test(name)
+    ? `upstream.key_env (${name})`
+    : 'upstream.key_env';
+  const isOfUpstream = Object.values(UPSTREAM_SETTINGS).some(({ key }) => key === name);
+  if (Object.hasOwn(VARIABLES, name) && !isOfUpstream) {
+    throw new Error(`${field} names a setting of the node, which no model server may get`);
+  }
+  const key = config.variable?.(name)?.trim() ?? '';
+  if (key === '') {
+    throw new Error(
+      `${field} must name a variable that was set when the node started. In an environment file, its name must contain KEY, TOKEN or SECRET`,
+    );
+  }
+  if (!UPSTREAM_KEY.test(key)) {
+    throw new Error(
+      `the key of ${field} must be visible ASCII characters, without spaces and quotes`,
+    );
+  }
+  if (isOpen(config) && !isLoopback(config.host)) {
+    throw new Error(
+      `anyone who reaches ${config.host} could spend the key of ${field}. Set FASTPACA_API_KEY, or FASTPACA_HOST=127.0.0.1`,
+    );
+  }
+  return key;
 }

@@ -142,6 +142,7 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     throw from.bad('FASTPACA_MAX_BODY_BYTES', `at least FASTPACA_MAX_MESSAGE_BYTES (${messageBytesMax})`);
   }
   const dataDir = from.path('FASTPACA_RAFT_DATA_DIR');
+  const appsFile = from.path('FASTPACA_APPS_FILE') || null;
   const config = Object.freeze({
     /** null: random. */
     nodeName: from.optional('FASTPACA_NODE_NAME', NODE_NAME, 'a name of 1 to 64 letters, digits, ".", "_" or "-", starting with a letter or digit'),
@@ -158,7 +159,9 @@ export function loadConfig(env: Readonly<Record<string, string | undefined>>) {
     clusterSecrets: Object.freeze(from.secrets('FASTPACA_CLUSTER_SECRET')),
     apiKeys: Object.freeze(from.secrets('FASTPACA_API_KEY')),
     keysFile: from.place('FASTPACA_KEYS_FILE'),
-    appsFile: from.path('FASTPACA_APPS_FILE') || null,
+    appsFile,
+    // The file names the variables that have the keys of its upstreams.
+    ...(appsFile !== null && { variable: (name: string) => (Object.hasOwn(env, name) ? env[name] : undefined) }),
     pricesFile: from.place('FASTPACA_PRICES_FILE'),
     /** null: JWTs are refused. */
     jwt: jwtConfig(from),

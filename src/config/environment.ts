@@ -15,6 +15,8 @@ const FILE_BYTES_MAX = 1024 * 1024;
 const BAD_LINES_MAX = 20;
 /** Taken from files beside VARIABLES: libraries read some, and loadConfig refuses unknown ones. */
 const TAKEN = /^(?:FASTPACA_|OTEL_|PG[A-Z]|NODE_ENV$)/;
+/** Also taken with FASTPACA_APPS_FILE, whose `key_env` may name them. */
+const KEY_NAME = /KEY|TOKEN|SECRET/i;
 /** Applications have these too. */
 const ARCHIVE_ONLY: readonly string[] = ['DATABASE_URL', 'DB_POOL_SIZE', 'MIGRATE_ON_BOOT'];
 
@@ -40,6 +42,8 @@ interface Sources {
   readonly dotenv: boolean;
   /** From the command line. They win over all others. */
   readonly settings?: Settings;
+  /** About the command line. */
+  readonly warnings?: readonly string[];
 }
 
 /** Changes `variables` in place. Real variables win over files, and later files over earlier ones. */
@@ -50,7 +54,7 @@ export function loadEnvironment(variables: Variables, sources: Sources): Environ
     files: [],
     places: new Map(),
     problems: [],
-    warnings: [],
+    warnings: [...(sources.warnings ?? [])],
   };
   const ofNode = filesOfNode(execArgv);
   const credentials = variables['CREDENTIALS_DIRECTORY'];
@@ -65,7 +69,11 @@ export function loadEnvironment(variables: Variables, sources: Sources): Environ
   Object.assign(variables, settings);
   for (const name of Object.keys(settings)) environment.places.set(name, optionOf(name));
   const remaining = assignments.filter(({ name }) => !Object.hasOwn(settings, name));
-  assign(environment, remaining);
+  assign(
+    environment,
+    remaining.filter(({ name }) => isSetting(name)),
+  );
+  if (variables['FASTPACA_APPS_FILE']) assignKeys(environment, remaining);
   // Unlike a variable, an option cannot be meant for another program.
   const database = ['DATABASE_URL', 'FASTPACA_POSTGRES_URL'].find((name) => name in settings);
   if (database !== undefined && !variables['FASTPACA_ARCHIVER_ENABLED']) {
@@ -130,9 +138,10 @@ function readAssignments(environment: Environment, path: string, isOfNode: boole
   for (const { line, text } of bad.slice(0, BAD_LINES_MAX)) {
     problems.push(`${path}, line ${line}: ${lineProblem(text)}.`);
   }
-  return assignments
-    .filter(({ name }) => isSetting(name))
-    .map((assignment) => ({ ...assignment, place: `${path}, line ${assignment.line}` }));
+  return assignments.map((assignment) => ({
+    ...assignment,
+    place: `${path}, line ${assignment.line}`,
+  }));
 }
 
 /** Never quotes the line, which may hold a secret. */
@@ -144,6 +153,15 @@ function lineProblem(text: string): string {
     .find((found) => found !== null);
   if (name !== undefined) return `${name} is not understood; write ${name}=value`;
   return 'the line is not understood; write NAME=value, or begin a comment with #';
+}
+
+function assignKeys({ variables, warnings }: Environment, assignments: readonly Placed[]): void {
+  const last = new Map(assignments.map((assignment) => [assignment.name, assignment]));
+  for (const { name, value, fault, place } of last.values()) {
+    if (isSetting(name) || !KEY_NAME.test(name) || variables[name] !== undefined) continue;
+    if (fault === null) variables[name] = value;
+    else warnings.push(`${place}: ${name} ${fault}`);
+  }
 }
 
 function assign(

@@ -155,6 +155,7 @@ const SAMPLED = {
   peerBytesSentTotal: { name: 'fastpaca_peer_bytes_sent_total', help: 'Bytes of Raft frames sent to peers.' },
   peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes of Raft frames received from peers.' },
   certificateExpiresAt: { name: 'fastpaca_tls_certificate_expires_seconds', help: 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.' },
+  appsStale: { name: 'fastpaca_apps_stale', help: '1 while the file of applications cannot be used, and the former settings stay in force.' },
   keysStale: { name: 'fastpaca_keys_stale', help: '1 while the keys file or the key set cannot be read, and the former keys stay in force.' },
   callsUnbilled: { name: 'fastpaca_calls_unbilled', help: 'Records of model calls that wait on this node until the store takes them.' },
   streamsOpen: { name: 'fastpaca_streams_open', help: 'Open streams.' },
