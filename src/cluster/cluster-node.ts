@@ -181,6 +181,7 @@ export class ClusterNode {
       cluster: () => (view.table === null ? null : { table: view.table, damaged: membership.damaged(), up: network.up() }),
       unlinked: () => membership.unlinked(identity.name),
       isStopped: (name) => network.isStopped(name),
+      isLow: (name) => statuses.isLow(name),
       starting: () => this.startingReason(),
       hasSettledFormats: () => this.formats.isOpen && membership.hasSettledFormats(),
       logger,
@@ -434,13 +435,13 @@ export class ClusterNode {
   private async checkDisk(): Promise<void> {
     const { storage, logger } = this.options;
     if (this.closing) return;
+    this.statuses.refresh(DISK_CHECK_MS);
     if (this.halted) {
       if (!storage.hasRoom) return;
       // A stopped host cannot go on: the node starts again as after a crash.
       logger.info({ type: 'disk_freed' }, 'disk space is available again, restarting');
       return this.options.restart();
     }
-    this.statuses.refresh(DISK_CHECK_MS);
     if (storage.spaceState !== 'hard') return;
     this.halted = true;
     logger.error({ type: 'disk_full' }, 'free disk space is below FASTPACA_DISK_HARD_FREE_BYTES: writes stopped, stale reads only');

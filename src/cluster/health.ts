@@ -27,6 +27,8 @@ interface HealthOptions {
   readonly unlinked: () => readonly NodeId[];
   /** True if the node's address answers that it does not run: the network to it works. */
   readonly isStopped: (node: NodeId) => boolean;
+  /** True if the node's disk was low when it last answered. */
+  readonly isLow: (node: NodeId) => boolean;
   /** Why the node belongs to no cluster yet, or null. */
   readonly starting: () => { status: ReadinessStatus; reason: string } | null;
   /** The start waits for it, so that a ready node accepts all that its cluster can store. */
@@ -88,6 +90,21 @@ export class Health {
     if (!this.wasReady) return this.startingStatus();
     if (performance.now() - this.connectedAt > CUT_OFF_MS) return { ready: false, status: 'cut_off', reason: 'most members do not answer this node' };
     return { ready: true, status: 'ready', reason: this.hasMajority ? null : 'too few members are up for a majority' };
+  }
+
+  /**
+   * True if the node is not ready, but its callers may find no better one. Never during a start: a rolling upgrade would go
+   * on past a node that cannot join.
+   */
+  isLastResort(): boolean {
+    const { status } = this.ready();
+    if (status !== 'read_only') return status === 'cut_off';
+    const { self, cluster, isLow } = this.options;
+    const facts = cluster();
+    if (facts === null || !this.wasReady) return false;
+    const members = facts.table.nodes.filter(({ state }) => state !== 'removed');
+    const storing = members.filter(({ name }) => name !== self && facts.up.includes(name) && !isLow(name));
+    return storing.length * 2 <= members.length;
   }
 
   /** Logs readiness when it changes, so that the log explains a start that hangs. */

@@ -64,6 +64,11 @@ export class Apps {
     return entries?.get(name) ?? entries?.get(EVERY_APP) ?? DEFAULTS;
   }
 
+  /** Whether any application is answered while the store is down. */
+  get hasAnswering(): boolean {
+    return [EVERY_APP, ...this.names()].some((name) => this.of(name).ifStoreFails === 'answer');
+  }
+
   /** The applications that have an entry, without `*`. */
   names(): string[] {
     return [...(this.#file?.value?.keys() ?? [])].filter((name) => name !== EVERY_APP);

@@ -199,6 +199,7 @@ export interface ApiRouteDeps extends RouteDeps {
 /** status and reason go into the answer of GET /health/ready. */
 export interface HealthApi {
   ready(): { readonly ready: boolean; readonly status: string; readonly reason: string | null };
+  isLastResort(): boolean;
 }
 
 /** Failures are thrown as ApiError. */

@@ -112,7 +112,10 @@ test('a damaged replica is awaited only if its group can rebuild it', () => {
 });
 
 /** Node a of three, on a clock that the test moves. Its barriers pass at once. */
-function openHealth(t: TestContext, links: { up: string[]; unlinked: string[]; stopped: string }) {
+function openHealth(
+  t: TestContext,
+  links: { up: string[]; unlinked: string[]; stopped: string; low?: string },
+) {
   t.mock.timers.enable({ apis: ['setInterval', 'Date'] });
   t.mock.method(performance, 'now', () => Date.now());
   const table = founded('abc');
@@ -122,6 +125,7 @@ function openHealth(t: TestContext, links: { up: string[]; unlinked: string[]; s
     cluster: () => ({ table, damaged: [], up: links.up }),
     unlinked: () => links.unlinked,
     isStopped: (name) => links.stopped.includes(name),
+    isLow: (name) => links.low === name,
     starting: () => null,
     hasSettledFormats: () => true,
     logger: { info: () => undefined, warn: () => undefined },
@@ -154,4 +158,31 @@ test('a node is cut off after most members were silent for 5 s, and not if they 
   t.mock.timers.tick(10_000);
   const reason = 'too few members are up for a majority';
   assert.deepEqual(health.ready(), { ready: true, status: 'ready', reason });
+});
+
+test('a node that is cut off is a last resort, until it stops', (t) => {
+  const health = openHealth(t, { up: [], unlinked: [], stopped: '' });
+  t.mock.timers.tick(5001);
+  assert.equal(health.isLastResort(), true);
+  health.stop('draining', 'the node is stopping');
+  assert.equal(health.isLastResort(), false);
+});
+
+test('a node with a full disk is a last resort only while the others cannot store', (t) => {
+  const links = { up: ['b', 'c'], unlinked: [], stopped: '', low: '' };
+  const health = openHealth(t, links);
+  health.stop('read_only', 'the disk is full');
+  assert.equal(health.isLastResort(), false);
+  links.low = 'b';
+  assert.equal(health.isLastResort(), true);
+  Object.assign(links, { up: ['b'], low: '' });
+  assert.equal(health.isLastResort(), true);
+});
+
+test('a node that has never been ready is no last resort', (t) => {
+  const health = openHealth(t, { up: [], unlinked: ['c'], stopped: '' });
+  t.mock.timers.tick(10_000);
+  assert.equal(health.isLastResort(), false);
+  health.stop('read_only', 'the disk is full');
+  assert.equal(health.isLastResort(), false);
 });

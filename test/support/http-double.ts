@@ -209,6 +209,9 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const metrics = createMetrics();
   const health: HealthApi & { state: { ready: boolean; status: string; reason: string | null } } = {
     state: { ready: true, status: 'ready', reason: null },
+    isLastResort() {
+      return this.state.status === 'cut_off';
+    },
     ready() {
       return this.state;
     },

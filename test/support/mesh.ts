@@ -218,7 +218,7 @@ export class MeshNode {
       damaged: [],
       up: this.network.up(),
     });
-    this.health = new Health({ self: name, host: this.host, cluster, unlinked: () => [], isStopped: (other) => mesh.running(other) === undefined, starting: () => null, hasSettledFormats: () => true, logger: { info: () => undefined, warn: () => undefined } });
+    this.health = new Health({ self: name, host: this.host, cluster, unlinked: () => [], isStopped: (other) => mesh.running(other) === undefined, isLow: () => false, starting: () => null, hasSettledFormats: () => true, logger: { info: () => undefined, warn: () => undefined } });
     for (const { group, replica, damaged } of storage.groups()) if (damaged === null) this.host.addGroup(group, replica);
     this.ticker = setInterval(() => this.host.tick(), TICK_MS);
   }

@@ -1,6 +1,7 @@
 /** Calls for operators: cluster changes under /v1; probes and metrics of this node outside it. */
 import type { FastifyRequest } from 'fastify';
 import { archiveChoiceOf } from '../../base/backup-stream.ts';
+import { isObject } from '../../base/json.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { parseFields, parseRestoreStep, RESTORE_BODY } from '../../ingest/index.ts';
 import type { ErrorCode } from '../../base/errors.ts';
@@ -169,8 +170,8 @@ function groupIn({ group }: { readonly group: unknown }): number {
 /** For people who open the address of a node, and for programs that do not know it. Needs no key, so it tells nothing about this node. */
 const INDEX = { name: 'Fastpaca Context Store', console: '/console/', reference: '/console/#/api', openapi: '/openapi.json', health: '/health/ready' };
 
-/** /, /health/* and /metrics. They ignore queries, which some probes add. */
-export function mountNodeRoutes(api: Api, { health, metrics }: RouteDeps, checkMetrics: (request: FastifyRequest) => void): void {
+/** /, /health/* and /metrics. They ignore unknown queries, which some probes add. */
+export function mountNodeRoutes(api: Api, { health, metrics, apps }: RouteDeps, checkMetrics: (request: FastifyRequest) => void): void {
   api.get('/', { schema: { hide: true } }, (request, reply) => {
     reply.header('vary', 'accept');
     // Relative, so that it also works below the path of a proxy.
@@ -189,9 +190,11 @@ export function mountNodeRoutes(api: Api, { health, metrics }: RouteDeps, checkM
     });
   }
   const notReady = closed({ status: { type: 'string', examples: ['starting'] }, reason: { type: ['string', 'null'] } });
-  api.get('/health/ready', { schema: describe('ready', 'Readiness: the node serves requests', { 200: { ...status[200], properties: { status: text, reason: text } }, 503: notReady }) }, async (_request, reply) => {
+  api.get('/health/ready', { schema: describe('ready', 'Readiness: the node serves requests', { 200: { ...status[200], properties: { status: text, reason: text } }, 503: notReady }) }, async (request, reply) => {
     const { ready, status, reason } = health.ready();
-    if (!ready) reply.code(503).header('retry-after', '1');
+    const isAnsweringEnough = isObject(request.query) && request.query['or'] === 'answering';
+    const passes = ready || (isAnsweringEnough && apps.hasAnswering && health.isLastResort());
+    if (!passes) reply.code(503).header('retry-after', '1');
     return reply.header('content-type', JSON_TYPE).header('cache-control', 'no-store').send(toJson(ready && reason === null ? { status } : { status, reason }));
   });
 
