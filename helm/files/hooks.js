@@ -1,18 +1,29 @@
 /** The chart's hooks. They run in the release's image, and use only its command line. */
 import { spawn, spawnSync } from 'node:child_process';
-import { on } from 'node:events';
+import { on, once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 const TIMEOUT_MS = 60_000;
 const POLL_MS = 2000;
 const HEALTH_ATTEMPTS = 5;
+const EXIT_UNREACHABLE = 3;
 const NO_KEY = `This release has no API key for its hooks, because auth.enabled is false.
 See "Scale by hand" and "Check a release" in the chart's README.`;
 
-function fastpaca(...args) {
+/** Repeats a command that reaches no member: DNS may remember for 30 s that a name was missing. */
+async function untilReached(run) {
+  const deadline = performance.now() + TIMEOUT_MS;
+  for (; ; await sleep(POLL_MS)) {
+    const result = await run();
+    if (result.status !== EXIT_UNREACHABLE || performance.now() > deadline) return result;
+  }
+}
+
+async function fastpaca(...args) {
   const options = { encoding: 'utf8', timeout: TIMEOUT_MS };
-  const { status, stdout, stderr } = spawnSync('fastpaca', ['--json', ...args], options);
+  const run = () => spawnSync('fastpaca', ['--json', ...args], options);
+  const { status, stdout, stderr } = await untilReached(run);
   if (status === 0) return JSON.parse(stdout);
   if (stderr.includes('unauthorized') && !process.env.FASTPACA_API_KEY) throw new Error(NO_KEY);
   throw new Error(`fastpaca ${args.join(' ')} failed: ${stderr || 'no answer in time'}`);
@@ -31,7 +42,7 @@ function problemsOf(nodes, groups) {
 /** Retries, because a group has no leader for a moment while its leadership moves. */
 async function healthyStatus(isNeeded) {
   for (let attempt = 1; ; attempt++) {
-    const status = fastpaca('cluster', 'status');
+    const status = await fastpaca('cluster', 'status');
     const problems = problemsOf(status.nodes.filter(isNeeded), status.groups);
     if (problems.length === 0) return status;
     if (attempt === HEALTH_ATTEMPTS)
@@ -45,19 +56,31 @@ async function test() {
   console.log(`Members that answer: ${nodes.length}. Groups with a leader: ${groups.length}.`);
   // An erased id stays reserved.
   const id = `helm-test-${crypto.randomUUID()}`;
-  fastpaca('append', id, 'first', '--create');
+  await fastpaca('append', id, 'first', '--create');
+  try {
+    const { hasBoth } = await untilReached(() => follow(id));
+    if (!hasBoth) throw new Error('The stream ended before it had both messages.');
+    console.log('Append, read and stream work.');
+  } finally {
+    await fastpaca('rm', id, '--purge', '--yes');
+  }
+}
+
+/** Appends a second message once the stream has the first. */
+async function follow(id) {
   const tail = spawn('fastpaca', ['--json', 'tail', id, '--follow'], { stdio: [0, 'pipe', 2] });
+  const exit = once(tail, 'exit');
   try {
     const signal = AbortSignal.timeout(TIMEOUT_MS);
     const lines = on(createInterface(tail.stdout), 'line', { signal, close: ['close'] });
     for await (const [line] of lines) {
-      if (line.includes('"first"')) fastpaca('append', id, 'second');
-      if (line.includes('"second"')) return console.log('Append, read and stream work.');
+      if (line.includes('"first"')) await fastpaca('append', id, 'second');
+      if (line.includes('"second"')) return { status: 0, hasBoth: true };
     }
-    throw new Error('The stream ended before it had both messages.');
+    const [status] = await exit;
+    return { status, hasBoth: false };
   } finally {
     tail.kill();
-    fastpaca('rm', id, '--purge', '--yes');
   }
 }
 
@@ -70,18 +93,18 @@ async function scaleDown(name, replicas) {
   if (active < needed)
     throw new Error(`Nothing was changed: ${needed} active members must remain, not ${active}.`);
   for (let shown = ''; ; await sleep(POLL_MS)) {
-    const { nodes: members, waiting } = fastpaca('cluster', 'status');
+    const { nodes: members, waiting } = await fastpaca('cluster', 'status');
     const surplus = members.filter((node) => !stays(node));
     if (surplus.length === 0) return console.log('All surplus members are removed.');
     const states = surplus.map((node) => `${node.id}: ${node.state}, groups: ${node.groups}`);
     const line = [...states, ...waiting].join('; ');
     if (line !== shown) console.log((shown = line));
     for (const { id, state } of surplus)
-      if (state === 'active' || state === 'unreachable') fastpaca('cluster', 'drain', id);
+      if (state === 'active' || state === 'unreachable') await fastpaca('cluster', 'drain', id);
     // A member that is down never shows as drained. Each keeps the topology group until removed.
     const isDrained = (node) => node.state === 'drained' || (isDown(node) && node.groups <= 1);
     // One at a time: a removed member is listed until it has left the topology group.
-    if (surplus.every(isDrained)) fastpaca('cluster', 'remove', surplus[0].id);
+    if (surplus.every(isDrained)) await fastpaca('cluster', 'remove', surplus[0].id);
   }
 }
 

@@ -1,6 +1,6 @@
 /** The chart's hooks: their objects, and their commands against real nodes. */
 import assert from 'node:assert/strict';
-import { cpSync, mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { execFileSync } from 'node:child_process';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -26,6 +26,15 @@ import { Terminal, type Variables } from './off-site/terminal.ts';
 const PRODUCTION = join(CHART, 'ci/production-values.yaml');
 const KEYS = 'the-new-key-of-clients,the-old-key-of-clients';
 const BEFORE_HOOKS = RELEASES[5];
+/** Fails the lookups of the first run of these commands. */
+const FLAKY_DNS = `
+  const fs = require('node:fs');
+  const command = process.argv.find((word) => word === 'status' || word === 'tail');
+  if (command && !fs.existsSync(__filename + command)) {
+    fs.writeFileSync(__filename + command, '');
+    const error = Object.assign(new Error('getaddrinfo EAI_AGAIN'), { code: 'EAI_AGAIN' });
+    require('node:dns').lookup = (name, options, done) => setImmediate(done, error);
+  }`;
 const dir = mkdtempSync(join(tmpdir(), 'fastpaca-hooks-'));
 after(() => rmSync(dir, { recursive: true, force: true }));
 
@@ -139,6 +148,14 @@ describe('against real nodes', () => {
       }),
       '',
     );
+  });
+
+  test('the test repeats each command that cannot resolve the Service', async () => {
+    const preload = join(dir, 'flaky-dns.cjs');
+    writeFileSync(preload, FLAKY_DNS);
+    const FASTPACA_URL = `http://localhost:${cluster.node(0).port}`;
+    const env = { FASTPACA_URL, NODE_OPTIONS: `--require ${preload}` };
+    assert.match(await run(testPod(await render()), 0, env), /EAI_AGAIN.*stream work/s);
   });
 
   test('a hook without a key says so', async () => {
