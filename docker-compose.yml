@@ -3,7 +3,8 @@
 #   docker compose up --build --wait
 #   curl localhost:4000/health/ready      # the nodes: 4000, 4001, 4002; Prometheus: 9090
 #
-# The API is open. deploy/compose/access.yml adds keys and an audit trail, deploy/compose/backup.yml nightly backups.
+# The API is open. deploy/compose/access.yml adds keys and an audit trail, deploy/compose/backup.yml nightly backups,
+# deploy/compose/apps.yml the settings of applications.
 #
 # For the gateway and summaries, set FASTPACA_UPSTREAM_URL or FASTPACA_ANTHROPIC_URL in your shell or in .env. With the key
 # of either, the nodes refuse an open API: add deploy/compose/access.yml, and give a key the right generate.

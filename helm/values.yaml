@@ -90,6 +90,10 @@ anthropic:
   existingSecret: ""
   existingSecretKey: anthropic-key
 
+# Settings of applications, as in FASTPACA_APPS_FILE: docs/apps.md. Such as {support: {ttl_seconds: 2592000}}.
+# The first entry restarts the members; later changes do not. The variable of a key_env comes from configSecrets.
+apps: {}
+
 # Encrypted backups to a restic repository: docs/off-site.md.
 backup:
   enabled: false
@@ -160,13 +164,14 @@ networkPolicy:
   # Items of ingress.from, such as the ingress controller and Prometheus.
   from: []
   egress:
-    # Limits outgoing traffic to the members, DNS, the ports of auth.jwt.jwksUrl, upstream.url and anthropic.url, and `rules`.
+    # Limits outgoing traffic to the members, DNS, the ports of auth.jwt.jwksUrl and of all model servers, and `rules`.
     enabled: false
     # Items of egress.to for auth.jwt.jwksUrl. Empty: any address, since a policy cannot name a host.
     jwksTo: []
-    # The same for upstream.url and anthropic.url.
+    # The same for upstream.url, anthropic.url and the upstreams of apps.
     upstreamTo: []
     anthropicTo: []
+    appsTo: []
     # Items of egress, such as Postgres, the webhook and the trace collector.
     rules: []
 

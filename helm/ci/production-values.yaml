@@ -23,6 +23,9 @@ archiver:
   databaseUrl: postgres://fastpaca:p%40ss@db.example:5432/fastpaca
   caSecret: postgres-ca
 upstream: {url: "https://models.example.com:8443/v1", key: the-key-of-the-upstream, summaryModel: small, headers: [x-team, X-Project]}
+apps:
+  "*": {ttl_seconds: 7776000}
+  support: {policy: {strategy: summary}, if_store_fails: answer, max_usd_per_day: 200}
 backup:
   enabled: true
   existingSecret: fastpaca-backup

@@ -1,10 +1,13 @@
-{{- /* Keys, JWTs, tenants, audit and the upstream. After `helm upgrade --reuse-values` from an older chart, these values are absent. */ -}}
+{{- /* Keys, JWTs, tenants, audit, applications and the upstream. After `helm upgrade --reuse-values` from an older chart, these values are absent. */ -}}
 
 {{- /* The variables that are not secret, as a YAML map. */ -}}
 {{- define "fastpaca.accessVariables" -}}
 {{- $jwt := .Values.auth.jwt | default dict }}
 {{- if .Values.auth.keysSecret }}
 FASTPACA_KEYS_FILE: /keys/keys.json
+{{- end }}
+{{- if .Values.apps }}
+FASTPACA_APPS_FILE: /apps/apps.json
 {{- end }}
 {{- if $jwt.jwksSecret }}
 FASTPACA_JWT_JWKS: /jwks/jwks.json
@@ -72,8 +75,14 @@ FASTPACA_SUMMARY_MODEL: {{ . | quote }}
 {{- if include "fastpaca.isOpen" $ }}{{ fail (printf "anyone could spend the key of %s.url: set auth.enabled, auth.keysSecret or auth.jwt" $name) }}{{ end }}
 {{- end }}
 {{- end }}
+{{- /* Running members would keep their former file, and none could start again. */}}
+{{- range $name, $app := .Values.apps }}
+{{- with (($app | default dict).upstream | default dict).key_env }}
+{{- if not (or $.Values.configSecrets (hasPrefix "FASTPACA_" .)) }}{{ fail (printf "apps.%s.upstream.key_env needs a Secret with the key %s in configSecrets" $name .) }}{{ end }}
+{{- end }}
+{{- end }}
 {{- $upstream := .Values.upstream | default dict }}
-{{- if and (or $upstream.headers $upstream.summaryModel) (not (or $upstream.url (.Values.anthropic | default dict).url .Values.configSecrets)) }}{{ fail "upstream.headers and summaryModel need upstream.url or anthropic.url" }}{{ end }}
+{{- if and (or $upstream.headers $upstream.summaryModel) (not (or $upstream.url (.Values.anthropic | default dict).url .Values.apps .Values.configSecrets)) }}{{ fail "upstream.headers and summaryModel need upstream.url or anthropic.url" }}{{ end }}
 {{- range $name, $_ := include "fastpaca.accessVariables" . | fromYaml }}
 {{- if hasKey $config $name }}{{ fail (printf "another value sets %s already: remove config.%s" $name $name) }}{{ end }}
 {{- end }}

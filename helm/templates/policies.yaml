@@ -58,6 +58,15 @@ spec:
       to: {{- toYaml . | nindent 8 }}
       {{- end }}
     {{- end }}
+    {{- range .Values.apps }}
+    {{- $url := ((. | default dict).upstream | default dict).url | default "" }}
+    {{- if hasPrefix "http" $url }}
+    - ports: [{port: {{ include "fastpaca.port" $url }}, protocol: TCP}]
+      {{- with $egress.appsTo }}
+      to: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
+    {{- end }}
     {{- with $egress.rules }}{{ toYaml . | nindent 4 }}{{ end }}
   {{- end }}
 {{- end }}

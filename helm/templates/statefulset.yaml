@@ -39,7 +39,7 @@ spec:
       serviceAccountName: {{ include "fastpaca.name" . }}
       {{- include "fastpaca.pod" . | nindent 6 }}
       # preStop takes 5 s, the stop of a node at most 10 s, and the gateway's answers 45 s.
-      terminationGracePeriodSeconds: {{ if or $upstream.url $anthropic.url }}75{{ else }}30{{ end }}
+      terminationGracePeriodSeconds: {{ if or $upstream.url $anthropic.url .Values.apps }}75{{ else }}30{{ end }}
       {{- with .Values.priorityClassName }}
       priorityClassName: {{ . }}
       {{- end }}
@@ -168,8 +168,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+          {{- /* publishNotReadyAddresses would also lead to pods that are dead, stopping or not yet listening. */}}
           readinessProbe:
-            httpGet: {path: /health/ready, port: http, scheme: {{ include "fastpaca.scheme" . }}}
+            httpGet: {path: "/health/ready{{ if .Values.apps }}?or=answering{{ end }}", port: http, scheme: {{ include "fastpaca.scheme" . }}}
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
@@ -207,7 +208,12 @@ spec:
               mountPath: /jwks
               readOnly: true
             {{- end }}
-      {{- if or .Values.tls.existingSecret $databaseCa $upstream.caSecret .Values.auth.keysSecret $jwt.jwksSecret }}
+            {{- if .Values.apps }}
+            - name: apps
+              mountPath: /apps
+              readOnly: true
+            {{- end }}
+      {{- if or .Values.tls.existingSecret $databaseCa $upstream.caSecret .Values.auth.keysSecret $jwt.jwksSecret .Values.apps }}
       volumes:
         {{- if .Values.tls.existingSecret }}
         - name: tls
@@ -241,6 +247,11 @@ spec:
           secret:
             secretName: {{ . | quote }}
             items: [{key: jwks.json, path: jwks.json}]
+        {{- end }}
+        {{- if .Values.apps }}
+        - name: apps
+          configMap:
+            name: {{ include "fastpaca.name" . }}-apps
         {{- end }}
       {{- end }}
   volumeClaimTemplates:

@@ -40,6 +40,7 @@ test('the production values reach the node', async () => {
     audiences: ['fastpaca'],
     contexts: '{sub}/*',
     tenant: '{org_id}',
+    user: null,
     rights: 'read,write',
   });
   const limits = { requests: 60_000, bytes: 100_000_000, contexts: 10_000 };
@@ -114,6 +115,7 @@ test('values of an older release, as --reuse-values passes them, give the same p
     'egress',
     'upstream',
     'anthropic',
+    'apps',
   ];
   const values = parse(readFileSync(join(CHART, 'values.yaml'), 'utf8'), (key, value) =>
     added.includes(String(key)) ? undefined : value,

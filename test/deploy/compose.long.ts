@@ -84,6 +84,15 @@ test('deploy/compose/access.yml mounts the folder of the keys, and keeps the aud
   }
 });
 
+test('deploy/compose/apps.yml mounts the folder of the settings of applications', () => {
+  const { services }: File = parse(readFileSync(join(ROOT, 'deploy/compose/apps.yml'), 'utf8'));
+  for (const [name, node] of compose().nodes) {
+    const added = services[name] ?? assert.fail(`${name} lacks the settings`);
+    const { appsFile } = loadConfig({ ...environment(node), ...environment(added) });
+    assert.ok(added.volumes[0]?.endsWith(`}:${dirname(appsFile ?? '')}:ro`), name);
+  }
+});
+
 test('the nodes of docker-compose.yml found a cluster by their names', async (t) => {
   const { nodes } = compose();
   const hosts = new Hosts(3, (at) => [nodes[at]?.[0] ?? '']);

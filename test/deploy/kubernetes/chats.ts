@@ -9,7 +9,7 @@ import OpenAI from 'openai';
 import { createClient } from '../../../sdk/src/index.ts';
 
 export const MODEL_PORT = 8080;
-const MODEL = 'gpt-4o';
+export const MODEL = 'gpt-4o';
 /** Several make it likely that every member has an answer under way when it is stopped. */
 const PROGRAMS = 6;
 const TURNS_OF_A_CHAT = 20;
@@ -40,7 +40,7 @@ export const emptyChatReport = (): ChatReport => ({ answers: 0, interruptions: [
 /** The number of a call is in each word of its answer, and is its count of output tokens. */
 const wordsOf = (call: number): string[] =>
   Array.from({ length: WORDS }, (_, index) => `${call}.${index};`);
-const callOf = (answer: string): number => Number.parseInt(answer);
+export const callOf = (answer: string): number => Number.parseInt(answer);
 
 async function streamAnswer(response: ServerResponse, call: number): Promise<void> {
   const head = { id: `chatcmpl-${call}`, object: 'chat.completion.chunk', model: MODEL };

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { checkOutRelease } from '../../support/released.ts';
+import { APP_STEPS } from './app-steps.ts';
 import { CHART, code } from './documents.ts';
 import { isReady, KUBECTL, type Kubernetes } from './kubernetes.ts';
 import { WITH_GATEWAY } from './pods.ts';
@@ -129,6 +130,7 @@ export const MEMBER_STEPS: readonly Step[] = [
       await kube.rolledOut();
     },
   },
+  ...APP_STEPS,
   {
     name: 'scale-5',
     title: 'Scale from 3 to 5',

@@ -10,7 +10,7 @@ import { KUBECTL, WAIT_MS, type Kubernetes } from './kubernetes.ts';
 import type { Order, Report } from './load.ts';
 
 /** The place of load.ts in the image, from which it imports the client. */
-const LOAD = '/app/test/deploy/kubernetes';
+export const LOAD = '/app/test/deploy/kubernetes';
 const SECRET = 'secret-of-the-test';
 const RESTRICTED = { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } };
 
@@ -59,7 +59,7 @@ const MODEL_SERVICE = {
 
 /** Copies the load, and the modules of OpenAI's package, which the image lacks. */
 async function copyLoad(kube: Kubernetes): Promise<void> {
-  for (const name of ['load.ts', 'chats.ts']) {
+  for (const name of ['load.ts', 'chats.ts', 'app-chats.ts']) {
     await kube.shell(`${KUBECTL} cp '${join(import.meta.dirname, name)}' load:${LOAD}/${name}`);
   }
   const list = `find node_modules/openai -name '*.mjs' -o -name '*.js' -o -name package.json`;
