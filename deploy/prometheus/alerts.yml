@@ -210,6 +210,28 @@ groups:
           summary: "{{ $labels.instance }} keeps refusing peers: {{ $labels.reason }}"
           description: A node with another key, certificate, cluster or data directory, or an attack. docs/security.md explains the reasons.
 
+      # Applications.
+      - alert: FastpacaCallsNotStored
+        expr: round(sum by (job, cluster, namespace, service) (increase(fastpaca_calls_not_stored_total{job="fastpaca"}[10m]))) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} model calls were answered without being stored in ten minutes"
+          description: The store failed or was too slow, and if_store_fails let them pass. A chat's next call brings its history in.
+      - alert: FastpacaCallsUnbilled
+        expr: fastpaca_calls_unbilled{job="fastpaca"} > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} model calls wait on {{ $labels.instance }} to be billed"
+          description: The costs lack them until the store takes writes again. Only this node has their records, so keep its disk.
+      - alert: FastpacaAppsStale
+        expr: fastpaca_apps_stale{job="fastpaca"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read the settings of applications"
+          description: The former settings stay in force, but the node could not start again. The log has the cause (type apps_refused).
+
       # Access.
       - alert: FastpacaKeysStale
         expr: fastpaca_keys_stale{job="fastpaca"} == 1

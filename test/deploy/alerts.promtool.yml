@@ -194,6 +194,22 @@ tests:
         eval_time: 15m
         exp_samples: []
 
+  - name: one call is not stored, its record waits, and the settings of applications stay stale
+    interval: 1m
+    input_series:
+      - {series: 'fastpaca_calls_not_stored_total{job="fastpaca",instance="a:4000"}', values: '0x10 1x20'}
+      - {series: 'fastpaca_calls_unbilled{job="fastpaca",instance="a:4000"}', values: '1x20 0x10'}
+      - {series: 'fastpaca_apps_stale{job="fastpaca",instance="a:4000"}', values: '1x20 0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - {labels: '{alertname="FastpacaCallsNotStored"}', value: 1}
+          - {labels: '{alertname="FastpacaCallsUnbilled"}', value: 1}
+          - {labels: '{alertname="FastpacaAppsStale"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
+
   - name: the first failed model calls are reported, until they are ten minutes old
     interval: 30s
     input_series:
