@@ -12,7 +12,7 @@ import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './trans
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
-import { Bill, ContextService, Indexes, Listing, LongReads, messageExporter, Recall, Search, Tenants } from './service/index.ts';
+import { Bill, ContextService, DailySpend, Indexes, Listing, LongReads, messageExporter, Recall, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Cooling, coolingReport, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
@@ -96,6 +96,7 @@ export class Node {
       metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
       await services.ingest.warmUp();
       await services.unbilled?.open();
+      await services.dailySpend.warmUp(['*', ...apps.names()].filter((name) => apps.of(name).maxUsdPerDay !== undefined));
       const app = await serve(base, cluster, services);
       logger.info({ type: 'listening', host: config.host, port: config.port, advertise: address, generation: identity.generation }, 'listening');
       const node = new Node(base, cluster, services, app);
@@ -276,6 +277,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   const expiry = new Expiry({ host, storage, indexes, router, logger, now });
   const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: indexedIdle(storage, indexes), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
   const { summaries = null, gateway = null, unbilled = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
+  const dailySpend = new DailySpend({ bill, unbilled: () => unbilled?.values() ?? [], logger, now });
   const reportArchive = () => archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive');
   const jobs = () => [reportArchive(), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth(indexes.job)];
   metrics.jobsFrom(jobs);
@@ -329,7 +331,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
     // Nothing is applied here any more, and clients would not notice.
     halted: () => streams.disconnect('the disk of this node is full'),
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
+  return { connections, ingest, longReads, archive, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
 }
 
 type OpenModels = (parts: Omit<Models.Parts, 'unbilled'> & Pick<Base, 'metrics'>) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway; readonly unbilled: Models.UnbilledCalls };

@@ -16,6 +16,8 @@ import { isMcpUrl } from './hooks/rights.ts';
 import { modelApiOf } from './upstream-calls.ts';
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
+/** The field `limit` of a refusal by `max_usd_per_day`. */
+export const DAILY_LIMIT = 'usd_per_day';
 const CONTEXT_PATH = '/v1/contexts/';
 /** The first code that JSON-RPC leaves to servers. */
 const JSON_RPC_SERVER_ERROR = -32000;
@@ -56,6 +58,8 @@ function textOf(error: ApiError, { url = '', headers }: { url?: string | undefin
     const named = ANTHROPIC_ERRORS[status] ?? (status < 500 ? 'invalid_request_error' : 'api_error');
     return `${JSON.stringify({ type: 'error', error: { type: named, message, details: { error_code: code } } })}\n`;
   }
+  // OpenAI's own words for a spent budget, after which LangChain does not retry.
+  if (fields['limit'] === DAILY_LIMIT) return `${JSON.stringify({ error: { message, type: 'insufficient_quota', param: null, code: 'insufficient_quota' } })}\n`;
   const type = status < 500 ? 'invalid_request_error' : 'server_error';
   return `${JSON.stringify(form === 'openai' ? { error: { message, type, param: fields['path'] ?? null, code } } : error.toBody())}\n`;
 }

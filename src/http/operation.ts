@@ -10,7 +10,7 @@ import type { ArchiveChoice } from '../base/backup-stream.ts';
 import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, shorten, type Schema, type ValueOf } from '../base/validation.ts';
 import { SETTINGS_BODY_BYTES_MAX } from '../ingest/index.ts';
-import type { BillApi, ExportApi, ListingApi, ReadAnswer, RecallApi, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
+import type { BillApi, DailySpend, ExportApi, ListingApi, ReadAnswer, RecallApi, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
 import type { Gateway } from '../gateway/index.ts';
 import type { UpstreamReport } from '../models/index.ts';
 import type { Apps } from '../config/apps.ts';
@@ -183,6 +183,7 @@ export interface RouteDeps {
   readonly logger: Logger;
   /** Absent without an upstream. */
   readonly gateway?: Gateway | null;
+  readonly dailySpend?: DailySpend;
   readonly checkUpstream?: (() => Promise<UpstreamReport>) | null;
 }
 

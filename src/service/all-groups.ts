@@ -19,7 +19,7 @@ interface HostedRead {
   readonly deadline: number | null;
 }
 
-const ALL_GROUPS: Groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
+export const ALL_GROUPS: Groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
 
 /** Results that together cover the groups: one of this node, and one of each node that hosts others. */
 export function readAllGroups<T>(

@@ -22,6 +22,7 @@ export type ExportApi = ReturnType<typeof messageExporter>;
 export { withTextsAndLinks } from './attachments.ts';
 export { Bill } from './bill/bill.ts';
 export { readCharge } from './bill/charges.ts';
+export { DailySpend } from './bill/daily-spend.ts';
 export { loadPricePackage, Prices } from './bill/prices.ts';
 export { readReport, reportReader, USAGE_BODY, type ReportReader } from './bill/report.ts';
 export { isTurnDraft, TURN_PREFIX } from './calls/attention.ts';

@@ -8,12 +8,13 @@ import { placeOfResponse } from '../../base/response-ids.ts';
 import type { Right } from '../../base/rights.ts';
 import { ModelRequest, ModelUpload, type ModelBody, type OnWait } from '../../ingest/index.ts';
 import type { Call, Gateway, Turn } from '../../gateway/index.ts';
-import { unsupportedMediaType } from '../error-answers.ts';
+import { DAILY_LIMIT, unsupportedMediaType } from '../error-answers.ts';
 import { clip } from '../hooks/audit-details.ts';
 import { hasKnownEncoding } from '../hooks/packed-bodies.ts';
 import { assertRight, isReading, type DeclaredCall } from '../hooks/rights.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import {
+  isPaid,
   MODEL_PATH,
   modelApiOf,
   routeOf,
@@ -22,6 +23,7 @@ import {
 } from '../upstream-calls.ts';
 import { APP, appNameOf, headerOf, withoutApp } from './app-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
+import { assertBelowDailyLimit } from './daily-limit.ts';
 import { HEADERS, isProvidersChat, turnOf } from './gateway-turn.ts';
 import { IDEMPOTENCY_KEY } from './message-routes.ts';
 import { modelPathOf, passedParts, passesKey } from './passed-request.ts';
@@ -129,6 +131,7 @@ function mountCall(api: Api, upstreamCall: UpstreamCall, deps: ApiRouteDeps): vo
 async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Promise<void> {
   const { request } = reply;
   const gateway = gatewayOf(deps);
+  if (isPaid(path)) await assertBelowDailyLimit(request, deps);
   const protocol = gateway.protocolAt(path);
   const responses = path.startsWith('/responses/') ? gateway.protocolAt('/responses') : null;
   const body = modelBodyOf(request, (protocol ?? responses)?.member ?? 'messages');
@@ -160,8 +163,13 @@ function mayRetryConflict({ headers }: FastifyRequest, { destination: { kind } }
   return kind === 'sought' || kind === 'new' || String(headers['user-agent']).includes('ai-sdk');
 }
 
-function noteFailure(reply: FastifyReply, { code, message }: ApiError, deps: ApiRouteDeps): void {
-  if (FINAL_ERRORS.includes(code)) reply.header('x-should-retry', 'false');
+function noteFailure(
+  reply: FastifyReply,
+  { code, message, fields }: ApiError,
+  deps: ApiRouteDeps,
+): void {
+  if (FINAL_ERRORS.includes(code) || fields['limit'] === DAILY_LIMIT)
+    reply.header('x-should-retry', 'false');
   if (code === 'upstream_failed' || code === 'upstream_timeout')
     deps.logger.warn({ type: 'upstream_failed', reason: message }, 'a call of the upstream failed');
 }

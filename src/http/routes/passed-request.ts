@@ -6,6 +6,7 @@ import { invalid } from '../../base/validation.ts';
 import type { Config } from '../../config/config.ts';
 import type { Call } from '../../gateway/index.ts';
 import { credentialOf } from '../hooks/callers.ts';
+import { headerOf } from './app-calls.ts';
 
 /** The providers' own headers pass, unless they may hold a secret or choose the account that pays. */
 const OF_PROVIDER = /^(?:anthropic|openai)-/;
@@ -47,6 +48,8 @@ const CREDENTIALS = [
   'openai-project',
   'anthropic-workspace-id',
 ];
+/** If the operator lists it, the node fills it in. LiteLLM reads it before the body's user. */
+const END_USER = 'x-litellm-end-user-id';
 /** A segment of dots, or a character that a server may take for a separator or decode again. */
 const LEAVES_MODELS = /(?:^|\/)[. ]+(?:\/|$)|[%\\?#;\p{Cc}]/u;
 
@@ -73,11 +76,19 @@ export function passedParts(
     const value = request.headers[name];
     if (typeof value === 'string' && isHarmless(value)) headers[name] = value;
   }
+  if (upstream?.headers.includes(END_USER)) {
+    const user = request.grant.user ?? headerOf(request, 'fastpaca-user');
+    if (user !== '' && isHarmless(user)) headers[END_USER] = asHeaderValue(user);
+  }
   const query = parametersOf(request.url).filter((parameter) => {
     const text = unescape(parameter);
     return !/^access_token(?:=|$)/.test(text) && isHarmless(text);
   });
   return { headers, query };
+}
+
+function asHeaderValue(text: string): string {
+  return text.toWellFormed().replace(/[^ -~]|%/gu, encodeURIComponent);
 }
 
 function parametersOf(url: string): string[] {

@@ -3,19 +3,23 @@ import { groupOf } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { asObject } from '../../base/json.ts';
-import { dayOf } from '../../base/time.ts';
+import { DAY_MS, dayOf } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import {
   indexedFields,
   NANOS_PER_USD,
   renderResult,
   ledgerName,
+  metadataTerm,
   plainId,
   resultOf,
+  storedId,
+  tenantOf,
+  type Usage,
 } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
-import { readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
+import { ALL_GROUPS, readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
 import { withPrices } from '../costs.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency, TimeRange } from '../queries.ts';
@@ -23,7 +27,7 @@ import { GroupCalls } from './group-calls.ts';
 import type { CallFilter, GroupCallsOptions, Share } from './group-calls.ts';
 import { LedgerSums, type LedgerQuery, type LedgerRows } from './ledger-sums.ts';
 import { Prices } from './prices.ts';
-import type { Run } from './runs.ts';
+import { ALL_TIME, type Run } from './runs.ts';
 import {
   addTo,
   noCalls,
@@ -41,6 +45,7 @@ const GROUPS_AT_ONCE = 4;
 /** A sum may take so many request timeouts. Its wait for leaders takes one. */
 const TIMEOUTS_MAX = 12;
 const METADATA = 'metadata.';
+const TOTAL_ONLY = { by: 'day', after: null, limit: 1 } as const;
 
 interface BillOptions extends GroupCallsOptions {
   readonly rows: GroupCallsOptions['rows'] & LedgerRows;
@@ -65,6 +70,22 @@ interface PartQuery extends RowsQuery, Pick<BillQuery, 'filter' | 'consistency'>
   readonly groups: readonly number[];
   /** Its range is the one that was asked for, which later pages do not shorten. */
   readonly ledger?: LedgerQuery;
+}
+
+export interface AppDay {
+  readonly tenant: string;
+  readonly app: string;
+  /** Days since the epoch. */
+  readonly day: number;
+}
+
+/** The record of a call that the store has not taken yet. */
+export interface WaitingCall {
+  readonly report: Usage;
+  readonly atMs: number;
+  readonly place:
+    | { readonly tenant: string; readonly app?: string | undefined }
+    | { readonly context: string };
 }
 
 interface Readers {
@@ -95,7 +116,6 @@ export class Bill {
     { cursor, ledgerTenant, ledgerApp, ...query }: BillQuery,
     client: ClientName,
   ): Promise<Buffer> {
-    const { router, timeoutMs } = this.#options;
     const identity = [query.by, query.filter];
     const after = cursor === null ? null : readCursor(cursor, identity, isCursor);
     const filter = { ...query.filter, until: after?.until ?? query.filter.until };
@@ -103,11 +123,7 @@ export class Bill {
       ledger: ledgerQuery(ledgerName(ledgerTenant, ledgerApp), query.filter),
     };
     const asked = { ...query, ...ledger, filter, after, client: client() };
-    const deadline = performance.now() + TIMEOUTS_MAX * timeoutMs;
-    const parts = await readAllGroups(router, deadline, {
-      here: (groups) => this.#partHere({ ...asked, groups }, deadline),
-      there: (node, groups, ms) => this.#requests.send(node, { ...asked, groups }, ms),
-    });
+    const parts = await this.#parts(asked, TIMEOUTS_MAX);
     const sums = new Sums(asked);
     for (const part of parts) sums.merge(part);
     const rows = sums.page();
@@ -141,6 +157,63 @@ export class Bill {
   async priced(body: Buffer): Promise<Buffer> {
     const prices = await this.#loadPrices();
     return withPrices(body, ({ model, call }) => prices.usdOf(model, call));
+  }
+
+  /** Waits until the replicas that `spent` reads have all earlier writes. Throws ApiError. */
+  async catchUp(): Promise<void> {
+    const filter = { prefixes: [], ids: [], terms: [], ...ALL_TIME };
+    await this.#parts(
+      { ...TOTAL_ONLY, filter, client: 'daily limits', consistency: 'linearizable' },
+      1,
+    );
+  }
+
+  /** Billionths of a dollar, in contexts and in the ledger. Needs no quorum. Throws ApiError. */
+  async spent(of: AppDay): Promise<number> {
+    return nanosIn(await this.#parts(dayQuery(of), 1));
+  }
+
+  /** As `spent`, in the groups of this node. */
+  async spentHere(of: AppDay): Promise<number> {
+    const groups = ALL_GROUPS.filter((group) => this.#options.router.hosts(group));
+    return nanosIn([await this.#sumGroups({ ...dayQuery(of), groups }, this.#after(TIMEOUTS_MAX))]);
+  }
+
+  /** The amount that these records will add to `spent`. It omits those of other nodes' contexts. */
+  async spentUnbilled(
+    { tenant, app, day }: AppDay,
+    records: Iterable<WaitingCall>,
+  ): Promise<number> {
+    const prices = await this.#loadPrices();
+    const { calls } = await this.#loadReaders();
+    const isOwn = (place: WaitingCall['place']): boolean => {
+      if ('tenant' in place) return place.tenant === tenant && place.app === app;
+      const { context } = place;
+      const group = groupOf(context);
+      if (tenantOf(context) !== tenant || !this.#options.router.hosts(group)) return false;
+      return calls.appOf({ group, context }) === app;
+    };
+    // A copy, because the queue reorders its records meanwhile.
+    const own = [...records].filter(({ atMs, place }) => dayOf(atMs) === day && isOwn(place));
+    let nanos = 0;
+    for (const { report: usage, atMs: stampMs } of own) {
+      while (calls.slices.isOver) await calls.slices.next();
+      nanos += prices.nanosOf(usage.details?.model ?? '', { usage, stampMs, ttlSeconds: 0 }) ?? 0;
+    }
+    return nanos;
+  }
+
+  /** `peerTimeouts`: the request timeouts that other nodes may take. */
+  #parts(query: Omit<PartQuery, 'groups'>, peerTimeouts: number): Promise<Part[]> {
+    const deadline = this.#after(TIMEOUTS_MAX);
+    return readAllGroups(this.#options.router, this.#after(peerTimeouts), {
+      here: (groups) => this.#partHere({ ...query, groups }, deadline),
+      there: (node, groups, ms) => this.#requests.send(node, { ...query, groups }, ms),
+    });
+  }
+
+  #after(timeouts: number): number {
+    return performance.now() + timeouts * this.#options.timeoutMs;
   }
 
   #loadReaders(): Promise<Readers> {
@@ -188,6 +261,22 @@ export class Bill {
     });
     return sums.part();
   }
+}
+
+function dayQuery({ tenant, app, day }: AppDay): Omit<PartQuery, 'groups'> {
+  const range = { since: day * DAY_MS, until: (day + 1) * DAY_MS };
+  const terms = [storedId(tenant, metadataTerm('app', app) ?? '')];
+  return {
+    ...TOTAL_ONLY,
+    filter: { prefixes: [storedId(tenant, '')], ids: [], terms, ...range },
+    ledger: ledgerQuery(ledgerName(tenant, app), range),
+    client: `daily limit ${tenant} ${app}`,
+    consistency: 'stale',
+  };
+}
+
+function nanosIn(parts: readonly Part[]): number {
+  return parts.reduce((sum, part) => sum + part.total.nanos + part.withoutContext.nanos, 0);
 }
 
 function ledgerQuery(name: string, { since, until }: TimeRange): LedgerQuery {

@@ -1,6 +1,7 @@
 /**
  * Finds the runs of one group for a bill, from the smallest source that has them:
  *
+ *   one day of an application, as its limit reads it        one kept sum, and the changed contexts
  *   a tenant or application by day, model or application   the kept sums
  *   a part of a day, or another key within a range          the entries of those days' contexts
  *   any other filter                                        the entries of the contexts that match
@@ -10,7 +11,14 @@ import { decoded } from '../../base/codec.ts';
 import { groupOf } from '../../base/constants.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
-import { billedCalls, decodeConfig, plainId, storedId, tenantOf } from '../../contexts/index.ts';
+import {
+  billedCalls,
+  decodeConfig,
+  indexedFields,
+  plainId,
+  storedId,
+  tenantOf,
+} from '../../contexts/index.ts';
 import type { BilledCalls, ContextConfig, ModelCall } from '../../contexts/index.ts';
 import { contextsWithin, GroupTerms, type ListedRows } from '../context-scan.ts';
 import { hasCalls, readContext, sumCalls } from '../indexes/entries.ts';
@@ -19,7 +27,7 @@ import type { IndexReader } from '../indexes/indexes.ts';
 import * as layout from '../indexes/layout.ts';
 import type { TimeRange } from '../queries.ts';
 import type { Prices } from './prices.ts';
-import { isCut, meets, readRuns, type Pricing, type Run } from './runs.ts';
+import { isCut, meets, readRuns, Runs, type Pricing, type Run } from './runs.ts';
 
 const READ_ROWS = 256;
 /** Work between two turns of the event loop. */
@@ -90,12 +98,14 @@ export class GroupCalls {
     by: string,
   ): Promise<(group: number) => Promise<Share[]>> {
     const scope = scopeOf(filter);
-    const indexes = scope === null ? undefined : await this.#indexes?.update(groups);
+    const isAppDay = Boolean(scope?.app) && by === 'day' && isOneDay(filter);
+    const indexes = scope === null || isAppDay ? undefined : await this.#indexes?.update(groups);
     return async (group) => {
-      const index = indexes?.get(group);
-      if (scope === null || index === undefined) return this.#ofMatching(group, filter);
+      const index = isAppDay ? this.#indexes?.of(group) : indexes?.get(group);
+      if (scope === null || !index) return this.#ofMatching(group, filter);
       const where = { ...scope, group, index };
       try {
+        if (isAppDay) return await index.exclusively(() => this.#ofAppDay(where, filter));
         return await index.exclusively(() =>
           KEPT_KEYS.includes(by) ? this.#ofSums(where, filter) : this.#ofEntries(where, filter),
         );
@@ -120,6 +130,35 @@ export class GroupCalls {
   configOf(group: number, context: string): ContextConfig | null {
     const row = this.#rows.get(group, 'config', context, '');
     return row === undefined ? null : decoded(decodeConfig(row));
+  }
+
+  appOf({ group, context }: Place): string | undefined {
+    return indexedFields(this.configOf(group, context)?.metadataText ?? null).get(layout.APP_FIELD);
+  }
+
+  /** Needs no update of the index, so it writes nothing and stays fast on a full disk. */
+  async #ofAppDay(scope: IndexedScope, day: CallFilter): Promise<Share[]> {
+    const { group, index, tenant, app } = scope;
+    while (this.slices.isOver) await this.slices.next();
+    const key = layout.sumsPrefix(tenant) + layout.spanKey(day.since ?? 0) + app;
+    const row = index.rows.get(key);
+    const kept = row && decoded(layout.SUMS_ROW.decode(row));
+    if (kept?.hasOverflowed) return this.#ofMatching(group, day);
+    const sum = new Runs();
+    const add = (runs: readonly Run[], sign: 1 | -1): void => {
+      for (const run of runs) if (meets(run, day)) sum.add(run, sign);
+    };
+    add(kept?.runs ?? [], 1);
+    for (const context of [...index.rows.changed].filter((id) => tenantOf(id) === tenant)) {
+      while (this.slices.isOver) await this.slices.next();
+      const { entry } = index.known(context);
+      if (entry?.app === app) add(entry.calls.runs, -1);
+      const name = this.appOf({ group, context });
+      if (name !== undefined && layout.appScope(name) === app)
+        add(await this.#runsOf({ group, context }), 1);
+    }
+    // Rows by day need no name.
+    return [{ app: null, runs: sum.all }];
   }
 
   async #ofSums(scope: IndexedScope, range: TimeRange): Promise<Share[]> {
@@ -210,6 +249,10 @@ export class GroupCalls {
     if (!hasCalls(context)) return [];
     return (await readRuns(billedCalls(context.rows, context.id), range, this.#pricing)).runs;
   }
+}
+
+function isOneDay({ since, until }: TimeRange): boolean {
+  return since !== null && since % DAY_MS === 0 && until === since + DAY_MS;
 }
 
 /** Null for any narrower filter. */

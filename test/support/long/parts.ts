@@ -57,6 +57,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'cluster/routine',
       'cluster/versions',
       'contexts/window-cluster',
+      'gateway/apps/daily-limit',
       'ingest/large-texts',
       'jobs/disk-pressure',
       'jobs/erasure-files',

@@ -1,0 +1,38 @@
+/** Refuses the paid calls of an application whose bill has reached `max_usd_per_day`. */
+import type { FastifyRequest } from 'fastify';
+import { ApiError } from '../../base/errors.ts';
+import { DAY_MS } from '../../base/time.ts';
+import { DAILY_LIMIT } from '../error-answers.ts';
+import type { ApiRouteDeps } from '../operation.ts';
+import { appNameOf } from './app-calls.ts';
+
+/** The longest wait for a reading of the bill, by `if_store_fails`. */
+const WAIT_MS = { answer: 280, fail: 3000 } as const;
+
+/** Throws ApiError: rate_limited, timeout. */
+export async function assertBelowDailyLimit(
+  request: FastifyRequest,
+  { apps, dailySpend }: ApiRouteDeps,
+): Promise<void> {
+  const { appName } = appNameOf(request);
+  if (appName === undefined || dailySpend === undefined) return;
+  const { maxUsdPerDay: max, ifStoreFails } = apps.of(appName);
+  if (max === undefined) return;
+  const usd = await dailySpend.usdToday(request.grant.tenant, appName, WAIT_MS[ifStoreFails]);
+  if ((usd ?? 0) >= max) {
+    // The caller may lack the right to read the bill, so the message has no amount.
+    throw new ApiError(
+      'rate_limited',
+      `The application ${appName} has reached its daily spending limit. Wait until 00:00 UTC, or ask an operator to raise max_usd_per_day.`,
+      { limit: DAILY_LIMIT },
+      Math.ceil((DAY_MS - (Date.now() % DAY_MS)) / 1000),
+    );
+  }
+  if (usd === null && ifStoreFails === 'fail') {
+    throw new ApiError(
+      'timeout',
+      `The application ${appName} has a daily limit, and this node has not read its bill yet. Retry.`,
+      { outcome: 'not_applied' },
+    );
+  }
+}

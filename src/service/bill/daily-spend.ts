@@ -1,0 +1,141 @@
+/**
+ * Cache of each application's bill for the current UTC day, for its daily limit. Only calls start
+ * readings, so an idle application costs nothing. By the age of the last reading, a call:
+ *
+ *   below REFRESH_MS   uses it
+ *   below AGE_MAX_MS   uses it, and starts the next one
+ *   else               waits for the next one
+ *
+ * Readings are of replicas that have caught up with their leaders, or could not reach them.
+ */
+import { FairQueue } from '../../base/fair-queue.ts';
+import { reasonOf, type JobLog } from '../../base/job.ts';
+import { LruCache } from '../../base/lru-cache.ts';
+import { within } from '../../base/pause.ts';
+import { dayOf } from '../../base/time.ts';
+import { NANOS_PER_USD } from '../../contexts/index.ts';
+import type { AppDay, Bill, WaitingCall } from './bill.ts';
+
+const REFRESH_MS = 5000;
+const AGE_MAX_MS = 8000;
+/** Readings within this time share one round of barriers. With AGE_MAX_MS it stays below 10 s. */
+const CATCH_UP_MS = 1000;
+/** A slower reading is bridged by one of this node's replicas. */
+const SLOW_MS = 100;
+const WARM_UP_MS = 3000;
+/** Beyond it, the least recently used application is read again at its next call. */
+const APPS_MAX = 50_000;
+const QUEUE = { what: 'readings of daily limits', running: 4, runningPerClient: 4 };
+
+interface Options {
+  readonly bill: Pick<Bill, 'catchUp' | 'spent' | 'spentHere' | 'spentUnbilled'>;
+  readonly unbilled: () => Iterable<WaitingCall>;
+  readonly logger: Pick<JobLog, 'warn'>;
+  readonly now: () => number;
+}
+
+interface Reading {
+  readonly of: AppDay;
+  /** Null until a reading has succeeded. */
+  billedNanos: number | null;
+  unbilledNanos: number;
+  atMs: number;
+  next: Promise<void> | null;
+}
+
+export class DailySpend {
+  readonly #options: Options;
+  readonly #readings = new LruCache<Reading>(APPS_MAX, () => 1);
+  readonly #queue = new FairQueue({ ...QUEUE, waiting: APPS_MAX, waitingPerClient: APPS_MAX });
+  #catchingUp: Promise<void> | null = null;
+  #caughtUpAtMs = 0;
+
+  constructor(options: Options) {
+    this.#options = options;
+  }
+
+  /** Loads the prices and reads the sums without a tenant, which a first call cannot wait for. */
+  async warmUp(apps: readonly string[]): Promise<void> {
+    const day = dayOf(this.#options.now());
+    const readings = apps.map((app) => this.#readHere(this.#readingOf({ tenant: '', app, day })));
+    await within(WARM_UP_MS, Promise.allSettled(readings), []);
+  }
+
+  /** The best figure that is known after at most `waitMs`; null if there is none. Never rejects. */
+  async usdToday(tenant: string, app: string, waitMs: number): Promise<number | null> {
+    const reading = this.#readingOf({ tenant, app, day: dayOf(this.#options.now()) });
+    const ageMs = this.#since(reading.atMs);
+    if (ageMs >= REFRESH_MS) {
+      reading.next ??= this.#refresh(reading).finally(() => (reading.next = null));
+      if (ageMs >= AGE_MAX_MS) await within(waitMs, reading.next, undefined);
+    }
+    const { billedNanos, unbilledNanos } = reading;
+    return billedNanos === null ? null : (billedNanos + unbilledNanos) / NANOS_PER_USD;
+  }
+
+  #readingOf(of: AppDay): Reading {
+    const key = `${of.tenant} ${of.app}`;
+    const known = this.#readings.get(key);
+    if (known?.of.day === of.day) return known;
+    const reading = { of, billedNanos: null, unbilledNanos: 0, atMs: 0, next: null };
+    this.#readings.keep(key, reading);
+    return reading;
+  }
+
+  async #refresh(reading: Reading): Promise<void> {
+    const whole = this.#readAll(reading);
+    if (await within(SLOW_MS, whole, false)) return;
+    await this.#readHere(reading).catch((error: unknown) => this.#warn(reading, error));
+    // A failure is not repeated for every call.
+    if (!(await whole) && reading.billedNanos !== null) reading.atMs = this.#options.now();
+  }
+
+  /** Resolves to whether all groups were read. */
+  async #readAll(reading: Reading): Promise<boolean> {
+    const { bill, unbilled, now } = this.#options;
+    try {
+      await this.#catchUp();
+      const atMs = now();
+      const billedNanos = await this.#queue.run(
+        () => reading.of.tenant,
+        () => bill.spent(reading.of),
+      );
+      reading.unbilledNanos = await bill.spentUnbilled(reading.of, unbilled());
+      reading.billedNanos = billedNanos;
+      reading.atMs = atMs;
+      return true;
+    } catch (error) {
+      this.#warn(reading, error);
+      return false;
+    }
+  }
+
+  /** This node may lack groups, so its sum can only raise the last one. */
+  async #readHere(reading: Reading): Promise<void> {
+    const { bill, unbilled } = this.#options;
+    const nanos = await bill.spentHere(reading.of);
+    reading.unbilledNanos = await bill.spentUnbilled(reading.of, unbilled());
+    reading.billedNanos = Math.max(reading.billedNanos ?? 0, nanos);
+  }
+
+  async #catchUp(): Promise<void> {
+    if (this.#since(this.#caughtUpAtMs) < CATCH_UP_MS) return;
+    const ended = (): void => {
+      this.#catchingUp = null;
+      this.#caughtUpAtMs = this.#options.now();
+    };
+    // Without a quorum, the replicas are read as they are.
+    this.#catchingUp ??= this.#options.bill.catchUp().then(ended, ended);
+    await this.#catchingUp;
+  }
+
+  /** A clock that was set back must not keep a reading young. */
+  #since(ms: number): number {
+    return Math.abs(this.#options.now() - ms);
+  }
+
+  #warn({ of: { tenant, app } }: Reading, error: unknown): void {
+    const fields = { type: 'daily_limit_unread', tenant, app, reason: reasonOf(error) };
+    this.#options.logger.warn(fields, 'could not read the bill for a daily limit');
+  }
+}

@@ -1,0 +1,114 @@
+/** `max_usd_per_day` on three real nodes, with the providers' packages. */
+import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import Anthropic from '@anthropic-ai/sdk';
+import OpenAI from 'openai';
+import { DAY_MS } from '../../../src/base/time.ts';
+import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
+import { newDirectory } from '../../storage/stores.ts';
+import { json, say, startModel } from '../../support/model/index.ts';
+import { call, ClusterProcesses, until } from '../../support/processes.ts';
+import { user } from '../calls/setup.ts';
+
+const toMidnightMs = DAY_MS - (Date.now() % DAY_MS);
+if (toMidnightMs < 60_000) await sleep(toMidnightMs);
+
+const model = await startModel();
+const directory = newDirectory();
+const env = {
+  FASTPACA_KEYS_FILE: join(directory, 'keys.json'),
+  FASTPACA_APPS_FILE: join(directory, 'apps.json'),
+  FASTPACA_UPSTREAM_URL: model.url,
+  FASTPACA_UPSTREAM_HEADERS: 'x-litellm-end-user-id',
+};
+const rights = ['generate', 'read', 'write'];
+const apps = { '*': { max_usd_per_day: 1 }, hardy: { if_store_fails: 'answer' } };
+await writeFile(
+  env.FASTPACA_KEYS_FILE,
+  keysJson({ a: { tenant: 'a', rights }, b: { tenant: 'b', rights } }),
+);
+await writeFile(env.FASTPACA_APPS_FILE, JSON.stringify(apps));
+const cluster = await ClusterProcesses.create(3, { FASTPACA_API_KEY: OPERATOR });
+after(() => cluster.stop());
+const [first, second, third] = [cluster.node(0), cluster.node(1), cluster.node(2)];
+for (const node of [first, second, third]) node.start(env);
+await cluster.ready();
+
+const QUESTION = { model: 'gpt-4o', max_tokens: 9, messages: [user('Q')] };
+const AS_A = bearer(keyOf('a'));
+
+function chat(app: string, { cost = 0, node = first, headers = AS_A } = {}) {
+  model.next.splice(0, 1, (seen) => say(seen, 'A', { usage: { cost } }));
+  return call(`${node.url}/v1/apps/${app}/chat/completions`, 'POST', QUESTION, headers);
+}
+
+function embed(app: string, { cost = 0, node = first } = {}) {
+  model.next.splice(0, 1, (seen) =>
+    json(seen, { data: [], usage: { prompt_tokens: 1, total_tokens: 1, cost } }),
+  );
+  return call(`${node.url}/v1/apps/${app}/embeddings`, 'POST', { model: 'e', input: 'Q' }, AS_A);
+}
+
+test('chats and embeddings reach the limit together, on every node and in one tenant', async () => {
+  assert.equal((await chat('shop', { cost: 0.5 })).status, 200);
+  assert.equal((await embed('shop', { cost: 0.5 })).status, 200);
+  await until('the limit', async () => (await embed('shop')).status === 429);
+  assert.equal((await chat('shop', { node: second })).status, 429);
+  assert.equal((await chat('shop', { headers: bearer(keyOf('b')) })).status, 200);
+  assert.equal((await chat('other')).status, 200);
+  assert.notEqual(
+    (await call(`${first.url}/v1/apps/shop/models`, 'GET', undefined, AS_A)).status,
+    429,
+  );
+});
+
+test("the providers' packages do not retry", async (t) => {
+  const counted = t.mock.fn(fetch);
+  const options = { baseURL: `${first.url}/v1/apps/shop`, apiKey: keyOf('a'), fetch: counted };
+  await assert.rejects(new OpenAI(options).chat.completions.create(QUESTION), {
+    status: 429,
+    code: 'insufficient_quota',
+  });
+  await assert.rejects(new Anthropic(options).messages.create({ ...QUESTION, stream: true }), {
+    status: 429,
+  });
+  assert.equal(counted.mock.callCount(), 2);
+});
+
+test('an erased conversation counts once', async () => {
+  for (const [cost, status] of [
+    [0.75, 200],
+    [1, 429],
+  ] as const) {
+    const app = `erased-${status}`;
+    const id = (await chat(app, { cost })).headers.get('fastpaca-context');
+    // Updates the kept sums, which then lag behind the erasure.
+    await call(`${third.url}/v1/costs`, 'GET', undefined, AS_A);
+    const erased = await call(
+      `${third.url}/v1/contexts/${id}?purge=true`,
+      'DELETE',
+      undefined,
+      AS_A,
+    );
+    assert.ok(erased.status < 300, erased.text);
+    assert.equal((await chat(app, { node: third })).status, status);
+  }
+});
+
+test('the upstream gets the user in the header that the operator has listed', async () => {
+  await chat('other', {
+    headers: { ...AS_A, 'fastpaca-user': 'zoë', 'x-litellm-end-user-id': 'bob' },
+  });
+  assert.equal(model.seen.at(-1)?.headers['x-litellm-end-user-id'], 'zo%C3%AB');
+});
+
+test('without a quorum, the local bill and the unbilled calls reach the limit together', async () => {
+  await chat('hardy', { cost: 0.5 });
+  await call(`${third.url}/v1/costs`, 'GET', undefined, AS_A);
+  await Promise.all([first.kill('SIGKILL'), second.kill('SIGKILL')]);
+  assert.equal((await embed('hardy', { cost: 0.5, node: third })).status, 200);
+  await until('the limit', async () => (await embed('hardy', { node: third })).status === 429);
+});
