@@ -175,7 +175,9 @@ export class Bill {
 
   /** As `spent`, in the groups of this node. */
   async spentHere(of: AppDay): Promise<number> {
-    const groups = ALL_GROUPS.filter((group) => this.#options.router.hosts(group));
+    const { router, indexes } = this.#options;
+    // A starting node has its indexes before it serves their groups.
+    const groups = ALL_GROUPS.filter((group) => router.hosts(group) || indexes?.of(group));
     return nanosIn([await this.#sumGroups({ ...dayQuery(of), groups }, this.#after(TIMEOUTS_MAX))]);
   }
 
