@@ -48,8 +48,8 @@ function runAtExit(cleanUp: () => void): void {
   });
 }
 
-function environmentOf({ dotenv, settings }: { readonly dotenv: boolean; readonly settings: Settings }): Environment {
-  return loadEnvironment(process.env, { execArgv: process.execArgv, dotenv, settings });
+function environmentOf({ dotenv, settings, warnings = [] }: { readonly dotenv: boolean; readonly settings: Settings; readonly warnings?: readonly string[] }): Environment {
+  return loadEnvironment(process.env, { execArgv: process.execArgv, dotenv, settings, warnings });
 }
 
 function exitOnProblems(environment: Environment, code: number): Environment {

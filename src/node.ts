@@ -91,7 +91,7 @@ export class Node {
       cluster.checkFormats();
       indexes.open();
       const access = await openAccess(base, cluster);
-      const openModels = await loadModels(config, cluster);
+      const openModels = await loadModels(config, cluster, apps);
       const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster), openModels) };
       metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
       await services.ingest.warmUp();
@@ -132,6 +132,9 @@ export class Node {
     if (this.closing !== null) return;
     for (const { ok, summary } of report.anthropic === undefined ? [report] : [report, report.anthropic]) {
       this.base.logger[ok ? 'info' : 'warn']({ type: 'upstream_checked', ok, summary }, 'upstream checked');
+    }
+    for (const { ok, summary, names } of report.apps ?? []) {
+      this.base.logger[ok ? 'info' : 'warn']({ type: 'app_upstream_checked', ok, apps: names, summary }, 'upstream of applications checked');
     }
   }
 
@@ -337,14 +340,14 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
 type OpenModels = (parts: Omit<Models.Parts, 'unbilled'> & Pick<Base, 'metrics'>) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway; readonly unbilled: Models.UnbilledCalls };
 
 /** A node without an upstream does not load the code that calls models. */
-async function loadModels({ upstream: settings, dataDir }: Config, cluster: ClusterNode): Promise<OpenModels | null> {
+async function loadModels({ upstream: settings, dataDir }: Config, cluster: ClusterNode, apps: Apps): Promise<OpenModels | null> {
   if (settings === null) return null;
-  const { openModels, openUpstreams, UnbilledCalls } = await import('./models/index.ts');
+  const { AppUpstreams, openModels, openUpstreams, UnbilledCalls } = await import('./models/index.ts');
   const { Gateway } = await import('./gateway/index.ts');
   const upstreams = await openUpstreams(settings);
   return (given) => {
     const unbilled = new UnbilledCalls({ ...given, file: join(dataDir, 'unbilled.jsonl') });
-    const parts = { ...given, unbilled };
+    const parts = { ...given, unbilled, appUpstreams: new AppUpstreams(apps, settings.timeoutMs) };
     const gateway = new Gateway({ ...parts, upstreams, callsMax: settings.callsMax, mayRefuseWrites: () => cluster.mayRefuseWrites() });
     return { ...openModels(settings, upstreams, parts), gateway, unbilled };
   };

@@ -112,7 +112,8 @@ function readOptions(): Options {
     process.exit(0);
   }
   try {
-    const { settings, others } = takeSettings(process.argv.slice(2));
+    const { settings, others, warnings } = takeSettings(process.argv.slice(2));
+    for (const warning of warnings) process.stderr.write(`fastpaca: ${warning}\n`);
     const shared = IS_PROGRAM || Object.keys(settings).length > 0 ? loadSharedSettings(settings, IS_PROGRAM) : null;
     const { values } = parseArgs({
       args: others,

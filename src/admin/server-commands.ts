@@ -9,7 +9,7 @@ import { describeSettings, takeSettings, type Settings } from '../config/setting
 
 type Invocation =
   | { readonly do: 'print'; readonly text: string }
-  | { readonly do: 'start' | 'check'; readonly dotenv: boolean; readonly settings: Settings; readonly pretty: boolean }
+  | { readonly do: 'start' | 'check'; readonly dotenv: boolean; readonly settings: Settings; readonly warnings: readonly string[]; readonly pretty: boolean }
   | { readonly do: 'restore'; readonly from: string; readonly dotenv: boolean; readonly settings: Settings }
   | { readonly do: 'trial'; readonly from: string }
   | { readonly do: 'refuse'; readonly reason: string };
@@ -47,7 +47,7 @@ Run a store with its console in this folder, until Ctrl-C.
 
 export function readArguments(argv: readonly string[]): Invocation {
   try {
-    const { settings, others } = takeSettings(argv);
+    const { settings, others, warnings } = takeSettings(argv);
     const { values } = parseArgs({
       args: others,
       strict: true,
@@ -74,7 +74,7 @@ export function readArguments(argv: readonly string[]): Invocation {
       return Object.keys(settings).length === 0 ? { do: 'trial', from: values.restore } : { do: 'refuse', reason: '--trial takes no settings; TMPDIR chooses its disk' };
     }
     if (values.trial === true) return { do: 'refuse', reason: '--trial needs --restore FOLDER' };
-    return { do: values.check === true ? 'check' : 'start', dotenv, settings, pretty: values.pretty === true };
+    return { do: values.check === true ? 'check' : 'start', dotenv, settings, warnings, pretty: values.pretty === true };
   } catch (error) {
     // The first sentence of parseArgs says what is wrong.
     const reason = error instanceof Error ? (error.message.split(/\. |\n/)[0] ?? '') : String(error);

@@ -67,6 +67,25 @@ export function parseApps(file: unknown, keyIn: KeyReader): AppEntries {
   return entries;
 }
 
+/** JSON.parse keeps the last of two equal names, and would drop settings silently. `json` is valid. */
+export function assertUniqueNames(json: string): void {
+  const open: { names: Set<string>; last: string }[] = [];
+  for (const [token, quoted, colon] of json.matchAll(/("(?:[^"\\]|\\.)*")(\s*:)?|[{}]/g)) {
+    if (token === '{') open.push({ names: new Set(), last: '' });
+    if (token === '}') open.pop();
+    const object = open.at(-1);
+    if (object === undefined || quoted === undefined || colon === undefined) continue;
+    object.last = JSON.parse(quoted);
+    if (object.names.has(object.last)) {
+      const [app, ...path] = open.map(({ last }) => shorten(last));
+      throw new Error(
+        `application ${JSON.stringify(app)}: ${path.join('.') || 'it'} is listed twice`,
+      );
+    }
+    object.names.add(object.last);
+  }
+}
+
 function parseEntry(given: JsonObject, keyIn: KeyReader): AppSettings {
   // null cancels the value of `*`.
   const isSet = ([name, value]: [string, unknown]) =>

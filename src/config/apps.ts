@@ -1,6 +1,12 @@
 /** The settings of applications that are in force: the last valid FASTPACA_APPS_FILE. */
 import { StartError } from '../base/errors.ts';
-import { EVERY_APP, parseApps, type AppEntries, type AppSettings } from './apps-file.ts';
+import {
+  assertUniqueNames,
+  EVERY_APP,
+  parseApps,
+  type AppEntries,
+  type AppSettings,
+} from './apps-file.ts';
 import { isLoopback, isOpen, VARIABLES, type Config } from './config.ts';
 import { RELOAD_MS, Source } from './sources.ts';
 import { UPSTREAM_KEY, UPSTREAM_SETTINGS } from './upstream-settings.ts';
@@ -18,7 +24,10 @@ export class Apps {
   /** Throws StartError. */
   static async open(config: Config): Promise<Apps> {
     if (config.appsFile === null) return new Apps(null);
-    const parse = (json: unknown) => parseApps(json, (name) => keyIn(name, config));
+    const parse = (json: unknown, text: string) => {
+      assertUniqueNames(text);
+      return parseApps(json, (name) => keyIn(name, config));
+    };
     const file = new Source('FASTPACA_APPS_FILE', config.appsFile, parse);
     await file.refresh();
     if (file.problem !== null) throw new StartError(`${file.problem}.`);
@@ -50,6 +59,10 @@ export class Apps {
   close(): void {
     clearTimeout(this.#timer);
     this.#timer = undefined;
+  }
+
+  get hasFile(): boolean {
+    return this.#file !== null;
   }
 
   /** Why the last read failed; null after a good one. */

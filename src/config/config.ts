@@ -9,7 +9,7 @@ import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
 import { readTraceSettings } from './trace-settings.ts';
 import { headerListProblem } from './upstream-headers.ts';
-import { endpointsOf, isUpstreamUrl, UPSTREAM_KEY, UPSTREAM_SETTINGS, UPSTREAM_URLS, withV1, type Endpoint, type SettingNames } from './upstream-settings.ts';
+import { endpointsOf, isUpstreamUrl, UPSTREAM_KEY, UPSTREAM_SETTINGS, UPSTREAM_URLS, withV1, type Endpoint } from './upstream-settings.ts';
 
 /** An invalid variable. The message is one line: its name, the value, what is allowed. */
 export class ConfigError extends Error {
@@ -282,7 +282,7 @@ function otlpEndpoint(from: Reader): string | null {
   return url;
 }
 
-/** `url` and `key` are those of OpenAI's API. */
+/** `url` and `key` are those of OpenAI's API. A file of applications may name an upstream at any time. */
 function upstreamConfig(from: Reader) {
   const openai = endpoint(from, UPSTREAM_SETTINGS.openai);
   const anthropic = endpoint(from, UPSTREAM_SETTINGS.anthropic);
@@ -291,7 +291,7 @@ function upstreamConfig(from: Reader) {
   const timeoutMs = from.integer('FASTPACA_UPSTREAM_TIMEOUT_MS', 100, 86_400_000);
   const callsMax = from.integer('FASTPACA_GATEWAY_CALLS', 1, 100_000);
   const headers = upstreamHeaders(from);
-  if (openai === null && anthropic === null) {
+  if (openai === null && anthropic === null && from.given('FASTPACA_APPS_FILE') === null) {
     if (headers.length > 0) throw missing('FASTPACA_UPSTREAM_URL', 'FASTPACA_UPSTREAM_HEADERS');
     if (summaryModel !== null) throw missing('FASTPACA_UPSTREAM_URL', 'FASTPACA_SUMMARY_MODEL');
     return null;
@@ -300,7 +300,7 @@ function upstreamConfig(from: Reader) {
   return Object.freeze({ url: openai?.url ?? null, key: openai?.key ?? null, ...second, headers, summaryModel, summaryConcurrency, timeoutMs, callsMax });
 }
 
-function endpoint(from: Reader, names: SettingNames): Endpoint | null {
+function endpoint(from: Reader, names: Record<'url' | 'key', VariableName>): Endpoint | null {
   const url = from.given(names.url);
   if (url !== null && !isUpstreamUrl(url)) throw from.bad(names.url, UPSTREAM_URLS);
   const key = from.optional(names.key, UPSTREAM_KEY, 'visible ASCII characters without spaces');

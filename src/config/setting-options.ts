@@ -14,7 +14,12 @@ export function optionOf(variable: string): string {
 }
 
 /** Separates settings from other arguments. Throws if a setting lacks its value. */
-export function takeSettings(args: readonly string[]): { settings: Settings; others: string[] } {
+export function takeSettings(args: readonly string[]): {
+  settings: Settings;
+  others: string[];
+  warnings: string[];
+} {
+  const warnings: string[] = [];
   const settings: Record<string, string> = {};
   const others: string[] = [];
   const rest = [...args];
@@ -31,9 +36,16 @@ export function takeSettings(args: readonly string[]): { settings: Settings; oth
     const value = given ?? (isSwitch(variable) ? 'true' : '');
     // An empty variable means its default, which would hide the mistake in --host "$UNSET".
     if (value.trim() === '') throw new Error(`${option} needs a value`);
+    if ((settings[name] ?? value) !== value) warnings.push(`${option} ${repetitionOf(name)}`);
     settings[name] = value;
   }
-  return { settings, others };
+  return { settings, others, warnings };
+}
+
+function repetitionOf(variable: string): string {
+  const fact = 'is given more than once, and only the last one counts';
+  if (!Object.values(UPSTREAM_SETTINGS).some(({ url }) => url === variable)) return fact;
+  return `${fact}. For several model servers, give each application its own in FASTPACA_APPS_FILE (--apps-file)`;
 }
 
 /** Part of the help, with the common settings first. */

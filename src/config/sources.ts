@@ -20,12 +20,12 @@ export class Source<T> {
   /** Why the last read failed; null after a good one. */
   problem: string | null = null;
   readonly #place: string;
-  readonly #parse: (json: unknown) => T;
+  readonly #parse: (json: unknown, text: string) => T;
   #stamp = '';
   #text = '';
 
   /** `place`: a path or URL. `parse` throws for an invalid document. */
-  constructor(variable: string, place: string, parse: (json: unknown) => T) {
+  constructor(variable: string, place: string, parse: (json: unknown, text: string) => T) {
     this.isRemote = /^https?:\/\//i.test(place);
     this.label = `${variable} ${this.isRemote ? place.replace(/\?.*/, '') : place}`;
     this.#place = place;
@@ -40,7 +40,7 @@ export class Source<T> {
       if (bytes === null) return 'same';
       const text = decodeText(bytes);
       const isChanged = this.value === null || text !== this.#text;
-      if (isChanged) this.value = this.#parse(parseJson(text));
+      if (isChanged) this.value = this.#parse(parseJson(text), text);
       this.#text = text;
       this.problem = null;
       return isChanged ? 'changed' : 'same';

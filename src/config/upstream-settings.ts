@@ -13,7 +13,7 @@ export const UPSTREAM_SETTINGS = {
   },
 } as const satisfies Record<ModelApi, object>;
 
-export type SettingNames = (typeof UPSTREAM_SETTINGS)[ModelApi];
+export type SettingNames = Readonly<{ url: string; key: string; option?: string }>;
 
 export interface Endpoint {
   /** ECHO, or the URL directly above paths such as /models. */

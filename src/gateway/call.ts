@@ -3,6 +3,8 @@ import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import type { ModelApi } from '../base/base-urls.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { Right } from '../base/rights.ts';
+import type { Apps } from '../config/apps.ts';
+import type { Endpoint } from '../config/upstream-settings.ts';
 import type { ModelBody, ModelRequest } from '../ingest/index.ts';
 import type { Protocol } from './protocols/protocol.ts';
 
@@ -16,6 +18,8 @@ export interface Call {
   readonly tenant: string;
   /** Of the application in its URL. */
   readonly appName?: string;
+  /** That application's own model server, as of the call's arrival. */
+  readonly endpoint?: Endpoint | undefined;
   /** Null for a GET. */
   readonly body: ModelBody | null;
   /** Those of the request that the upstream gets. */
@@ -60,6 +64,8 @@ export interface Turn {
     readonly policy?: { readonly strategy: string };
     readonly recall_tokens?: number;
   };
+  /** Absent on a node without a file of applications, which leaves their settings as they are. */
+  readonly apps?: Pick<Apps, 'of'>;
   /** When a request with its own history is cut: `never`, once the model has shown that it is too long, or also above the budget. */
   readonly cuts: 'never' | 'ifTooLong' | 'aboveBudget';
   /** Its application has `if_store_fails: "answer"`. */

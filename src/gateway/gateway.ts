@@ -1,5 +1,4 @@
 /** The gateway: calls for models, with the conversation in the store. It bounds and ends them. */
-import type { ModelApi } from '../base/base-urls.ts';
 import { MODEL_ANSWERS_MS } from '../base/constants.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
@@ -8,7 +7,7 @@ import { Pacer } from '../base/pacer.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { within } from '../base/pause.ts';
 import { contextNotFound } from '../service/index.ts';
-import type { Upstream } from '../models/index.ts';
+import type { AppUpstreams, Upstream } from '../models/index.ts';
 import type { Call, ModelCall } from './call.ts';
 import { chatCompletions } from './protocols/chat-completions.ts';
 import { messages } from './protocols/messages.ts';
@@ -35,27 +34,26 @@ type OfUpstream = 'upstream' | 'sender' | 'pacer' | 'trails' | 'omissions';
 export interface GatewayOptions extends Omit<GatewayParts, OfUpstream | 'later'> {
   /** One for each API. That of OpenAI's serves Anthropic's too if it is alone. */
   readonly upstreams: readonly Upstream[];
+  readonly appUpstreams?: AppUpstreams;
   readonly callsMax: number;
 }
 
 export class Gateway {
   readonly #store: GatewayParts['store'];
-  readonly #parts: Readonly<Record<ModelApi, GatewayParts | null>>;
+  readonly #options: GatewayOptions & Pick<GatewayParts, 'later'>;
+  readonly #parts = new Map<Upstream, GatewayParts>();
   readonly #queue: FairQueue;
   readonly #calls = new Set<AbortController>();
   /** Calls, and the writes that follow them. */
   readonly #work = new Set<Promise<unknown>>();
 
   constructor(options: GatewayOptions) {
-    const { callsMax: running, upstreams } = options;
+    const { callsMax: running } = options;
     const bounds = { running, runningPerClient: Math.ceil(running / 2) };
     const noWaiting = { waiting: 0, waitingPerClient: 0 };
     this.#queue = new FairQueue({ what: 'calls of the model', ...bounds, ...noWaiting });
     this.#store = options.store;
-    const shared = { ...options, later: (work: Promise<unknown>) => void this.#track(work) };
-    const parts = new Map(upstreams.map((upstream) => [upstream.api, partsAt(upstream, shared)]));
-    const openai = parts.get('openai') ?? null;
-    this.#parts = { openai, anthropic: parts.get('anthropic') ?? openai };
+    this.#options = { ...options, later: (work: Promise<unknown>) => void this.#track(work) };
   }
 
   /** Lets calls finish, ends those that take too long, and closes the upstreams. Never rejects. */
@@ -66,12 +64,13 @@ export class Gateway {
     await within(MODEL_ANSWERS_MS - LAST_WRITES_MS, settled(), undefined);
     for (const abort of this.#calls) abort.abort(stopping());
     await within(LAST_WRITES_MS, settled(), undefined);
-    for (const parts of new Set(Object.values(this.#parts))) await parts?.upstream.close();
+    for (const upstream of this.#options.upstreams) await upstream.close();
+    await this.#options.appUpstreams?.close();
   }
 
-  /** Whether the calls of this API get a key of the operator. Throws ApiError not_found. */
-  hasKey(api: ModelApi): boolean {
-    return this.#partsOf({ api }).upstream.hasKey;
+  /** Whether such a call gets a key of the operator. Throws ApiError not_found. */
+  hasKey({ api, endpoint }: Pick<Call, 'api' | 'endpoint'>): boolean {
+    return endpoint === undefined ? this.#upstreamFor(api).hasKey : endpoint.key !== null;
   }
 
   /** Null for a path whose calls have no conversation. */
@@ -82,8 +81,8 @@ export class Gateway {
   /** A call without a conversation. */
   passOn(path: string, call: Call, changes: JsonObject = {}): Promise<void> {
     const protocol = this.protocolAt(path);
-    return this.#run(call, ({ signal }) =>
-      passOn(this.#partsOf(call), call, { path, protocol, changes, signal }),
+    return this.#run(call, (parts, { signal }) =>
+      passOn(parts, call, { path, protocol, changes, signal }),
     );
   }
 
@@ -92,12 +91,13 @@ export class Gateway {
     const conversation = new StoredConversation(this.#store, context, call.client);
     const info = await conversation.info();
     if (info === null) throw contextNotFound(context);
-    await prependWindow(call, { conversation, info }, this.#partsOf(call).upstream.sizes);
+    const { upstream } = await this.#partsOf(call);
+    await prependWindow(call, { conversation, info }, upstream.sizes);
     return this.passOn(path, call, WITHOUT_STATE);
   }
 
   answer(call: ModelCall): Promise<void> {
-    return this.#run(call, (abort) => new Exchange(this.#partsOf(call), call, abort).run());
+    return this.#run(call, (parts, abort) => new Exchange(parts, call, abort).run());
   }
 
   /** A stored response of the Responses API. `remove` takes its input too. Throws ApiError not_found. */
@@ -114,8 +114,12 @@ export class Gateway {
     return { response, outputSeq: seqs.at(-(receiptOf(last)?.count ?? 1)) ?? 0, remove };
   }
 
-  async #run(call: Call, work: (abort: AbortController) => Promise<void>): Promise<void> {
-    const ms = TOTAL_FACTOR * this.#partsOf(call).upstream.timeoutMs;
+  async #run(
+    call: Call,
+    work: (parts: GatewayParts, abort: AbortController) => Promise<void>,
+  ): Promise<void> {
+    const parts = await this.#partsOf(call);
+    const ms = TOTAL_FACTOR * parts.upstream.timeoutMs;
     const leave = await this.#queue.enter(call.client);
     const abort = new AbortController();
     const late = `The upstream did not end its answer within ${ms / 1000} s.`;
@@ -123,7 +127,7 @@ export class Gateway {
     call.onLeave(() => abort.abort(programLeft()));
     this.#calls.add(abort);
     try {
-      await this.#track(work(abort));
+      await this.#track(work(parts, abort));
     } finally {
       clearTimeout(timer);
       this.#calls.delete(abort);
@@ -131,12 +135,28 @@ export class Gateway {
     }
   }
 
-  #partsOf({ api }: Pick<Call, 'api'>): GatewayParts {
-    const parts = this.#parts[api];
-    if (parts !== null) return parts;
+  async #partsOf({ api, endpoint }: Call): Promise<GatewayParts> {
+    const upstream = endpoint
+      ? await this.#options.appUpstreams?.at(endpoint)
+      : this.#upstreamFor(api);
+    if (upstream === undefined) throw new Error('the gateway lacks the upstreams of applications');
+    const parts = this.#parts.get(upstream) ?? partsAt(upstream, this.#options);
+    this.#parts.set(upstream, parts);
+    return parts;
+  }
+
+  #upstreamFor(api: Call['api']): Upstream {
+    const { upstreams } = this.#options;
+    const serving = (wanted: Call['api']) => upstreams.find((each) => each.api === wanted);
+    const upstream = serving(api) ?? serving('openai');
+    if (upstream !== undefined) return upstream;
+    const served =
+      upstreams.length > 0
+        ? "Anthropic's API"
+        : 'applications with an upstream in FASTPACA_APPS_FILE';
     throw new ApiError(
       'not_found',
-      "This node serves only Anthropic's API. An operator must set FASTPACA_UPSTREAM_URL.",
+      `This node serves only ${served}. An operator must set FASTPACA_UPSTREAM_URL.`,
     );
   }
 

@@ -122,10 +122,12 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   // Clients send their settings again and again. That must not change a stored limit of 400.
   const keepsLimit = settings.hasDefaultLimit === true && before.policy.limit === DEFAULT_POLICY.limit;
   const policy = settings.policy === undefined ? before.policy : { ...settings.policy, ...(keepsLimit && { limit: before.policy.limit }) };
-  if (tokenBudget !== NO_BUDGET && (settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
+  // An application's policy serves conversations of any budget. Reads limit what does not fit.
+  const mustFit = tokenBudget !== NO_BUDGET && settings.app?.followsPolicy !== true;
+  if (mustFit && (settings.policy?.summary?.tokens ?? 0) >= tokenBudget) throw invalid('policy.config.summary_tokens', `policy.config.summary_tokens must be below token_budget (${tokenBudget}).`);
   // Only a new value is checked. If the budget is lowered later, reads limit recall to half of it.
   const isRecallChanged = policy.recallTokens !== current?.policy.recallTokens;
-  if (tokenBudget !== NO_BUDGET && isRecallChanged && (policy.recallTokens ?? 0) > tokenBudget / 2) throw invalid('policy.config.recall_tokens', `policy.config.recall_tokens must not exceed half of token_budget (${tokenBudget}).`);
+  if (mustFit && isRecallChanged && (policy.recallTokens ?? 0) > tokenBudget / 2) throw invalid('policy.config.recall_tokens', `policy.config.recall_tokens must not exceed half of token_budget (${tokenBudget}).`);
   // With `cache` the server chooses when to cut, anywhere within the budget.
   const isFree = current === null && settings.policy?.savings?.cache != null;
   const triggerRatio = settings.triggerRatio ?? (isFree ? 1 : before.triggerRatio);
@@ -133,6 +135,7 @@ export function mergeSettings(current: ContextConfig | null, settings: PutSettin
   return {
     ...(dialect === undefined ? {} : { dialect }),
     ...(settings.fit === undefined ? {} : { fit: settings.fit }),
+    ...(settings.app === undefined ? {} : { app: settings.app }),
     tokenBudget,
     triggerRatio,
     policy: fitTarget(policy, triggerRatio, settings.policy !== undefined && settings.targetRatioGiven === true),

@@ -3,16 +3,18 @@
  * and summaries. Nothing below it waits for a model, and a node without an upstream does not load it.
  */
 import type { Config } from '../config/config.ts';
-import { ECHO, endpointsOf } from '../config/upstream-settings.ts';
-import { EchoUpstream } from './echo/echo-upstream.ts';
+import { endpointsOf } from '../config/upstream-settings.ts';
+import type { AppUpstreams } from './app-upstreams.ts';
+import { openUpstream } from './echo/echo-upstream.ts';
 import type { CallParts } from './open-call.ts';
 import { Summariser } from './summaries/summariser.ts';
 import { SummaryJob, type SummaryJobOptions } from './summaries/summary-job.ts';
 import { SummaryRouter } from './summaries/summary-router.ts';
 import { checkUpstreams } from './upstream-check.ts';
-import { Upstream, type UpstreamSettings } from './upstream.ts';
+import type { Upstream, UpstreamSettings } from './upstream.ts';
 
 export { withReaders } from './answer-body.ts';
+export { AppUpstreams } from './app-upstreams.ts';
 export { brokenOff, CallMeter, completed, refused, type CallOutcome } from './call-meter.ts';
 export { OpenCall, type CallParts } from './open-call.ts';
 export type { ContentRefusal, Medium } from './content-refusal.ts';
@@ -33,24 +35,22 @@ export {
 type Settings = NonNullable<Config['upstream']>;
 export type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> & Omit<CallParts, 'upstream'>;
 
-/** Makes a client for each upstream, and starts the stand-in where the settings name it. */
+/** Makes a client for each upstream of the node. */
 export function openUpstreams(config: Settings): Promise<Upstream[]> {
-  const open = async (each: UpstreamSettings): Promise<Upstream> =>
-    each.url === ECHO ? EchoUpstream.start(each) : new Upstream(each);
-  return Promise.all(settingsOfEach(config).map(open));
+  return Promise.all(settingsOfEach(config).map(openUpstream));
 }
 
 export function openModels(
   config: Pick<Settings, 'summaryModel' | 'summaryConcurrency'>,
   upstreams: Upstream[],
-  parts: Parts,
+  parts: Parts & { readonly appUpstreams?: AppUpstreams },
 ) {
   const { summaryModel: model } = config;
-  const router = new SummaryRouter(upstreams, model);
+  const router = upstreams.length === 0 ? null : new SummaryRouter(upstreams, model);
   const writer = new Summariser({ ...parts, router, model });
   return {
     summaries: new SummaryJob({ ...parts, writer, concurrency: config.summaryConcurrency }),
-    checkUpstream: () => checkUpstreams(upstreams),
+    checkUpstream: () => checkUpstreams(upstreams, parts.appUpstreams),
   };
 }
 

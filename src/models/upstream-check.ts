@@ -1,6 +1,7 @@
 /** Checks whether the upstreams answer, and describes the result for an operator. */
 import { counted, numberOf } from '../base/amounts.ts';
 import { upstreamName } from '../config/upstream-settings.ts';
+import type { AppUpstreams } from './app-upstreams.ts';
 import { listModels, type ListedModel } from './model-list.ts';
 import { UpstreamError, type Upstream } from './upstream.ts';
 
@@ -16,13 +17,29 @@ export interface UpstreamReport {
   readonly models: readonly ListedModel[];
   /** The second upstream, if the node has both. */
   readonly anthropic?: UpstreamReport;
+  /** The upstreams of applications, if there are any. */
+  readonly apps?: readonly (UpstreamReport & { readonly names: readonly string[] })[];
 }
 
-/** Takes one upstream, or OpenAI's and then Anthropic's. */
-export async function checkUpstreams(upstreams: readonly Upstream[]): Promise<UpstreamReport> {
-  const [first, anthropic] = await Promise.all(upstreams.map(checkUpstream));
-  if (first === undefined) throw new Error('there is no upstream to check');
-  return { ...first, ...(anthropic && { anthropic }) };
+const NONE: UpstreamReport = {
+  ok: true,
+  summary: 'none, except for applications that have their own',
+  models: [],
+};
+
+/** `upstreams`: the node's own, OpenAI's before Anthropic's. */
+export async function checkUpstreams(
+  upstreams: readonly Upstream[],
+  ofApps?: AppUpstreams,
+): Promise<UpstreamReport> {
+  const inUse = [...((await ofApps?.inUse()) ?? [])];
+  const [[first = NONE, anthropic], apps] = await Promise.all([
+    Promise.all(upstreams.map(checkUpstream)),
+    Promise.all(
+      inUse.map(async ([upstream, names]) => ({ names, ...(await checkUpstream(upstream)) })),
+    ),
+  ]);
+  return { ...first, ...(anthropic && { anthropic }), ...(apps.length > 0 && { apps }) };
 }
 
 async function checkUpstream(upstream: Upstream): Promise<UpstreamReport> {

@@ -103,6 +103,8 @@ export type UpstreamSettings = Endpoint &
   ConnectionSettings & {
     /** The API of the calls that the store makes by itself. Absent: OpenAI's. */
     readonly api?: ModelApi;
+    /** Absent: the variables of that API. */
+    readonly names?: SettingNames;
   };
 
 /** An error of a connection, with the address that was called and the settings that name it. */
@@ -131,7 +133,7 @@ export class Upstream {
     this.timeoutMs = timeoutMs;
     this.#base = new URL(url);
     this.api = api;
-    this.names = UPSTREAM_SETTINGS[api];
+    this.names = settings.names ?? UPSTREAM_SETTINGS[api];
     this.#key = key;
     const parameters = [...this.#base.searchParams].filter(([name]) => !name.includes('version'));
     this.#secrets = [
@@ -315,8 +317,8 @@ export function failureOf(error: unknown, signal: AbortSignal): ApiError {
       `The ${upstream} was silent for longer than FASTPACA_UPSTREAM_TIMEOUT_MS.`,
     );
   }
-  const advice =
-    remedy ?? `Check that the model server runs at the URL of ${names.option} or ${names.url}.`;
+  const setting = names.option === undefined ? names.url : `${names.option} or ${names.url}`;
+  const advice = remedy ?? `Check that the model server runs at the URL of ${setting}.`;
   return new ApiError(
     'upstream_failed',
     `The call of the ${upstream} failed (${cause}). ${advice}`,

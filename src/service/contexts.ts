@@ -11,6 +11,7 @@ import { groupOf } from '../base/constants.ts';
 import { ApiError, nullOn } from '../base/errors.ts';
 import { RIGHTS, type Right } from '../base/rights.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
+import { inFormat } from './app-settings.ts';
 import { Attachments } from './attachments.ts';
 import { AtomicCalls } from './calls/atomic-calls.ts';
 import { Attention } from './calls/attention.ts';
@@ -110,7 +111,7 @@ export class ContextService {
       prepare: (id, body, request, client) => this.prepare(id, body, request, client),
       putOf: async (id, settings) => {
         const current = await this.settings(id);
-        const changed = changedSettings(settings, mergeSettings(current?.config ?? null, settings));
+        const changed = inFormat(changedSettings(settings, mergeSettings(current?.config ?? null, settings)), options.router);
         return { type: 'put', context: id, settings: changed, ifConfigRevision: current?.revision ?? -1, mustExist: true };
       },
     });
@@ -137,7 +138,8 @@ export class ContextService {
       if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(withSettings(current, changedSettings(settings, merged)))) !== 0) {
         throw new ApiError('forbidden', 'This context exists. To change its settings or metadata needs the right "write".');
       }
-      const choosesModel = this.options.summariesUseContextModel === true && merged.policy.strategy === 'summary' && merged.model !== current?.model;
+      const usesOwnModel = this.options.summariesUseContextModel === true || current?.app?.hasUpstream === true;
+      const choosesModel = usesOwnModel && merged.policy.strategy === 'summary' && merged.model !== current?.model;
       if (choosesModel && !rights.includes('generate')) {
         throw new ApiError('forbidden', 'The model of this context writes its summaries, so changing it needs the right "generate". GET /v1/access shows your rights.');
       }
@@ -359,7 +361,7 @@ export class ContextService {
   private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>, createsAlone = false): Promise<{ created: boolean; body: Buffer }> {
     for (let attempt = 0; attempt < SETTINGS_ATTEMPTS; attempt++) {
       const current = await this.settings(id);
-      const settings = await change(current?.config ?? null);
+      const settings = inFormat(await change(current?.config ?? null), this.options.router);
       const reply = await this.propose({ type: 'put', context: id, settings, ifConfigRevision: current?.revision ?? (createsAlone ? 0 : -1), mustExist: current !== null });
       if (!reply.ok && reply.code === 'revision_conflict') continue;
       const { created } = accepted(id, 'put', reply);
@@ -518,7 +520,7 @@ function runningMax(values: readonly number[]): number[] {
 /** The fields that the call names, so that concurrent changes of others remain. The ratios in the policy depend on triggerRatio. */
 function changedSettings(settings: PutSettings, merged: ContextConfig): Partial<ContextConfig> {
   const { policy, triggerRatio } = settings;
-  const names = ['tokenBudget', 'triggerRatio', 'metadataText', 'model', 'dialect', 'ttlSeconds', 'fit'] as const;
+  const names = ['tokenBudget', 'triggerRatio', 'metadataText', 'model', 'dialect', 'ttlSeconds', 'fit', 'app'] as const;
   const named = Object.fromEntries(names.filter((name) => settings[name] !== undefined).map((name) => [name, settings[name]]));
   if (settings.metadataPatch !== undefined) named['metadataText'] = merged.metadataText;
   return policy === undefined && triggerRatio === undefined ? named : { ...named, policy: merged.policy };

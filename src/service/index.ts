@@ -52,3 +52,4 @@ export type { ContextInfo, OpenDraft, Reading, StoredMessage, WindowFields, Wind
 export { assertCompatible, cacheTtlOf, WINDOW_OPTIONS, WINDOW_REQUEST } from './write-window.ts';
 export type { Written } from './write-window.ts';
 export type { Thaws } from './thaws.ts';
+export { appNameIn, withAppSettings } from './app-settings.ts';

@@ -108,13 +108,20 @@ function fitField({ fit, givenBudget }: ContextConfig): string {
   return `,"model_fit":${JSON.stringify({ model, size: size || null, learnt_at: learntAt === 0 ? null : timestamp(learntAt), budget, is_budget_set: givenBudget !== NO_BUDGET })}`;
 }
 
+/** Empty unless the context has met settings of its application. */
+function appField({ app }: ContextConfig): string {
+  if (app === undefined) return '';
+  const follows = [app.followsTtl && 'ttl_seconds', app.followsPolicy && 'policy', app.hasUpstream && 'upstream'].filter(Boolean);
+  return `,"app":${JSON.stringify({ name: app.name, follows })}`;
+}
+
 /** The context as `GET /v1/contexts/:id` returns it. */
 export function renderContext(id: string, config: ContextConfig, header: ContextHeader, needsCompaction: boolean): Buffer {
   const text = (value: unknown): string => JSON.stringify(value);
   const { forkedFrom } = header;
   return Buffer.concat([
     Buffer.from(
-      `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.givenBudget || config.tokenBudget}${fitField(config)},"trigger_ratio":${config.triggerRatio},` +
+      `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.givenBudget || config.tokenBudget}${fitField(config)}${appField(config)},"trigger_ratio":${config.triggerRatio},` +
         `"policy":${policyText(config.policy)},"model":${config.model === '' ? 'null' : text(config.model) + tokenizerField(config.model)}${config.dialect ? `,"dialect":${text(config.dialect)}` : ''},"metadata":`,
     ),
     config.metadataText,

@@ -25,6 +25,8 @@ export interface ContextInfo {
   /** The budget is the default, and nobody is known to have chosen it. */
   readonly hasDefaultBudget?: boolean;
   readonly trigger_ratio?: number;
+  readonly ttl_seconds?: number | null;
+  readonly app?: { readonly name: string; readonly follows: readonly string[] };
   readonly fixed_tokens: number;
   readonly metadata: JsonObject;
   readonly model_fit?: {

@@ -29,7 +29,7 @@ export function createTerminalLogger(config: Config, shown: Config['logLevel']):
   let hasGreeted = false;
   // The greeting's last rows. They follow later if an upstream is slow.
   let lastRows = config.upstream === null ? `${upstreamRow(NO_UPSTREAM)}\n` : '';
-  let unchecked = endpointsOf(config.upstream).length;
+  let unchecked = Math.max(1, endpointsOf(config.upstream).length);
   const textOf = (line: Line): string => {
     const isReadiness = line.type === 'readiness';
     if (isReadiness && line['status'] === 'ready' && !hasGreeted) {

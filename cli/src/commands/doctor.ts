@@ -97,14 +97,23 @@ interface UpstreamReport {
   readonly ok: boolean;
   readonly summary: string;
   readonly anthropic?: UpstreamReport;
+  readonly apps?: readonly UpstreamReport[];
+  /** Of the applications that it serves. */
+  readonly names?: readonly string[];
+  readonly apps_problem?: string;
 }
 
 async function checkUpstream(command: Command, { client }: Session): Promise<void> {
   try {
     const report = await client.request<UpstreamReport>({ path: '/cluster/upstream' });
-    for (const { ok, summary } of report.anthropic === undefined ? [report] : [report, report.anthropic]) {
-      (isJson(command) ? note : print)(`Upstream ${summary}`);
+    const say = isJson(command) ? note : print;
+    for (const { ok, summary, names } of [report, report.anthropic ?? [], report.apps ?? []].flat()) {
+      say(names === undefined ? `Upstream ${summary}` : `Upstream of ${names.join(', ')}: ${summary}`);
       if (!ok) process.exitCode = ExitCode.refused;
+    }
+    if (report.apps_problem !== undefined) {
+      say(`${report.apps_problem}. The former settings stay in force, but the node would not start again.`);
+      process.exitCode = ExitCode.refused;
     }
   } catch (error) {
     // The node has no upstream, or is of an earlier release.

@@ -96,6 +96,11 @@ export interface components {
             updated_at: string;
             /** Present if it was set. */
             dialect?: string;
+            /** Present if its application has settings. follows names those that the context takes from there: ttl_seconds, policy, upstream. */
+            app?: {
+                name: string;
+                follows: string[];
+            };
             /** Present if the gateway has fitted the context to its model. With a size, windows get the smaller of budget and token_budget. */
             model_fit?: {
                 model: string;

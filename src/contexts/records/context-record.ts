@@ -5,6 +5,7 @@
 import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import type { Pace } from './budget.ts';
 import { fittedBudget, MODEL_FIT, NO_BUDGET } from './model-fit.ts';
+import { APP_LINK, linkAfter } from './app-link.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
@@ -25,11 +26,13 @@ const FIELDS = {
 /** `dialect`: of provider formats; absent or '': that of the model. From FLOOR_FORMAT on. */
 const OWN_CONFIG = withOptional(record(FIELDS), 'dialect', STRING);
 /** `fit` and `givenBudget`: see model-fit.ts. Without a fit, `givenBudget` tells that somebody has chosen the default budget. */
-export const CONFIG = withOptional(withOptional(OWN_CONFIG, 'fit', MODEL_FIT, 1), 'givenBudget', UINT, 2);
+const FITTED_CONFIG = withOptional(withOptional(OWN_CONFIG, 'fit', MODEL_FIT, 1), 'givenBudget', UINT, 2);
+/** `app`: from APP_LINK_FORMAT on. */
+export const CONFIG = withOptional(FITTED_CONFIG, 'app', APP_LINK, 3);
 export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
 /** The settings that a `put` names. */
-export const SETTINGS = partial({ ...FIELDS, dialect: STRING, fit: MODEL_FIT });
+export const SETTINGS = partial({ ...FIELDS, dialect: STRING, fit: MODEL_FIT, app: APP_LINK });
 
 export const DEFAULT_CONFIG: ContextConfig = {
   tokenBudget: 8000,
@@ -43,7 +46,8 @@ export const DEFAULT_CONFIG: ContextConfig = {
 
 /** The settings after a change. A new budget or model ends the bound that a fit puts on a given budget. */
 export function withSettings(config: ContextConfig, change: Partial<ContextConfig>): ContextConfig {
-  const { fit: former, givenBudget = config.tokenBudget, ...others } = config;
+  const { fit: former, givenBudget = config.tokenBudget, ...kept } = config;
+  const others = kept.app === undefined ? kept : { ...kept, app: linkAfter(kept.app, change) };
   const { tokenBudget: given = givenBudget, model = config.model } = change;
   const holds = given === givenBudget && (given === NO_BUDGET || model === config.model);
   const fit = change.fit ?? (holds ? former : undefined);

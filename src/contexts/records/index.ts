@@ -1,5 +1,6 @@
 /** Stored forms of contexts: rows, commands and their codecs. The archiver knows only these. */
 export { findMarks, markedAnswers, type MarkHit } from './answer-marks.ts';
+export * from './app-link.ts';
 export { MessageHeads } from './apply-caches.ts';
 export {
   ACKS_MAX,

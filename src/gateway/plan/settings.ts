@@ -1,4 +1,5 @@
 /** The settings that a call gives its context. */
+import { ApiError } from '../../base/errors.ts';
 import {
   DEFAULT_CONFIG,
   fittedBudget,
@@ -8,7 +9,7 @@ import {
 } from '../../contexts/index.ts';
 import { parsePut, type PutSettings } from '../../ingest/index.ts';
 import type { ModelSizes } from '../../models/index.ts';
-import type { ContextInfo } from '../../service/index.ts';
+import { appNameIn, withAppSettings, type ContextInfo } from '../../service/index.ts';
 import { fitOf, hasFit, type FitCause } from './budgets.ts';
 import type { ModelCall, Turn } from '../call.ts';
 
@@ -37,11 +38,43 @@ export async function settingsFor(
   sizes: ModelSizes,
   after: FitCause = {},
 ): Promise<CallSettings> {
+  if (info !== null) assertSameUpstream(turn, info);
   const fit = await fitOf(turn, info, sizes, after);
-  if (info === null) return firstSettings(turn, fit);
-  // Without that right, a call chooses no setting.
+  const own = info === null ? firstSettings(turn, fit) : laterSettings(turn, info, fit);
+  const { apps, appName: name } = turn;
+  if (apps === undefined || name === undefined) return own;
+  const settings = apps.of(name);
+  const asked = info === null ? turn.settings : askedBy(turn);
+  const put = withAppSettings(own.create ?? own.change, info, { name, settings, asked });
+  const hasNewPolicy = put?.app?.followsPolicy === true && put.policy !== undefined;
+  return {
+    ...own,
+    ...(info === null ? { create: put } : { change: put }),
+    ...(hasNewPolicy && { isTransparent: !settings.policy || isTransparent(settings.policy) }),
+  };
+}
+
+/** A window or a summary would take the text of one application to the model server of another. */
+function assertSameUpstream({ apps, appName, endpoint }: ModelCall, info: ContextInfo): void {
+  const name = appNameIn(info);
+  if (name === undefined || name === appName) return;
+  if (apps?.of(name).upstream?.url === endpoint?.url) return;
+  throw new ApiError(
+    'invalid_request',
+    `This conversation belongs to an application with another model server. Continue it at /v1/apps/${name}.`,
+  );
+}
+
+/** Without the right `write` a call chooses no setting, but its application does. */
+function askedBy({ rights, settings, apps, appName }: ModelCall): Asked {
+  if (rights.includes('write')) return settings;
+  const budget = apps?.of(appName).tokenBudget;
+  return typeof budget === 'number' ? { token_budget: budget } : {};
+}
+
+function laterSettings(turn: ModelCall, info: ContextInfo, fit: ModelFit): CallSettings {
   const mayWrite = turn.rights.includes('write');
-  const asked = mayWrite ? turn.settings : {};
+  const asked = askedBy(turn);
   const policy = policyAfter(asked, info);
   const model = mayWrite ? modelOf(turn) : undefined;
   const changes = { ...changesOf(info, { ...asked, policy, model }), ...missingOwner(turn, info) };
@@ -137,7 +170,9 @@ function givenBudgetOf({ token_budget, model_fit }: ContextInfo): number {
 function lacksSize(info: ContextInfo): boolean {
   // Earlier releases did not note who chose a budget, so that of a running chat stays.
   if (!info.hasDefaultBudget || (info.model && info.last_seq > 0)) return false;
-  return info.policy.strategy === 'last_n' && info.trigger_ratio === DEFAULT_CONFIG.triggerRatio;
+  const isUnchosen =
+    info.policy.strategy === 'last_n' || info.app?.follows.includes('policy') === true;
+  return isUnchosen && info.trigger_ratio === DEFAULT_CONFIG.triggerRatio;
 }
 
 /** An erasure of the user must find the call, so this needs no right. */

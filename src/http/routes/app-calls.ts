@@ -1,5 +1,6 @@
 /** The application, the user and the session of a model call: one rule for every URL. */
 import { isUtf8 } from 'node:buffer';
+import { unescape } from 'node:querystring';
 import type { FastifyRequest } from 'fastify';
 import { isTenantName, TENANT_NAMES, TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { invalid } from '../../base/validation.ts';
@@ -31,10 +32,16 @@ const SESSION_HEADERS = [
 const USER = 'fastpaca-user';
 const PARENT = 'parent_session_id';
 /** Calls about stored responses and conversations, which are the same at /v1. */
-const STORED = /^\/v1\/apps\/[^/?]+(?:\/v1)?(?=\/responses\/resp_|\/conversations(?:[/?]|$))/;
+const STORED = /^\/v1\/apps\/([^/?]+)(?:\/v1)?(?=\/responses\/resp_|\/conversations(?:[/?]|$))/;
 
 export function withoutApp(url: string): string {
   return url.replace(STORED, '/v1');
+}
+
+/** The application that `withoutApp` has taken out of the URL. */
+export function appInOriginalUrl({ originalUrl }: FastifyRequest): string | undefined {
+  const name = unescape(STORED.exec(originalUrl)?.[1] ?? '');
+  return isTenantName(name) ? name : undefined;
 }
 
 /** Throws ApiError: invalid_request, forbidden. */

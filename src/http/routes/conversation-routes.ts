@@ -13,7 +13,9 @@ import { parseFields, parsePut, type MessageName } from '../../ingest/index.ts';
 import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
 import { checkContextId } from '../../base/constants.ts';
 import { ApiError } from '../../base/errors.ts';
+import { withAppSettings } from '../../service/index.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
+import { appInOriginalUrl } from './app-calls.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { bodyOf, operation, refuseBody, toJson, type Api, type ApiRouteDeps } from '../operation.ts';
 import { anyObject, CONTEXT, count, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
@@ -96,9 +98,13 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     const { items: given, metadata } = exactFields(bodyOf(request), CREATE_BODY, config.depthMax) as { items?: readonly unknown[] | null; metadata?: JsonObject | null };
     const id = storedId(request.grant.tenant, checkContextId(`${prefixToCreate(request.grant, 'conv_')}${randomUUID().replaceAll('-', '')}`));
     request.audited = { to: plainId(id) };
-    const settings = { metadata: metadata ?? {} };
+    const name = appInOriginalUrl(request);
+    const ofApp = name === undefined ? null : withAppSettings(null, null, { name, settings: deps.apps.of(name) });
+    // The retention is in the first write, so that it holds if the second one fails.
+    const settings = { metadata: metadata ?? {}, ttl_seconds: ofApp?.ttlSeconds };
     if (given == null || given.length === 0) await store.put(id, parsePut(toJson(settings), config));
     else await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request));
+    if (ofApp !== null) await store.put(id, ofApp);
     await store.noteOwnId(id);
     return sender.send(reply, 200, await readConversation(deps, id));
   });

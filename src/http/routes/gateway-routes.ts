@@ -137,8 +137,7 @@ async function answer(reply: FastifyReply, path: string, deps: ApiRouteDeps): Pr
   const body = modelBodyOf(request, (protocol ?? responses)?.member ?? 'messages');
   const call = callOf(reply, body, deps);
   if (!(body instanceof ModelRequest)) return gateway.passOn(path, call);
-  const mayBeProviders =
-    path.startsWith('/responses') && passesKey(request, gateway.hasKey(call.api));
+  const mayBeProviders = path.startsWith('/responses') && passesKey(request, gateway.hasKey(call));
   if (mayBeProviders && (await isProvidersChat(request, body.fields, deps)))
     return gateway.passOn(path, call);
   const turn = protocol && turnOf(request, { protocol, body }, deps);
@@ -238,13 +237,15 @@ function callOf(reply: FastifyReply, body: ModelBody | null, deps: ApiRouteDeps)
   const { config, clientOf, metrics, record } = deps;
   const { raw, request } = reply;
   const api = modelApiOf(request.url, request.headers) ?? 'openai';
+  const { upstream: endpoint } = deps.apps.of(appNameOf(request).appName);
   return {
     api,
+    endpoint,
     client: () => clientOf(request),
     tenant: request.grant.tenant,
     ...appNameOf(request),
     body,
-    ...passedParts(request, config, { hasKey: gatewayOf(deps).hasKey(api) }),
+    ...passedParts(request, config, { hasKey: gatewayOf(deps).hasKey({ api, endpoint }) }),
     onLeave: (left) =>
       raw.closed ? left() : void raw.once('close', () => raw.writableEnded || left()),
     hasLeft: async () => {

@@ -5,13 +5,14 @@ import { nullOn } from '../../base/errors.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import { invalid, validate } from '../../base/validation.ts';
+import type { AppSettings } from '../../config/apps-file.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { Destination, Turn } from '../../gateway/index.ts';
 import { POLICIES, PUT_BODY } from '../../ingest/index.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { assertRight, prefixToCreate } from '../hooks/rights.ts';
 import { parseText, type ApiRouteDeps } from '../operation.ts';
-import { answersUnstored, appOf, ownerOf, type Sent } from './app-calls.ts';
+import { answersUnstored, appNameOf, appOf, ownerOf, type Sent } from './app-calls.ts';
 import { idempotencyKey } from './message-routes.ts';
 
 export const HEADERS = {
@@ -61,7 +62,8 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
   const { previous, conversation, isKept } = sent.protocol.stateOf(sent.body.fields);
   const destination = destinationOf(request, sent, deps);
   if (destination === null) return null;
-  const { hasWholeHistory, isAside, ...options } = optionsOf(request, destination);
+  const ofApp = deps.apps.of(appNameOf(request).appName);
+  const { hasWholeHistory, isAside, ...options } = optionsOf(request, destination, ofApp);
   if (destination.kind === 'stored' || destination.kind === 'new') {
     for (const right of ['read', 'append'] as const) assertRight(grant, right);
     request.auditedContext = destination.context;
@@ -74,6 +76,7 @@ export function turnOf(request: FastifyRequest, sent: Sent, deps: ApiRouteDeps):
     ...options,
     ...sent,
     ...ownerOf(request, sent),
+    ...(deps.apps.hasFile && { apps: deps.apps }),
     destination,
     previous,
     mode: conversation === null && previous === null ? sentMode : 'new',
@@ -134,8 +137,8 @@ function newId({ grant, headers }: FastifyRequest, purpose: string): string {
   return grantedId(grant, `${prefixToCreate(grant, 'resp_')}${digest}`);
 }
 
-/** The gateway's own headers. Throws ApiError invalid_request. */
-function optionsOf({ headers, params }: FastifyRequest, { kind }: Destination) {
+/** The gateway's own headers, over the application's budget. Throws ApiError invalid_request. */
+function optionsOf({ headers, params }: FastifyRequest, { kind }: Destination, app: AppSettings) {
   const read = (name: keyof typeof HEADERS): unknown => {
     const given = headers[name.toLowerCase()];
     if (given === undefined) return undefined;
@@ -144,11 +147,14 @@ function optionsOf({ headers, params }: FastifyRequest, { kind }: Destination) {
     return value;
   };
   const hasApp = Object.hasOwn(params as object, 'app');
-  const isUncut = hasApp && String(headers['fastpaca-budget']).toLowerCase() === 'none';
-  const budget = isUncut ? undefined : read('Fastpaca-Budget');
-  const ifCut: Turn['cuts'] =
-    kind === 'sought' && budget === undefined ? 'ifTooLong' : 'aboveBudget';
+  const isUncut =
+    hasApp && String(headers['fastpaca-budget'] ?? app.tokenBudget).toLowerCase() === 'none';
+  const budget = isUncut ? undefined : (read('Fastpaca-Budget') ?? app.tokenBudget);
   const strategy = read('Fastpaca-Policy');
+  // A summary reaches the model only in a request that is cut.
+  const usesSummaries = app.policy?.strategy === 'summary' && (strategy ?? 'summary') === 'summary';
+  const ifCut: Turn['cuts'] =
+    kind === 'sought' && budget === undefined && !usesSummaries ? 'ifTooLong' : 'aboveBudget';
   const recall = read('Fastpaca-Recall');
   const hasWholeHistory = read('Fastpaca-History') !== undefined;
   const task = read('Fastpaca-Task');

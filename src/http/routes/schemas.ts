@@ -252,6 +252,10 @@ export const COMPONENTS: readonly Component[] = [
       updated_at: instant,
     }, {
       dialect: { ...text, description: 'Present if it was set.' },
+      app: {
+        ...closed({ name: text, follows: listOf(text) }),
+        description: 'Present if its application has settings. follows names those that the context takes from there: ttl_seconds, policy, upstream.',
+      },
       model_fit: {
         ...closed({ model: text, size: { type: ['integer', 'null'], description: 'Tokens that the model takes; null: they are guessed.' }, learnt_at: { type: ['string', 'null'], description: 'When a call showed that size.' }, budget: count, is_budget_set: { ...flag, description: 'False: token_budget follows the model.' } }),
         description: 'Present if the gateway has fitted the context to its model. With a size, windows get the smaller of budget and token_budget.',

@@ -17,9 +17,23 @@ const ANTHROPIC = {
   ...closed(FINDINGS),
   description: 'The same of FASTPACA_ANTHROPIC_URL, if the node has both upstreams.',
 } as const;
-const REPORT = closed({ ...FINDINGS, anthropic: ANTHROPIC }, ['ok', 'summary', 'models']);
+const OF_APPS = {
+  apps: {
+    ...listOf(closed({ names: listOf(text), ...FINDINGS })),
+    description: 'The upstreams in FASTPACA_APPS_FILE, each with its applications.',
+  },
+  apps_problem: {
+    ...text,
+    description: 'Why that file is refused. The former settings stay in force.',
+  },
+} as const;
+const REPORT = closed({ ...FINDINGS, anthropic: ANTHROPIC, ...OF_APPS }, [
+  'ok',
+  'summary',
+  'models',
+]);
 
-export function mountUpstreamRoutes(api: Api, { checkUpstream, sender }: ApiRouteDeps): void {
+export function mountUpstreamRoutes(api: Api, { checkUpstream, sender, apps }: ApiRouteDeps): void {
   const getUpstream = operation({
     call: { name: 'getUpstream', on: 'cluster', rights: ['admin'] },
     tag: 'cluster',
@@ -28,7 +42,9 @@ export function mountUpstreamRoutes(api: Api, { checkUpstream, sender }: ApiRout
     errors: ['not_found'],
   });
   api.get('/cluster/upstream', { schema: getUpstream }, async (_request, reply) => {
-    if (checkUpstream) return sender.sendValue(reply, 200, await checkUpstream());
+    const stale = apps.problem !== null && { apps_problem: apps.problem };
+    if (checkUpstream)
+      return sender.sendValue(reply, 200, { ...(await checkUpstream()), ...stale });
     throw new ApiError(
       'not_found',
       'This node has no upstream. Set FASTPACA_UPSTREAM_URL or FASTPACA_ANTHROPIC_URL.',

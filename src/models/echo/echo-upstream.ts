@@ -25,3 +25,8 @@ export class EchoUpstream extends Upstream {
     await this.#server.close();
   }
 }
+
+/** Makes the client of an upstream, and starts the stand-in if the settings name it. */
+export async function openUpstream(settings: UpstreamSettings): Promise<Upstream> {
+  return settings.url === ECHO ? EchoUpstream.start(settings) : new Upstream(settings);
+}

@@ -6,7 +6,9 @@
  */
 import { ApiError } from '../../base/errors.ts';
 import { LruCache } from '../../base/lru-cache.ts';
+import type { ContextConfig } from '../../contexts/index.ts';
 import { headOf } from '../../service/index.ts';
+import type { AppUpstreams } from '../app-upstreams.ts';
 import type { CallParts } from '../open-call.ts';
 import { persist } from '../persist.ts';
 import { SHRINK } from '../refusal.ts';
@@ -37,7 +39,10 @@ const CONTEXTS_MAX = 50_000;
 const LEFT_OUT = '[Some content was left out after a refusal.]';
 
 export interface SummariserOptions extends Omit<CallParts, 'upstream'> {
-  readonly router: Pick<SummaryRouter, 'upstreamOf'>;
+  /** Null: only applications have upstreams. */
+  readonly router: Pick<SummaryRouter, 'upstreamOf'> | null;
+  readonly appUpstreams?: AppUpstreams;
+  readonly configOf?: (context: string) => ContextConfig | undefined;
   /** Null: that of each context. */
   readonly model: string | null;
 }
@@ -66,7 +71,7 @@ export class Summariser {
 
   /** Works on the next piece. False if none is due. Throws if the next step has to wait. */
   async step(context: string, contextModel: string): Promise<boolean> {
-    const { store, router } = this.#options;
+    const { store } = this.#options;
     const read = (tokens: number) =>
       store.summaries.piece(context, { tokens, shorten: true }, CLIENT);
     const start = await read(START_TOKENS);
@@ -78,9 +83,10 @@ export class Summariser {
     this.#attempts.keep(context, attempts);
     attempts.assertMayAsk(start);
 
-    const named = this.#options.model ?? contextModel;
-    const upstream = await router.upstreamOf(named);
-    const caller = { context, upstream, model: named || (await onlyModel(upstream)) };
+    const writer = await this.#writerOf(context, contextModel);
+    if (writer === null) return false;
+    const { upstream, model } = writer;
+    const caller = { context, upstream, model: model || (await onlyModel(upstream)) };
     const limits = await this.#calls.limits.of(caller);
     const piece = await read(attempts.pieceTokens(pieceTokensOf(limits)));
     if (piece === null) return false;
@@ -98,6 +104,19 @@ export class Summariser {
       throw error;
     }
     return true;
+  }
+
+  /** Null if no upstream serves the context. FASTPACA_SUMMARY_MODEL is a model of the node's own. */
+  async #writerOf(context: string, contextModel: string) {
+    const { router, appUpstreams, configOf } = this.#options;
+    if (appUpstreams !== undefined) {
+      const config = configOf?.(context);
+      if (config === undefined) return null;
+      const upstream = await appUpstreams.ofContext(config);
+      if (upstream !== null) return { upstream, model: contextModel };
+    }
+    const model = this.#options.model ?? contextModel;
+    return router && { upstream: await router.upstreamOf(model), model };
   }
 
   /** Null if the piece needs another step. */

@@ -180,6 +180,11 @@ export class SummaryJob {
       this.#backoff(entry.failures, isPassing ? OUTAGE_MS_MAX : REFUSAL_MS_MAX),
     );
     if (!isOutage) return;
+    // The server of one application must not pause the summaries of all.
+    if (this.#options.configOf(entry.context)?.app?.hasUpstream === true) {
+      const waitMs = Math.max(error.retryAfterMs, this.#backoff(entry.failures, OUTAGE_MS_MAX));
+      return this.#schedule(entry, waitMs);
+    }
     // Calls that fail together count as one outage.
     const ms = Math.max(
       error.retryAfterMs,

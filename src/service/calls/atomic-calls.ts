@@ -25,6 +25,7 @@ import {
   type MadeCommand,
   type PutSettings,
 } from '../../ingest/index.ts';
+import { inFormat } from '../app-settings.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
 import type { Attachments } from '../attachments.ts';
@@ -120,7 +121,7 @@ export class AtomicCalls {
       ttlSeconds: CALL_TTL_SECONDS,
       metadataText: jsonOf({ request }),
       bytesMax: this.#options.draftBytesMax,
-      create: create && mergeSettings(null, create),
+      create: create && inFormat(mergeSettings(null, create), this.#options),
       turn: planned && planned.changes,
       ...(hasOwnId && { hasOwnId }),
     };

@@ -133,6 +133,7 @@ class _Context(TypedDict):
 
 class ContextInfo(_Context, total=False):
     tokenizer: dict[str, str]
+    app: dict[str, Any]
     model_fit: dict[str, Any]
     forked_from: dict[str, Any]
     checksum_key: str

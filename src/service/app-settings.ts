@@ -1,0 +1,122 @@
+/**
+ * The retention and the policy that a context takes from its application. Its link tells which of
+ * them follow the file. Without a link, those do that have the default or the file's value.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import type { AppSettings } from '../config/apps-file.ts';
+import {
+  APP_LINK_FORMAT,
+  type ContextConfig,
+  DEFAULT_POLICY,
+  POLICY_LIMIT_MAX,
+  type AppLink,
+  type Policy,
+} from '../contexts/index.ts';
+import { parsePut, type PutSettings } from '../ingest/index.ts';
+import type { ContextInfo } from './typed-reads.ts';
+
+type GivenPolicy = NonNullable<AppSettings['policy']>;
+
+const PLAIN: GivenPolicy = { strategy: DEFAULT_POLICY.strategy };
+
+interface AppCall {
+  readonly name: string;
+  readonly settings: AppSettings;
+  /** By the call's headers. */
+  readonly asked?: { readonly policy?: GivenPolicy; readonly recall_tokens?: number };
+}
+
+function shapesContexts({ ttlSeconds, policy, upstream }: AppSettings): boolean {
+  return (ttlSeconds ?? policy ?? upstream) !== undefined;
+}
+
+/** Undefined if the context has no application. */
+export function appNameIn(context: {
+  readonly app?: { readonly name: string } | undefined;
+  readonly metadata: ContextInfo['metadata'];
+}): string | undefined {
+  const name = context.app?.name ?? context.metadata['app'];
+  return typeof name === 'string' && name !== '' ? name : undefined;
+}
+
+/** Completes the `change` that a call makes by itself. `info` null: the context is new. */
+export function withAppSettings(
+  change: PutSettings | null,
+  info: ContextInfo | null,
+  call: AppCall,
+): PutSettings | null {
+  const { name, settings } = call;
+  const link = linkOf(info);
+  if (link === undefined && !shapesContexts(settings)) return change;
+  if (info !== null && (appNameIn(info) ?? name) !== name) return change;
+
+  const { followsTtl, ...ttl } = ttlChange(info, settings);
+  const { followsPolicy, ...policy } = policyChange(change ?? {}, info, call);
+  const app = { name, followsTtl, followsPolicy, hasUpstream: settings.upstream !== undefined };
+  const changes = { ...change, ...ttl, ...policy };
+  const isUnchanged = Object.keys(changes).length === 0 && isDeepStrictEqual(app, link);
+  return isUnchanged ? null : { ...changes, app };
+}
+
+function ttlChange(info: ContextInfo | null, { ttlSeconds = 0 }: AppSettings) {
+  const stored = info?.ttl_seconds ?? 0;
+  const followsTtl = linkOf(info)?.followsTtl ?? (stored === 0 || stored === ttlSeconds);
+  return { followsTtl, ...(followsTtl && stored !== ttlSeconds && { ttlSeconds }) };
+}
+
+function policyChange(
+  change: PutSettings,
+  info: ContextInfo | null,
+  call: AppCall,
+): PutSettings & Pick<AppLink, 'followsPolicy'> {
+  const policy = wantedPolicy(call, change.triggerRatio ?? info?.trigger_ratio ?? 1);
+  if (policy === null) return { followsPolicy: false };
+  const stored = parse(info?.policy ?? PLAIN);
+  const isCurrent = call.settings.policy ? isDeepStrictEqual(stored, policy) : isPlain(stored);
+  const followsPolicy = linkOf(info)?.followsPolicy ?? (isCurrent || isPlain(stored));
+  if (!followsPolicy || (isCurrent && change.policy === undefined)) return { followsPolicy };
+  return { followsPolicy, policy, hasDefaultLimit: false, targetRatioGiven: false };
+}
+
+/** Without the link while nodes of the previous release may read the command. */
+export function inFormat(
+  settings: Partial<ContextConfig>,
+  cluster: { hasFormat(format: number): boolean },
+): Partial<ContextConfig> {
+  const { app, ...others } = settings;
+  return app === undefined || cluster.hasFormat(APP_LINK_FORMAT) ? settings : others;
+}
+
+/** Null if the call's headers choose a policy of their own. */
+function wantedPolicy({ settings, asked = {} }: AppCall, triggerRatio: number): Policy | null {
+  const { policy: named, recall_tokens } = asked;
+  if (named !== undefined && named.strategy !== settings.policy?.strategy) return null;
+  if (recall_tokens !== undefined && (settings.policy?.strategy ?? 'manual') === 'manual')
+    return null;
+  const { strategy, config } = settings.policy ?? PLAIN;
+  const recall = recall_tokens !== undefined && { recall_tokens };
+  const policy = parse({ strategy, config: { pin_first_messages: true, ...config, ...recall } });
+  return { ...policy, targetRatio: Math.min(policy.targetRatio, triggerRatio) };
+}
+
+/** Whether it is the default of the gateway or of a PUT. */
+function isPlain({ pinsFirstMessages: _pins, ...policy }: Policy): boolean {
+  const limits = [DEFAULT_POLICY.limit, POLICY_LIMIT_MAX];
+  return limits.some((limit) => isDeepStrictEqual(policy, { ...DEFAULT_POLICY, limit }));
+}
+
+function linkOf(info: ContextInfo | null): AppLink | undefined {
+  if (info?.app === undefined) return undefined;
+  const { name, follows } = info.app;
+  return {
+    name,
+    followsTtl: follows.includes('ttl_seconds'),
+    followsPolicy: follows.includes('policy'),
+    hasUpstream: follows.includes('upstream'),
+  };
+}
+
+function parse(policy: GivenPolicy): Policy {
+  const body = Buffer.from(JSON.stringify({ policy }));
+  return parsePut(body, { depthMax: 16 }).policy ?? DEFAULT_POLICY;
+}

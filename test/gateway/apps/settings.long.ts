@@ -1,0 +1,169 @@
+/** The settings of applications on a real node, while their file changes. */
+import assert from 'node:assert/strict';
+import { renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { withAppSettings, type ContextInfo } from '../../../src/service/index.ts';
+import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
+import { newDirectory } from '../../storage/stores.ts';
+import { say, startModel, type Seen } from '../../support/model/index.ts';
+import { call, startCluster, until } from '../../support/processes.ts';
+import { user } from '../calls/setup.ts';
+
+const [hosted, local] = [await startModel(), await startModel()];
+const file = join(newDirectory(), 'apps.json');
+writeFileSync(file, '{}');
+writeFileSync(`${file}.keys`, keysJson({ app: { rights: ['read', 'append', 'generate'] } }));
+const cluster = await startCluster(1, {
+  FASTPACA_APPS_FILE: file,
+  FASTPACA_KEYS_FILE: `${file}.keys`,
+  FASTPACA_API_KEY: OPERATOR,
+  FASTPACA_LOG_LEVEL: 'info',
+  FASTPACA_SUMMARY_MODEL: 'hosted-mini',
+  FASTPACA_UPSTREAM_URL: hosted.url,
+  FASTPACA_UPSTREAM_KEY: 'hosted-key',
+  LOCAL_KEY: 'local-key',
+});
+const node = cluster.node(0);
+const SUMMARY = { strategy: 'summary' };
+const upstream = { url: local.url, key_env: 'LOCAL_KEY' };
+
+const operate = async (path: string, method = 'GET', body?: object) =>
+  (await call(`${node.url}/v1${path}`, method, body, bearer(OPERATOR))).json;
+const post = (path: string, body: object, headers = {}) =>
+  call(`${node.url}/v1${path}`, 'POST', body, { ...bearer(keyOf('app')), ...headers });
+
+async function save(apps: object): Promise<void> {
+  const reads = async () => (await node.log()).split(/apps_loaded|apps_refused/).length;
+  const before = await reads();
+  writeFileSync(`${file}.new`, JSON.stringify(apps));
+  renameSync(`${file}.new`, file);
+  await until('the file is read', async () => (await reads()) > before);
+}
+
+async function create(app: string): Promise<string> {
+  return String((await post(`/apps/${app}/conversations`, {})).json['id']);
+}
+
+async function ask(app: string, conversation: string): Promise<void> {
+  const answer = await post(`/apps/${app}/responses`, {
+    model: 'gpt-4o',
+    input: 'Hi',
+    conversation,
+  });
+  assert.equal(answer.status, 200, answer.text);
+}
+
+async function settingsOf(id: string) {
+  const { ttl_seconds, policy } = await operate(`/contexts/${id}`);
+  return [ttl_seconds, (policy as typeof SUMMARY).strategy];
+}
+
+async function contextsOf(app: string): Promise<string[]> {
+  const { contexts } = await operate(`/contexts?metadata.app=${app}`);
+  return (contexts as { id: string }[]).map(({ id }) => id);
+}
+
+test('a conversation follows the file at its next call, unless it has its own value', async () => {
+  const [older, own] = [await create('shop'), await create('shop')];
+  await ask('shop', older);
+  await operate(`/contexts/${own}`, 'PUT', { ttl_seconds: 77, policy: { strategy: 'manual' } });
+  await save({ shop: { ttl_seconds: 900, policy: SUMMARY } });
+  assert.deepEqual(await settingsOf(older), [null, 'last_n']);
+  const held = await create('shop');
+  assert.deepEqual(await settingsOf(held), [900, 'summary']);
+  await operate(`/contexts/${held}`, 'PUT', { ttl_seconds: null });
+  const afterCalls = async () => {
+    for (const id of [older, own, held]) await ask('shop', id);
+    return (await Promise.all([older, own, held].map(settingsOf))).flat();
+  };
+  assert.deepEqual(await afterCalls(), [900, 'summary', 77, 'manual', null, 'summary']);
+  const info = (await operate(`/contexts/${held}`)) as unknown as ContextInfo;
+  assert.ok(info.token_budget > 8000, 'its budget follows the model');
+  const settings = { ttlSeconds: 900, policy: SUMMARY, ifStoreFails: 'fail' } as const;
+  assert.equal(withAppSettings(null, info, { name: 'shop', settings }), null, 'nothing to write');
+  await save({ shop: { ttl_seconds: 800 } });
+  assert.deepEqual(await afterCalls(), [800, 'last_n', 77, 'manual', null, 'last_n']);
+  await save({});
+  assert.deepEqual(await afterCalls(), [null, 'last_n', 77, 'manual', null, 'last_n']);
+});
+
+test('chains, forks and side requests get the settings, and headers go before them', async () => {
+  await save({ '*': { ttl_seconds: 900, policy: { ...SUMMARY, config: { recall_tokens: 800 } } } });
+  const body = { model: 'gpt-4o', input: 'Hi' };
+  const { id } = (await post('/apps/all/responses', body, { 'fastpaca-budget': '700' })).json;
+  for (const input of ['One', 'Two'])
+    await post('/apps/all/responses', { ...body, input, previous_response_id: id });
+  const all = await contextsOf('all');
+  assert.equal(all.length, 2);
+  await post('/apps/aside/responses', body, { 'fastpaca-task': 'title' });
+  for (const each of [...all, ...(await contextsOf('aside'))])
+    assert.deepEqual(await settingsOf(each), [900, 'summary']);
+  await post('/apps/header/responses', body, { 'fastpaca-policy': 'last_n' });
+  assert.deepEqual(await settingsOf(String(await contextsOf('header'))), [900, 'last_n']);
+});
+
+test("an application's calls and summaries reach only its own server, with its key", async () => {
+  await save({ coder: { upstream, policy: SUMMARY, token_budget: 1000 } });
+  hosted.seen.length = 0;
+  const messages: object[] = [];
+  local.next.push(
+    ...Array.from({ length: 999 }, (_, i) => (seen: Seen) => {
+      const isTurn = seen.body['seed'] === 1;
+      say(
+        seen,
+        isTurn ? `Answer ${i}` : 'The gist is that the user counts many things. '.repeat(6),
+      );
+    }),
+  );
+  await until('a request has the summary', async () => {
+    messages.push(user(`Question ${messages.length}. ${'Count this. '.repeat(60)}`));
+    const { json } = await post('/apps/coder/chat/completions', {
+      model: 'gpt-4o',
+      seed: 1,
+      messages,
+    });
+    messages.push(...(json['choices'] as { message: object }[]).map(({ message }) => message));
+    return local.seen.some(({ body, text }) => body['seed'] === 1 && text.includes('The gist'));
+  });
+  const [id] = await contextsOf('coder');
+  await operate(`/contexts/${id}`, 'PUT', { metadata: {} });
+  for (const base of ['', '/apps/other']) {
+    const refused = await post(`${base}/responses`, {
+      model: 'gpt-4o',
+      input: 'Hi',
+      conversation: id,
+    });
+    assert.match(refused.text, /Continue it at \/v1\/apps\/coder/);
+  }
+  for (const path of ['/embeddings', '/v1/messages']) {
+    await post(`/apps/coder${path}`, { model: 'gpt-4o', messages: [user('Hi')] });
+    assert.ok(local.seen.some((seen) => seen.path.endsWith(path)));
+  }
+  const used = local.seen.map(({ headers, body }) => `${headers.authorization} ${body['model']}`);
+  assert.deepEqual([...new Set(used)], ['Bearer local-key gpt-4o']);
+  assert.equal(hosted.seen.length, 0);
+});
+
+test('a new upstream ends no call, and a wrong file leaves it in force', async () => {
+  const first = await startModel();
+  await save({ moved: { upstream: { url: first.url } } });
+  first.next.push(async (seen) => {
+    await save({ moved: { upstream: { url: 'echo' } } });
+    say(seen, 'Late');
+  });
+  await ask('moved', await create('moved'));
+  assert.equal(first.seen[0]?.headers.authorization, undefined);
+  await save({ moved: { upstream: 7 } });
+  const { apps, apps_problem } = await operate('/cluster/upstream');
+  assert.match(JSON.stringify(apps), /"moved".*echo answers/);
+  assert.match(String(apps_problem), /"moved": upstream must be/);
+  assert.match((await call(`${node.url}/metrics`)).text, /^fastpaca_apps_stale 1$/m);
+});
+
+test("a node without an upstream serves an application's", async () => {
+  await save({ coder: { upstream: { url: 'echo' } } });
+  const { url } = (await startCluster(1, { FASTPACA_APPS_FILE: file })).node(0);
+  assert.equal((await call(`${url}/v1/apps/coder/models`)).status, 200);
+  assert.match((await call(`${url}/v1/apps/other/models`)).text, /FASTPACA_UPSTREAM_URL/);
+});
