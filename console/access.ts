@@ -57,6 +57,10 @@ export function choosesTenant(): boolean {
   return isOperator() || access.value?.tenant === '*';
 }
 
+export function readsAll(): boolean {
+  return may('read') && coversPattern(access.value ?? NOTHING, '*');
+}
+
 export function covers(id: string): boolean {
   return coversContext(access.value ?? NOTHING, id);
 }

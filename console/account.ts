@@ -47,11 +47,13 @@ export function AccessPage(): Html | null {
     <h1>Access</h1>
     <dl class="pairs">${pairs}</dl>
     ${may('read') || isOperator() ? null : html`<p class="notice">Conversations need the right to read, and the cluster an operator.</p>`}
-    ${choosesTenant() && may('read') ? html`<${TenantForm} />` : null}
+    ${isOperator() && may('read') ? html`<p><a href=${linkTo(['tenants'], { tenant: '' })}>Choose a tenant</a></p>` : null}
+    ${own === '*' && may('read') ? html`<${TenantForm} />` : null}
     ${via === 'open' ? null : html`<${ChangeKey} />`}
   </div>`;
 }
 
+/** For a key that acts in any tenant, but may not list them. */
 function TenantForm(): Html {
   const submit = (event: SubmitEvent): void =>
     go(linkTo(['conversations'], { tenant: entered(event) }));

@@ -21,12 +21,12 @@ const transport = new Transport(options);
 /** The answer to one call under /v1. Throws FastpacaError. */
 export function call<T>(path: string, more: Omit<Call, 'path'> = {}): Promise<T> {
   // Within a tenant, an operator is none.
-  return /^\/(access|cluster)/.test(path) ? transport.send<T>({ path, ...more }) : client.value.request<T>({ path, ...more });
+  return /^\/(access|cluster|tenants)/.test(path) ? transport.send<T>({ path, ...more }) : client.value.request<T>({ path, ...more });
 }
 
 /** The header of the chosen tenant, if a request to this URL needs one. */
 export function tenantHeader(url: string): Record<string, string> {
-  return tenant.value !== '' && /\/v1\/(contexts|conversations|costs|recall|search|tokens)\b/.test(url) ? { 'Fastpaca-Tenant': tenant.value } : {};
+  return tenant.value !== '' && /\/v1\/(apps|contexts|conversations|costs|recall|search|tokens)\b/.test(url) ? { 'Fastpaca-Tenant': tenant.value } : {};
 }
 
 /** A GET with key and tenant, whose answer may be anything. Asks for the key if that is refused. */

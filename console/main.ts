@@ -2,19 +2,24 @@
 import { html } from 'htm/preact';
 import { render } from 'preact';
 import { useEffect } from 'preact/hooks';
-import { access, accessError, covers, isOperator, may, watchAccess } from './access.ts';
+import { access, accessError, covers, isOperator, may, readsAll, watchAccess } from './access.ts';
 import { AccessPage, Caller, KeyForm, tenantProblem } from './account.ts';
+import { TenantPicker } from './accounts/pickers.ts';
 import { isKeyWanted } from './api.ts';
 import { shareKey } from './key.ts';
 import { linkTo, route, tenant } from './route.ts';
 import { SearchBox } from './search/box.ts';
 import { useLoaded, Waiting, type Html } from './ui.ts';
 
-const TITLES = { cluster: 'Cluster', conversations: 'Conversations', costs: 'Costs', search: 'Search', api: 'API', access: 'Access' };
+const TITLES = { applications: 'Applications', tenants: 'Tenants', cluster: 'Cluster', conversations: 'Conversations', costs: 'Costs', search: 'Search', api: 'API', access: 'Access' };
 type Section = keyof typeof TITLES;
+const OF_ONE_TENANT: readonly Section[] = ['conversations', 'applications', 'costs', 'search'];
+const NOT_IN_MENU: readonly Section[] = ['access', 'search', 'tenants'];
 
 /** Modules of the pages, loaded when they are first shown. */
 const PAGES = {
+  applications: async () => (await import('./accounts/apps-page.ts')).ApplicationsPage,
+  tenants: async () => (await import('./accounts/tenants-page.ts')).AllTenantsPage,
   cluster: async () => (await import('./cluster/page.ts')).ClusterPage,
   conversations: async () => (await import('./conversations/list-page.ts')).ConversationsPage,
   conversation: async () => (await import('./conversations/page.ts')).ConversationPage,
@@ -28,7 +33,17 @@ const PAGES = {
 
 /** The sections that the key may see. The console starts on the first. */
 function allowedSections(): readonly Section[] {
-  return [...(may('read') ? (['conversations', 'costs', 'search'] as const) : []), ...(isOperator() ? (['cluster'] as const) : []), 'access', 'api'];
+  const isAllowed: Record<Section, boolean> = {
+    conversations: may('read'),
+    applications: readsAll(),
+    costs: may('read'),
+    search: may('read'),
+    tenants: isOperator() && may('read'),
+    cluster: isOperator(),
+    access: true,
+    api: true,
+  };
+  return (Object.keys(isAllowed) as Section[]).filter((section) => isAllowed[section]);
 }
 
 function Page({ section }: { readonly section: Section }): Html {
@@ -42,8 +57,9 @@ function Page({ section }: { readonly section: Section }): Html {
   if (problem !== null) return html`<h1>No access</h1><p class="notice" role="alert">${problem}</p><p class="ways"><a href=${linkTo([], { tenant: '' })}>Go to the start</a> or <a href=${linkTo(['access'], { tenant: '' })}>change the key</a>.</p>`;
   const conversation = id === '' ? 'conversations' : view === 'window' || view === 'why' || view === 'costs' ? view : 'conversation';
   const name = section === 'conversations' ? conversation : section === 'api' ? 'reference' : section === 'costs' ? 'allCosts' : section;
+  const picker = isOperator() && id === '' && OF_ONE_TENANT.includes(section) ? html`<${TenantPicker} />` : null;
   // Nothing that was loaded for another tenant stays.
-  return html`<${LoadedPage} key=${`${name} ${tenant.value}`} name=${name} id=${id} query=${query} />`;
+  return html`${picker}<${LoadedPage} key=${`${name} ${tenant.value}`} name=${name} id=${id} query=${query} />`;
 }
 
 function LoadedPage({ name, ...props }: { readonly name: keyof typeof PAGES; readonly id: string; readonly query: URLSearchParams }): Html {
@@ -56,7 +72,7 @@ function App(): Html {
   const caller = isKeyWanted.value ? null : access.value;
   const sections = allowedSections();
   const current = sections.find((name) => name === page) ?? sections[0] ?? 'access';
-  const links = caller === null ? [] : sections.filter((name) => name !== 'access' && name !== 'search');
+  const links = caller === null ? [] : sections.filter((name) => !NOT_IN_MENU.includes(name));
   const isRefused = caller !== null && page !== current && Object.hasOwn(TITLES, page);
   const title = TITLES[current];
   useEffect(() => void (document.title = `${title} · Fastpaca`), [title]);

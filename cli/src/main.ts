@@ -24,6 +24,7 @@ import { search } from './commands/search.ts';
 import { show } from './commands/show.ts';
 import { start } from './commands/start.ts';
 import { tail } from './commands/tail.ts';
+import { tenants } from './commands/tenants.ts';
 import { token } from './commands/token.ts';
 import { undelete } from './commands/undelete.ts';
 import { whoami } from './commands/whoami.ts';
@@ -35,12 +36,12 @@ const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>
   'Read conversations:': [ls, show, tail, window, why, search, costs],
   'Change conversations:': [append, compact, rm, undelete, erase, doctor],
   'Move conversations:': [exportCommand, importCommand],
-  'Keys and tenants:': [whoami, key, token, eraseTenant],
+  'Keys and tenants:': [whoami, key, token, tenants, eraseTenant],
   'Operate:': [start, cluster, backupCommand, restore, audit, addCompletion],
 };
 
 /** They refuse --tenant: a backup with it would seem to hold one tenant. */
-const OF_ALL_TENANTS = ['start', 'cluster', 'backup', 'audit'];
+const OF_ALL_TENANTS = ['start', 'cluster', 'backup', 'audit', 'tenants'];
 
 const EXAMPLES = `
 Examples:

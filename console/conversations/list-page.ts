@@ -4,6 +4,7 @@ import { FastpacaError } from 'client/errors.ts';
 import { html } from 'htm/preact';
 import { useEffect, useState } from 'preact/hooks';
 import { covers, scopeOf } from '../access.ts';
+import { AppPicker } from '../accounts/pickers.ts';
 import { call, client } from '../api.ts';
 import { SelectionCost } from '../costs/selection.ts';
 import { FAMILY, FamilyBar } from './family.ts';
@@ -40,7 +41,7 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
       </select></label>
       <a href=${linkTo(['search'], { ...filters, status: '', order: '', rows: '', when: 'yesterday' })}>Filter by time</a>
     </search>
-    <p class="controls">${Object.entries(filters).filter(([name]) => name === 'order' || name === 'rows' || name.startsWith(METADATA)).map(filterChip)}</p>
+    <p class="controls"><${AppPicker} />${Object.entries(filters).filter(([name]) => name === 'order' || name === 'rows' || name.startsWith(METADATA)).map(filterChip)}</p>
     ${prefixes.map((prefix) => html`<section key=${isSplit ? prefix : ''}>
       ${isSplit ? html`<h2>${prefix}*</h2>` : null}
       ${costOf(filters, prefix)}

@@ -3,13 +3,15 @@ import type { Bill } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
 import { spentIn } from '../../src/base/priced-sums.ts';
-import { go, linkWith, METADATA } from '../route.ts';
-import { filterChip, numberOf, problem, useLoaded, valueOf, Waiting, type Html } from '../ui.ts';
+import { AppPicker } from '../accounts/pickers.ts';
+import { METADATA } from '../route.ts';
+import { filterChip, numberOf, useLoaded, Waiting, type Html } from '../ui.ts';
 import { costText, loadBill, percentOf, ROWS_MAX, unmeasuredText } from './bill.ts';
 import type { Query, Sum } from './bill.ts';
 import { Breakdown } from './breakdown.ts';
 import { dayCharts } from './chart.ts';
-import { offeredPeriods, periodOf } from './periods.ts';
+import { invalidPeriod, periodPicker } from './period-picker.ts';
+import { periodOf } from './periods.ts';
 import { howToReport } from './tables.ts';
 
 export function AllCostsPage({ query }: { readonly query: URLSearchParams }): Html {
@@ -17,21 +19,16 @@ export function AllCostsPage({ query }: { readonly query: URLSearchParams }): Ht
   const period = periodOf(name, Date.now());
   const chosen = [...query].filter(([key]) => key.startsWith(METADATA) || key === 'prefix');
   const filter = { ...period, ...Object.fromEntries(chosen) };
-  const invalid = `The period "${name}" is not valid. Use a month such as 2026-01 or a day such as 2026-01-31.`;
   // The key discards the sums of other filters.
   const sums = html`<${Sums} key=${JSON.stringify(filter)} filter=${filter} />`;
   return html`<h1>Costs</h1>
-    ${filters(name, chosen)} ${period === null ? problem(invalid) : sums}`;
+    ${filters(name, chosen)} ${period === null ? invalidPeriod(name) : sums}`;
 }
 
 function filters(period: string, chosen: readonly (readonly [string, string])[]): Html {
-  const periods = offeredPeriods(Date.now());
-  if (!periods.has(period)) periods.set(period, period);
-  const choose = (event: Event): void => go(linkWith({ period: valueOf(event) }));
   return html`<p class="controls">
-    <label>Period <select value=${period} onChange=${choose}>
-      ${[...periods].map(([value, title]) => html`<option value=${value}>${title}</option>`)}
-    </select></label>
+    ${periodPicker(period)}
+    <${AppPicker} />
     ${chosen.map(filterChip)}
     <span class="quiet">Days are in UTC.</span>
   </p>`;

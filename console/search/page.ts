@@ -9,6 +9,7 @@ import { counted } from '../../src/base/amounts.ts';
 import { hasPhrase, phrasesIn } from '../../src/base/phrases.ts';
 import { access, covers } from '../access.ts';
 import { client } from '../api.ts';
+import { AppPicker } from '../accounts/pickers.ts';
 import { MetadataField } from '../conversations/list-page.ts';
 import { marked } from '../marked.ts';
 import { linkTo, METADATA } from '../route.ts';
@@ -53,7 +54,7 @@ export function SearchPage({ query }: { readonly query: URLSearchParams }): Html
   return html`<div class="search-page">
     <h1>${q === '' ? 'Search' : html`Search for “<bdi>${q}</bdi>”`}</h1>
     <${TimeRange} filters=${filters} />
-    <div class="controls"><${MetadataField} />${chips.map(filterChip)}</div>
+    <div class="controls"><${AppPicker} /><${MetadataField} />${chips.map(filterChip)}</div>
     <p class="quiet">${isRanked ? 'Ask a question in the search box. Put an exact phrase into "quotes".' : 'All words and "phrases" must occur. With a filter and no quotes, you can ask a question.'}</p>
     ${q !== '' && covers(q) ? html`<${ExactId} key=${q} id=${q} />` : null}
     ${hasConversations ? section(q === '' ? 'Conversations' : 'Ids and metadata', findConversations) : null}

@@ -19,6 +19,7 @@ import { mountConsole } from './routes/console-routes.ts';
 import { encodeConversationId, mountConversationRoutes } from './routes/conversation-routes.ts';
 import { mountContextRoutes } from './routes/context-routes.ts';
 import { allowOrigins } from './hooks/cors.ts';
+import { mountAccountRoutes } from './routes/account-routes.ts';
 import { mountCostRoutes } from './routes/cost-routes.ts';
 import { mountDraftRoutes } from './routes/draft-routes.ts';
 import { answerClientError, sendError, unknownCall } from './error-answers.ts';
@@ -123,7 +124,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
   api.register(async (v1) => {
     const typed = v1.withTypeProvider<SchemaTypes>();
-    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
+    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountAccountRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
     streams?.mount(v1, record);
   }, { prefix: '/v1' });
 }

@@ -14,13 +14,14 @@ export type DraftApi = Pick<DraftService, 'open' | 'add' | 'finish' | 'stop' | '
 export type AttachmentApi = Pick<Attachments, 'piece' | 'content' | 'render' | 'renderTail'>;
 export type StoreApi = Omit<ContextService, 'reads' | 'scanner' | 'slice' | 'drafts' | 'typed' | 'thaws' | 'attention' | 'marks' | 'atomicCalls' | 'addToLedger' | 'draftBytesMax' | 'attachments' | 'summaries'> & { readonly summaries: Pick<Summaries, 'exchange'>; readonly drafts: DraftApi; readonly attachments: AttachmentApi };
 export type ListingApi = Pick<Listing, 'page'>;
-export type BillApi = Pick<Bill, 'page' | 'priced'>;
+export type BillApi = Pick<Bill, 'page' | 'priced' | 'accounts'>;
 export type RecallApi = Pick<Recall, 'recall' | 'read'>;
 export type SearchApi = Pick<Search, 'page'>;
 export type TenantApi = Pick<Tenants, 'count' | 'erase'>;
 export type ExportApi = ReturnType<typeof messageExporter>;
 export { withTextsAndLinks } from './attachments.ts';
-export { Bill } from './bill/bill.ts';
+export { emptyAccount, type Account } from './bill/accounts.ts';
+export { Bill, renderSum } from './bill/bill.ts';
 export { readCharge } from './bill/charges.ts';
 export { DailySpend } from './bill/daily-spend.ts';
 export { loadPricePackage, Prices } from './bill/prices.ts';

@@ -10,8 +10,8 @@ export interface StateRow {
   readonly value: Uint8Array;
 }
 
-/** Tables by which contexts are found. */
-export type ListTable = 'unarchived' | 'expiring' | 'purging' | 'expired' | 'uncleaned' | 'reserved' | 'draft';
+/** Tables by which contexts, terms or ledgers are found. */
+export type ListTable = 'unarchived' | 'expiring' | 'purging' | 'expired' | 'uncleaned' | 'reserved' | 'draft' | 'metadata' | 'ledger';
 
 export interface ContextRow {
   readonly context: string;

@@ -27,6 +27,8 @@ export const RequestKind = {
   attention: 11,
   /** The answers in some groups that have certain marks. */
   marks: 12,
+  /** The tenants or applications in some groups, with their sums. */
+  accounts: 13,
 } as const;
 export type RequestKind = (typeof RequestKind)[keyof typeof RequestKind];
 

@@ -127,8 +127,8 @@ describe('the console with rights', () => {
   test("keeps an operator's key and tenant in a second tab, until it signs out", async () => {
     await withKey('', '#/access', async (page) => {
       await enterKey(page, KEY);
-      await page.getByLabel('Tenant').fill('acme');
-      await click(page, 'button', 'Show its conversations');
+      await click(page, 'link', 'Choose a tenant');
+      await click(page, 'link', 'acme');
       const link = await page.getByRole('link', { name: 'chat of acme' }).getAttribute('href');
       const second = await page.context().newPage();
       await second.goto(new URL(link ?? '', page.url()).href);

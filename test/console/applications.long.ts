@@ -173,7 +173,7 @@ test('costs are split by application, and show the calls without a conversation'
   await until('the purge', async () => (await client.costs()).without_context?.calls === 1);
   await browser.inAllViews('costs-applications', '#/costs', async (page) => {
     await page.getByText('for 1 model call without a conversation').waitFor();
-    await page.getByRole('link', { name: 'Applications' }).click();
+    await page.locator('main').getByRole('link', { name: 'Applications' }).click();
     const names = page.getByRole('table', { name: 'By application' }).locator('td.name');
     await names.first().waitFor();
     assert.deepEqual((await names.allInnerTexts()).toSorted(), ['Not set', 'codex', 'support']);

@@ -149,12 +149,14 @@ async function assertBill(replica: Replica, filter: CallFilter, by = 'day'): Pro
   const newSums = () => new Sums({ by: 'day', after: null, limit: 100_000 });
   const matching = replica.matching(filter.prefixes[0] ?? '', filter.terms);
   const expected = newSums();
+  const failed = { expected: 0, found: 0 };
   for (const { id, app } of matching) {
     const calls = contexts.billedCalls(replica.stateOf(id), id);
     for (let key = calls.first; key < calls.end; key++) {
       const { call } = calls.at(key) ?? assert.fail();
       const { usage, stampMs } = call;
       if (stampMs < (filter.since ?? 0) || stampMs >= (filter.until ?? Infinity)) continue;
+      if (contexts.resultOf(usage)?.status === 'failed') failed.expected += 1;
       if (contexts.isRefused(usage)) continue;
       const model = calls.modelOf(call);
       const unmeasured = Number(!contexts.isMeasured(usage));
@@ -175,8 +177,12 @@ async function assertBill(replica: Replica, filter: CallFilter, by = 'day'): Pro
     await Promise.all(GROUPS.map(await reader.open(GROUPS, filter, by)))
   ).flat()) {
     const app = 'app' in share ? share.app : matching.find(({ id }) => id === share.context)?.app;
-    for (const run of share.runs) found.add(`${dayOf(run.oldestMs)} ${run.model} ${app}`, run);
+    for (const run of share.runs) {
+      failed.found += run.failed;
+      if (run.calls > 0) found.add(`${dayOf(run.oldestMs)} ${run.model} ${app}`, run);
+    }
   }
+  assert.equal(failed.found, failed.expected);
   assert.deepEqual(found.page(), expected.page(), JSON.stringify({ by, filter }));
 }
 

@@ -6,6 +6,7 @@ import { parseTime } from '../../../src/base/time.ts';
 import { sinceOf } from '../cluster-events.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
+import { noteOtherTenants } from '../other-tenants.ts';
 import { counted, note, plain, print, printJson, style, table } from '../terminal.ts';
 import { addAppOption, addMetadataOption, wholeNumber, withApp, type Metadata } from './ls.ts';
 
@@ -40,7 +41,9 @@ export function costs(program: Command): void {
   const command = program
     .command('costs')
     .summary('sum what the model calls cost')
-    .description('Sum the reported model calls of all conversations. Days are in UTC.')
+    .description(
+      'Sum the reported model calls of one tenant, or of those without one. Days are in UTC.',
+    )
     .addOption(new Option('--by <field>', 'day, model, context or metadata.KEY').default('day'))
     .option('--since <time>', 'such as 30d or 2026-01-01', timeOf)
     .option('--until <time>', 'only calls before it', timeOf)
@@ -56,7 +59,7 @@ export function costs(program: Command): void {
       const query = { ...given, metadata: withApp(given.metadata, app) };
       if (csv && isJson(command))
         throw new CliError(ExitCode.usage, 'pass --csv or --json, not both');
-      const { client } = await authorize(command, { rights: ['read'] });
+      const { client, access } = await authorize(command, { rights: ['read'] });
       const isTable = !csv && !isJson(command);
       const rowsMax = limit ?? (isTable && query.by !== 'day' ? TABLE_ROWS : Infinity);
       const read = await readBill(client, query, rowsMax);
@@ -69,6 +72,7 @@ export function costs(program: Command): void {
       else if (rest !== null) note(rest);
       noteUnpriced(bill);
       noteUnmeasured(bill);
+      await noteOtherTenants({ client, access });
     },
   );
 }
@@ -125,7 +129,7 @@ function printTable(
   if (more !== null) print(`\n${style('dim', 'The total has more rows: pass --limit, or --csv.')}`);
 }
 
-function dollars({ usd, priced_usd: priced, calls, ...sum }: Sum, digits: number): string {
+export function dollars({ usd, priced_usd: priced, calls, ...sum }: Sum, digits: number): string {
   const options = { minimumFractionDigits: digits, maximumFractionDigits: digits };
   const text = priced.toLocaleString('en', options);
   if (usd !== null) return text;

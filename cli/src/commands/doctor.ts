@@ -10,6 +10,7 @@ import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
 import { listIds } from '../listing.ts';
 import { Progress } from '../progress.ts';
+import { noteOtherTenants } from '../other-tenants.ts';
 import { counted, note, print, printJson, style, table } from '../terminal.ts';
 
 const PROBLEMS: Readonly<Record<Found['problem'], string>> = {
@@ -48,6 +49,7 @@ It finds:
       if (fix === true) assertRights(access, ['write'], 'doctor --fix');
       for (const id of ids) if (!coversContext(access, id)) note(`${id} is skipped: the key does not cover it`);
       const checked = ids.length > 0 ? ids.filter((id) => coversContext(access, id)) : await listIds({ client, access }, { status: 'active' });
+      if (all === true) await noteOtherTenants({ client, access });
       const progress = new Progress('Checking', checked.length);
       const { examine, mend } = await import('../broken-messages.ts');
       const broken: Examined[] = [];

@@ -6,6 +6,7 @@ import { authorize, isJson, type Session } from '../connection.ts';
 import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { eachContext, scopeOf } from '../listing.ts';
+import { noteOtherTenants } from '../other-tenants.ts';
 import { counted, note, oneLine, print, printJson } from '../terminal.ts';
 import { metadataField, type Metadata } from './ls.ts';
 import { assertConfirmed } from './rm.ts';
@@ -19,7 +20,6 @@ Examples:
   fastpaca erase --prefix u-17/ --tenant acme --yes
   fastpaca erase --idle 90d --metadata app=support`;
 
-export const TENANTS_NOTE = 'tenants are left out: pass --tenant NAME for one';
 const IDS_SHOWN = 10;
 
 export interface Filters {
@@ -72,6 +72,7 @@ async function run(command: Command, { metadata = {}, prefix, idle }: EraseFilte
   let ids = await idsOf(session, { metadata, prefix, idle });
   const which = describe({ metadata, prefix, idle }, access.tenant);
   const what = ids === null ? 'all conversations' : counted(ids.length, 'conversation');
+  await noteOtherTenants(session);
   await confirmAll(command, ids ?? [], `Erase ${what}${which} for good?`);
   const filters = Object.fromEntries(fields.map(([key, value]) => [`metadata.${key}`, value]));
   let purged = 0;
@@ -87,7 +88,7 @@ async function run(command: Command, { metadata = {}, prefix, idle }: EraseFilte
   // A lost answer takes its number with it.
   const count = Math.max(purged, ids?.length ?? 0);
   if (count === 0 && !hasWaited) {
-    const hints = { isOperator: access.operator, hasFields: fields.length > 0, which };
+    const hints = { hasFields: fields.length > 0, which };
     for (const hint of hintsForNoMatch(hints)) note(hint);
   }
   if (isJson(command)) return printJson({ conversations: count, ids, status: 'done' });
@@ -179,8 +180,8 @@ function timeAgo(text: string, before: string | undefined): string {
   return new Date(Math.max(0, Date.now() - ms)).toISOString();
 }
 
-function hintsForNoMatch(asked: { isOperator: boolean; hasFields: boolean; which: string }) {
-  const hints = asked.isOperator ? [TENANTS_NOTE] : [];
+function hintsForNoMatch(asked: { hasFields: boolean; which: string }) {
+  const hints: string[] = [];
   if (asked.hasFields)
     hints.push("--metadata reads a conversation's own metadata, not that of its messages");
   if (asked.which.includes('*'))

@@ -16,6 +16,7 @@ import { inOrder } from '../in-order.ts';
 import { eachContext } from '../listing.ts';
 import { localPath } from '../local-path.ts';
 import { Progress } from '../progress.ts';
+import { noteOtherTenants } from '../other-tenants.ts';
 import { counted, note } from '../terminal.ts';
 import { addMetadataOption } from './ls.ts';
 import { ifExists } from '../../../sdk/src/adapters/history.ts';
@@ -25,10 +26,6 @@ const OWNER_ONLY = 0o600;
 
 /** Puts a read into the audit trail, whatever the key. */
 const AS_EXPORT = { 'fastpaca-purpose': 'export' };
-
-/** A node keeps no list of tenants, so the notes cannot name them. */
-const TENANTS_NOTE = "conversations of tenants, if there are any, are left out: export each tenant with its own key, or with an operator's key and --tenant NAME";
-const OPERATOR_NOTE = "conversations of tenants, if there are any, are left out: export each with --tenant NAME, or save all with 'fastpaca backup'";
 
 const FORMAT_NAMES: readonly Format[] = ['fastpaca', 'openai', 'responses', 'langchain', 'ai-sdk'];
 
@@ -56,7 +53,7 @@ export function exportCommand(program: Command): void {
       if ((ids.length > 0) === (all === true || metadata !== undefined)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all or --metadata');
       const { client, access } = await authorize(command, { rights: ['read'], ids, patient: true });
       if (ids.length === 0 && !coversAll(access)) note(`the key covers only ${access.contexts.join(', ')}`);
-      if (all === true && access.tenant === null) note(access.operator ? OPERATOR_NOTE : TENANTS_NOTE);
+      if (ids.length === 0) await noteOtherTenants({ client, access });
       const { FORMATS } = await import('../export-formats.ts');
       const wanted: readonly Listed[] = ids.length > 0 ? await Promise.all(ids.map((id) => client.context(id).info())) : await list({ client, access }, metadata);
       // Another tenant may have the same ids, and must not continue this file.

@@ -3,6 +3,7 @@ import { InvalidArgumentError, Option, type Command } from 'commander';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { firstContexts } from '../listing.ts';
+import { noteOtherTenants } from '../other-tenants.ts';
 import { ago, print, printJson, style, table } from '../terminal.ts';
 
 export type Metadata = Readonly<Record<string, string>>;
@@ -66,6 +67,7 @@ export function ls(program: Command): void {
     // One more shows whether there are others.
     const found = await firstContexts(session, { metadata, prefix, order, direction, status: deleted === true ? 'tombstoned' : 'active', limit: limit + 1, include: 'last_message' });
     const { lineOf, Transcript } = await import('../transcript.ts');
+    await noteOtherTenants(session);
     const shown = found.slice(0, limit);
     if (isJson(command)) return shown.forEach(printJson);
     if (found.length === 0) return print(metadata === undefined && prefix === undefined && deleted === undefined ? "There are no conversations yet. 'fastpaca append ID TEXT --create' begins one." : 'No conversation matches.');

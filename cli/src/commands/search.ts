@@ -5,6 +5,7 @@ import { authorize, isJson } from '../connection.ts';
 import { findMessages, recall, type Found, type Hit, type Search } from '../diagnostics/search.ts';
 import { fromMatch, reachOf, RECENT_MESSAGES_MAX } from '../diagnostics/search-text.ts';
 import { scopeOf } from '../listing.ts';
+import { noteOtherTenants } from '../other-tenants.ts';
 import { ago, note, oneLine, paragraph, print, printJson, style, table, truncated } from '../terminal.ts';
 import { timeOf } from './costs.ts';
 import { addMetadataOption, wholeNumber } from './ls.ts';
@@ -43,6 +44,7 @@ export function search(program: Command): void {
     else if (rows.length === 0) print('Nothing found.');
     else if (found.source === 'recall' && process.stdout.isTTY) printPassages(found, limit);
     else printTable(rows, q);
+    if (context === undefined) await noteOtherTenants(session);
     const isRecent = found.source === 'recent';
     const hasOlder = isRecent && found.results.some(({ messages }) => messages.length === RECENT_MESSAGES_MAX);
     // A script hears only of what it may have missed.

@@ -5,9 +5,10 @@ import { sinceOf } from '../cluster-events.ts';
 import { authorize, isJson, printResult, tenantOf, type Session } from '../connection.ts';
 import { CliError, ExitCode, failureOf } from '../errors.ts';
 import { eachContext } from '../listing.ts';
+import { noteOtherTenants } from '../other-tenants.ts';
 import { counted, note, oneLine, print } from '../terminal.ts';
 import { FastpacaError } from '../../../sdk/src/index.ts';
-import { addFilters, confirmAll, describe, TENANTS_NOTE, type Filters } from './erase.ts';
+import { addFilters, confirmAll, describe, type Filters } from './erase.ts';
 
 const CALLS_AT_ONCE = 8;
 
@@ -40,7 +41,7 @@ async function run(command: Command, named: readonly string[], options: Options)
     else older++;
   }
   if (older > 0) note(`skipping ${counted(older, 'conversation')} deleted before ${since}`);
-  if (session.access.operator && session.access.tenant === null) note(TENANTS_NOTE);
+  await noteOtherTenants(session);
   const which = describe(options, session.access.tenant) + (since && ` since ${since}`);
   if (ids.length === 0) {
     const remedy = "'fastpaca restore' brings erased ones back from a backup";

@@ -3,7 +3,7 @@ import { createHash, randomInt } from 'node:crypto';
 import type { Client } from '../../../sdk/src/index.ts';
 import { inTurns } from '../../../src/base/in-turns.ts';
 import { isCold, quotedId, trimmedRanges } from '../../../src/contexts/index.ts';
-import { describe, TENANTS_NOTE } from '../commands/erase.ts';
+import { describe } from '../commands/erase.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { Progress } from '../progress.ts';
 import { counted, note, print, printJson } from '../terminal.ts';
@@ -102,7 +102,7 @@ export class ContextsRestore {
     }
     if (selection.ids !== null) return;
     this.#progress.clear();
-    if (tenant === '') note(TENANTS_NOTE);
+    if (tenant === '') note('tenants are left out: pass --tenant NAME for one');
     const what = counted(found.size, 'conversation') + describe(selection, tenant);
     await confirm([...found], `Restore ${what}? Those that exist stay as they are.`);
   }

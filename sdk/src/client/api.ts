@@ -798,6 +798,42 @@ export interface components {
                 };
                 next_cursor: string | null;
             };
+            listApps: {
+                apps: {
+                    name: string;
+                    /** Contexts that are not purged, whatever the time range. */
+                    contexts: number;
+                    settings: {
+                        if_store_fails: "fail" | "answer";
+                        ttl_seconds?: number;
+                        policy?: {
+                            strategy: string;
+                        };
+                        /** A number, or "none". */
+                        token_budget?: number | string;
+                        max_usd_per_day?: number;
+                        upstream?: {
+                            /** Only operators see it. */
+                            origin: string;
+                        };
+                    };
+                    total?: components["schemas"]["PricedSum"];
+                    /** Failed or lost calls of those contexts. */
+                    failed_calls?: number;
+                }[];
+                has_more: boolean;
+            };
+            listTenants: {
+                tenants: {
+                    name: string;
+                    /** Contexts that are not purged, whatever the time range. */
+                    contexts: number;
+                    total?: components["schemas"]["PricedSum"];
+                    /** Failed or lost calls of those contexts. */
+                    failed_calls?: number;
+                }[];
+                next_cursor: string | null;
+            };
             getAccess: {
                 via: "key" | "jwt" | "token" | "open";
                 /** Name of the key, or subject of the token. */

@@ -191,6 +191,10 @@ export interface BillQuery extends CallOptions, Filter, Omit<QueryOf<'sumCosts'>
   readonly by?: 'day' | 'model' | 'context' | `metadata.${string}` | undefined;
 }
 export interface Bill extends AnswerOf<'sumCosts'> {}
+/** The answer of `request({ path: '/apps' })`. */
+export interface AppsPage extends AnswerOf<'listApps'> {}
+/** The answer of `request({ path: '/tenants' })`. */
+export interface TenantsPage extends AnswerOf<'listTenants'> {}
 /** At least one filter; all must hold. One that is `undefined` or empty is refused. */
 export interface EraseQuery extends CallOptions {
   /** Top-level fields, as in a listing. */

@@ -23,6 +23,7 @@ import { ALL_GROUPS, readAllGroups, readInTurn, type GroupRouter } from '../all-
 import { withPrices } from '../costs.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import type { Consistency, TimeRange } from '../queries.ts';
+import { Accounts, type AccountsOptions } from './accounts.ts';
 import { GroupCalls } from './group-calls.ts';
 import type { CallFilter, GroupCallsOptions, Share } from './group-calls.ts';
 import { LedgerSums, type LedgerQuery, type LedgerRows } from './ledger-sums.ts';
@@ -48,7 +49,7 @@ const METADATA = 'metadata.';
 const TOTAL_ONLY = { by: 'day', after: null, limit: 1 } as const;
 
 interface BillOptions extends GroupCallsOptions {
-  readonly rows: GroupCallsOptions['rows'] & LedgerRows;
+  readonly rows: AccountsOptions['rows'] & LedgerRows;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly prices: OwnPrices;
@@ -97,6 +98,7 @@ interface Readers {
 type Cursor = RowPosition & { readonly until: number };
 
 export class Bill {
+  readonly accounts: Pick<Accounts, 'tenants' | 'apps'>;
   readonly #options: BillOptions;
   readonly #requests: PeerRequests<PartQuery, Part>;
   readonly #queue = new FairQueue({ ...QUEUE, ...WAITING });
@@ -106,6 +108,12 @@ export class Bill {
   constructor(options: BillOptions) {
     this.#options = options;
     this.#loadPrices = Prices.loader(options.prices);
+    this.accounts = new Accounts({
+      ...options,
+      queue: this.#queue,
+      readers: () => this.#loadReaders(),
+      durationMsMax: TIMEOUTS_MAX * options.timeoutMs,
+    });
     this.#requests = new PeerRequests(options.network, RequestKind.costs, (query, timeoutMs) =>
       this.#partHere(query, performance.now() + timeoutMs),
     );
@@ -248,6 +256,7 @@ export class Bill {
         // Only between contexts, because another group may trim the rows meanwhile.
         while (calls.slices.isOver) await calls.slices.next();
         for (const run of share.runs) {
+          if (run.calls === 0) continue;
           sums.add(keyOf(run, share), run);
           sums.count(run);
           sums.newestMs = Math.max(sums.newestMs, run.newestMs);
@@ -308,7 +317,7 @@ function keyReader(
   };
 }
 
-function renderSum(sum: Sum): object {
+export function renderSum(sum: Sum): object {
   const { calls, input, cached, written, output, nanos, unpriced, unmeasured = 0 } = sum;
   return {
     calls,

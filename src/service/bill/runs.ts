@@ -1,7 +1,13 @@
 /** Runs: the priced sums of a context's model calls with one day and one model. */
 import type { TimeSlices } from '../../base/time-slices.ts';
 import { dayOf } from '../../base/time.ts';
-import { isMeasured, isRefused, type BilledCalls, type ModelCall } from '../../contexts/index.ts';
+import {
+  isMeasured,
+  isRefused,
+  resultOf,
+  type BilledCalls,
+  type ModelCall,
+} from '../../contexts/index.ts';
 import type { TimeRange } from '../queries.ts';
 import type { Prices } from './prices.ts';
 import { noCalls, type Sum } from './sums.ts';
@@ -17,6 +23,8 @@ export interface Run extends Required<Sum> {
   /** No call is older or newer. Both are of the same day. */
   oldestMs: number;
   newestMs: number;
+  /** Failed or lost calls. Refused ones count only here, so `calls` can be 0. */
+  failed: number;
 }
 
 /** Accumulator of runs. It never changes those that it is given. */
@@ -35,7 +43,7 @@ export class Runs {
   add(more: Run, sign: 1 | -1 = 1): void {
     const { model, oldestMs, newestMs } = more;
     const key = `${dayOf(oldestMs)} ${model}`;
-    const run = this.#runs.get(key) ?? { model, oldestMs, newestMs, unmeasured: 0, ...noCalls() };
+    const run = this.#runs.get(key) ?? emptyRun(model, oldestMs);
     run.calls += sign * more.calls;
     run.input += sign * more.input;
     run.cached += sign * more.cached;
@@ -44,21 +52,25 @@ export class Runs {
     run.nanos += sign * more.nanos;
     run.unpriced += sign * more.unpriced;
     run.unmeasured += sign * more.unmeasured;
+    run.failed += sign * more.failed;
     run.oldestMs = Math.min(run.oldestMs, oldestMs);
     run.newestMs = Math.max(run.newestMs, newestMs);
-    if (run.calls === 0) this.#runs.delete(key);
+    if (run.calls === 0 && run.failed === 0) this.#runs.delete(key);
     else this.#runs.set(key, run);
   }
 
   addCall(call: ModelCall, model: string, prices: Prices): void {
     const { usage, stampMs } = call;
-    if (isRefused(usage)) return;
+    const status = resultOf(usage)?.status;
+    const failed = Number(status === 'failed' || status === 'lost');
+    if (isRefused(usage)) return this.add({ ...emptyRun(model, stampMs), failed });
     const nanos = isMeasured(usage) ? prices.nanosOf(model, call) : 0;
     this.add({
       model,
       oldestMs: stampMs,
       newestMs: stampMs,
       calls: 1,
+      failed,
       input: usage.inputTokens,
       cached: usage.cachedTokens,
       written: usage.details?.cacheWriteTokens ?? 0,
@@ -68,6 +80,10 @@ export class Runs {
       unmeasured: Number(!isMeasured(usage)),
     });
   }
+}
+
+function emptyRun(model: string, atMs: number): Run {
+  return { model, oldestMs: atMs, newestMs: atMs, unmeasured: 0, failed: 0, ...noCalls() };
 }
 
 export interface Pricing {

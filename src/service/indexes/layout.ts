@@ -24,7 +24,7 @@ import type { Run } from '../bill/runs.ts';
 import type { Position } from '../cursor.ts';
 
 /** Raise it with any change to these rows, or to how calls are priced: nodes then rebuild them. */
-export const LAYOUT_VERSION = 2;
+export const LAYOUT_VERSION = 3;
 export const APP_FIELD = 'app';
 export const SUMMARY_KEY = 'M';
 export const ENTRIES = 'e';
@@ -37,7 +37,7 @@ export type TimeOrder = keyof typeof ORDER_BITS;
 
 const SPAN_DAYS = 16;
 const APP_SCOPE_LENGTH = 7;
-const APP_TERM_START = `["${APP_FIELD}",`;
+export const APP_TERM_START = `["${APP_FIELD}",`;
 /** Of seven bits each, so that a key is text. */
 export const TIME_LENGTH = 7;
 const TIME_MAX = 128 ** TIME_LENGTH - 1;
@@ -67,6 +67,7 @@ const RUN: Codec<Run> = record({
   nanos: AMOUNT,
   unpriced: UINT,
   unmeasured: UINT,
+  failed: UINT,
 });
 
 /** The runs of a context, and the fields of the header for which they hold. */

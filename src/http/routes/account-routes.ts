@@ -1,0 +1,123 @@
+/** The lists of tenants and of applications, with their costs. */
+import { TENANT_PATTERN } from '../../base/tenant-names.ts';
+import { closed } from '../../base/validation.ts';
+import type { AppSettings } from '../../config/apps-file.ts';
+import { emptyAccount, renderSum, type Account } from '../../service/index.ts';
+import { assertPrefix } from '../hooks/rights.ts';
+import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
+import { PRICED_SUM } from './call-schemas.ts';
+import { count, listOf, text, withOptional } from './schemas.ts';
+import { TIME_RANGE, timeRangeOf } from './time-range.ts';
+
+const TENANTS_DEFAULT = 100;
+const ACCOUNTS_MAX = 1000;
+
+const QUERY = {
+  ...TIME_RANGE,
+  costs: {
+    type: 'boolean',
+    default: true,
+    description: 'false leaves out total and failed_calls.',
+  },
+} as const;
+const LIMIT = { type: 'integer', minimum: 1, maximum: ACCOUNTS_MAX } as const;
+const ACCOUNT = {
+  name: text,
+  contexts: { ...count, description: 'Contexts that are not purged, whatever the time range.' },
+} as const;
+const COSTS = {
+  total: closed(PRICED_SUM),
+  failed_calls: { ...count, description: 'Failed or lost calls of those contexts.' },
+} as const;
+const SETTINGS = withOptional(
+  { if_store_fails: { type: 'string', enum: ['fail', 'answer'] } },
+  {
+    ttl_seconds: count,
+    policy: closed({ strategy: text }),
+    token_budget: { type: ['integer', 'string'], description: 'A number, or "none".' },
+    max_usd_per_day: { type: 'number' },
+    upstream: closed({ origin: { ...text, description: 'Only operators see it.' } }),
+  },
+);
+
+export function mountAccountRoutes(api: Api, { bill, apps, sender, clientOf }: ApiRouteDeps): void {
+  const listTenants = operation({
+    call: { name: 'listTenants', on: 'cluster', rights: ['admin', 'read'], lane: 'long' },
+    tag: 'access',
+    summary: 'List the tenants that have contexts or costs, by name',
+    query: {
+      ...QUERY,
+      limit: { ...LIMIT, default: TENANTS_DEFAULT },
+      cursor: { ...text, pattern: `^${TENANT_PATTERN}$`, description: 'A next_cursor.' },
+    },
+    success: {
+      200: closed({
+        tenants: listOf(withOptional(ACCOUNT, COSTS)),
+        next_cursor: { type: ['string', 'null'] },
+      }),
+    },
+    errors: ['timeout'],
+  });
+  api.get('/tenants', { schema: listTenants }, async (request, reply) => {
+    const { costs, limit, cursor } = request.query;
+    const range = costs ? timeRangeOf(request.query) : null;
+    const query = { range, limit, client: clientOf(request) };
+    const { accounts, hasMore } = await bill.accounts.tenants(cursor ?? '', query);
+    return sender.sendValue(reply, 200, {
+      tenants: accounts.map((account) => renderAccount(account, costs)),
+      next_cursor: hasMore ? accounts.at(-1)?.name : null,
+    });
+  });
+
+  const listApps = operation({
+    call: { name: 'listApps', on: 'tenant', rights: ['read'], lane: 'long' },
+    summary: "List the applications of the caller's tenant, by name",
+    description: 'An operator also gets those that only have settings.',
+    query: { ...QUERY, limit: { ...LIMIT, default: ACCOUNTS_MAX } },
+    success: {
+      200: closed({
+        apps: listOf(withOptional({ ...ACCOUNT, settings: SETTINGS }, COSTS)),
+        has_more: { type: 'boolean' },
+      }),
+    },
+    errors: ['timeout'],
+  });
+  api.get('/apps', { schema: listApps }, async (request, reply) => {
+    assertPrefix(request.grant, '');
+    const { costs, limit } = request.query;
+    const range = costs ? timeRangeOf(request.query) : null;
+    const query = { range, limit, client: clientOf(request) };
+    const { accounts, hasMore } = await bill.accounts.apps(request.grant.tenant, query);
+    // The file may name the applications of other tenants.
+    const isOperator = request.byOperator === true;
+    const all = isOperator && !hasMore ? withUnused(accounts, apps.names()) : accounts;
+    const listed = all.slice(0, limit).map((account) => ({
+      ...renderAccount(account, costs),
+      settings: renderSettings(apps.of(account.name), isOperator),
+    }));
+    return sender.sendValue(reply, 200, { apps: listed, has_more: hasMore || all.length > limit });
+  });
+}
+
+function withUnused(accounts: readonly Account[], names: readonly string[]): Account[] {
+  const used = new Set(accounts.map(({ name }) => name));
+  const unused = names.filter((name) => !used.has(name)).map(emptyAccount);
+  return [...accounts, ...unused].toSorted((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+function renderAccount({ name, contexts, failed, sum }: Account, withCosts: boolean): object {
+  return { name, contexts, ...(withCosts && { total: renderSum(sum), failed_calls: failed }) };
+}
+
+/** Names each field, so that no key gets out. The path of a URL can hold one too. */
+function renderSettings(settings: AppSettings, isOperator: boolean): object {
+  const { policy, upstream } = settings;
+  return {
+    ttl_seconds: settings.ttlSeconds || undefined,
+    policy: policy && { strategy: policy.strategy },
+    token_budget: settings.tokenBudget,
+    if_store_fails: settings.ifStoreFails,
+    max_usd_per_day: settings.maxUsdPerDay,
+    upstream: isOperator && upstream ? { origin: new URL(upstream.url).origin } : undefined,
+  };
+}
