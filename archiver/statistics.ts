@@ -102,7 +102,7 @@ export async function stopSampling(
   const warn = (reason: string): void =>
     log.warn(
       { type: 'archive_statistics_kept', reason },
-      'statistics of Postgres can keep erased text; see "Postgres" in docs/erasure.md',
+      'statistics of Postgres can keep erased text; see "Postgres" in docs/retention.md',
     );
   if (!migrate) {
     warn('they are still on; start one node with MIGRATE_ON_BOOT=true');

@@ -5,7 +5,7 @@ import type { Exchange } from './cassettes.ts';
 
 /** Members of a response that the gateway sets. */
 const OWN = ['id', 'previous_response_id', 'store', 'conversation'];
-/** Fields of an answer that docs/providers.md says do not go back. */
+/** Fields of an answer that docs/reference/providers.md says do not go back. */
 const NOT_SENT_BACK = ['audio', 'executed_tools', 'created_by'];
 
 export function objects(value: unknown): JsonObject[] {

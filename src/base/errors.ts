@@ -1,4 +1,4 @@
-/** Catalogue of API errors. Handlers throw ApiError, and src/http answers it as JSON. A test compares docs/api.md. */
+/** Catalogue of API errors. Handlers throw ApiError, and src/http answers it as JSON. A test compares docs/reference/api.md. */
 
 export const ERROR_STATUS = {
   invalid_request: 400,

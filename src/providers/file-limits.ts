@@ -1,4 +1,4 @@
-/** The providers' limits for the files of one request. Sources are in docs/providers.md. */
+/** The providers' limits for the files of one request. Sources are in docs/reference/providers.md. */
 
 /** Sizes are those of the base64. */
 export interface FileLimits {

@@ -1,4 +1,4 @@
-/** Table of the provider formats, and the windows rendered with them. The rules are in docs/providers.md. */
+/** Table of the provider formats, and the windows rendered with them. The rules are in docs/reference/providers.md. */
 import { aiSdk } from './formats/ai-sdk.ts';
 import { anthropic } from './formats/anthropic.ts';
 import { bedrock } from './formats/bedrock.ts';

@@ -13,7 +13,7 @@ import { PostgresServer } from '../support/postgres.ts';
 import { ROOT } from '../support/programs.ts';
 import { tool } from '../support/tools.ts';
 
-const PAGE = readFileSync(join(ROOT, 'docs/erasure.md'), 'utf8');
+const PAGE = readFileSync(join(ROOT, 'docs/retention.md'), 'utf8');
 const COMMAND = /^psql .*fastpaca-scrub\.sql$/m.exec(PAGE)?.[0] ?? assert.fail('not documented');
 const KEY = 'key-of-the-operator';
 const GONE = 'zebrafinch';

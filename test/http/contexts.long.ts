@@ -1,4 +1,4 @@
-/** Contexts, their messages and files over HTTP and a real store, as docs/api.md describes them. */
+/** Contexts, their messages and files over HTTP and a real store, as docs/reference/api.md describes them. */
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { test } from 'node:test';

@@ -1,4 +1,4 @@
-/** Windows, compactions, costs and drafts over HTTP and a real store, as docs/api.md and the OpenAPI document describe them. */
+/** Windows, compactions, costs and drafts over HTTP and a real store, as docs/reference/api.md and the OpenAPI document describe them. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fastify from 'fastify';

@@ -1,8 +1,8 @@
-/** The code of the README, run as printed against a real node, with echo and with a real llama-server. */
+/** The code of the README, run as printed against a real node, with echo and with a real llama-server. test/docs runs its `console` blocks. */
 import assert from 'node:assert/strict';
 import { execFile, spawn } from 'node:child_process';
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { promisify } from 'node:util';
@@ -12,7 +12,6 @@ import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
 import { call, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
-import { tool } from '../support/tools.ts';
 
 const PATH = process.env['PATH'];
 
@@ -61,17 +60,16 @@ function block(start: string): string {
 
 const START = block('npm ci && ').replace('npm ci && ', '').trim();
 
-/** Saves the programs in a folder that stands in for the clone. */
-function savePrograms(url: string) {
+/** Saves the program in a folder that stands in for the clone. */
+function saveProgram(url: string) {
   const cwd = newDirectory();
   symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
   const local = (first: string) => block(first).replaceAll('localhost:4000', new URL(url).host);
   writeFileSync(join(cwd, 'chat.mjs'), local('import OpenAI'));
-  writeFileSync(join(cwd, 'chat.py'), local('import os'));
-  const env = { PATH: `${dirname(tool('python3', 'python'))}:${PATH}` };
+  const env = { PATH };
   const run = async (script: string) =>
     (await promisify(execFile)('bash', ['-ec', script], { cwd, env })).stdout;
-  return { local, run };
+  return { run };
 }
 
 /** The inline code that starts with these words. */
@@ -81,22 +79,11 @@ function span(start: string): string {
 
 test('the code of the README', async (t) => {
   const node = await startNode(t, START);
-  const { local, run } = savePrograms(node.url);
+  const { run } = saveProgram(node.url);
 
   await t.test('the second answer is the one that is printed', async () => {
     const output = await run(block('node chat.mjs'));
     assert.ok(output.endsWith(`\n${block('This is echo')}`), output);
-  });
-
-  await t.test('the program in Python continues the conversation', async () => {
-    assert.match(await run(span('python3 chat.py')), /5 messages.*Rex/s);
-  });
-
-  await t.test('REST appends a message, and reads the window', async () => {
-    const [written = '', window = ''] = (await run(local('curl '))).split(/(?<=\})\s*(?=\{)/);
-    const messages = [{ role: 'user', content: [{ type: 'text', text: 'My name is Ada.' }] }];
-    assert.partialDeepStrictEqual(JSON.parse(written), { seq: 1 });
-    assert.partialDeepStrictEqual(JSON.parse(window), { messages, token_budget: 8000 });
   });
 
   await t.test('a SIGTERM to npx alone stops the node in order', async () => {
@@ -104,13 +91,13 @@ test('the code of the README', async (t) => {
   });
 });
 
-test('with llama.cpp in place of echo, each program gets what the other one said', async (t) => {
+test('with llama.cpp in place of echo, each call gets the history', async (t) => {
   const model = await serveModel(t, SMOLLM);
   const upstream = span('http://localhost:8080').replace('http://localhost:8080', model);
   const node = await startNode(t, START.replace('--upstream echo', `--upstream ${upstream}`));
-  const { run } = savePrograms(node.url);
-  const script = `${block('node chat.mjs')}${span('python3 chat.py')}\n`;
-  assert.equal(await run(script.repeat(2)), `${TEXT}\n`.repeat(6));
+  const { run } = saveProgram(node.url);
+  const script = block('node chat.mjs');
+  assert.equal(await run(script.repeat(3)), `${TEXT}\n`.repeat(6));
 
   let counts: number[] = [];
   await until('the bill has each call', async () => {

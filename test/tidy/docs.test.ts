@@ -19,17 +19,17 @@ const ROOT = new URL('../../', import.meta.url);
 const PAGES = ['*.md', 'docs/**/*.md', 'raft/**/*.md', 'helm/*.md', 'deploy/*.md', 'sdk/*.md', 'sdk/python/*.md'];
 const page = (path: string): string => readFileSync(new URL(path, ROOT), 'utf8');
 
-test('docs/api.md lists exactly the error codes of the catalogue, with their status', () => {
-  const section = page('docs/api.md').split('\n## Errors\n')[1] ?? '';
+test('docs/reference/api.md lists exactly the error codes of the catalogue, with their status', () => {
+  const section = page('docs/reference/api.md').split('\n## Errors\n')[1] ?? '';
   const listed = [...section.matchAll(/^\| (\d{3}) \| `([a-z_]+)` \|/gm)].map(([, status, code]) => [code, Number(status)]);
   assert.deepEqual(Object.fromEntries(listed), { ...ERROR_STATUS });
   assert.equal(listed.length, Object.keys(ERROR_STATUS).length, 'a code is listed twice');
 });
 
-test('docs/api.md lists exactly the calls that exist, with their success statuses', async (t) => {
+test('docs/reference/api.md lists exactly the calls that exist, with their success statuses', async (t) => {
   const { app } = await startApp();
   t.after(() => app.close());
-  const rows = page('docs/api.md').replace(/^\| `BASE(.+)$/gm, (_row, rest) => BASE_URLS.map((base) => `| \`/v1${base}${rest}`).join('\n'));
+  const rows = page('docs/reference/api.md').replace(/^\| `BASE(.+)$/gm, (_row, rest) => BASE_URLS.map((base) => `| \`/v1${base}${rest}`).join('\n'));
   const documented = [...rows.matchAll(/^\| `(\/\S+)` \| (.+) \|$/gm)].flatMap(([, path, methods = '']) =>
     [...methods.matchAll(/([A-Z]+)(?: \((.+?)\))?/g)].map(([, method, statuses = '200']) => `${method} ${path} ${statuses}`),
   );
@@ -44,10 +44,10 @@ test('docs/api.md lists exactly the calls that exist, with their success statuse
   assert.deepEqual(documented.sort(), [...existing, 'GET /openapi.json 200'].sort());
 });
 
-test('docs/api.md names every query parameter where it may be used', async (t) => {
+test('docs/reference/api.md names every query parameter where it may be used', async (t) => {
   const { app } = await startApp();
   t.after(() => app.close());
-  const text = page('docs/api.md');
+  const text = page('docs/reference/api.md');
   for (const { path, query } of Object.values(await operationsOf(app))) {
     const [method = '', url = ''] = path.split(' ');
     // One heading may stand for several methods.
@@ -56,8 +56,8 @@ test('docs/api.md names every query parameter where it may be used', async (t) =
   }
 });
 
-test('docs/configuration.md lists every variable once, with its default and meaning', () => {
-  const listed = [...page('docs/configuration.md').matchAll(/^\| `([A-Z_]+)` \| (?:`([^`]*)`)? ?\| (.*) \|$/gm)].map(([, name, value, meaning]) => ({ name, value: value ?? '', meaning }));
+test('docs/reference/configuration.md lists every variable once, with its default and meaning', () => {
+  const listed = [...page('docs/reference/configuration.md').matchAll(/^\| `([A-Z_]+)` \| (?:`([^`]*)`)? ?\| (.*) \|$/gm)].map(([, name, value, meaning]) => ({ name, value: value ?? '', meaning }));
   const known = Object.entries<Variable>(VARIABLES).map(([name, { defaultText, meaning }]) => ({ name, value: defaultText, meaning }));
   const byName = (a: { name: string | undefined }, b: { name: string | undefined }): number => String(a.name).localeCompare(String(b.name));
   assert.deepEqual(listed.sort(byName), known.sort(byName));
@@ -80,8 +80,8 @@ function labelsOf(metric: unknown): string {
   return names.map((name) => `\`${String(name)}\``).join(', ');
 }
 
-test('docs/tokens.md states the figures and the part types of the code', () => {
-  const text = page('docs/tokens.md');
+test('docs/reference/tokens.md states the figures and the part types of the code', () => {
+  const text = page('docs/reference/tokens.md');
   const media = [...MEDIA_TYPES].map((type) => `\`${String(type)}\``).join(', ');
   assert.ok(text.includes(`| ${media} | ${FILE_TOKENS}, whatever it holds |`));
   assert.ok(text.includes(`longer than ${NESTED_MEDIA_CHARS} characters counts ${FILE_TOKENS}`));

@@ -78,7 +78,7 @@ export function preview(parts: readonly NewPart[]): readonly NewPart[] {
   return [{ type: 'text', text: '[too large to show]' }];
 }
 
-/** Whether the server stores the string outside the message: see Attachments in docs/api.md. */
+/** Whether the server stores the string outside the message: see Attachments in docs/reference/api.md. */
 function isFile(field: string, value: string): boolean {
   if (!['data', 'url'].includes(field) || value.length < FILE_CHARS_MIN) return false;
   const base64 = value.replace(/^data:[\w.+-]+\/[\w.+-]+;base64,/, '');

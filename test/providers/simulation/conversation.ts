@@ -236,7 +236,7 @@ class Conversation {
     for (const signature of missing.filter((one) => stored.includes(`"${one}"`))) {
       const then = this.#written.get(signature) ?? assert.fail(`${signature} was never stored`);
       const now = this.#circumstances(budgetTokens);
-      // The limits in docs/providers.md: the two requests are equal, but the store cannot know.
+      // The limits in docs/reference/providers.md: the two requests are equal, but the store cannot know.
       if (signature.startsWith('enc')) assert.fail(`valid reasoning was left out: ${signature}`);
       else if (then.format !== now.format) this.#note('valid, left out: other format');
       else if (then.resultTokensMax !== now.resultTokensMax)

@@ -1,4 +1,4 @@
-"""One conversation: each method is one call of the API, with its names, see docs/api.md."""
+"""One conversation: each method is one call of the API, with its names, see docs/reference/api.md."""
 
 from __future__ import annotations
 

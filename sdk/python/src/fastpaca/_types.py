@@ -1,4 +1,4 @@
-"""Types of what is sent and received, see docs/api.md. At run time these are plain dictionaries."""
+"""Types of what is sent and received, see docs/reference/api.md. At run time these are plain dictionaries."""
 
 from __future__ import annotations
 
