@@ -1,4 +1,4 @@
-/** `npm run torture`: one round of the campaign. docs/reliability.md describes it. */
+/** `npm run torture`: one round of the campaign. README.md describes it. */
 import { randomInt } from 'node:crypto';
 import { Command } from 'commander';
 import { FAULTS } from './faults.ts';

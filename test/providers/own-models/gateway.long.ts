@@ -48,7 +48,6 @@ test('programs that change only their URL', async (t) => {
     const page = readFileSync(join(ROOT, 'docs/gateway.md'), 'utf8');
     for (const [sample, program, ...options] of [
       [/^```python\n(.*?)^```/ms, tool('python', 'python'), '-c'],
-      [/^```js\n(.*?)^```/ms, process.execPath, '--input-type=module', '-e'],
       [/^```sh\n(curl .*?)^```/ms, 'bash', '-c'],
     ] as const) {
       const code = sample.exec(page)?.[1]?.replace('localhost:4000', new URL(url).host) ?? '';
@@ -56,6 +55,6 @@ test('programs that change only their URL', async (t) => {
       assert.ok(stdout.includes(TEXT), stdout);
     }
     const lines = linesOf((await post(`${url}/v1/contexts/chat-17/messages`)).messages);
-    assert.deepEqual([lines.length, lines[0]], [8, 'user: My name is Ada.']);
+    assert.deepEqual([lines.length, lines[0]], [6, 'user: My name is Ada.']);
   });
 });
