@@ -63,7 +63,9 @@ for (const page of globSync(['README.md', 'docs/**/*.md'], { cwd: ROOT })) {
     );
     t.after(() => terminal.stop().then(() => database?.close()));
     if (!steps.some(({ command }) => START.test(command)))
-      await terminal.serve('fastpaca start --upstream echo');
+      await terminal.serve(
+        `FASTPACA_ARCHIVER_ENABLED=${needsArchive} fastpaca start --upstream echo`,
+      );
     for (const { command, shown } of steps) {
       if (!START.test(command)) await check(terminal, command, shown);
       else if (shown === '') await terminal.serve(command);
