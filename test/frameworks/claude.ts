@@ -10,7 +10,7 @@ import { FastpacaSessionStore } from '@fastpaca/client/claude-agent-sdk';
 import './claude-oracle.ts';
 import './claude-recall.ts';
 import { ask, sessionsOf } from './claude-sample.ts';
-import { eraseUser } from './erase-sample.ts';
+import { eraseUser } from './erase-user.ts';
 import { startModel } from './model.ts';
 
 const input = { file_path: join(import.meta.dirname, 'package.json') };

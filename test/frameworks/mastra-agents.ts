@@ -12,7 +12,7 @@ import type { WorkflowRunState } from '@mastra/core/workflows';
 import { Memory } from '@mastra/memory';
 import { assertSameBills, Dice } from '../support/oracle/index.ts';
 import { Provider, type Block } from './anthropic.ts';
-import { eraseUser } from './erase-sample.ts';
+import { eraseUser } from './erase-user.ts';
 import { startServer } from './mastra-app.ts';
 
 const client = createClient();

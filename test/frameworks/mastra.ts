@@ -10,7 +10,7 @@ import { Mastra } from '@mastra/core/mastra';
 import type { MastraDBMessage, StorageThreadType } from '@mastra/core/memory';
 import { InMemoryStore, type MemoryStorage } from '@mastra/core/storage';
 import { Memory } from '@mastra/memory';
-import { eraseUser } from './erase-sample.ts';
+import { eraseUser } from './erase-user.ts';
 import './mastra-agents.ts';
 import './mastra-oracle.ts';
 import './mastra-recall.ts';

@@ -18,7 +18,6 @@ const SAMPLES = {
   claude: ['claude-agent-sdk', 0],
   'claude-tools': ['claude-agent-sdk', 1],
   mastra: ['mastra', -1],
-  erase: ['README', -1],
   'assistant-ui': ['assistant-ui', -1],
 } as const;
 /** Files of test/ that test/frameworks imports. */

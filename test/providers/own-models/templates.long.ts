@@ -69,11 +69,11 @@ test('no chat template refuses a window of its dialect, or loses a text of it', 
       .length,
   };
   assert.ok(counts['Fail without a dialect'] >= 10, 'the check can fail');
-  const page = readFileSync(join(ROOT, 'docs/frameworks/own-models.md'), 'utf8');
+  const page = readFileSync(join(ROOT, 'test/providers/own-models/README.md'), 'utf8');
   const table = Object.entries(counts)
     .map(([name, count]) => `| ${name} | ${count} |`)
     .join('\n');
-  assert.ok(page.includes(table), `docs/frameworks/own-models.md lacks:\n${table}`);
+  assert.ok(page.includes(table), `test/providers/own-models/README.md lacks:\n${table}`);
 });
 
 test('mistral-common accepts windows of the dialect mistral, and not of none', async () => {
