@@ -1,4 +1,4 @@
-/** The numbers of the section Limits in docs/reference/configuration.md, with work that never ends. */
+/** The numbers of the queues in docs/reference/limits.md, with work that never ends. */
 import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import { test } from 'node:test';

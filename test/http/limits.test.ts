@@ -28,7 +28,7 @@ test('a client past its limit gets 429 rate_limited with Retry-After, and nothin
   assert.equal(store.calls.length, 2);
 });
 
-test('the limits that other tests read from the source are those of docs/reference/api.md', () => {
+test('the limits that other tests read from the source are those of the manual', () => {
   assert.deepEqual([KEPT_MAX, KEYED_MAX, LATER_CALLS_MAX, ANSWER_BYTES_MAX], [4096, 10_000, 256, 64 * 2 ** 20]);
 });
 

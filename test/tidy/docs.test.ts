@@ -1,5 +1,6 @@
 /** The documents say what the code does: the catalogue of errors, the calls, the variables, the links between pages. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { parse } from 'yaml';
@@ -106,6 +107,23 @@ test('links of every page lead somewhere, to a heading too', () => {
       if (anchor !== '' && (target === '' || target.endsWith('.md'))) assert.ok(anchors(readFileSync(to, 'utf8')).includes(anchor), `${from} links to ${target}${anchor}`);
     }
   }
+});
+
+test('pages and headings that source, errors, alerts, the chart and the console name exist', () => {
+  // Tests use made-up paths, and fail by themselves if they read a missing page.
+  const search = ['grep', '-Il', 'docs/', '--', ':!*.md', ':!test'];
+  const files = execFileSync('git', search, { cwd: ROOT, encoding: 'utf8' }).trim().split('\n');
+  assert.ok(files.includes('helm/files/alerts.yml'));
+  const mention = /(?:"([^"\n]+)" in )?\b(docs\/[\w/-]+\.md)(#[\w-]+)?/g;
+  const wrong: string[] = [];
+  for (const file of files) {
+    for (const [text, heading, path = '', fragment] of page(file).matchAll(mention)) {
+      const anchor = heading === undefined ? fragment : anchors(`# ${heading}`)[0];
+      if (!existsSync(new URL(path, ROOT))) wrong.push(`${file}: ${text}: no such page`);
+      else if (anchor && !anchors(page(path)).includes(anchor)) wrong.push(`${file}: ${text}: no such heading`);
+    }
+  }
+  assert.deepEqual(wrong, []);
 });
 
 test('CODEMAP.md names only files and folders that exist', () => {

@@ -1,4 +1,4 @@
-/** The limits of the API (docs/reference/api.md), checked before an import stores anything. */
+/** The limits of the API (docs/reference/limits.md), checked before an import stores anything. */
 import * as limit from '../../../src/base/message-limits.ts';
 import { partType } from '../../../src/base/parts/part-types.ts';
 import { classifyPart } from '../../../src/base/parts/tool-parts.ts';
