@@ -97,16 +97,19 @@ test('docs/reference/tokens.md states the figures and the part types of the code
 test('links of every page lead somewhere, to a heading too', () => {
   const pages = PAGES.flatMap((pattern) => globSync(pattern, { cwd: ROOT }));
   assert.ok(pages.length > 16);
+  const wrong: string[] = [];
   for (const from of pages) {
     // Code is not linked.
     const text = page(from).replace(/^```[\s\S]*?^```/gm, '').replace(/`[^`\n]*`/g, '');
     for (const [, target = '', anchor = ''] of text.matchAll(/\]\(([^)#\s]*)(#[^)\s]+)?\)/g)) {
       if (/^https?:/.test(target)) continue;
       const to = new URL(target, new URL(from, ROOT));
-      assert.ok(existsSync(to), `${from} links to ${target}`);
-      if (anchor !== '' && (target === '' || target.endsWith('.md'))) assert.ok(anchors(readFileSync(to, 'utf8')).includes(anchor), `${from} links to ${target}${anchor}`);
+      const isHeading = anchor !== '' && (target === '' || target.endsWith('.md'));
+      if (!existsSync(to)) wrong.push(`${from} links to ${target}`);
+      else if (isHeading && !anchors(readFileSync(to, 'utf8')).includes(anchor)) wrong.push(`${from} links to ${target}${anchor}`);
     }
   }
+  assert.deepEqual(wrong, []);
 });
 
 test('pages and headings that source, errors, alerts, the chart and the console name exist', () => {
