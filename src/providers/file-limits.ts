@@ -1,4 +1,7 @@
-/** The providers' limits for the files of one request. Sources are in docs/reference/providers.md. */
+/**
+ * The providers' limits for the files of one request. They follow Anthropic's page "Vision", OpenAI's
+ * "Images and vision", Google's "File input methods", Bedrock's "Message", and reported refusals.
+ */
 
 /** Sizes are those of the base64. */
 export interface FileLimits {
