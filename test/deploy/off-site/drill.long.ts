@@ -127,7 +127,7 @@ async function getBack(which: 'first' | 'last'): Promise<void> {
 /** One line of a code block. */
 function line(page: string, part: string): string {
   const lines = documented(page, part).split('\n');
-  return lines.find((each) => each.includes(part)) ?? '';
+  return lines.find((each) => each.includes(part))?.replace(/^\$ /, '') ?? '';
 }
 
 const records = async () => (await type('fastpaca cluster events')).match(/(?<=A backup )\w+/g);
