@@ -8,6 +8,7 @@ import type { GroupId } from '../../../raft/types.ts';
 import { ApiError } from '../../base/errors.ts';
 import { GroupScan, type HeaderReader } from '../../base/group-scan.ts';
 import { Job, reasonOf, type JobLog } from '../../base/job.ts';
+import { LruCache } from '../../base/lru-cache.ts';
 import {
   aheadTokens,
   decodeHeader,
@@ -45,10 +46,19 @@ interface Entry {
   readonly group: GroupId;
   readonly context: string;
   model: string;
+  /** The name of its application if that has its own; '' for those of the node. */
+  upstream: string;
   failures: number;
   /** It was written to since its piece was read. */
   isChanged: boolean;
   timer?: NodeJS.Timeout | undefined;
+}
+
+/** An outage pauses all calls of one upstream. */
+interface Pause {
+  /** Since the last success. */
+  outages: number;
+  until: number;
 }
 
 export class SummaryJob {
@@ -63,9 +73,8 @@ export class SummaryJob {
   #running = 0;
   /** Contexts whose last piece has failed. */
   #failing = 0;
-  /** Pauses of all calls since the last success. */
-  #outages = 0;
-  #pause: { readonly until: number; readonly timer: NodeJS.Timeout } | undefined;
+  /** By `upstream` of an entry. */
+  readonly #pauses = new LruCache<Pause>(BOUNDS.contexts, () => 1);
 
   constructor(options: SummaryJobOptions) {
     this.#options = options;
@@ -86,7 +95,6 @@ export class SummaryJob {
   /** Ends the calls that are under way: the next leader repeats them. */
   async close(): Promise<void> {
     for (const { timer } of this.#entries.values()) clearTimeout(timer);
-    clearTimeout(this.#pause?.timer);
     await Promise.all([this.job.close(), this.#options.writer.close()]);
   }
 
@@ -97,15 +105,18 @@ export class SummaryJob {
     const config = header.status === 'active' ? configOf(context) : undefined;
     if (config?.policy.strategy !== 'summary') return;
     if (!header.summary.isBehind && aheadTokens({ config, header }) === null) return;
+    const { model, app } = config;
+    const upstream = app?.hasUpstream ? app.name : '';
     const known = this.#entries.get(context);
     if (known !== undefined) {
-      // Another model may mend what the context waits for.
-      if (known.timer !== undefined && known.model !== config.model) this.#schedule(known, 0);
-      Object.assign(known, { model: config.model, isChanged: true });
+      // Another model or upstream may mend what the context waits for.
+      const hasMoved = known.model !== model || known.upstream !== upstream;
+      if (known.timer !== undefined && hasMoved) this.#schedule(known, 0);
+      Object.assign(known, { model, upstream, isChanged: true });
     } else if (this.#entries.size >= this.#bounds.contexts) {
       this.takeOver(group);
     } else {
-      const entry = { group, context, model: config.model, failures: 0, isChanged: false };
+      const entry = { group, context, model, upstream, failures: 0, isChanged: false };
       this.#entries.set(context, entry);
       this.job.setBacklog(this.#entries.size);
       this.#schedule(entry, this.#bounds.settleMs);
@@ -129,12 +140,17 @@ export class SummaryJob {
 
   #startCalls(): void {
     for (const [tenant, queue] of this.#queues) {
-      if (this.#running >= this.#options.concurrency || this.#pause || this.job.isClosed) return;
+      if (this.#running >= this.#options.concurrency || this.job.isClosed) return;
       const [entry] = queue;
       this.#queues.delete(tenant);
       if (entry === undefined) continue;
       queue.delete(entry);
       if (queue.size > 0) this.#queues.set(tenant, queue);
+      const pausedMs = this.#pauseOf(entry).until - performance.now();
+      if (pausedMs > 0) {
+        this.#schedule(entry, pausedMs);
+        continue;
+      }
       this.#running++;
       void this.#run(entry).finally(() => {
         this.#running--;
@@ -158,7 +174,7 @@ export class SummaryJob {
     }
     if (entry.failures > 0) this.#failing--;
     entry.failures = 0;
-    if (hasWorked) this.#outages = 0;
+    if (hasWorked) this.#pauseOf(entry).outages = 0;
     if (writer.complaint !== null) this.job.failed(writer.complaint);
     else if (this.#failing === 0) this.job[hasWorked ? 'succeeded' : 'resumed']();
     if (hasWorked || entry.isChanged)
@@ -180,24 +196,17 @@ export class SummaryJob {
       this.#backoff(entry.failures, isPassing ? OUTAGE_MS_MAX : REFUSAL_MS_MAX),
     );
     if (!isOutage) return;
-    // The server of one application must not pause the summaries of all.
-    if (this.#options.configOf(entry.context)?.app?.hasUpstream === true) {
-      const waitMs = Math.max(error.retryAfterMs, this.#backoff(entry.failures, OUTAGE_MS_MAX));
-      return this.#schedule(entry, waitMs);
-    }
+    const pause = this.#pauseOf(entry);
+    const now = performance.now();
     // Calls that fail together count as one outage.
-    const ms = Math.max(
-      error.retryAfterMs,
-      this.#pause ? 0 : this.#backoff(++this.#outages, OUTAGE_MS_MAX),
-    );
-    const until = performance.now() + ms;
-    if (until <= (this.#pause?.until ?? 0)) return;
-    clearTimeout(this.#pause?.timer);
-    const resume = (): void => {
-      this.#pause = undefined;
-      this.#startCalls();
-    };
-    this.#pause = { until, timer: setTimeout(resume, ms).unref() };
+    if (pause.until <= now) pause.until = now + this.#backoff(++pause.outages, OUTAGE_MS_MAX);
+    pause.until = Math.max(pause.until, now + error.retryAfterMs);
+  }
+
+  #pauseOf({ upstream }: Entry): Pause {
+    const pause = this.#pauses.get(upstream) ?? { outages: 0, until: 0 };
+    this.#pauses.keep(upstream, pause);
+    return pause;
   }
 
   #backoff(failures: number, msMax: number): number {

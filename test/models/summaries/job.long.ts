@@ -490,6 +490,18 @@ test('Retry-After pauses all contexts', async (t) => {
   assert.deepEqual([requests.length, state().backlog], [1, 21]);
 });
 
+test("the pause of the node's upstream spares that of an application", async (t) => {
+  const away = { ...refusal(429, 'Too many tokens'), headers: { 'retry-after': '600' } };
+  const { state } = await startJob(t, (request) => (request.model === 'm' ? away : echo(request)));
+  await fill('paused');
+  await until('the failure', () => state().state === 'failing');
+  await fill('spared', { count: 1, settings: { model: 'local' } });
+  const link = { name: 'coder', followsTtl: true, followsPolicy: true, hasUpstream: true };
+  await node.store.put('spared', { app: link });
+  await tell('spared', 1, 29);
+  await summarised('spared');
+});
+
 test('calls are bounded, and a tenant with one context does not wait for one with many', async (t) => {
   const gate = Promise.withResolvers<void>();
   const { requests, state } = await startJob(
