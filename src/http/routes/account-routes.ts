@@ -2,6 +2,7 @@
 import { TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { closed } from '../../base/validation.ts';
 import type { AppSettings } from '../../config/apps-file.ts';
+import { ECHO } from '../../config/upstream-settings.ts';
 import { emptyAccount, renderSum, type Account } from '../../service/index.ts';
 import { assertPrefix } from '../hooks/rights.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
@@ -118,6 +119,7 @@ function renderSettings(settings: AppSettings, isOperator: boolean): object {
     token_budget: settings.tokenBudget,
     if_store_fails: settings.ifStoreFails,
     max_usd_per_day: settings.maxUsdPerDay,
-    upstream: isOperator && upstream ? { origin: new URL(upstream.url).origin } : undefined,
+    upstream:
+      isOperator && upstream ? { origin: URL.parse(upstream.url)?.origin ?? ECHO } : undefined,
   };
 }
