@@ -3,6 +3,7 @@
  * them follow the file. Without a link, those do that have the default or the file's value.
  */
 import { isDeepStrictEqual } from 'node:util';
+import { isTenantName } from '../base/tenant-names.ts';
 import type { AppSettings } from '../config/apps-file.ts';
 import {
   APP_LINK_FORMAT,
@@ -76,6 +77,18 @@ function policyChange(
   const followsPolicy = linkOf(info)?.followsPolicy ?? (isCurrent || isPlain(stored));
   if (!followsPolicy || (isCurrent && change.policy === undefined)) return { followsPolicy };
   return { followsPolicy, policy, hasDefaultLimit: false, targetRatioGiven: false };
+}
+
+/**
+ * Links a context of an application when a client turns its expiry off. Without a link, that choice
+ * looks like the default, which follows the file. `merged`: the settings after the change.
+ */
+export function withOwnTtl(change: PutSettings, merged: ContextConfig): PutSettings {
+  if (change.ttlSeconds !== 0) return change;
+  const name = appNameIn({ metadata: JSON.parse(Buffer.from(merged.metadataText).toString()) });
+  if (name === undefined || !isTenantName(name)) return change;
+  const followsPolicy = change.policy === undefined && isPlain(merged.policy);
+  return { ...change, app: { name, followsTtl: false, followsPolicy, hasUpstream: false } };
 }
 
 /** Without the link while nodes of the previous release may read the command. */

@@ -11,7 +11,7 @@ import { groupOf } from '../base/constants.ts';
 import { ApiError, nullOn } from '../base/errors.ts';
 import { RIGHTS, type Right } from '../base/rights.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
-import { inFormat } from './app-settings.ts';
+import { inFormat, withOwnTtl } from './app-settings.ts';
 import { Attachments } from './attachments.ts';
 import { AtomicCalls } from './calls/atomic-calls.ts';
 import { Attention } from './calls/attention.ts';
@@ -143,6 +143,8 @@ export class ContextService {
       if (choosesModel && !rights.includes('generate')) {
         throw new ApiError('forbidden', 'The model of this context writes its summaries, so changing it needs the right "generate". GET /v1/access shows your rights.');
       }
+      const isUnlinked = current !== null && current.app === undefined;
+      if (isUnlinked && !isAppendOnly) return changedSettings(withOwnTtl(settings, merged), merged);
       // The defaults of a new context depend on its budget and its policy, so the command has them.
       const hasOwnDefaults = current === null && (hasBudget || merged.policy.savings !== undefined);
       return changedSettings(hasOwnDefaults ? { ...settings, policy: merged.policy, triggerRatio: merged.triggerRatio } : settings, merged);

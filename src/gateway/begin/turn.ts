@@ -71,6 +71,7 @@ export async function beginTurn(
     replaces: planned.replaces?.draft ?? null,
     key: callKeyOf(call),
     settings: info && withMetadata(settings.change, metadata),
+    settingsRevision: settings.revision,
     edits: plan.edits,
     rewindTo: plan.rewindTo,
     keepsBranch: call.destination.kind === 'sought',

@@ -23,6 +23,8 @@ export interface CallSettings {
   /** For a context that does not exist. */
   readonly create: PutSettings | null;
   readonly change: PutSettings | null;
+  /** Present if `change` holds only for this revision of the context's settings. */
+  readonly revision?: number | undefined;
   /** The context's model afterwards. */
   readonly model: string;
   /** Of this call's window. */
@@ -49,7 +51,9 @@ export async function settingsFor(
   const hasNewPolicy = put?.app?.followsPolicy === true && put.policy !== undefined;
   return {
     ...own,
-    ...(info === null ? { create: put } : { change: put }),
+    ...(info === null
+      ? { create: put }
+      : { change: put, revision: put?.app && info.config_revision }),
     ...(hasNewPolicy && { isTransparent: !settings.policy || isTransparent(settings.policy) }),
   };
 }
@@ -58,7 +62,10 @@ export async function settingsFor(
 function assertSameUpstream({ apps, appName, endpoint }: ModelCall, info: ContextInfo): void {
   const name = appNameIn(info);
   if (name === undefined || name === appName) return;
-  if (apps?.of(name).upstream?.url === endpoint?.url) return;
+  const url = apps?.of(name).upstream?.url;
+  // This node's file may be older than that of the conversation's last call.
+  const isUnknown = url === undefined && info.app?.follows.includes('upstream') === true;
+  if (!isUnknown && url === endpoint?.url) return;
   throw new ApiError(
     'invalid_request',
     `This conversation belongs to an application with another model server. Continue it at /v1/apps/${name}.`,

@@ -183,7 +183,9 @@ export class AtomicCalls {
   }
 
   /** Settings change no version, so a put checks their revision, even if it has nothing to change. */
-  async #putOf(context: string, { settings, ifRevision }: TurnWrite): Promise<TurnChanges['put']> {
+  async #putOf(context: string, turn: TurnWrite): Promise<TurnChanges['put']> {
+    const { settings } = turn;
+    const ifRevision = turn.ifRevision ?? turn.settingsRevision;
     const put = settings && (await this.#options.putOf(context, settings));
     if (ifRevision === undefined) return put;
     return { settings: put?.settings ?? {}, ifConfigRevision: ifRevision, mustExist: true };

@@ -21,6 +21,8 @@ export interface TurnWrite {
   readonly ifVersion: number;
   /** Only if that read may have been stale: the revision of its settings. Any refusal is then `overtaken`. */
   readonly ifRevision?: number | undefined;
+  /** The revision from which `settings` were derived, if they must not replace later ones. */
+  readonly settingsRevision?: number | undefined;
   /** The version when the request arrived. */
   readonly arrivalVersion: number;
   /** An open draft that gives way. */

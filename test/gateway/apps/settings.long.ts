@@ -2,11 +2,11 @@
 import assert from 'node:assert/strict';
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import { withAppSettings, type ContextInfo } from '../../../src/service/index.ts';
 import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
-import { say, startModel, type Seen } from '../../support/model/index.ts';
+import { say, serveModel, startModel, type Seen } from '../../support/model/index.ts';
 import { call, startCluster, until } from '../../support/processes.ts';
 import { user } from '../calls/setup.ts';
 
@@ -88,6 +88,38 @@ test('a conversation follows the file at its next call, unless it has its own va
   assert.deepEqual(await afterCalls(), [null, 'last_n', 77, 'manual', null, 'last_n']);
 });
 
+test('a chat that is older than its entry can be kept for ever', async () => {
+  const id = await create('early');
+  await ask('early', id);
+  await operate(`/contexts/${id}`, 'PUT', { ttl_seconds: null });
+  await save({ early: { ttl_seconds: 900, policy: SUMMARY } });
+  await ask('early', id);
+  assert.deepEqual(await settingsOf(id), [null, 'summary']);
+});
+
+test('a PUT holds against the turn that applies a changed file', async () => {
+  await save({ raced: { ttl_seconds: 900 } });
+  const id = await create('raced');
+  // A turn asks a new server for its models after it has read the context.
+  const server = await serveModel(async (seen) => {
+    if (seen.url.endsWith('/responses')) return say(seen, 'Hello');
+    await operate(`/contexts/${id}`, 'PUT', { ttl_seconds: null });
+    seen.out.end('{"data":[]}');
+  });
+  after(() => server.close());
+  await save({ raced: { ttl_seconds: 800, upstream: { url: server.url } } });
+  await ask('raced', id);
+  assert.deepEqual(await settingsOf(id), [null, 'last_n']);
+});
+
+test("a file that lacks a chat's server does not open the chat to other URLs", async () => {
+  await save({ secret: { upstream } });
+  const conversation = await create('secret');
+  await save({});
+  const refused = await post('/responses', { model: 'gpt-4o', input: 'Hi', conversation });
+  assert.match(refused.text, /Continue it at \/v1\/apps\/secret/);
+});
+
 test('chains, forks and side requests get the settings, and headers go before them', async () => {
   await save({ '*': { ttl_seconds: 900, policy: { ...SUMMARY, config: { recall_tokens: 800 } } } });
   const body = { model: 'gpt-4o', input: 'Hi' };
@@ -157,6 +189,7 @@ test('a new upstream ends no call, and a wrong file leaves it in force', async (
   await save({ moved: { upstream: 7 } });
   const { apps, apps_problem } = await operate('/cluster/upstream');
   assert.match(JSON.stringify(apps), /"moved".*echo answers/);
+  assert.match(JSON.stringify(await operate('/apps')), /"origin":"echo"/);
   assert.match(String(apps_problem), /"moved": upstream must be/);
   assert.match((await call(`${node.url}/metrics`)).text, /^fastpaca_apps_stale 1$/m);
 });
