@@ -100,6 +100,8 @@ class Runner {
   private readonly config: Config;
   private readonly logger: NodeLogger;
   private node: RunningNode | null = null;
+  /** Earlier nodes that still relay answers of models. */
+  private readonly retired = new Set<RunningNode>();
   private stopping = false;
   /** Starts and restarts run one after another. A node may request a restart before it has started. */
   private running: Promise<void>;
@@ -120,7 +122,7 @@ class Runner {
     const ms = STOP_MS + (this.config.upstream === null ? 0 : MODEL_ANSWERS_MS);
     setTimeout(() => this.fail(new Error(`the node did not stop within ${ms} ms`), 'stop_timeout'), ms).unref();
     if (this.node === null) process.exit(0);
-    this.node.close().then(
+    Promise.all([this.node, ...this.retired].map((node) => node.close())).then(
       () => {
         this.logger.info({ type: 'stopped' }, 'stopped');
         process.exit(0);
@@ -133,11 +135,11 @@ class Runner {
     void this.node?.reloadTls();
   }
 
-  private async run(): Promise<void> {
+  private async run(previous?: RunningNode): Promise<void> {
     // Loaded late, because --help needs no database.
     const { Node } = await import('./node.ts');
     try {
-      this.node = await Node.start(this.config, this.logger, { fatal: (error) => this.fail(error, 'fatal'), restart: () => this.restart() });
+      this.node = await Node.start(this.config, this.logger, { fatal: (error) => this.fail(error, 'fatal'), restart: () => this.restart(), previous });
       this.logger.info({ type: 'console', url: `${localUrl(this.config)}/console/` }, 'console available');
     } catch (error) {
       if (!(error instanceof StartError)) throw error;
@@ -148,8 +150,24 @@ class Runner {
   }
 
   private restart(): void {
-    this.running = this.running.then(() => this.node?.close()).then(() => (this.stopping ? undefined : this.run()));
+    this.running = this.running.then(() => this.replaceNode());
     this.running.catch((error: unknown) => this.fail(error, 'restart_failed'));
+  }
+
+  private async replaceNode(): Promise<void> {
+    const { node } = this;
+    if (!node?.canRetire) {
+      await node?.close();
+      return this.stopping ? undefined : this.run();
+    }
+    this.retired.add(node);
+    await node.retire();
+    if (this.stopping) return;
+    await this.run(node);
+    node.closeWhenIdle().then(
+      () => this.retired.delete(node),
+      (error: unknown) => this.fail(error, 'restart_failed'),
+    );
   }
 
   private fail(error: unknown, type: string): never {

@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyInstance } from 'fastify';
 import { ColdReads, type Archive } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
@@ -17,7 +17,7 @@ import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Cooling, coolingReport, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
 import type { Gateway } from './gateway/index.ts';
-import { Connections, buildApp, buildPeerApp, connectionPlaces, listen } from './http/index.ts';
+import { Connections, Listener, buildApp, buildPeerApp, connectionPlaces } from './http/index.ts';
 import { Apps } from './config/apps.ts';
 import type { Config } from './config/config.ts';
 import { readPricesFile, type OwnPrices } from './config/prices-file.ts';
@@ -30,15 +30,21 @@ import type { OtlpTraces } from './telemetry/tracing.ts';
 const SCRUB_ROWS_PER_SECOND = 1000;
 /** Delay before applied state is written, so that several changes of a row are one write. */
 const STATE_FLUSH_MS = 500;
-const READY_POLL_MS = 100;
+const POLL_MS = 100;
 /** Time for a model server or a proxy that is started with the node, before the node checks it. */
 const UPSTREAM_GRACE_MS = 1000;
+/** A retiring node gives requests this time to reach their model, and later their answers to leave. */
+const RETIRE_GRACE_MS = 300;
+/** Then a retired node ends its last calls as a stopping one does. */
+const RETIRED_MS_MAX = 3_600_000;
 
-interface NodeHooks {
+interface NodeOptions {
   /** The process must end; called at most once. */
   readonly fatal: (error: Error) => void;
   /** This node must be closed and a new one started. */
   readonly restart: () => void;
+  /** The retired node whose port, unbilled calls and audit trail this one takes over. */
+  readonly previous?: Node | undefined;
 }
 
 /** Parts that exist before the node joins its cluster. */
@@ -47,6 +53,7 @@ interface Base extends NodeParts {
   readonly apps: Apps;
   readonly prices: OwnPrices;
   readonly indexes: Indexes;
+  readonly listener: Listener;
 }
 
 export class Node {
@@ -54,6 +61,7 @@ export class Node {
   private readonly cluster: ClusterNode;
   private readonly services: Services;
   private readonly app: FastifyInstance;
+  private retiring: Promise<void> | null = null;
   private closing: Promise<void> | null = null;
 
   private constructor(base: Base, cluster: ClusterNode, services: Services, app: FastifyInstance) {
@@ -64,7 +72,7 @@ export class Node {
   }
 
   /** Resolves once the node listens; it is ready later (GET /health/ready). Throws StartError. */
-  static async start(config: Config, logger: NodeLogger, { fatal, restart }: NodeHooks): Promise<Node> {
+  static async start(config: Config, logger: NodeLogger, { fatal, restart, previous }: NodeOptions): Promise<Node> {
     let cluster: ClusterNode | null = null;
     const metrics = createMetrics();
     const prices = await readPricesFile(config.pricesFile);
@@ -86,16 +94,17 @@ export class Node {
       // Loaded only if configured: it takes 50 ms.
       const traces = url === null ? null : new (await import('./telemetry/tracing.ts')).OtlpTraces(url, { node: identity.name, logger, counters: metrics.spans });
       const tls = config.tls === null ? null : await NodeTls.open(config.tls, { logger, reachedAt: config.clusterSeeds.length === 0 ? null : address });
-      const base: Base = { config, logger, metrics, storage, identity, tls, traces, apps, prices, indexes };
+      const listener = previous?.base.listener ?? new Listener();
+      const base: Base = { config, logger, metrics, storage, identity, tls, traces, apps, prices, indexes, listener };
       cluster = new ClusterNode({ ...base, address, fatal, restart });
       cluster.checkFormats();
       indexes.open();
-      const access = await openAccess(base, cluster);
+      const access = await openAccess(base, cluster, previous?.services.audit);
       const openModels = await loadModels(config, cluster, apps);
       const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster), openModels) };
       metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
       await services.ingest.warmUp();
-      await services.unbilled?.open();
+      await services.unbilled?.open(previous?.services.unbilled);
       await services.dailySpend.warmUp(['*', ...apps.names()].filter((name) => apps.of(name).maxUsdPerDay !== undefined));
       const app = await serve(base, cluster, services);
       logger.info({ type: 'listening', host: config.host, port: config.port, advertise: address, generation: identity.generation }, 'listening');
@@ -118,14 +127,30 @@ export class Node {
 
   /** Stops in order: readiness, leaderships, requests, links, storage. */
   close(): Promise<void> {
-    return (this.closing ??= this.stopAll());
+    return (this.closing ??= this.retiring === null ? this.stopAll() : this.stopRetired());
+  }
+
+  /** Calls cannot use a halted store, so they need not end before it closes. */
+  get canRetire(): boolean {
+    return this.cluster.isHalted && this.closing === null;
+  }
+
+  /** Frees the data directory for the next node. New connections wait for that one, and calls of models go on here. */
+  retire(): Promise<void> {
+    return (this.retiring ??= this.releaseStore());
+  }
+
+  /** Closes a retired node after its last answer. */
+  async closeWhenIdle(): Promise<void> {
+    await this.untilIdle(RETIRED_MS_MAX);
+    await this.close();
   }
 
   /** The start does not wait for this, because an upstream may be slow or down. */
   private async logUpstream(): Promise<void> {
     const { checkUpstream } = this.services;
     if (checkUpstream === null) return;
-    while (this.closing === null && !this.cluster.health.ready().ready) await sleep(READY_POLL_MS, undefined, { ref: false });
+    while (this.closing === null && !this.cluster.health.ready().ready) await sleep(POLL_MS, undefined, { ref: false });
     await sleep(UPSTREAM_GRACE_MS, undefined, { ref: false });
     if (this.closing !== null) return;
     const report = await checkUpstream();
@@ -140,8 +165,7 @@ export class Node {
 
   private async stopAll(): Promise<void> {
     const { app, cluster } = this;
-    const { streams, connections, ingest, longReads, backups, webhook, summaries, gateway, erasure, expiredRows, sweeper, expiry, cooling, archive, authenticator, audit } = this.services;
-    const { storage, tls, traces } = this.base;
+    const { streams, connections, ingest, longReads, summaries, gateway } = this.services;
     // Clients reconnect to other nodes while this node transfers its leaderships.
     const streamsClosed = streams.close();
     await summaries?.close();
@@ -155,7 +179,10 @@ export class Node {
       },
       handOver: () => cluster.handOver(),
       // Resolves only once the links of peers are closed, which running requests still need.
-      closeListener: () => (serverClosed = app.close()),
+      closeListener: () => {
+        this.base.listener.close();
+        serverClosed = app.close();
+      },
       finishAnswers: async () => gateway?.close(),
       closeIdle: () => connections.closeIdle(),
       isBusy: () => connections.open > 0 || cluster.isBusy,
@@ -166,24 +193,70 @@ export class Node {
     });
     connections.destroyHttp();
     await streamsClosed;
+    await threadsClosed;
+    await this.closeStore();
+    await this.closeRest();
+    await serverClosed;
+  }
+
+  private async releaseStore(): Promise<void> {
+    const { streams, summaries, ingest, longReads } = this.services;
+    this.cluster.announceStop();
+    this.cluster.router.close();
+    // A closing socket resets the connections that it has not accepted yet.
+    await setImmediate();
+    this.base.listener.hold();
+    this.app.server.close();
+    await Promise.all([streams.close(), summaries?.close(), this.untilIdle(RETIRE_GRACE_MS)]);
+    await Promise.all([ingest.close(), longReads.close()]);
+    await this.closeStore();
+  }
+
+  private async stopRetired(): Promise<void> {
+    await this.retiring;
+    await this.services.gateway?.close();
+    await this.untilIdle(RETIRE_GRACE_MS);
+    await this.closeRest();
+    await this.app.close();
+  }
+
+  private async untilIdle(msMax: number): Promise<void> {
+    const { connections } = this.services;
+    const deadline = performance.now() + msMax;
+    while (connections.open > 0 && performance.now() < deadline) {
+      connections.closeIdle();
+      await sleep(POLL_MS);
+    }
+  }
+
+  /** Jobs, links and storage. */
+  private async closeStore(): Promise<void> {
+    const { cluster } = this;
+    const { connections, backups, webhook, erasure, expiredRows, sweeper, expiry, cooling, archive } = this.services;
     await cluster.closeMembership();
     await webhook?.close();
     await Promise.all([erasure.close(), expiredRows.job.close(), sweeper.job.close(), expiry.close(), cooling?.close()]);
     await backups.close();
     await cluster.closeLinks();
-    connections.destroyAll();
-    await serverClosed;
+    connections.destroyUpgraded();
     await archive?.close();
     cluster.host.stop();
-    await threadsClosed;
     await this.services.unbilled?.close();
+    await this.base.indexes.close();
+    await this.base.storage.close();
+  }
+
+  /** The parts that a call needs even without the store. */
+  private async closeRest(): Promise<void> {
+    const { connections, unbilled, authenticator, audit } = this.services;
+    const { apps, traces, tls } = this.base;
+    connections.destroyAll();
+    await unbilled?.flushed();
     authenticator.close();
-    this.base.apps.close();
+    apps.close();
     audit?.close();
     await traces?.close();
     tls?.close();
-    await this.base.indexes.close();
-    await storage.close();
   }
 }
 
@@ -213,12 +286,12 @@ async function openStorage(config: Config, logger: Logger, events: Pick<StorageO
 type Services = ReturnType<typeof buildServices> & Awaited<ReturnType<typeof openAccess>>;
 
 /** Throws StartError. */
-async function openAccess({ config, logger, metrics, identity }: Base, { keys, view }: ClusterNode) {
+async function openAccess({ config, logger, metrics, identity }: Base, { keys, view }: ClusterNode, previousAudit?: AuditLog | null) {
   // Before it has joined, a node may lack the key that signed a valid token.
   const clusterKeys = (): readonly Uint8Array[] => (view.table === null ? [] : keys.secrets);
   return {
     authenticator: await Authenticator.open({ config, logger, clusterKeys }),
-    audit: AuditLog.open({ config, node: identity.name, logger, clusterKeys: () => keys.secrets, onLost: () => metrics.auditLost.inc() }),
+    audit: AuditLog.open({ config, node: identity.name, logger, clusterKeys: () => keys.secrets, onLost: () => metrics.auditLost.inc() }, previousAudit),
   };
 }
 
@@ -331,8 +404,12 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
       if (cooling !== null) storage.reclaimer.start();
       archive?.flushes.start(clusterId);
     },
-    // Nothing is applied here any more, and clients would not notice.
-    halted: () => streams.disconnect('the disk of this node is full'),
+    halted: () => {
+      // Nothing is applied here any more, and clients would not notice.
+      streams.disconnect('the disk of this node is full');
+      // The restart closes idle connections, which a client might just be reusing.
+      connections.announceClose();
+    },
   });
   return { connections, ingest, longReads, archive, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
 }
@@ -354,7 +431,7 @@ async function loadModels({ upstream: settings, dataDir }: Config, cluster: Clus
 }
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
-async function serve({ config, logger, metrics, tls, traces, identity, apps }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
+async function serve({ config, logger, metrics, tls, traces, identity, apps, listener }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
   const { store, streams, backups } = services;
   const app = await buildApp({
     ...services,
@@ -388,7 +465,7 @@ async function serve({ config, logger, metrics, tls, traces, identity, apps }: B
     else streams.handleUpgrade(request, socket, head);
   });
   try {
-    await listen(app, { host: config.host, port: config.port });
+    await listener.serve(app, { host: config.host, port: config.port });
   } catch (error) {
     throw new StartError(`cannot listen on ${config.host}:${config.port}: ${messageOf(error)} (FASTPACA_HOST, PORT)`);
   }

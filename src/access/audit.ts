@@ -38,6 +38,8 @@ export class AuditLog {
   #head: Head;
   #countTimer: NodeJS.Timeout | undefined;
   #isClosed = false;
+  /** Takes the lines of calls that outlive a restart, so that there is one chain. */
+  #successor: AuditLog | null = null;
 
   private constructor(output: Output, headFile: HeadFile, head: Head, options: AuditOptions) {
     this.#output = output;
@@ -47,7 +49,8 @@ export class AuditLog {
   }
 
   /** null for `off`. The data directory must exist. Throws StartError. */
-  static open(options: AuditOptions): AuditLog | null {
+  static open(options: AuditOptions, previous?: AuditLog | null): AuditLog | null {
+    previous?.close();
     const { audit: target, dataDir } = options.config;
     if (target === 'off') return null;
     const problem = auditProblem(target, dataDir);
@@ -58,6 +61,7 @@ export class AuditLog {
       const head = file?.resume(options.node, headFile.read()) ?? headFile.read();
       const log = new AuditLog(file ?? pino.destination({ sync: true }), headFile, head, options);
       log.#storeHead(head);
+      if (previous) previous.#successor = log;
       return log;
     } catch (error) {
       throw new StartError(unwritable(messageOf(error)));
@@ -78,6 +82,7 @@ export class AuditLog {
 
   /** With `caller`, the line counts against its quota. Never throws: the call has had its effect. */
   write(line: AuditLine, caller: Caller | null = null): void {
+    if (this.#successor !== null) return this.#successor.write(line, caller);
     if (caller === null || this.#quota.admits(line, caller, performance.now())) {
       return this.#append(line);
     }
@@ -88,6 +93,7 @@ export class AuditLog {
   }
 
   close(): void {
+    if (this.#isClosed) return;
     this.#writeCount();
     this.#isClosed = true;
     this.#headFile.close();

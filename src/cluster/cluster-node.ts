@@ -246,6 +246,11 @@ export class ClusterNode {
     return diskDemand(excess, this.view, (group) => this.host.status(group));
   }
 
+  /** True if a full disk has halted this node. */
+  get isHalted(): boolean {
+    return this.halted;
+  }
+
   /** True if a full disk has halted this node, and the ballast has left room to delete rows. */
   get canResume(): boolean {
     return this.halted && !this.closing && this.options.storage.hasRoomToDelete;

@@ -174,6 +174,11 @@ export class Connections {
     for (const { socket, isUpgraded } of this.all) if (!isUpgraded) socket.destroy();
   }
 
+  /** Closes streams and the connections of other nodes. */
+  destroyUpgraded(): void {
+    for (const { socket, isUpgraded } of this.all) if (isUpgraded) socket.destroy();
+  }
+
   /** Closes all connections, so that the server can close. */
   destroyAll(): void {
     for (const { socket } of this.all) socket.destroy();

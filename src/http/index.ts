@@ -1,5 +1,5 @@
 /** HTTP API: routes with their schemas, access checks and limits. Imports neither storage, Raft nor the cluster. */
 export { buildApp } from './app.ts';
 export { connectionPlaces, Connections } from './connections.ts';
-export { listen } from './listen.ts';
+export { Listener } from './listen.ts';
 export { buildPeerApp } from './peer-app.ts';

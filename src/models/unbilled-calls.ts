@@ -45,6 +45,8 @@ export class UnbilledCalls {
   readonly #closing = new AbortController();
   #fileChanges = Promise.resolve();
   #isDraining = false;
+  /** Takes the records of calls that outlive a restart. */
+  #successor: UnbilledCalls | null = null;
 
   constructor(options: Options) {
     this.#options = options;
@@ -58,8 +60,8 @@ export class UnbilledCalls {
     return this.#records.values();
   }
 
-  /** Takes up the records of the last run. Never rejects. */
-  async open(): Promise<void> {
+  /** Takes up the records of the last run, and of a closed queue in this process. Never rejects. */
+  async open(previous?: UnbilledCalls | null): Promise<void> {
     const { file } = this.#options;
     const text = file === null ? '' : await readFile(file, 'utf8').catch(() => '');
     for (const line of text.split('\n')) {
@@ -68,13 +70,19 @@ export class UnbilledCalls {
       else if (isObject(value))
         this.#records.set(Number(value['tag']), value as unknown as UnbilledCall);
     }
+    if (previous) this.#takeOver(previous);
     void this.#drain();
   }
 
   /** Records that are added later still reach the file. */
   close(): Promise<void> {
     this.#closing.abort();
-    return this.#fileChanges;
+    return this.flushed();
+  }
+
+  /** Waits for the pending writes to the file. */
+  flushed(): Promise<void> {
+    return this.#successor?.flushed() ?? this.#fileChanges;
   }
 
   /** Writes the record now, or else queues it. Never rejects. */
@@ -88,7 +96,15 @@ export class UnbilledCalls {
     this.#queue(recordOf(report, place));
   }
 
+  /** A full disk may have kept records from the file. */
+  #takeOver(previous: UnbilledCalls): void {
+    previous.#successor = this;
+    this.#fileChanges = previous.#fileChanges;
+    for (const record of previous.values()) if (!this.#records.has(record.tag)) this.#queue(record);
+  }
+
   #queue(record: UnbilledCall): void {
+    if (this.#successor !== null) return this.#successor.#queue(record);
     if (this.size >= RECORDS_MAX)
       return warnUnrecorded(this.#options.logger, new Error(`${RECORDS_MAX} records wait already`));
     this.#records.set(record.tag, record);

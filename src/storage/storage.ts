@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { GroupWrite, HostStorage } from '../../raft/ports.ts';
 import type { ConfState, GroupId, LogReader, ReplicaId } from '../../raft/types.ts';
 import type { RowKey, StoredRow, Table, Write } from '../contexts/index.ts';
+import { stopping } from '../base/errors.ts';
 import { openDatabase, readSync, sizeOf } from './database.ts';
 import type { Database } from './database.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
@@ -515,6 +516,8 @@ export class Storage implements HostStorage {
   }
 
   private group(id: GroupId): GroupStore {
+    // A call may outlive the store of a retired node.
+    if (this.isClosing && this.db.status !== 'open') throw stopping();
     const store = this.groupStores.get(id);
     if (store === undefined) throw new RangeError(`group ${id} is not on this node`);
     return store;

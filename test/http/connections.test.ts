@@ -8,7 +8,7 @@ import { connect } from 'node:tls';
 import fastify from 'fastify';
 import { Connections, divideOpenFiles, GUESTS_MAX } from '../../src/http/connections.ts';
 import { NodeTls } from '../../src/transport/tls.ts';
-import { listen } from '../../src/http/listen.ts';
+import { Listener } from '../../src/http/listen.ts';
 import { Authority } from '../support/certificates.ts';
 import { LogDouble } from '../support/http-double.ts';
 import type { StoreDouble } from '../support/http-double.ts';
@@ -259,12 +259,14 @@ test('whatever the limit of open files, connections and what they open leave fil
 
 test('a port that another process has is refused, though the sockets of one server share theirs', async () => {
   const [first, second] = [fastify(), fastify()];
+  const listener = new Listener();
   try {
-    await listen(first, { host: '127.0.0.1', port: 0 });
+    await listener.serve(first, { host: '127.0.0.1', port: 0 });
     const address = first.server.address();
     assert.ok(typeof address === 'object' && address !== null);
-    await assert.rejects(listen(second, { host: '127.0.0.1', port: address.port }), { code: 'EADDRINUSE' });
+    await assert.rejects(new Listener().serve(second, { host: '127.0.0.1', port: address.port }), { code: 'EADDRINUSE' });
   } finally {
+    listener.close();
     await Promise.all([first.close(), second.close()]);
   }
 });

@@ -1,6 +1,6 @@
 /** `if_store_fails: "answer"` on real nodes: without a quorum, within a stream, and on a full disk. */
 import assert from 'node:assert/strict';
-import { writeFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
@@ -13,6 +13,7 @@ import {
   until,
   type NodeProcess,
 } from '../../support/processes.ts';
+import { SmallDisk } from '../../support/small-disk.ts';
 import { textsOf, tooLong } from '../calls/setup.ts';
 
 const APIS = { 'chat/completions': 'messages', responses: 'input', 'v1/messages': 'messages' };
@@ -211,6 +212,52 @@ for (const limits of [['SOFT'], ['SOFT', 'HARD']]) {
     assert.deepEqual(await stored(node, 'shop'), []);
   });
 }
+
+test('the restart after a full disk refuses no call, and waits for none', async (t) => {
+  const trail = join(files, 'audit.jsonl');
+  const cluster = await ClusterProcesses.create(1, {
+    ...env,
+    FASTPACA_AUDIT: trail,
+    FASTPACA_DISK_SOFT_FREE_BYTES: String(2 ** 25),
+    FASTPACA_DISK_HARD_FREE_BYTES: String(2 ** 24),
+    FASTPACA_BALLAST_BYTES: '0',
+  });
+  const node = cluster.node(0);
+  const disk = await SmallDisk.mount(node.dir, 64);
+  t.after(async () => {
+    if (node.running) await node.kill('SIGKILL');
+    await disk.unmount();
+    await cluster.stop();
+  });
+  await node.startReady();
+  const endEarly = await beginStream(node, 'early');
+  await disk.fill(2 ** 23);
+  await until('it halts', async () => (await node.readiness()).text.includes('read_only'));
+  const asked = new Promise<Seen>((resolve) => model.next.push(resolve));
+  const late = ask(node, 'late', ['Hello'], { stream: true });
+  const seen = await asked;
+
+  await disk.free();
+  const statuses: Promise<number | string>[] = [];
+  const timer = setInterval(() => {
+    statuses.push(ask(node, 'shop', [`Q${statuses.length}`]).then(({ status }) => status, String));
+  }, 50);
+  t.after(() => clearInterval(timer));
+  await until('it is back', async () => (await node.readiness()).status === 200);
+  clearInterval(timer);
+  assert.deepEqual(new Set(await Promise.all(statuses)), new Set([200]));
+
+  say(seen, 'Once');
+  for (const text of [await endEarly(), (await late).text])
+    assert.match(text, /Once.*\[DONE\]\n\n$/s);
+  await untilBilled(node, 'early', 1);
+  await untilBilled(node, 'late', 1);
+  await untilBilled(node, 'shop', statuses.length);
+  await node.kill('SIGTERM');
+  assert.doesNotMatch(await node.log(), /audit_failed|fatal error/);
+  const lines = (await readFile(trail, 'utf8')).trim().split('\n');
+  for (const [i, line] of lines.entries()) assert.equal(JSON.parse(line).n, i + 1);
+});
 
 test('a node that has not found its cluster yet answers too', async (t) => {
   const cluster = await ClusterProcesses.create(3, env);
