@@ -4,6 +4,7 @@ import { coversContext } from '../../../src/base/rights.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { assertRights } from '../access.ts';
 import type { Examined, Found } from '../broken-messages.ts';
+import type { Status } from '../cluster-events.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
 import { jobProblems, type Jobs } from '../diagnostics/jobs.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -34,15 +35,15 @@ export function doctor(program: Command): void {
 It finds:
   tool results without their call, and calls that the conversation went on without an answer to
   messages that repeat the one before within a minute, as after a retry; messages without content
-  with an operator's key, whether the upstream answers, which models it lists, and why no summaries
-  are written; without conversations, it checks only these
+  with an operator's key, full disks, whether the upstream answers, which models it lists, and why
+  no summaries are written; without conversations, it checks only these
 
 --fix keeps calls and results, which windows mend for providers, and what a user repeats.`,
     )
     .action(async (ids: readonly string[], { all, fix }: { readonly all?: true; readonly fix?: true }) => {
       if (ids.length === 0 && all !== true && fix !== true) {
         const session = await authorize(command);
-        if (session.access.operator) return checkModels(command, session, null);
+        if (session.access.operator) return checkNodes(command, session, null);
       }
       if ((ids.length > 0) === (all === true)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all');
       const { client, access } = await authorize(command, { rights: ['read'], patient: true });
@@ -86,13 +87,24 @@ It finds:
           process.exitCode = ExitCode.refused;
         });
       }
-      if (access.operator) await checkModels(command, { client, access }, waiting);
+      if (access.operator) await checkNodes(command, { client, access }, waiting);
     });
 }
 
-async function checkModels(command: Command, session: Session, waiting: number | null): Promise<void> {
+async function checkNodes(command: Command, session: Session, waiting: number | null): Promise<void> {
+  await checkDisks(command, session);
   await checkUpstream(command, session);
   await checkSummaries(command, session, waiting);
+}
+
+async function checkDisks(command: Command, { client }: Session): Promise<void> {
+  const { nodes } = await client.request<Status>({ path: '/cluster' });
+  const say = isJson(command) ? note : print;
+  for (const { id, disk } of nodes) {
+    if (disk?.state !== 'low' && disk?.state !== 'full') continue;
+    say(`The disk of ${id} is ${disk.state}, so it refuses new messages. Free space, or enlarge the disk.`);
+    process.exitCode = ExitCode.refused;
+  }
 }
 
 interface UpstreamReport {

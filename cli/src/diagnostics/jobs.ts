@@ -19,6 +19,7 @@ export interface JobSummary {
 }
 
 const WORST_FIRST = ['failing', 'behind', 'ok', 'off'] as const;
+const STORE_ERRORS = ['raft_unavailable', 'read_only', 'timeout'];
 const LIST = new Intl.ListFormat('en');
 
 const WORDS: Readonly<Record<Job['name'], { readonly unit: string; readonly remedy: string }>> = {
@@ -78,7 +79,14 @@ export function jobProblems(answer: Jobs): { readonly text: string; readonly rem
   const troubled = summariesOf(answer).filter(
     ({ state }) => state === 'failing' || state === 'behind',
   );
-  return troubled.map((job) => ({ text: problemOf(job), remedy: WORDS[job.name]?.remedy ?? '' }));
+  return troubled.map((job) => ({ text: problemOf(job), remedy: remedyOf(job) }));
+}
+
+function remedyOf({ name, state, lastError }: JobSummary): string {
+  const isOfStore = state === 'failing' && STORE_ERRORS.includes(lastError?.text ?? '');
+  if (isOfStore)
+    return 'The store could not serve it. Check disks and nodes: fastpaca cluster status.';
+  return WORDS[name]?.remedy ?? '';
 }
 
 function problemOf({ name, state, nodes, lastError, backlog }: JobSummary): string {

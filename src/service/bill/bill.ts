@@ -286,8 +286,16 @@ function dayQuery({ tenant, app, day }: AppDay): Omit<PartQuery, 'groups'> {
   };
 }
 
+/** An unmeasured call counts as the mean priced one, or abandoned streams would reach no limit. */
 function nanosIn(parts: readonly Part[]): number {
-  return parts.reduce((sum, part) => sum + part.total.nanos + part.withoutContext.nanos, 0);
+  const sum: Sum = noCalls();
+  for (const { total, withoutContext } of parts) {
+    addTo(sum, total);
+    addTo(sum, withoutContext);
+  }
+  const { calls, nanos, unpriced, unmeasured = 0 } = sum;
+  const priced = calls - unpriced - unmeasured;
+  return priced > 0 ? nanos + unmeasured * (nanos / priced) : nanos;
 }
 
 function ledgerQuery(name: string, { since, until }: TimeRange): LedgerQuery {

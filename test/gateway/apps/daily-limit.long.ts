@@ -78,6 +78,21 @@ test("the providers' packages do not retry", async (t) => {
   assert.equal(counted.mock.callCount(), 2);
 });
 
+test('a call without usage counts as the mean of the priced ones', async () => {
+  for (const [cost, status] of [
+    [0.4, 200],
+    [0.5, 429],
+  ] as const) {
+    const app = `unmeasured-${status}`;
+    await chat(app, { cost });
+    const choices = [{ message: { role: 'assistant', content: 'A' }, finish_reason: 'stop' }];
+    model.next.push((seen) => json(seen, { choices }));
+    await call(`${first.url}/v1/apps/${app}/chat/completions`, 'POST', QUESTION, AS_A);
+    await call(`${third.url}/v1/costs`, 'GET', undefined, AS_A);
+    assert.equal((await chat(app, { node: third })).status, status);
+  }
+});
+
 test('an erased conversation counts once', async () => {
   for (const [cost, status] of [
     [0.75, 200],

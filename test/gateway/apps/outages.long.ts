@@ -4,6 +4,7 @@ import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
+import { run } from '../../cli/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
 import { delta, endChat, refuse, say, startModel, type Seen } from '../../support/model/index.ts';
 import {
@@ -207,6 +208,9 @@ for (const limits of [['SOFT'], ['SOFT', 'HARD']]) {
     await askInEachWay(node);
     assert.equal(await metric(node, 'calls_not_stored_total'), 12);
     assert.equal((await ask(node, 'bank', ['Hello'])).status, 503);
+    const doctor = await run(['doctor'], { FASTPACA_URL: node.url, FASTPACA_API_KEY: OPERATOR });
+    assert.match(doctor.out, /^The disk of \S+ is (low|full)/);
+    assert.equal(doctor.code, 1);
     await node.restart('SIGKILL');
     await untilBilled(node, 'shop', 12);
     assert.deepEqual(await stored(node, 'shop'), []);
