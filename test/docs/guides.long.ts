@@ -22,6 +22,8 @@ const START = /\bfastpaca start\b(?!.*--(?:check|help))/;
 /** Their output may lag behind the command before, so they are repeated. */
 const READING =
   /^(?:psql|fastpaca (?:costs|window|ls|search|cluster status)|curl(?!.* (?:-d|--json|-X) ))/s;
+/** By default, curl succeeds with any status. */
+const STRICT_CURL = 'curl() { command curl --fail-with-body "$@"; }\n';
 const LAG_MS = 20_000;
 
 function stepsOf(page: string) {
@@ -44,7 +46,7 @@ function matches(shown: string, output: string): boolean {
 async function check(terminal: Terminal, command: string, shown: string): Promise<void> {
   let printed = '';
   const holds = async () => {
-    const { isOk, output } = await terminal.run(command);
+    const { isOk, output } = await terminal.run(shown === '' ? STRICT_CURL + command : command);
     printed = output;
     return shown === '' ? isOk : matches(shown, output);
   };

@@ -19,7 +19,9 @@ export function tenants(program: Command): void {
   const command = program
     .command('tenants')
     .summary('list all tenants with their costs')
-    .description("List the tenants that have conversations or costs. Needs an operator's key.")
+    .description(
+      "List the tenants that have conversations or costs. Needs an operator's key with read.",
+    )
     .option('--since <time>', 'only calls since, such as 30d or 2026-01-01', timeOf)
     .option('--until <time>', 'only calls before it', timeOf)
     .action(async (range: Options) => {
