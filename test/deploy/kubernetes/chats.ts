@@ -2,12 +2,14 @@
  * The gateway's part of the load: programs that stream answers through OpenAI's package, and the
  * stand-in for the model that the members call. Both run in the load's pod.
  */
+import { lookup } from 'node:dns/promises';
 import { once } from 'node:events';
 import { createServer, type ServerResponse } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
 import OpenAI from 'openai';
 import { createClient } from '../../../sdk/src/index.ts';
 
+export const MODEL_HOST = 'model.chat.svc.cluster.local';
 export const MODEL_PORT = 8080;
 export const MODEL = 'gpt-4o';
 /** Several make it likely that every member has an answer under way when it is stopped. */
@@ -79,6 +81,8 @@ export class Chats {
       else response.end('{"data":[]}');
     });
     await once(server.listen(MODEL_PORT), 'listening');
+    // The members looked for the model before its Service existed, and DNS remembers that for 30 s.
+    while ((await lookup(MODEL_HOST).catch(() => null)) === null) await sleep(1000);
     await Promise.all(this.current.map((chat) => this.turn(chat)));
     this.report.interruptions = [];
   }

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Authority } from '../../support/certificates.ts';
 import { ROOT } from '../../support/programs.ts';
-import { MODEL_PORT } from './chats.ts';
+import { MODEL_HOST, MODEL_PORT } from './chats.ts';
 import { KUBECTL, WAIT_MS, type Kubernetes } from './kubernetes.ts';
 import type { Order, Report } from './load.ts';
 
@@ -15,7 +15,7 @@ const SECRET = 'secret-of-the-test';
 const RESTRICTED = { allowPrivilegeEscalation: false, capabilities: { drop: ['ALL'] } };
 
 /** Helm's option that makes the model in the load's pod the upstream. */
-export const WITH_GATEWAY = `--set upstream.url=http://model.chat.svc.cluster.local:${MODEL_PORT}/v1`;
+export const WITH_GATEWAY = `--set upstream.url=http://${MODEL_HOST}:${MODEL_PORT}/v1`;
 
 export const BUCKET = {
   RESTIC_REPOSITORY: 's3:http://servers.chat.svc.cluster.local:8333/backups/fastpaca',

@@ -15,6 +15,8 @@ join() {
       cat "$dir/../cpuset.cpus" > "$dir/cpuset.cpus"
       cat "$dir/../cpuset.mems" > "$dir/cpuset.mems"
     fi
+    # By default, all machines together would get as much CPU as one busy process of the host.
+    if [[ $# == 0 && -e $dir/cpu.shares ]]; then echo $((MACHINES * 4096)) > "$dir/cpu.shares"; fi
     echo 0 > "$dir/cgroup.procs"
   done < "$STATE/cgroups"
 }
