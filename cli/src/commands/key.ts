@@ -12,7 +12,7 @@ const NAME_BYTES_MAX = 128;
 const HELP = `
 Only write includes another right, append. Without --tenant and --contexts, admin makes an
 operator. A key with --tenant '*' acts in the tenant that each call names. The right generate
-allows the policy summary, which spends the key of the upstream.
+allows the gateway and the policy summary, which spend the key of the upstream.
 
 Example:
   KEY=$(fastpaca key backend --rights read,write --tenant acme --file keys.json)`;
