@@ -1,10 +1,12 @@
-/** Command line of the comparisons: help, refusal of bad options, and cleanup after a signal. */
+/** Start of every benchmark: help, refusal of bad options, and cleanup after a signal. */
 import { tmpdir } from 'node:os';
 import { messageOf } from '../src/base/errors.ts';
+import { helpOf, parseFlags, type Flags, type Values } from './flags.ts';
 import { isInMemory } from './measure/proc.ts';
 
-/** Returns the options. Exits with the usage text on --help, and if `parse` throws. */
-export function startProgram<T>(usage: string, parse: (args: string[]) => T): T {
+/** Returns the values of the flags. Exits with the usage text on --help, and for a bad value. */
+export function startProgram<F extends Flags>(command: string, flags: F): Values<F> {
+  const usage = `npm run bench -- ${command} [options]\n\n${helpOf(flags)}`;
   const args = process.argv.slice(2);
   if (args.includes('--help')) {
     console.log(usage);
@@ -17,27 +19,23 @@ export function startProgram<T>(usage: string, parse: (args: string[]) => T): T 
   process.setMaxListeners(100);
   for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(130));
   try {
-    return parse(args);
+    return parseFlags(flags, args);
   } catch (error) {
-    console.error(`${messageOf(error)}\n\n${usage}`);
-    process.exit(2);
+    return refuse(`${messageOf(error)}\n\n${usage}`);
   }
 }
 
-export function whole(option: string, text: string, least = 1): number {
-  if (/^\d+$/.test(text) && Number(text) >= least) return Number(text);
-  throw new Error(`--${option}: "${text}" is no whole number of at least ${least}`);
+/** Exits because of bad arguments. The exit code 1 is for wrong results. */
+export function refuse(reason: unknown): never {
+  console.error(messageOf(reason));
+  process.exit(2);
 }
 
-/** Numbers between commas, each once. */
-export function wholes(option: string, list: string, least = 1): number[] {
-  return [...new Set(list.split(',').map((text) => whole(option, text, least)))];
-}
-
-/** The entries that a list names, in the order of `all`. */
-export function named<T extends { name: string }>(option: string, list: string, all: readonly T[]) {
-  const [names, known] = [list.split(','), all.map(({ name }) => name)];
-  const unknown = names.find((name) => !known.includes(name));
-  if (unknown === undefined) return all.filter(({ name }) => names.includes(name));
-  throw new Error(`--${option}: "${unknown}" is none of ${known.join(', ')}`);
+/** Refuses the arguments if `read` throws, as for flags that contradict each other. */
+export function checked<T>(read: () => T): T {
+  try {
+    return read();
+  } catch (error) {
+    return refuse(error);
+  }
 }

@@ -12,7 +12,7 @@ interface Folder {
 
 const FOLDERS: Readonly<Record<string, Folder>> = {
   bench: {
-    path: '../bench',
+    path: '../bench/programs',
     names: [
       'app-url',
       'archive',

@@ -5,6 +5,7 @@ import { readRowName, Space } from '../../src/storage/disk-format.ts';
 import { MESSAGE_BYTES } from '../gateway/model.ts';
 import { textOf } from '../load/text.ts';
 import { withNode } from '../measure/data-directory.ts';
+import { tableOf } from '../report/table.ts';
 import type { RunningSubject } from '../subjects/types.ts';
 import { contextOf, empty, NODE, nodeIn, talk, type Setup } from './setup.ts';
 
@@ -74,9 +75,10 @@ export async function compareDisk(setup: Setup & { readonly turns: number }): Pr
   const lines = [...new Set([...app.keys(), ...rest.keys()])].flatMap((kind) => {
     const added = (bytes: Bytes): number => (bytes.get(kind) ?? 0) - (none.get(kind) ?? 0);
     if (added(rest) === 0 && added(app) === 0) return [];
-    const ratio = added(rest) > 0 ? (added(app) / added(rest)).toFixed(2) : '–';
-    return `| ${kind} | ${added(rest)} | ${added(app)} | ${ratio} |`;
+    return [[kind, String(added(rest)), String(added(app)), added(app) / added(rest)]];
   });
-  const head = `| Bytes of ${setup.turns} turns | Appended | Application's URL | Ratio |`;
-  return [head, '|---|--:|--:|--:|', ...lines].join('\n');
+  return tableOf(
+    [`Bytes of ${setup.turns} turns`, 'Appended', "Application's URL", 'Ratio'],
+    lines,
+  );
 }

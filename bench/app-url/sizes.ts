@@ -29,6 +29,8 @@ import {
   writeRows,
 } from '../measure/data-directory.ts';
 import { median } from '../report/summary.ts';
+import { rowOf, tableOf } from '../report/table.ts';
+import { inOrderOf } from '../runner.ts';
 import type { RunningSubject } from '../subjects/types.ts';
 import { APP, contextOf, empty, NODE, nodeIn, talk, type Setup } from './setup.ts';
 
@@ -161,12 +163,10 @@ async function measure(data: string, options: Options): Promise<Figures> {
   });
 }
 
-function line(size: number, all: readonly Figures[]): string {
-  const cells = (Object.keys(COLUMNS) as (keyof Figures)[]).map((name) => {
-    const value = median(all.map((figures) => figures[name])) ?? NaN;
-    return value.toFixed(value < 100 ? 2 : 0);
-  });
-  return `| ${size} | ${cells.join(' | ')} |`;
+function cellsOf(size: number, all: readonly Figures[]) {
+  const names = Object.keys(COLUMNS) as (keyof Figures)[];
+  const medians = names.map((name) => median(all.map((figures) => figures[name])));
+  return [String(size), ...medians];
 }
 
 /** A table in markdown, with the medians of interleaved runs. */
@@ -183,15 +183,11 @@ export async function compareSizes(options: Options): Promise<string> {
     points.push({ size, data, all: [] });
   }
   for (let run = 1; run <= runs; run++) {
-    for (const { size, data, all } of run % 2 === 1 ? points : points.toReversed()) {
+    for (const { size, data, all } of inOrderOf(run, points)) {
       all.push(await measure(data, options));
-      console.error(`run ${run}: ${line(size, all.slice(-1))}`);
+      console.error(`run ${run}: ${rowOf(cellsOf(size, all.slice(-1)))}`);
     }
   }
-  const titles = Object.values(COLUMNS);
-  const head = [
-    `| Conversations | ${titles.join(' | ')} |`,
-    `|--:|${'--:|'.repeat(titles.length)}`,
-  ];
-  return [...head, ...points.map(({ size, all }) => line(size, all))].join('\n');
+  const rows = points.map(({ size, all }) => cellsOf(size, all));
+  return tableOf(['Conversations', ...Object.values(COLUMNS)], rows);
 }

@@ -5,14 +5,17 @@
 import type { Options } from '../options.ts';
 import { LOAD_COLUMNS } from '../report/columns.ts';
 import { progressLine } from '../report/markdown.ts';
+import { figure } from '../report/table.ts';
 import { inOrderOf, Runner, sampled, settle } from '../runner.ts';
 import type { Measurement, Participant, Sampled } from '../runner.ts';
 import type { Point } from '../scenarios.ts';
 import { partition, rotation, TURNS_EACH } from './plans.ts';
 import type { Outcome } from './types.ts';
 
-/** Factors for the first warm-up: an application compiles its code, and so do the store's nodes. */
-const FIRST_WARMUP = { application: 8, store: 40, secondsMax: 20 } as const;
+/** Share of the warm-up whose rate is reported as the cold one. */
+const COLD_SHARE = 0.1;
+/** Unmeasured load before each run, as a share of the run. It reopens idle connections. */
+const LEAD_IN_SHARE = 0.1;
 const FILL_WORKERS = 8;
 /** Shorter conversations would outgrow their length at once, so each pass gets new ones. */
 const LONG_MESSAGES = 100;
@@ -82,17 +85,27 @@ export class Passes {
   }
 
   async #prepare(participant: Participant, point: Point): Promise<void> {
-    const { scenario, warmupSeconds } = this.#options;
-    const plans = await this.#plans(participant, point);
-    if (this.#last.has(participant)) return;
-    const isStore = participant.subject.program === scenario.program;
-    const factor = isStore ? FIRST_WARMUP.store : FIRST_WARMUP.application;
-    const seconds = Math.min(warmupSeconds * factor, FIRST_WARMUP.secondsMax);
-    this.#last.set(participant, await participant.application.send('load', { plans, seconds }));
+    if (!this.#last.has(participant)) await this.#warmUp(participant, point);
+    await this.#plans(participant, point);
+  }
+
+  /** Equally long for every subject, and in conversations that are not measured. */
+  async #warmUp(participant: Participant, point: Point): Promise<void> {
+    const { application, subject } = participant;
+    const plans = partition((await this.#fill(participant, point, 1)).flat(), point.clients);
+    for (const share of [COLD_SHARE, 1 - COLD_SHARE]) {
+      const seconds = share * this.#options.warmupSeconds;
+      const outcome = await application.send('load', { plans, seconds });
+      const [error] = outcome.errors;
+      if (error !== undefined) throw new Error(`${subject.name} failed in the warm-up: ${error}`);
+      const rate = figure(outcome.count / outcome.seconds);
+      console.error(`Warm-up of ${subject.name}: ${rate} a second for ${figure(seconds)} s`);
+      this.#last.set(participant, outcome);
+    }
   }
 
   async #measure(participant: Participant, point: Point): Promise<Sampled> {
-    const { scenario, seconds, warmupSeconds, settleSeconds } = this.#options;
+    const { scenario, seconds, settleSeconds } = this.#options;
     const { application } = participant;
     const last = this.#last.get(participant);
     const lasting = await this.#plans(participant, point);
@@ -103,9 +116,10 @@ export class Passes {
       plans = rotation(await this.#fill(participant, point, sets), point.clients);
     }
     await settle(settleSeconds);
-    // A warm-up lasts at least one operation, which takes some subjects longer than the load.
+    // A lead-in lasts at least one operation, which takes some subjects longer than the load.
     const isSlow = (last?.latency?.p50 ?? 0) > seconds * 1000;
-    if (!isSlow) await application.send('load', { plans: lasting, seconds: warmupSeconds });
+    if (!isSlow)
+      await application.send('load', { plans: lasting, seconds: seconds * LEAD_IN_SHARE });
     const result = await sampled(participant, () => application.send('load', { plans, seconds }));
     this.#last.set(participant, result);
     return result;

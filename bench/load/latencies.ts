@@ -1,4 +1,7 @@
-/** Latencies of one window in milliseconds. All are kept, so percentiles are exact. */
+/** Histogram of latencies in milliseconds, exact to three digits. */
+import { createHistogram } from 'node:perf_hooks';
+
+const NS_PER_MS = 1e6;
 
 export interface Percentiles {
   readonly p50: number;
@@ -9,27 +12,27 @@ export interface Percentiles {
 }
 
 export class Latencies {
-  #values = new Float64Array(1 << 16);
-  #count = 0;
+  readonly #histogram = createHistogram();
 
   get count(): number {
-    return this.#count;
+    return this.#histogram.count;
   }
 
   add(ms: number): void {
-    if (this.#count === this.#values.length) {
-      const larger = new Float64Array(this.#count * 2);
-      larger.set(this.#values);
-      this.#values = larger;
-    }
-    this.#values[this.#count++] = ms;
+    this.#histogram.record(Math.max(1, Math.round(ms * NS_PER_MS)));
   }
 
-  /** null when nothing was recorded. Sorts in place: for the end of a window. */
+  /** null when nothing was recorded. */
   percentiles(): Percentiles | null {
-    if (this.#count === 0) return null;
-    const sorted = this.#values.subarray(0, this.#count).sort();
-    const at = (share: number): number => sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))] ?? 0;
-    return { p50: at(0.5), p95: at(0.95), p99: at(0.99), p999: at(0.999), max: at(1) };
+    if (this.count === 0) return null;
+    const at = (percent: number): number => this.#histogram.percentile(percent) / NS_PER_MS;
+    return { p50: at(50), p95: at(95), p99: at(99), p999: at(99.9), max: at(100) };
   }
+}
+
+/** Milliseconds that `work` takes. */
+export async function timed(work: () => Promise<unknown>): Promise<number> {
+  const start = performance.now();
+  await work();
+  return performance.now() - start;
 }

@@ -1,14 +1,15 @@
-/** Texts that compress and index like English: a seeded random walk through the manual's words. */
+/** Texts that compress and index like English: a seeded random walk through a manual's words. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-
-const DOCS = join(import.meta.dirname, '../../docs');
+import { checkOutRelease, RELEASES } from '../../test/support/released.ts';
 
 /** Each call of the result gives a new text of so many characters. */
 export function proseWriter(): (length: number) => string {
-  const words = readdirSync(DOCS)
+  // The manual of a fixed release, so that edits of the docs change no figure.
+  const docs = join(checkOutRelease(['docs'], RELEASES[7]), 'docs');
+  const words = readdirSync(docs)
     .filter((name) => name.endsWith('.md'))
-    .flatMap((name) => readFileSync(join(DOCS, name), 'utf8').split(/\s+/))
+    .flatMap((name) => readFileSync(join(docs, name), 'utf8').split(/\s+/))
     .filter((word) => /^[A-Za-z']+[.,]?$/.test(word));
   const places = Map.groupBy(words.keys(), (i) => words[i]);
   let state = 1;

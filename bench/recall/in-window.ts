@@ -1,5 +1,7 @@
 /** Windows with `recall_tokens`: how often they have all evidence for a question, and how long a read takes. */
 import { call } from '../../test/support/processes.ts';
+import { median } from '../report/summary.ts';
+import { printHead, printRow } from '../report/table.ts';
 import { printShares } from './hits.ts';
 import type { Sample, Turn } from './locomo.ts';
 
@@ -85,9 +87,7 @@ function bare(text: string): string {
 export async function measureReads(url: string, samples: readonly Sample[]): Promise<void> {
   const all = samples.flatMap(({ sessions }) => sessions.flat());
   const questions = samples.flatMap((sample) => sample.questions);
-  console.log(
-    '| Messages | recall_tokens | Median ms | First read, ms | Incomplete |\n|--:|--:|--:|--:|--:|',
-  );
+  printHead('Messages', 'recall_tokens', 'Median ms', 'First read, ms', 'Incomplete');
   for (const [size, recall] of [...SIZES.map((count) => [count, RECALL]), [10_000, 0]] as [
     number,
     number,
@@ -108,9 +108,6 @@ export async function measureReads(url: string, samples: readonly Sample[]): Pro
       if (window.recalled?.complete === false) incomplete++;
       await post(`${context}/messages`, { message: { role: 'assistant', content: 'I see.' } });
     }
-    const median = times.toSorted((a, b) => a - b)[READS >> 1] ?? 0;
-    console.log(
-      `| ${size} | ${recall} | ${median.toFixed(1)} | ${times[0]?.toFixed(0)} | ${incomplete} |`,
-    );
+    printRow(size, String(recall), median(times), times[0], String(incomplete));
   }
 }

@@ -1,7 +1,7 @@
 /** Time of a recall by the size of its scope, and of appends beside many recalls. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { call } from '../../test/support/processes.ts';
-import { Latencies } from '../load/latencies.ts';
+import { Latencies, timed } from '../load/latencies.ts';
 import { recall, store, type Sample } from './locomo.ts';
 
 const SESSION_MESSAGES = 50;
@@ -76,12 +76,6 @@ async function appendsBeside(url: string, ask: () => Promise<unknown>): Promise<
   console.log(`appends alone: ${shown(alone, ['p50', 'p99'])}`);
   console.log(`appends beside ${AT_ONCE} recalls: ${shown(beside, ['p50', 'p99'])}`);
   console.log(`those recalls: ${shown(recalls, ['p50', 'p99'])}, ${recalls.count} calls`);
-}
-
-async function timed(work: () => Promise<unknown>): Promise<number> {
-  const start = performance.now();
-  await work();
-  return performance.now() - start;
 }
 
 function shown(times: Latencies, names: readonly ('p50' | 'p95' | 'p99')[]): string {

@@ -1,7 +1,7 @@
 /** SVG chart of a scenario: a column for each load, a bar for each subject. */
 import type { Measurement } from '../runner.ts';
 import { perSecond } from './columns.ts';
-import { figure } from './markdown.ts';
+import { figure } from './table.ts';
 import { median, rowsOf, valuesOf } from './summary.ts';
 
 const LAYOUT = { margin: 16, names: 130, column: 240, bar: 180, line: 22, head: 52 } as const;

@@ -3,20 +3,7 @@ import { cpus, release, totalmem } from 'node:os';
 import type { Measurement, Participant } from '../runner.ts';
 import type { Column } from './columns.ts';
 import { median, rowsOf, valuesOf } from './summary.ts';
-
-const NONE = '–';
-
-/** Three digits that matter; whole numbers from 100 on. */
-export function figure(value: number | null): string {
-  if (value === null) return NONE;
-  if (value >= 100) return Math.round(value).toLocaleString('en');
-  return value.toFixed(value >= 10 ? 1 : value >= 1 ? 2 : 3);
-}
-
-function table(head: readonly string[], rows: readonly (readonly string[])[]): string {
-  const line = (cells: readonly string[]): string => `| ${cells.join(' | ')} |`;
-  return [head, head.map((_, i) => (i < 2 ? '--' : '--:')), ...rows].map(line).join('\n');
-}
+import { figure, tableOf } from './table.ts';
 
 export function comparison(
   all: readonly Measurement[],
@@ -34,7 +21,7 @@ export function comparison(
     const name = failed === 0 ? subject : `${subject}: failed in ${failed} of ${runs.length} runs`;
     return [others[i - 1]?.[0].load === load ? '' : load, name, ...cells];
   });
-  return table([loadHead, 'Subject', ...shown.map(([head]) => head)], rows);
+  return tableOf([loadHead, 'Subject', ...shown.map(([head]) => head)], rows, 2);
 }
 
 export function progressLine(one: Measurement, columns: readonly Column[]): string {
@@ -48,7 +35,7 @@ export function progressLine(one: Measurement, columns: readonly Column[]): stri
 
 export function guarantees(participants: readonly Participant[], head: string): string {
   const rows = participants.map(({ subject, guarantee }) => [subject.name, guarantee]);
-  return table(['Subject', head], rows);
+  return tableOf(['Subject', head], rows, 2);
 }
 
 /** Day, machine and command of a table. */

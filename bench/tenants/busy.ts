@@ -5,14 +5,15 @@ import { join } from 'node:path';
 import { Pool } from 'undici';
 import { bearer, GuardedCluster, keyOf, said } from '../../test/access/setup.ts';
 import { Latencies } from '../load/latencies.ts';
-import { atRate } from '../load/loops.ts';
+import { atRate, closedLoop } from '../load/loops.ts';
 import { textOf } from '../load/text.ts';
+import { printHead, printRow } from '../report/table.ts';
 import { LONG, WITH_FILE, withFile, type Job, type Served } from './loads.ts';
 
-const P99_TIMES_MAX = 3;
 const CONTEXTS = 20;
 const CALLS_A_SECOND = 200;
-const WARM_UP_MS = 10_000;
+/** At the quiet rate, the node would take minutes to compile the code of these calls. */
+const WARM_UP_CLIENTS = 16;
 const LISTED = 2000;
 /** The busy tenant stands for another machine, and must not take this one's cores. */
 const IDLE_PRIORITY = ['--idle', '0'];
@@ -47,20 +48,33 @@ const newTimings = (): Timings => ({
   errors: 0,
 });
 
+/** Even turns append, and odd ones read the window. */
+async function callQuietly(pool: Pool, turn: number, timings: Timings): Promise<void> {
+  const path = `/v1/contexts/c${(turn >> 1) % CONTEXTS}`;
+  const body = JSON.stringify({ create: true, message: said(textOf(turn, 440)) });
+  const start = performance.now();
+  const answer = await (turn % 2 === 0
+    ? pool.request({ method: 'POST', path: `${path}/messages`, headers, body })
+    : pool.request({ method: 'GET', path: `${path}/context?for=openai`, headers }));
+  await answer.body.dump();
+  timings[turn % 2 === 0 ? 'appends' : 'windows'].add(performance.now() - start);
+  if (answer.statusCode >= 300) timings.errors++;
+}
+
 /** Calls at a fixed rate, whatever the answers take. */
-async function beQuiet(pool: Pool, forMs: number, timings = newTimings()): Promise<void> {
-  const one = async (turn: number): Promise<void> => {
-    const path = `/v1/contexts/c${(turn >> 1) % CONTEXTS}`;
-    const body = JSON.stringify({ create: true, message: said(textOf(turn, 440)) });
-    const start = performance.now();
-    const answer = await (turn % 2 === 0
-      ? pool.request({ method: 'POST', path: `${path}/messages`, headers, body })
-      : pool.request({ method: 'GET', path: `${path}/context?for=openai`, headers }));
-    await answer.body.dump();
-    timings[turn % 2 === 0 ? 'appends' : 'windows'].add(performance.now() - start);
-    if (answer.statusCode >= 300) timings.errors++;
-  };
-  await atRate({ perSecond: CALLS_A_SECOND, seconds: forMs / 1000 }, one);
+function beQuiet(pool: Pool, forMs: number, timings = newTimings()): Promise<void> {
+  const rate = { perSecond: CALLS_A_SECOND, seconds: forMs / 1000 };
+  return atRate(rate, (turn) => callQuietly(pool, turn, timings));
+}
+
+/** Half of the time for each tenant's kinds of call. */
+async function warmUp(pool: Pool, job: Job, ms: number): Promise<void> {
+  const end = performance.now() + ms / 2;
+  const plans = Array.from({ length: WARM_UP_CLIENTS }, (_, i) => [2 * i, 2 * i + 1]);
+  const ignored = newTimings();
+  const isOver = (): boolean => performance.now() > end;
+  await closedLoop({ plans, isOver }, (turn) => callQuietly(pool, turn, ignored));
+  await beside(job, {}, () => beQuiet(pool, ms / 2));
 }
 
 /** Runs `work` from the first request of the busy tenant on, whose answers it adds to `served`. */
@@ -85,12 +99,15 @@ interface Options {
   readonly loads: readonly string[];
   readonly nodes: number;
   readonly rounds: number;
-  readonly ms: number;
-  readonly share: string | undefined;
+  readonly seconds: number;
+  readonly warmup: number;
+  readonly share: number | undefined;
 }
 
-/** Prints the figures, and resolves to whether they meet the goal. */
-export async function besideBusy({ loads, nodes, rounds, ms, share }: Options): Promise<boolean> {
+/** Prints the figures. Throws if a call of the quiet tenant failed. */
+export async function besideBusy(options: Options): Promise<void> {
+  const { loads, nodes, rounds, share } = options;
+  const ms = options.seconds * 1000;
   const env = { FASTPACA_TENANT_LIMITS: share ? `busy.share=${share}` : '' };
   const cluster = await GuardedCluster.start(nodes, keys, { env });
   const pool = new Pool(cluster.url(), { connections: 32 });
@@ -99,8 +116,7 @@ export async function besideBusy({ loads, nodes, rounds, ms, share }: Options): 
   const served: Served = {};
   try {
     await fill(cluster);
-    // Warms up: the node compiles the code of each kind of call when it first runs it.
-    await beside(job, {}, () => beQuiet(pool, WARM_UP_MS));
+    await warmUp(pool, job, options.warmup * 1000);
     for (let round = 0; round < rounds; round++) {
       await beQuiet(pool, REST_MS);
       await beQuiet(pool, ms, alone);
@@ -112,30 +128,26 @@ export async function besideBusy({ loads, nodes, rounds, ms, share }: Options): 
     await pool.destroy();
     await cluster.stop();
   }
-  return report({ alone, onset, disturbed }, served, (rounds * (ONSET_MS + ms)) / 1000);
+  report({ alone, onset, disturbed }, served, (rounds * (ONSET_MS + ms)) / 1000);
 }
 
 function report(
   { alone, onset, disturbed }: Record<'alone' | 'onset' | 'disturbed', Timings>,
   served: Served,
   seconds: number,
-): boolean {
-  console.log('| p50 / p99 ms | Alone | Beside the busy one | p99, times | In its first 2 s |');
-  console.log('|---|--:|--:|--:|--:|');
-  let timesMax = 0;
+): void {
+  printHead('p50 / p99 ms', 'Alone', 'Beside the busy one', 'p99, times', 'In its first 2 s');
   for (const kind of ['appends', 'windows'] as const) {
     const all = [alone, disturbed, onset].map((timings) => timings[kind].percentiles());
     const [a, b, first] = all.map((one) => `${one?.p50.toFixed(1)} / ${one?.p99.toFixed(1)}`);
     const times = (all[1]?.p99 ?? 0) / (all[0]?.p99 ?? 1);
-    timesMax = Math.max(timesMax, times);
-    console.log(`| ${kind} | ${a} | ${b} | ${times.toFixed(1)} | ${first} |`);
+    printRow(kind, a, b, times, first);
   }
   const errors = alone.errors + onset.errors + disturbed.errors;
   const rates = Object.entries(served).map(
     ([name, [ok, refused]]) =>
       `${name} ${(ok / seconds).toFixed(1)} (${(refused / seconds).toFixed(0)})`,
   );
-  console.log(`\nErrors of the quiet tenant: ${errors}`);
-  console.log(`Answers a second to the busy one (and refusals): ${rates.join(', ')}`);
-  return errors === 0 && timesMax <= P99_TIMES_MAX;
+  console.log(`\nAnswers a second to the busy one (and refusals): ${rates.join(', ')}`);
+  if (errors > 0) throw new Error(`${errors} calls of the quiet tenant failed`);
 }

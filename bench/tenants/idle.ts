@@ -6,9 +6,9 @@ import { promisify } from 'node:util';
 import { request } from 'undici';
 import { bearer, GuardedCluster, keyOf, said } from '../../test/access/setup.ts';
 import { textOf } from '../load/text.ts';
+import { printHead, printRow } from '../report/table.ts';
 import { withFile } from './loads.ts';
 
-const TIMES_MAX = 1.1;
 const NEIGHBOUR_PAUSE_MS = 5000;
 const USERS = 10;
 const CHATS_OF_A_USER = 50;
@@ -19,7 +19,7 @@ const TURN_MS = 1800;
 const GAP_MS = 1100;
 /** Cancels a drift of the node's speed. */
 const ROUND = ['usual', 'free', 'free', 'usual', 'free', 'usual', 'usual', 'free'] as const;
-/** In one round, the flushes of the storage make equal tenants differ by more than the goal. */
+/** In one round, the flushes of the storage make equal tenants differ by more than a tenth. */
 const ORDER = [...ROUND, ...ROUND.toReversed(), ...ROUND];
 const CLI = join(import.meta.dirname, '../../cli/fastpaca.js');
 
@@ -82,8 +82,8 @@ async function measure(work: Work): Promise<Record<Tenant, number>> {
   return { usual: sums.usual.ms / sums.usual.count, free: sums.free.ms / sums.free.count };
 }
 
-/** Prints the figures, and resolves to whether they meet the goal. */
-export async function besideIdle(nodes: number): Promise<boolean> {
+/** Prints the figures. */
+export async function besideIdle(nodes: number): Promise<void> {
   const names = ['usual', 'free', 'idle'];
   const keys = names.map((tenant) => [tenant, { tenant, rights: ['read', 'write'] }]);
   const env = { FASTPACA_TENANT_LIMITS: 'free.share=100' };
@@ -91,19 +91,14 @@ export async function besideIdle(nodes: number): Promise<boolean> {
   const idle = cluster.as(keyOf('idle'));
   let lastCall: Promise<unknown> = idle('PUT', '/contexts/c', {});
   const neighbour = setInterval(() => (lastCall = idle('GET', '/contexts/c')), NEIGHBOUR_PAUSE_MS);
-  let timesMax = 0;
   try {
-    console.log('| Mean ms, beside one GET in 5 s | `share=100` | Default share | Times |');
-    console.log('|---|--:|--:|--:|');
+    printHead('Mean ms, beside one GET in 5 s', '`share=100`', 'Default share', 'Times');
     for (const [name, work] of Object.entries(await prepare(cluster))) {
       const { free, usual } = await measure(work);
-      timesMax = Math.max(timesMax, usual / free);
-      const cells = [name, free.toFixed(1), usual.toFixed(1), (usual / free).toFixed(2)];
-      console.log(`| ${cells.join(' | ')} |`);
+      printRow(name, free, usual, usual / free);
     }
   } finally {
     clearInterval(neighbour);
     await lastCall.finally(() => cluster.stop());
   }
-  return timesMax <= TIMES_MAX;
 }

@@ -54,14 +54,14 @@ test('turns read a window that is cut to the budget', async () => {
 });
 
 test('live answers reach their readers through the client and through answer()', async () => {
-  const args = ['--nodes', '1', '--subjects', 'client,answer', '--answers', '2', '--tokens', '5', '--runs', '1'];
+  const args = ['--nodes', '1', '--subjects', 'client,answer', '--answers', '2', '--tokens', '5', '--warmup', '0.1', '--runs', '1'];
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'live', ...args]);
   assert.match(stdout, /^\| 2 \| client( \| [\d.,]+){4} \| –( \| [\d.,]+){2} \|$/m);
   assert.match(stdout, /^\|  \| answer( \| [\d.,]+){7} \|$/m);
 });
 
 test('plain calls are timed alone and beside live answers', async () => {
-  const args = ['--nodes', '1', '--beside', '--answers', '2', '--tokens', '5', '--runs', '1'];
+  const args = ['--nodes', '1', '--beside', '--answers', '2', '--tokens', '5', '--warmup', '0.1', '--runs', '1'];
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'live', ...args]);
   assert.match(stdout, /^\| 2 \| client( \| [\d.,]+){9} \|$/m);
 });
@@ -80,35 +80,32 @@ test('a name runs its benchmark, and an unknown one lists the names', async () =
 test('scale fills a folder, measures a copy of it, and keeps only the folder', async () => {
   const dir = join(directory, 'scale');
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', '--dir', dir, '--contexts', '20', '--turns', '10', '--runs', '1']);
-  assert.match(stdout, /^\| this \| 20( \| [\d.]+){6} \|$/m);
+  assert.match(stdout, /^\| this \| 20( \| [\d.,]+){6} \|$/m);
   assert.deepEqual(await readdir(dir), ['20']);
 });
 
 test('cpu measures appends, turns and calls', async () => {
   const args = ['--nodes', '1', '--contexts', '32', '--warmup', '0', '--runs', '1', '--seconds', '1'];
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'cpu', ...args]);
-  assert.deepEqual(stdout.match(/\w+(?= \| this \| [\d.]+ \| 1\.000 )/g), ['append', 'turn', 'call']);
+  assert.deepEqual(stdout.match(/\w+(?= \| this \| [\d.,]+ \| 1\.000 )/g), ['append', 'turn', 'call']);
 });
 
 test('app-url compares the disk of a chat, and continues conversations among copies', async () => {
   const args = ['--turns', '3', '--contexts', '20', '--calls', '4', '--runs', '1'];
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'app-url', ...args]);
   assert.match(stdout, /^\| Table mark \| 0 \| [1-9]\d* \| – \|$/m);
-  assert.match(stdout, /^\| 20( \| [\d.]+){4} \|$/m);
+  assert.match(stdout, /^\| 20( \| [\d.,]+){4} \|$/m);
 });
 
 test('appends are timed without and beside summaries, until each context has one', async () => {
   const args = ['--nodes', '1', '--contexts', '3', '--model-ms', '20', '--rate', '10', '--seconds', '1', '--rounds', '1'];
-  // The exit code tells of the latencies, which a busy machine decides.
-  const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'summaries', ...args]).catch((error: { stdout: string; stderr: string }) => error);
-  assert.match(stdout, /^\| 1( \| [\d.]+ \/ [\d.]+){2} \| [\d.]+ \| 3 in \d+ s \|\n\| All .*\n\nGoal: /m, stderr);
+  const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'summaries', ...args]);
+  assert.match(stdout, /^\| 1( \| [\d.,]+ \/ [\d.,]+){2} \| [\d.,]+ \| 3 in \d+ s \|\n\| All /m, stderr);
 });
 
 test('the gateway is measured, and stores each call once', async () => {
-  const args = ['--nodes', '1', '--calls', '2', '--clients', '2', '--run-ms', '100', '--warmup-ms', '1', '--runs', '1', '--answers', '2', '--tokens', '10'];
-  // The exit code tells of the goals, which a busy machine decides.
-  const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'gateway', ...args]).catch((error: { stdout: string; stderr: string }) => error);
+  const args = ['--nodes', '1', '--calls', '2', '--clients', '2', '--seconds', '0.1', '--warmup', '0.01', '--runs', '1', '--answers', '2', '--tokens', '10'];
+  const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'gateway', ...args]);
   const rows = ['Streamed calls a second', 'CPU ms a whole call', 'Added ms, 2,000 stored messages', 'CPU ms a paced answer', 'Times'];
-  for (const row of rows) assert.match(stdout, new RegExp(`^\\| ${row} \\| -?[\\d.]+ \\|`, 'm'), stderr);
-  assert.match(stdout, /^Goals: /m, stderr);
+  for (const row of rows) assert.match(stdout, new RegExp(`^\\| ${row} \\| -?[\\d.,]+ \\|`, 'm'), stderr);
 });

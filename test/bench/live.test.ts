@@ -1,9 +1,12 @@
 /** The checks of `npm run bench -- live`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { parseOptions } from '../../bench/live/options.ts';
+import { parseFlags } from '../../bench/flags.ts';
+import { FLAGS, optionsOf } from '../../bench/live/options.ts';
 import { Turn } from '../../bench/live/turn.ts';
 import { Latencies } from '../../bench/load/latencies.ts';
+
+const parseOptions = (args: string[]) => optionsOf(parseFlags(FLAGS, args));
 
 /** Returns the number of tokens that were timed. */
 async function readAs(...texts: string[]): Promise<number> {

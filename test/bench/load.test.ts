@@ -92,10 +92,11 @@ test('texts have as many characters as asked for', () => {
   for (const bytes of [100, 440, 65_536]) assert.equal(textOf(7, bytes).length, bytes);
 });
 
-test('percentiles are exact', () => {
+test('percentiles are exact to three digits', () => {
   const latencies = new Latencies();
   for (let i = 100_000; i >= 1; i--) latencies.add(i);
-  assert.deepEqual(latencies.percentiles(), { p50: 50_001, p95: 95_001, p99: 99_001, p999: 99_901, max: 100_000 });
+  const thousands = Object.values(latencies.percentiles() ?? {}).map((ms) => Math.floor(ms / 100) / 10);
+  assert.deepEqual(thousands, [50, 95, 99, 99.9, 100]);
 });
 
 test('a conversation belongs to one worker, and short ones are replaced after some turns', () => {

@@ -3,13 +3,16 @@ import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { parseOptions } from '../../bench/options.ts';
+import { parseFlags } from '../../bench/flags.ts';
+import { FLAGS, optionsOf } from '../../bench/options.ts';
 import { applicationChart } from '../../bench/report/application-chart.ts';
 import { LIVE_COLUMNS, PAGE_COLUMNS, type Column } from '../../bench/report/columns.ts';
 import { comparison } from '../../bench/report/markdown.ts';
 import { writeSection } from '../../bench/report/page.ts';
 import type { Measurement } from '../../bench/runner.ts';
 import { newDirectory } from '../storage/stores.ts';
+
+const parseOptions = (args: string[]) => optionsOf(parseFlags(FLAGS, args));
 
 function measured(subject: string, facts: Partial<Measurement>): Measurement {
   const times = { seconds: 1, serverSeconds: 1, cpuSeconds: 0.5, latency: { p50: 1, p99: 2 } };

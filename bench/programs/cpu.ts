@@ -7,29 +7,19 @@ import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { parseArgs } from 'node:util';
-import { inTurns } from '../src/base/in-turns.ts';
-import { turns } from './applications/fastpaca.ts';
-import { appends } from './applications/http.ts';
-import type { Application, Connection } from './applications/types.ts';
-import { Chat } from './gateway/chat.ts';
-import { MESSAGE_BYTES, startModel } from './gateway/model.ts';
-import { sample } from './measure/data-directory.ts';
-import { named, startProgram, whole } from './program.ts';
-import { fastpaca, HERE } from './subjects/fastpaca.ts';
-import type { RunningSubject } from './subjects/types.ts';
+import { inTurns } from '../../src/base/in-turns.ts';
+import { turns } from '../applications/fastpaca.ts';
+import { appends } from '../applications/http.ts';
+import type { Application, Connection } from '../applications/types.ts';
+import { atLeast, flag, listOf, optional, PROFILE, someOf, whole } from '../flags.ts';
+import { Chat } from '../gateway/chat.ts';
+import { MESSAGE_BYTES, startModel } from '../gateway/model.ts';
+import { sample } from '../measure/data-directory.ts';
+import { startProgram } from '../program.ts';
+import { printHead, printRow } from '../report/table.ts';
+import { fastpaca, HERE } from '../subjects/fastpaca.ts';
+import type { RunningSubject } from '../subjects/types.ts';
 
-const USAGE = `npm run bench -- cpu [options]
-
-  --against A,B   paths of other checkouts; ratios are to the first
-  --loads A,B     append, turn, call (all)
-  --nodes N       nodes of each cluster (3)
-  --contexts N    conversations (1,000 for appends, else 200)
-  --warmup N      rounds before the measurement (40); a round has 500 appends or 100 turns or calls
-  --runs N        measurements (4)
-  --seconds N     length of each (10)
-  --profile DIR   writes CPU profiles of the nodes
-`;
 const WORKERS = 32;
 const LOADS = [
   { name: 'append', open: appends, contexts: 1000, messages: 0, perRound: 500 },
@@ -43,31 +33,18 @@ interface Cluster extends RunningSubject {
   readonly root: string;
 }
 
-const options = startProgram(USAGE, (args) => {
-  const { values } = parseArgs({
-    args,
-    options: {
-      against: { type: 'string' },
-      loads: { type: 'string' },
-      nodes: { type: 'string', default: '3' },
-      contexts: { type: 'string' },
-      warmup: { type: 'string', default: '40' },
-      runs: { type: 'string', default: '4' },
-      seconds: { type: 'string', default: '10' },
-      profile: { type: 'string' },
-    },
-  });
-  return {
-    roots: [...(values.against?.split(',') ?? []).map((path) => resolve(path)), HERE],
-    loads: values.loads === undefined ? LOADS : named('loads', values.loads, LOADS),
-    nodes: whole('nodes', values.nodes),
-    contexts: values.contexts === undefined ? null : whole('contexts', values.contexts, WORKERS),
-    warmup: whole('warmup', values.warmup, 0),
-    runs: whole('runs', values.runs),
-    seconds: whole('seconds', values.seconds),
-    profileDirectory: values.profile ?? null,
-  };
+const options = startProgram('cpu', {
+  against: optional(listOf(String), 'paths of other checkouts; ratios are to the first'),
+  loads: someOf(LOADS, 'what is measured'),
+  contexts: optional(atLeast(WORKERS), 'conversations (1000 for appends, else 200)'),
+  warmup: flag(atLeast(0), '70', 'unmeasured rounds, each of 500 appends or 100 turns or calls'),
+  nodes: flag(whole, '3', 'nodes of the store'),
+  runs: flag(whole, '4', 'measurements'),
+  seconds: flag(whole, '10', 'length of each'),
+  profile: PROFILE,
 });
+const roots = [...(options.against ?? []).map((path) => resolve(path)), HERE];
+const profileDirectory = options.profile ?? null;
 
 /** Chats through the URL of an application. Each call sends the whole history. */
 async function calls({ urls }: Connection): Promise<Application> {
@@ -126,11 +103,11 @@ async function measure(clusters: readonly Cluster[], load: Load): Promise<number
   return runs;
 }
 
-function cellsOf(runs: readonly number[][], cluster: number): string {
+function cellsOf(runs: readonly number[][], cluster: number) {
   const meanOf = (i: number) => runs.reduce((sum, run) => sum + (run[i] ?? NaN), 0) / runs.length;
   const ratios = runs.map((run) => ((run[cluster] ?? NaN) / (run[0] ?? NaN)).toFixed(2));
   const ratio = meanOf(cluster) / meanOf(0);
-  return `${meanOf(cluster).toFixed(3)} | ${ratio.toFixed(3)} | ${ratios.join(', ')}`;
+  return [meanOf(cluster), ratio.toFixed(3), ratios.join(', ')];
 }
 
 const dir = fs.mkdtempSync(join(tmpdir(), 'fastpaca-bench-'));
@@ -138,16 +115,21 @@ process.on('exit', () => fs.rmSync(dir, { recursive: true, force: true, maxRetri
 const model = await startModel();
 const env = { FASTPACA_UPSTREAM_URL: model.url };
 const running: Cluster[] = [];
-for (const root of options.roots) {
+for (const root of roots) {
   const directory = fs.mkdtempSync(join(dir, 'cluster-'));
-  const cluster = await fastpaca('fastpaca', root).start({ ...options, directory, env });
+  const cluster = await fastpaca('fastpaca', root).start({
+    ...options,
+    directory,
+    env,
+    profileDirectory,
+  });
   running.push({ ...(cluster ?? assert.fail(`${root} has no server`)), root });
 }
-console.log('| Load | Checkout | CPU, ms | Ratio | In each run |\n|---|---|--:|--:|---|');
+printHead('Load', 'Checkout', 'CPU, ms', 'Ratio', 'In each run');
 for (const load of options.loads) {
   const runs = await measure(running, load);
   for (const [i, { root }] of running.entries()) {
-    console.log(`| ${load.name} | ${root === HERE ? 'this' : root} | ${cellsOf(runs, i)} |`);
+    printRow(load.name, root === HERE ? 'this' : root, ...cellsOf(runs, i));
   }
 }
 await Promise.all(running.map((cluster) => cluster.stop()));

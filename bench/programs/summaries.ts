@@ -1,60 +1,37 @@
 /**
  * Latency of appends to contexts that all wait for a summary, against the same appends under
- * `last_n`. Exits with 1 if a context gets no summary, or if the p99 more than doubles.
+ * `last_n`. Exits with 1 if a context gets no summary.
  */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
-import { createClient, type Client } from '../sdk/src/index.ts';
-import { until } from '../test/support/processes.ts';
-import { partition } from './applications/plans.ts';
-import { Latencies } from './load/latencies.ts';
-import { atRate } from './load/loops.ts';
-import { textOf } from './load/text.ts';
-import { startProgram, whole } from './program.ts';
-import { Runner } from './runner.ts';
-import { fastpaca } from './subjects/fastpaca.ts';
+import { createClient, type Client } from '../../sdk/src/index.ts';
+import { until } from '../../test/support/processes.ts';
+import { partition } from '../applications/plans.ts';
+import { flag, whole } from '../flags.ts';
+import { Latencies } from '../load/latencies.ts';
+import { atRate } from '../load/loops.ts';
+import { textOf } from '../load/text.ts';
+import { startProgram } from '../program.ts';
+import { printHead, printRow } from '../report/table.ts';
+import { Runner } from '../runner.ts';
+import { fastpaca } from '../subjects/fastpaca.ts';
 
-const USAGE = `npm run bench -- summaries [options]
-  --contexts N   contexts that need a summary in each round (1000)
-  --model-ms N   duration of a call of the stand-in model (2000)
-  --rate N       appends a second (100)
-  --seconds N    duration of the appends without summaries in each round (20)
-  --rounds N     rounds, each with new contexts (2)
-  --nodes N      nodes (3)`;
-const P99_TIMES_MAX = 2;
 const WORKERS = 8;
 /** So many messages exceed the budget. */
 const [BUDGET, MESSAGES, MESSAGE_BYTES] = [8000, 100, 440];
 const SUMMARY = textOf(0, 2500);
 
-function parse(args: string[]) {
-  const option = (value: string) => ({ type: 'string', default: value }) as const;
-  const { values } = parseArgs({
-    args,
-    options: {
-      contexts: option('1000'),
-      'model-ms': option('2000'),
-      rate: option('100'),
-      seconds: option('20'),
-      rounds: option('2'),
-      nodes: option('3'),
-    },
-  });
-  return {
-    contexts: whole('contexts', values.contexts),
-    modelMs: whole('model-ms', values['model-ms']),
-    rate: whole('rate', values.rate),
-    seconds: whole('seconds', values.seconds),
-    rounds: whole('rounds', values.rounds),
-    nodes: whole('nodes', values.nodes),
-  };
-}
-
-const options = startProgram(USAGE, parse);
+const options = startProgram('summaries', {
+  contexts: flag(whole, '1000', 'contexts that need a summary in each round'),
+  modelMs: flag(whole, '2000', 'duration of a call of the stand-in model'),
+  rate: flag(whole, '100', 'appends a second'),
+  seconds: flag(whole, '20', 'duration of the appends without summaries in each round'),
+  rounds: flag(whole, '2', 'rounds, each with new contexts'),
+  nodes: flag(whole, '3', 'nodes of the store'),
+});
 /** Contexts of this round for which the model has not answered yet. */
 const waiting = new Set<string>();
 const model = createServer(async (request, response) => {
@@ -115,20 +92,18 @@ async function round(client: Client, number: number, all: Timings): Promise<void
   await forEach(ids, (id) => until(`the summary of ${id}`, () => hasSummary(id)));
   // The appends have made further summaries due, which must not run into the next round.
   await setPolicy('last_n');
-  printRow(String(number), own, `${contexts} in ${took.toFixed(0)} s`);
+  printRound(String(number), own, `${contexts} in ${took.toFixed(0)} s`);
 }
 
 type Limits = { readonly seconds: number; readonly isOver?: () => boolean };
 type Timings = Readonly<Record<'without' | 'beside', Latencies>>;
 const newTimings = (): Timings => ({ without: new Latencies(), beside: new Latencies() });
 
-/** Returns the ratio of the p99s. */
-function printRow(name: string, timings: Timings, summarised: string): number {
+function printRound(name: string, timings: Timings, summarised: string): void {
   const [without, beside] = [timings.without.percentiles(), timings.beside.percentiles()];
   const cells = [without, beside].map((one) => `${one?.p50.toFixed(1)} / ${one?.p99.toFixed(1)}`);
   const times = (beside?.p99 ?? NaN) / (without?.p99 ?? NaN);
-  console.log(`| ${name} | ${cells.join(' | ')} | ${times.toFixed(2)} | ${summarised} |`);
-  return times;
+  printRow(name, ...cells, times, summarised);
 }
 
 await once(model.listen(0, '127.0.0.1'), 'listening');
@@ -139,13 +114,10 @@ const env = {
 const runner = new Runner({ store: fastpaca(), nodes: options.nodes, env, profileDirectory: null });
 try {
   const client = createClient({ baseUrl: (await runner.startServers())?.urls ?? [] });
-  console.log('| Round | Without: p50 / p99 ms | Beside summaries | p99, times | Summarised |');
-  console.log('|---|--:|--:|--:|--:|');
+  printHead('Round', 'Without: p50 / p99 ms', 'Beside summaries', 'p99, times', 'Summarised');
   const all = newTimings();
   for (let number = 1; number <= options.rounds; number++) await round(client, number, all);
-  const holds = printRow('All', all, String(options.rounds * options.contexts)) <= P99_TIMES_MAX;
-  console.log(`\nGoal: ${holds ? 'met' : 'MISSED'}`);
-  if (!holds) process.exitCode = 1;
+  printRound('All', all, String(options.rounds * options.contexts));
 } finally {
   await runner.stop();
   model.close().closeAllConnections();

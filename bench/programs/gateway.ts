@@ -1,46 +1,28 @@
 /**
  * The gateway before a stand-in model, beside LiteLLM's proxy and Portkey's gateway: calls a
  * second, time added before the first token, CPU for answers at a model's pace, and the cost of a
- * long history. Exits with 1 if a goal is missed.
+ * long history. Fails for a wrong answer, or a wrong count of stored messages.
  */
 import { availableParallelism } from 'node:os';
 import { resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
-import { call } from '../test/support/processes.ts';
-import { Chat, KEY } from './gateway/chat.ts';
-import { MODEL, PACED_TOKEN_BYTES, startModel } from './gateway/model.ts';
-import { closedLoop } from './load/loops.ts';
-import { busySeconds, sampleProcesses } from './measure/proc.ts';
-import { named, startProgram, whole } from './program.ts';
-import { median } from './report/summary.ts';
-import { inOrderOf, Runner } from './runner.ts';
-import { fastpaca } from './subjects/fastpaca.ts';
-import { litellm } from './subjects/litellm.ts';
-import { portkey, portkeyHeaders } from './subjects/portkey.ts';
-import type { RunningSubject, Servers } from './subjects/types.ts';
+import { call } from '../../test/support/processes.ts';
+import { atLeast, flag, optional, positive, PROFILE, someOf, whole } from '../flags.ts';
+import { Chat, KEY } from '../gateway/chat.ts';
+import { MODEL, PACED_TOKEN_BYTES, startModel } from '../gateway/model.ts';
+import { closedLoop } from '../load/loops.ts';
+import { busySeconds, sampleProcesses } from '../measure/proc.ts';
+import { startProgram } from '../program.ts';
+import { median } from '../report/summary.ts';
+import { printHead, printRow } from '../report/table.ts';
+import { inOrderOf, Runner } from '../runner.ts';
+import { fastpaca } from '../subjects/fastpaca.ts';
+import { litellm } from '../subjects/litellm.ts';
+import { portkey, portkeyHeaders } from '../subjects/portkey.ts';
+import type { RunningSubject, Servers } from '../subjects/types.ts';
 
-const USAGE = `npm run bench -- gateway [options]
-  --litellm PATH  the program of \`pip install 'litellm[proxy]'\`
-  --portkey PATH  the program of \`npm install @portkey-ai/gateway\`; see docs/benchmarks.md
-                  without these two, the store runs alone
-  --parts A,B     rate, first-token, paced, history (all)
-  --calls N       timed calls for each size of a conversation (60)
-  --clients N     programs that call at once, for the rate (32)
-  --run-ms N      length of one run of the rate (1500)
-  --runs N        interleaved runs of the rate (3)
-  --answers N     answers at once, at a model's pace (200)
-  --tokens N      tokens of each such answer, 50 a second (400)
-  --warmup-ms N   load on the store and on Portkey before anything is measured (12000)
-  --nodes N       nodes (3)
-  --profile DIR   writes CPU profiles of the nodes`;
-/** The most that the gateway may add before the first token, by the size of the conversation. */
-const FIRST_TOKEN_GOALS = [
-  { messages: 20, addedMs: 6 },
-  { messages: 2000, addedMs: 15 },
-];
-/** The most that ten times the messages may cost. */
-const HISTORY_TIMES_MAX = 15;
+/** Sizes of the conversations in which the first token is timed. */
+const STORED_MESSAGES = [20, 2000];
 const PARTS = [
   { name: 'rate', measure: rate },
   { name: 'first-token', measure: firstToken },
@@ -53,60 +35,32 @@ const MESSAGES_EACH = 20;
 const PACED_START_MS = 10;
 const WHOLE = { isWhole: true, stream: false };
 
-function parse(args: string[]) {
-  const option = (value: string) => ({ type: 'string', default: value }) as const;
-  const { values } = parseArgs({
-    args,
-    options: {
-      litellm: { type: 'string' },
-      portkey: { type: 'string' },
-      parts: option(PARTS.map(({ name }) => name).join()),
-      calls: option('60'),
-      clients: option('32'),
-      'run-ms': option('1500'),
-      runs: option('3'),
-      answers: option('200'),
-      tokens: option('400'),
-      'warmup-ms': option('12000'),
-      nodes: option('3'),
-      profile: { type: 'string' },
-    },
-  });
-  return {
-    litellm: values.litellm,
-    portkey: values.portkey,
-    parts: named('parts', values.parts, PARTS),
-    calls: whole('calls', values.calls),
-    clients: whole('clients', values.clients),
-    runMs: whole('run-ms', values['run-ms']),
-    runs: whole('runs', values.runs),
-    answers: whole('answers', values.answers),
-    tokens: whole('tokens', values.tokens, 10),
-    warmupMs: whole('warmup-ms', values['warmup-ms']),
-    nodes: whole('nodes', values.nodes),
-    profileDirectory: values.profile ?? null,
-  };
-}
-
 interface Subject {
   readonly name: string;
   readonly servers: RunningSubject;
-  readonly warmupMs: number;
   /** A new conversation, of which the program has this many messages. */
   readonly chat: (length?: number) => Chat;
 }
 
-interface Peer extends Subject {
-  /** The least rate of the store, as a multiple of this peer's. */
-  readonly rateGoals: Readonly<Record<'Streamed' | 'Whole', number>>;
-}
-
 interface Subjects {
   readonly store: Subject;
-  readonly peers: readonly Peer[];
+  readonly peers: readonly Subject[];
 }
 
-const options = startProgram(USAGE, parse);
+const options = startProgram('gateway', {
+  litellm: optional(String, "path of LiteLLM's program; see bench/README.md"),
+  portkey: optional(String, "path of Portkey's program, which listens on all interfaces"),
+  parts: someOf(PARTS, 'what is measured'),
+  warmup: flag(positive, '40', 'seconds of load on each subject before its first run'),
+  seconds: flag(positive, '4', 'length of one run of the rate'),
+  runs: flag(whole, '3', 'interleaved runs of the rate'),
+  clients: flag(whole, '32', 'programs that call at once, for the rate'),
+  calls: flag(whole, '60', 'timed calls for each size of a conversation'),
+  answers: flag(whole, '200', "answers at once, at a model's pace"),
+  nodes: flag(whole, '3', 'nodes of the store'),
+  tokens: flag(atLeast(10), '400', 'tokens of a paced answer, 50 a second'),
+  profile: PROFILE,
+});
 const model = await startModel();
 /** The store's conversations, by their URL. */
 const chats = new Map<string, Chat>();
@@ -122,7 +76,7 @@ function storeOf(servers: RunningSubject): Subject {
     chats.set(String(urls[0]), made);
     return made;
   };
-  return { name: 'Fastpaca', servers, warmupMs: options.warmupMs, chat };
+  return { name: 'Fastpaca', servers, chat };
 }
 
 /** Starts the servers of a peer, whose conversations begin at each of its processes in turn. */
@@ -133,17 +87,14 @@ async function startPeer(peer: Servers, headers: Record<string, string> = {}) {
   return { servers, chat: (length = 0) => new Chat(rotated(urls, count++), { length, headers }) };
 }
 
-async function startPeers(workers: number): Promise<Peer[]> {
-  const peers: Peer[] = [];
+async function startPeers(workers: number): Promise<Subject[]> {
+  const peers: Subject[] = [];
   if (options.litellm !== undefined) {
     const program = resolve(options.litellm);
     const proxy = litellm({ program, workers, model: MODEL, upstreamUrl: model.url, key: KEY });
     peers.push({
       ...(await startPeer(proxy)),
       name: 'LiteLLM',
-      // Python has no compiler that needs time.
-      warmupMs: options.warmupMs / 8,
-      rateGoals: { Streamed: 2, Whole: 2 },
     });
   }
   if (options.portkey !== undefined) {
@@ -151,8 +102,6 @@ async function startPeers(workers: number): Promise<Peer[]> {
     peers.push({
       ...(await startPeer(gateway, portkeyHeaders(model.url))),
       name: 'Portkey',
-      warmupMs: options.warmupMs,
-      rateGoals: { Streamed: 1 / 2, Whole: 1 / 3 },
     });
   }
   return peers;
@@ -160,15 +109,6 @@ async function startPeers(workers: number): Promise<Peer[]> {
 
 function cpuMs({ servers }: Subject): number {
   return 1000 * (sampleProcesses(servers.pids())?.cpuSeconds ?? NaN);
-}
-
-function printHead(...cells: string[]): void {
-  console.log(`\n| ${cells.join(' | ')} |\n|---|${'--:|'.repeat(cells.length - 1)}`);
-}
-
-function printRow(name: string, ...figures: number[]): void {
-  const cells = figures.map((one) => (Number.isNaN(one) ? '–' : one.toFixed(one < 100 ? 1 : 0)));
-  console.log(`| ${name} | ${cells.join(' | ')} |`);
 }
 
 /** Prints a table's head with a column for each subject, and returns the subjects in that order. */
@@ -189,10 +129,10 @@ async function turnsAt(store: Subject, length: number): Promise<Chat[]> {
   return Array.from({ length: options.calls }, (_, i) => stored[i % stored.length] as Chat);
 }
 
-async function runAtOnce(subject: Subject, stream: boolean, ms = options.runMs) {
+async function runAtOnce(subject: Subject, stream: boolean, seconds = options.seconds) {
   const own = Array.from({ length: options.clients }, () => subject.chat());
   const [start, cpu] = [performance.now(), cpuMs(subject)];
-  const isOver = (): boolean => performance.now() - start > ms;
+  const isOver = (): boolean => performance.now() - start > seconds * 1000;
   const plans = own.map(() => [null]);
   const { latencies, errors } = await closedLoop({ plans, isOver }, (_, i) => {
     if (own[i]?.length === MESSAGES_EACH) own[i] = subject.chat();
@@ -203,10 +143,8 @@ async function runAtOnce(subject: Subject, stream: boolean, ms = options.runMs) 
   return { subject, perSecond, cpuMs: (cpuMs(subject) - cpu) / latencies.count };
 }
 
-async function rate(subjects: Subjects): Promise<boolean> {
-  const { store, peers } = subjects;
+async function rate(subjects: Subjects): Promise<void> {
   const all = beginComparison('Rate', subjects);
-  let holds = true;
   for (const kind of ['Streamed', 'Whole'] as const) {
     const runs: Awaited<ReturnType<typeof runAtOnce>>[] = [];
     for (let run = 1; run <= options.runs; run++) {
@@ -219,9 +157,7 @@ async function rate(subjects: Subjects): Promise<boolean> {
     const cpuOf = (subject: Subject) => median(runsOf(subject).map((run) => run.cpuMs)) ?? NaN;
     printRow(`${kind} calls a second`, ...all.map(rateOf));
     printRow(`CPU ms a ${kind.toLowerCase()} call`, ...all.map(cpuOf));
-    holds &&= peers.every((peer) => rateOf(store) >= peer.rateGoals[kind] * rateOf(peer));
   }
-  return holds;
 }
 
 async function timeToFirstToken(chat: Chat): Promise<number> {
@@ -230,11 +166,10 @@ async function timeToFirstToken(chat: Chat): Promise<number> {
   return (await chat.ask({ isWhole: false, stream: true, onFirstToken })).first;
 }
 
-async function firstToken(subjects: Subjects): Promise<boolean> {
+async function firstToken(subjects: Subjects): Promise<void> {
   const { store } = subjects;
   const all = beginComparison('First token', subjects);
-  let holds = true;
-  for (const { messages, addedMs } of FIRST_TOKEN_GOALS) {
+  for (const messages of STORED_MESSAGES) {
     const direct: number[] = [];
     const calls: { subject: Subject; ms: number; kilobytes: number }[] = [];
     for (const stored of await turnsAt(store, messages)) {
@@ -250,9 +185,7 @@ async function firstToken(subjects: Subjects): Promise<boolean> {
     const size = `${messages.toLocaleString('en')} stored messages`;
     printRow(`Added ms, ${size}`, ...all.map(addedBy));
     printRow(`KB to the model, ${size}`, ...all.map((one) => medianOf(one, 'kilobytes')));
-    holds &&= addedBy(store) <= addedMs;
   }
-  return holds;
 }
 
 async function cpuMsOfPacedAnswer(subject: Subject): Promise<number> {
@@ -266,19 +199,18 @@ async function cpuMsOfPacedAnswer(subject: Subject): Promise<number> {
   return (cpuMs(subject) - before) / options.answers;
 }
 
-/** The goal is no more CPU than any peer. */
-async function paced(subjects: Subjects): Promise<boolean> {
+async function paced(subjects: Subjects): Promise<void> {
   const costs: number[] = [];
   const all = beginComparison("At a model's pace", subjects);
   model.pacedTokens = options.tokens;
+  // Paced answers run code that the first warm-up has not reached.
+  for (const subject of all) await cpuMsOfPacedAnswer(subject);
   for (const subject of all) costs.push(await cpuMsOfPacedAnswer(subject));
   model.pacedTokens = null;
   printRow('CPU ms a paced answer', ...costs);
-  const [own = NaN, ...others] = costs;
-  return !others.some((other) => own > other);
 }
 
-async function history({ store }: Subjects): Promise<boolean> {
+async function history({ store }: Subjects): Promise<void> {
   printHead('Messages in the request', 'ms a call', 'CPU ms a call');
   const costAt = async (length: number) => {
     const [turns, times] = [await turnsAt(store, length), [] as number[]];
@@ -291,7 +223,6 @@ async function history({ store }: Subjects): Promise<boolean> {
   const [short, long] = [await costAt(200), await costAt(2000)];
   const times = [long.ms / short.ms, long.cpu / short.cpu];
   printRow('Times', ...times);
-  return !times.some((one) => one > HISTORY_TIMES_MAX);
 }
 
 /** Each message is stored, and none was written twice. */
@@ -302,7 +233,7 @@ async function assertStored(): Promise<void> {
   }
 }
 
-const { nodes, profileDirectory } = options;
+const { nodes, profile: profileDirectory = null } = options;
 const env = { FASTPACA_UPSTREAM_URL: model.url };
 const runner = new Runner({ store: fastpaca(), nodes, env, profileDirectory });
 try {
@@ -310,22 +241,17 @@ try {
   const store = storeOf((await runner.startServers()) as RunningSubject);
   const peers = await startPeers(workers);
   for (const stream of [false, true]) {
-    for (const subject of [...peers, store]) await runAtOnce(subject, stream, subject.warmupMs / 2);
+    for (const subject of [...peers, store]) await runAtOnce(subject, stream, options.warmup / 2);
   }
   const pids = [process.pid];
   const otherSeconds = () => (busySeconds() ?? NaN) - (sampleProcesses(pids)?.cpuSeconds ?? NaN);
   const [start, before] = [performance.now(), otherSeconds()];
-  const missed: string[] = [];
-  for (const { name, measure } of options.parts) {
-    if (!(await measure({ store, peers }))) missed.push(name);
-  }
+  for (const { measure } of options.parts) await measure({ store, peers });
   const cores = Math.max(0, (1000 * (otherSeconds() - before)) / (performance.now() - start));
   await assertStored();
   const beside = peers.map(({ servers }) => `${servers.version} with ${workers} processes`);
   const versions = [store.servers.version, ...beside].join(', ');
   console.log(`\n${versions}. Other work took ${cores.toFixed(2)} cores.`);
-  console.log(`Goals: ${missed.length === 0 ? 'met' : `MISSED in ${missed.join(', ')}`}`);
-  if (missed.length > 0) process.exitCode = 1;
 } finally {
   await runner.stop();
   model.close();

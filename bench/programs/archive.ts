@@ -3,12 +3,13 @@
  * `npm run bench -- archive [--messages 100000]`.
  */
 import assert from 'node:assert/strict';
-import { parseArgs } from 'node:util';
-import { digest, linesOf, marksOf } from '../test/support/archive-watch.ts';
-import { call, ClusterProcesses, until } from '../test/support/processes.ts';
-import { RetryingClient } from '../test/support/retrying.ts';
-import { PostgresServer } from '../test/support/postgres.ts';
-import { residentMegabytes } from './measure/resident.ts';
+import { digest, linesOf, marksOf } from '../../test/support/archive-watch.ts';
+import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
+import { RetryingClient } from '../../test/support/retrying.ts';
+import { PostgresServer } from '../../test/support/postgres.ts';
+import { flag, whole } from '../flags.ts';
+import { residentMegabytes } from '../measure/resident.ts';
+import { startProgram } from '../program.ts';
 
 const BATCH = 100;
 const TAIL_KEEP = 100;
@@ -85,5 +86,7 @@ async function read(messages: number): Promise<void> {
   });
 }
 
-const { values } = parseArgs({ options: { messages: { type: 'string', default: '100000' } } });
-await read(Number(values.messages));
+const options = startProgram('archive', {
+  messages: flag(whole, '100000', 'archived messages'),
+});
+await read(options.messages);

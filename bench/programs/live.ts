@@ -3,15 +3,15 @@
  * markdown for docs/benchmarks.md. Fails unless each reader gets each token once and in order.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Subject } from './applications/subjects.ts';
-import { parseOptions, USAGE } from './live/options.ts';
-import { CALLS_A_SECOND } from './live/plain.ts';
-import { SPREAD_MS, TOKENS_A_SECOND } from './live/turn.ts';
-import { startProgram } from './program.ts';
-import { BESIDE_COLUMNS, LIVE_COLUMNS } from './report/columns.ts';
-import { comparison, guarantees, progressLine, sourceLine } from './report/markdown.ts';
-import { inOrderOf, Runner, sampled, type Measurement, type Participant } from './runner.ts';
-import { fastpaca } from './subjects/fastpaca.ts';
+import type { Subject } from '../applications/subjects.ts';
+import { FLAGS, optionsOf } from '../live/options.ts';
+import { CALLS_A_SECOND } from '../live/plain.ts';
+import { SPREAD_MS, TOKENS_A_SECOND } from '../live/turn.ts';
+import { checked, startProgram } from '../program.ts';
+import { BESIDE_COLUMNS, LIVE_COLUMNS } from '../report/columns.ts';
+import { comparison, guarantees, progressLine, sourceLine } from '../report/markdown.ts';
+import { inOrderOf, Runner, sampled, type Measurement, type Participant } from '../runner.ts';
+import { fastpaca } from '../subjects/fastpaca.ts';
 
 /** Largest load of the warm-up. */
 const WARM_UP = { answers: 100, tokens: 100 };
@@ -20,7 +20,7 @@ const OVERDUE_MS = 300_000;
 
 type Size = Record<'answers' | 'tokens', number>;
 
-const options = startProgram(USAGE, parseOptions);
+const options = checked(() => optionsOf(startProgram('live', FLAGS)));
 const { subjects, loads, runs, tokens, nodes, isBeside } = options;
 const runner = new Runner({ ...options, store: fastpaca(), env: {} });
 /** Processes that make the plain calls of --beside. */
@@ -63,11 +63,14 @@ for (const subject of subjects) {
   if (isBeside) neighbours.set(participant, await start({ ...subject, program: 'plain' }));
 }
 for (const participant of participants) {
-  const { subject, errors } = await measure(participant, {
-    answers: Math.min(WARM_UP.answers, Math.max(...loads)),
-    tokens: Math.min(WARM_UP.tokens, tokens),
-  });
-  if (errors.length > 0) throw new Error(`${subject} failed in the warm-up: ${errors[0]}`);
+  const end = performance.now() + options.warmup * 1000;
+  while (performance.now() < end) {
+    const { subject, errors } = await measure(participant, {
+      answers: Math.min(WARM_UP.answers, Math.max(...loads)),
+      tokens: Math.min(WARM_UP.tokens, tokens),
+    });
+    if (errors.length > 0) throw new Error(`${subject} failed in the warm-up: ${errors[0]}`);
+  }
 }
 const columns = isBeside ? BESIDE_COLUMNS : LIVE_COLUMNS;
 const measurements: Measurement[] = [];

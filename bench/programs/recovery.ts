@@ -3,12 +3,14 @@
  * founding from empty disks, restart of all nodes over stored messages, time without leaders after kill -9.
  * `npm run bench -- recovery [--kills 20] [--messages 100000]`. Prints a markdown table for docs/benchmarks.md.
  */
-import { parseArgs } from 'node:util';
-import { call, ClusterProcesses, until } from '../test/support/processes.ts';
+import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
+import { flag, whole } from '../flags.ts';
+import { startProgram } from '../program.ts';
 
-const { values } = parseArgs({ options: { kills: { type: 'string', default: '20' }, messages: { type: 'string', default: '100000' } } });
-const kills = Number(values.kills);
-const messageCount = Number(values.messages);
+const { kills, messages: messageCount } = startProgram('recovery', {
+  kills: flag(whole, '20', 'nodes that are killed, one after the other'),
+  messages: flag(whole, '100000', 'stored messages'),
+});
 
 interface GroupView {
   readonly id: number;

@@ -1,27 +1,21 @@
 /** Times the queries of docs/analytics.md on archives of several sizes. Postgres has its default settings. */
 import assert from 'node:assert/strict';
-import { parseArgs } from 'node:util';
 import pg from 'pg';
-import { prepareArchive } from '../archiver/migrations.ts';
-import { stopSampling } from '../archiver/statistics.ts';
-import { QUESTIONS } from '../test/archiver/questions.ts';
-import { archiveShop, MESSAGES_EACH } from '../test/archiver/shop.ts';
-import { PostgresServer } from '../test/support/postgres.ts';
-import { startProgram, wholes } from './program.ts';
+import { prepareArchive } from '../../archiver/migrations.ts';
+import { stopSampling } from '../../archiver/statistics.ts';
+import { QUESTIONS } from '../../test/archiver/questions.ts';
+import { archiveShop, MESSAGES_EACH } from '../../test/archiver/shop.ts';
+import { PostgresServer } from '../../test/support/postgres.ts';
+import { atLeast, flag, listOf, optional } from '../flags.ts';
+import { startProgram } from '../program.ts';
+import { median } from '../report/summary.ts';
+import { printHead, printRow } from '../report/table.ts';
 
-const USAGE =
-  'npm run bench -- sql [--messages 100000,1000000] [--postgres FOLDER_OF_ITS_PROGRAMS]';
 const RUNS = 3;
 
-const { sizes, bin } = startProgram(USAGE, (args) => {
-  const { values } = parseArgs({
-    args,
-    options: {
-      messages: { type: 'string', default: '100000,1000000' },
-      postgres: { type: 'string' },
-    },
-  });
-  return { sizes: wholes('messages', values.messages, 10_000), bin: values.postgres };
+const { messages: sizes, postgres: bin } = startProgram('sql', {
+  messages: flag(listOf(atLeast(10_000)), '100000,1000000', 'sizes of the archive'),
+  postgres: optional(String, 'folder of the programs of Postgres'),
 });
 
 async function medianMs(client: pg.Client, sql: string): Promise<number> {
@@ -32,10 +26,10 @@ async function medianMs(client: pg.Client, sql: string): Promise<number> {
     times.push(performance.now() - start);
     assert.ok(rows.length > 0, `no rows for ${sql}`);
   }
-  return Math.round(times.toSorted((a, b) => a - b)[RUNS >> 1] ?? 0);
+  return median(times) ?? NaN;
 }
 
-const results: Record<string, Record<string, number>> = {};
+const results: Record<string, number[]> = {};
 for (const messages of sizes) {
   const server = await PostgresServer.start({ bin });
   const client = new pg.Client(server.url);
@@ -47,10 +41,11 @@ for (const messages of sizes) {
     // As autovacuum would, which must not run beside the queries.
     await client.query('VACUUM ANALYZE');
     for (const { question, sql } of QUESTIONS)
-      (results[question] ??= {})[`ms at ${messages}`] = await medianMs(client, sql);
+      (results[question] ??= []).push(await medianMs(client, sql));
   } finally {
     await client.end();
     await server.remove();
   }
 }
-console.table(results);
+printHead('Question', ...sizes.map((messages) => `ms at ${messages}`));
+for (const [question, times] of Object.entries(results)) printRow(question, ...times);

@@ -9,25 +9,27 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
-import { isDeepStrictEqual, parseArgs } from 'node:util';
-import { dialectOf } from '../src/base/dialects.ts';
-import type { JsonObject } from '../src/base/json.ts';
-import { call, ClusterProcesses } from '../test/support/processes.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { dialectOf } from '../../src/base/dialects.ts';
+import type { JsonObject } from '../../src/base/json.ts';
+import { call, ClusterProcesses } from '../../test/support/processes.ts';
+import { operand, optional, toggle } from '../flags.ts';
+import { refuse, startProgram } from '../program.ts';
 import {
   continuation,
   conversationsIn,
   MESSAGES,
   renamesCall,
   type Exchange,
-} from './recordings/cassettes.ts';
+} from '../recordings/cassettes.ts';
 import {
   isAnswered,
   judgeAnswer,
   judgeSentBack,
   objects,
   programChange,
-} from './recordings/judge.ts';
-import { endsWith, judgeBlocksSentBack, judgeRepeatedIds } from './recordings/messages.ts';
+} from '../recordings/judge.ts';
+import { endsWith, judgeBlocksSentBack, judgeRepeatedIds } from '../recordings/messages.ts';
 
 const UNEXPLAINED = 'UNEXPLAINED';
 const LAST_QUESTION = { role: 'user', content: 'One more question.' };
@@ -44,15 +46,11 @@ interface Played {
   readonly answer: { readonly status: number; readonly text: string };
 }
 
-const { values, positionals } = parseArgs({
-  allowPositionals: true,
-  options: { verbose: { type: 'boolean' }, help: { type: 'boolean' } },
+const options = startProgram('recordings FOLDER', {
+  folder: operand(optional(String, 'folder with cassettes, such as the tests of pydantic-ai')),
+  verbose: toggle('names the exchanges of each class'),
 });
-const [folder] = positionals;
-if (folder === undefined) {
-  console.log('npm run bench -- recordings FOLDER [--verbose]');
-  process.exit(values.help ? 0 : 2);
-}
+const folder = options.folder ?? refuse('Name a folder with cassettes.');
 
 /** Names of the exchanges, by topic and class. */
 const classes = new Map<string, string[]>();
@@ -225,7 +223,7 @@ console.log(`${count} exchanges with ${hosts.size} hosts`);
 for (const key of [...classes.keys()].toSorted()) {
   const names = classes.get(key) ?? [];
   console.log(`${String(names.length).padStart(5)}  ${key}`);
-  if (values.verbose || key.endsWith(UNEXPLAINED))
+  if (options.verbose || key.endsWith(UNEXPLAINED))
     for (const name of names) console.log(`         ${name}`);
 }
 if (count === 0 || [...classes.keys()].some((key) => key.endsWith(UNEXPLAINED)))

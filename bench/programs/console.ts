@@ -1,14 +1,13 @@
 /**
- * Times the console's list, and a long conversation, in Chromium on a real node:
- *
- *   npm run bench -- console [--conversations 20000] [--messages 10000]
+ * Times the console's list, and a long conversation, in Chromium on a real node.
  */
-import { parseArgs } from 'node:util';
 import type { Page } from 'playwright-core';
-import { createClient, type Client } from '../sdk/src/index.ts';
-import { inTurns } from '../src/base/in-turns.ts';
-import { launchChromium } from '../test/support/chromium.ts';
-import { ClusterProcesses } from '../test/support/processes.ts';
+import { createClient, type Client } from '../../sdk/src/index.ts';
+import { inTurns } from '../../src/base/in-turns.ts';
+import { launchChromium } from '../../test/support/chromium.ts';
+import { ClusterProcesses } from '../../test/support/processes.ts';
+import { flag, whole } from '../flags.ts';
+import { startProgram } from '../program.ts';
 
 const WAIT_MS = 60_000;
 const ROUNDS = 5;
@@ -36,11 +35,9 @@ async function timePage(page: Page, url: string, selector: string, text: string)
   return Math.round(performance.now() - start);
 }
 
-const { values } = parseArgs({
-  options: {
-    conversations: { type: 'string', default: '20000' },
-    messages: { type: 'string', default: '10000' },
-  },
+const options = startProgram('console', {
+  conversations: flag(whole, '20000', 'stored conversations'),
+  messages: flag(whole, '10000', 'messages of the newest one'),
 });
 const browser = await launchChromium();
 const cluster = await ClusterProcesses.start(1);
@@ -49,10 +46,12 @@ try {
   const client = createClient({ baseUrl: url });
   // The page's own policy would refuse the condition that is waited for.
   const page = await browser.newPage({ bypassCSP: true });
-  const numbers = Array.from({ length: Number(values.conversations) - 1 }, (_, n) => n);
+  const numbers = Array.from({ length: options.conversations - 1 }, (_, n) => n);
   await inTurns(numbers, WRITERS, (n) => fill(client, `chat-${n}`, 1, n % 1000));
-  await fill(client, 'long', Number(values.messages) / 2, 0);
-  console.log(`${values.conversations} conversations, the newest with ${values.messages} messages`);
+  await fill(client, 'long', options.messages / 2, 0);
+  console.log(
+    `${options.conversations} conversations, the newest with ${options.messages} messages`,
+  );
   for (const [name, link, selector, text] of [
     ['the list, with costs', '', '.talks td', '$'],
     ['the conversation', '#/conversations/long', '.message', 'Which of the bicycles'],

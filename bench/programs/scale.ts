@@ -1,21 +1,18 @@
 /**
  * One node with few and with many conversations: its start, its first listing by time, and turns
  * in conversations that are not cached. Linux only.
- * `npm run bench -- scale [--dir DIR] [--contexts 20000,200000] [--against ../before] [--runs 5]`
- *
- * `--dir` keeps the filled data for the next call.
  * Each run starts on a copy, with its files in the page cache.
  */
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { parseArgs } from 'node:util';
-import { groupOf } from '../src/base/constants.ts';
-import { inTurns } from '../src/base/in-turns.ts';
-import { Storage } from '../src/storage/index.ts';
-import { turns } from './applications/fastpaca.ts';
-import type { Application } from './applications/types.ts';
+import { groupOf } from '../../src/base/constants.ts';
+import { inTurns } from '../../src/base/in-turns.ts';
+import { Storage } from '../../src/storage/index.ts';
+import { turns } from '../applications/fastpaca.ts';
+import type { Application } from '../applications/types.ts';
+import { atLeast, flag, listOf, optional, PROFILE, whole } from '../flags.ts';
 import {
   awaitCompactions,
   copyData,
@@ -24,11 +21,14 @@ import {
   sample,
   withNode,
   writeRows,
-} from './measure/data-directory.ts';
-import { median } from './report/summary.ts';
-import type { RunningSubject } from './subjects/types.ts';
+} from '../measure/data-directory.ts';
+import { refuse, startProgram } from '../program.ts';
+import { median } from '../report/summary.ts';
+import { printHead, rowOf } from '../report/table.ts';
+import { inOrderOf } from '../runner.ts';
+import { HERE } from '../subjects/fastpaca.ts';
+import type { RunningSubject } from '../subjects/types.ts';
 
-const HERE = resolve(import.meta.dirname, '..');
 const MESSAGES = 40;
 const MESSAGE_BYTES = 200;
 const WORKERS = 16;
@@ -46,21 +46,14 @@ const COLUMNS = {
 
 type Figures = Record<keyof typeof COLUMNS, number>;
 
-const { values } = parseArgs({
-  options: {
-    dir: { type: 'string' },
-    contexts: { type: 'string', default: '20000,200000' },
-    against: { type: 'string' },
-    runs: { type: 'string', default: '5' },
-    turns: { type: 'string', default: '10000' },
-    profile: { type: 'string' },
-  },
+const options = startProgram('scale', {
+  contexts: flag(listOf(whole), '20000,200000', 'stored conversations'),
+  against: optional(String, 'another checkout, which is measured too'),
+  runs: flag(whole, '5', 'interleaved runs'),
+  turns: flag(atLeast(2), '10000', 'turns, of which a fifth warm the node'),
+  dir: optional(String, 'folder that keeps the filled data for the next time'),
+  profile: PROFILE,
 });
-
-function positive(name: string, text: string): number {
-  if (!/^[1-9]\d*$/.test(text)) throw new Error(`--${name} is ${text}. Pass a positive integer.`);
-  return Number(text);
-}
 
 /** Ids in no order, like UUIDs. Sorted ones would spare LevelDB most of its compactions. */
 function idsOf(length: number, stride = 1): string[] {
@@ -131,7 +124,7 @@ async function measure(root: string, contexts: number): Promise<Figures> {
   const bytes = copyData(join(dir, `${contexts}`, 'node-1'), join(directory, 'node-1'));
   const start = performance.now();
   return withNode(
-    { root, directory, env: {}, profileDirectory: values.profile ?? null },
+    { root, directory, env: {}, profileDirectory: options.profile ?? null },
     async (node) => ({
       startSeconds: (performance.now() - start) / 1000,
       listingSeconds: await listingSeconds(node),
@@ -142,11 +135,9 @@ async function measure(root: string, contexts: number): Promise<Figures> {
 }
 
 function row(root: string, contexts: number, all: readonly Figures[]): string {
-  const cells = (Object.keys(COLUMNS) as (keyof Figures)[]).map((name) => {
-    const value = median(all.map((figures) => figures[name])) ?? NaN;
-    return value.toFixed(value < 100 ? 2 : 0);
-  });
-  return `| ${[root === HERE ? 'this' : values.against, contexts, ...cells].join(' | ')} |`;
+  const names = Object.keys(COLUMNS) as (keyof Figures)[];
+  const medians = names.map((name) => median(all.map((figures) => figures[name])));
+  return rowOf([root === HERE ? 'this' : options.against, String(contexts), ...medians]);
 }
 
 async function main(): Promise<void> {
@@ -154,33 +145,25 @@ async function main(): Promise<void> {
     const directory = join(dir, `${contexts}`);
     if (!fs.existsSync(join(directory, 'filled'))) await fill(directory, contexts);
   }
-  const roots = values.against === undefined ? [HERE] : [resolve(values.against), HERE];
+  const roots = options.against === undefined ? [HERE] : [resolve(options.against), HERE];
   const points = roots.flatMap((root) =>
     sizes.map((contexts) => ({ root, contexts, all: [] as Figures[] })),
   );
   for (let run = 1; run <= runs; run++) {
-    for (const { root, contexts, all } of run % 2 === 1 ? points : points.toReversed()) {
+    for (const { root, contexts, all } of inOrderOf(run, points)) {
       all.push(await measure(root, contexts));
       console.error(`run ${run}: ${row(root, contexts, all.slice(-1))}`);
     }
   }
-  const titles = Object.values(COLUMNS);
-  console.log(`| Checkout | Conversations | ${titles.join(' | ')} |`);
-  console.log(`|---|--:|${'--:|'.repeat(titles.length)}`);
+  printHead('Checkout', 'Conversations', ...Object.values(COLUMNS));
   for (const { root, contexts, all } of points) console.log(row(root, contexts, all));
 }
 
-const sizes = values.contexts.split(',').map((text) => positive('contexts', text));
-const runs = positive('runs', values.runs);
-const turnCount = positive('turns', values.turns);
-if (turnCount < 2 || turnCount > Math.min(...sizes)) {
-  throw new Error(`--turns is ${turnCount}. Pass at least 2, and at most the least --contexts.`);
-}
-const dir = resolve(values.dir ?? fs.mkdtempSync(join(tmpdir(), 'fastpaca-bench-')));
+const { contexts: sizes, runs, turns: turnCount } = options;
+if (turnCount > Math.min(...sizes)) refuse('--turns must not exceed --contexts');
+const dir = resolve(options.dir ?? fs.mkdtempSync(join(tmpdir(), 'fastpaca-bench-')));
 process.on('exit', () => {
-  const temporary = values.dir === undefined ? dir : join(dir, 'run');
+  const temporary = options.dir === undefined ? dir : join(dir, 'run');
   fs.rmSync(temporary, { recursive: true, force: true, maxRetries: 10 });
 });
-// Nodes are killed as this process exits, which a signal alone would not make it do.
-for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130));
 await main();

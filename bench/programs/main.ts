@@ -3,13 +3,13 @@
  * and prints medians as markdown. `--help` lists the options; scenarios.ts has the scenarios.
  */
 import { writeFileSync } from 'node:fs';
-import { Passes } from './applications/passes.ts';
-import { parseOptions, USAGE } from './options.ts';
-import { startProgram } from './program.ts';
-import { LOAD_COLUMNS, PAGE_COLUMNS } from './report/columns.ts';
-import { comparison, guarantees, sourceLine } from './report/markdown.ts';
-import { writeChart, writeSection } from './report/page.ts';
-import type { Measurement } from './runner.ts';
+import { Passes } from '../applications/passes.ts';
+import { FLAGS, optionsOf } from '../options.ts';
+import { checked, startProgram } from '../program.ts';
+import { LOAD_COLUMNS, PAGE_COLUMNS } from '../report/columns.ts';
+import { comparison, guarantees, sourceLine } from '../report/markdown.ts';
+import { writeChart, writeSection } from '../report/page.ts';
+import type { Measurement } from '../runner.ts';
 
 /** Arguments that repeat one scenario of this run. */
 function argumentsOf(name: string): string[] {
@@ -18,25 +18,20 @@ function argumentsOf(name: string): string[] {
   return ['--scenario', name, ...process.argv.slice(2).filter(isKept)];
 }
 
-const options = startProgram(USAGE, parseOptions);
+const options = checked(() => optionsOf(startProgram('[NAME]', FLAGS)));
 const measured: Record<string, Measurement[]> = {};
 for (const chosen of options.comparisons) {
   const { name, title, chart } = chosen.scenario;
   const { measurements, participants } = await new Passes({ ...options, ...chosen }).run();
-  const section = (columns: typeof LOAD_COLUMNS): string =>
-    [
-      `### ${title}`,
-      comparison(measurements, 'Load', columns),
-      guarantees(participants, 'State of an acknowledged message'),
-      sourceLine(options.runs, options.seconds, argumentsOf(name)),
-    ].join('\n\n');
-  console.log(`\n${section(LOAD_COLUMNS)}`);
+  const source = sourceLine(options.runs, options.seconds, argumentsOf(name));
+  console.log(`\n### ${title}\n\n${comparison(measurements, 'Load', LOAD_COLUMNS)}\n`);
+  console.log(`${guarantees(participants, 'State of an acknowledged message')}\n\n${source}`);
   // After each scenario, so that an interrupted run keeps its results.
   measured[name] = measurements;
   if (options.out !== undefined) writeFileSync(options.out, JSON.stringify(measured, null, 1));
   if (measurements.some(({ errors }) => errors.length > 0)) process.exitCode = 1;
   if (options.writesDocs && chart !== undefined) {
-    writeSection(name, section(PAGE_COLUMNS));
+    writeSection(name, `${comparison(measurements, 'Load', PAGE_COLUMNS)}\n\n${source}`);
     writeChart(name, measurements, chart);
   }
 }

@@ -7,12 +7,17 @@
  * began to hand over, and so refuses proposals, or was seen to lose the group, until a node became its next leader.
  */
 import { readFile } from 'node:fs/promises';
-import { parseArgs } from 'node:util';
-import { call, ClusterProcesses, until } from '../test/support/processes.ts';
-import { assertNothingLost, createContexts, Writers } from '../test/support/retrying.ts';
+import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
+import { assertNothingLost, createContexts, Writers } from '../../test/support/retrying.ts';
+import { atLeast, flag, whole } from '../flags.ts';
+import { startProgram } from '../program.ts';
 
-const { values } = parseArgs({ options: { rounds: { type: 'string', default: '3' }, writers: { type: 'string', default: '64' }, pause: { type: 'string', default: '10' } } });
-const rounds = Number(values.rounds);
+const options = startProgram('rolling', {
+  rounds: flag(whole, '3', 'restarts of each node'),
+  writers: flag(whole, '64', 'writers at once'),
+  pause: flag(atLeast(0), '10', 'milliseconds between the requests of a writer'),
+});
+const rounds = options.rounds;
 
 interface LogLine {
   readonly type: string;
@@ -82,7 +87,7 @@ try {
       return counts.reduce((a, b) => a + b, 0) >= 257 && Math.max(...counts) - Math.min(...counts) <= 2;
     });
   await spread();
-  const writers = new Writers(urls, await createContexts(urls[0] ?? '', 'rolling', Number(values.writers)), Number(values.pause));
+  const writers = new Writers(urls, await createContexts(urls[0] ?? '', 'rolling', options.writers), options.pause);
   await until('appends to flow', () => writers.count > 1000);
   const began = Date.now();
   const acked = writers.count;
@@ -114,7 +119,7 @@ try {
   const why = [...retries].map(([cause, count]) => `${count} ${cause}`).join(', ');
   rows.push(
     `| restarts, one node after the other | ${rounds * 3} in ${Math.round(seconds)} s |`,
-    `| requests of ${values.writers} writers (a tenth are reads) | ${requests.toLocaleString('en')}, ${Math.round(during / seconds).toLocaleString('en')} appends/s |`,
+    `| requests of ${options.writers} writers (a tenth are reads) | ${requests.toLocaleString('en')}, ${Math.round(during / seconds).toLocaleString('en')} appends/s |`,
     `| of these sent again | ${[...retries.values()].reduce((a, b) => a + b, 0)}${why === '' ? '' : ` (${why})`} |`,
     `| failed, lost, or reads that missed an acknowledged message | ${failures.length}, 0, ${writers.staleReads.length} |`,
     `| a request took, retries included | p50 ${ms(quantile(durations, 0.5))}, p99 ${ms(quantile(durations, 0.99))}, max ${ms(durations.at(-1) ?? NaN)} |`,

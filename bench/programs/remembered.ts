@@ -3,59 +3,54 @@
  * and `summary`, without and with recall. bench/remembered/README.md has the method.
  */
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
-import { readConversations } from '../scripts/replay-file.ts';
-import { createClient, type Client, type Settings } from '../sdk/src/index.ts';
-import { counted } from '../src/base/amounts.ts';
-import { messageOf } from '../src/base/errors.ts';
-import { speakerNamed } from '../src/base/roles.ts';
-import { ClusterProcesses } from '../test/support/processes.ts';
-import { startProgram, whole } from './program.ts';
-import { factsOf, spread, type Said } from './remembered/facts.ts';
-import { play, type Story } from './remembered/play.ts';
-import { startStandIn } from './remembered/stand-in.ts';
+import { readConversations } from '../../scripts/replay-file.ts';
+import { createClient, type Client, type Settings } from '../../sdk/src/index.ts';
+import { counted } from '../../src/base/amounts.ts';
+import { messageOf } from '../../src/base/errors.ts';
+import { speakerNamed } from '../../src/base/roles.ts';
+import { ClusterProcesses } from '../../test/support/processes.ts';
+import { atLeast, flag, operand, optional, whole, type Values } from '../flags.ts';
+import { checked, refuse, startProgram } from '../program.ts';
+import { factsOf, spread, type Said } from '../remembered/facts.ts';
+import { play, type Story } from '../remembered/play.ts';
+import { startStandIn } from '../remembered/stand-in.ts';
+import { printHead, printRow } from '../report/table.ts';
 
-const USAGE = `npm run bench -- remembered [FILE.jsonl] [options]
-  --url URL --model NAME  a server with OpenAI's API, and its model that writes the summaries;
-                          the key is FASTPACA_UPSTREAM_KEY (default: a stand-in, not a model)
-  --budget N              token budget (4000; 500 without a file)
-  --recall N              recall_tokens (a quarter of the budget)
-  --join N                conversations that are played as one context (1; all without a file)
-  --contexts N            contexts at most (10)
-  --wait N                seconds that one summary may take (120)`;
-const SAMPLE = join(import.meta.dirname, '../samples/conversations.jsonl');
+const SAMPLE = join(import.meta.dirname, '../../samples/conversations.jsonl');
 /** Of each context. Each costs a write and a read. */
 const FACTS_MAX = 100;
 const LOG_LINES = 3;
 
-function parse(args: string[]) {
-  const text = { type: 'string' } as const;
-  const names = { url: text, model: text, budget: text, recall: text, join: text };
-  const options = { ...names, contexts: text, wait: text };
-  const { values, positionals } = parseArgs({ args, allowPositionals: true, options });
-  const [file, second] = positionals;
-  if (second !== undefined) throw new Error(`Give one file; "${second}" is a second one.`);
-  const { url, model } = values;
+const FLAGS = {
+  file: operand(optional(String, "conversations as JSONL (the project's sample)")),
+  url: optional(String, "server with OpenAI's API, whose key is FASTPACA_UPSTREAM_KEY"),
+  model: optional(String, 'its model that writes the summaries (a stand-in, not a model)'),
+  budget: optional(atLeast(100), 'token budget (4000; 500 without a file)'),
+  recall: optional(whole, 'recall_tokens (a quarter of the budget)'),
+  join: optional(whole, 'conversations that are played as one context (1; all without a file)'),
+  contexts: flag(whole, '10', 'contexts at most'),
+  wait: flag(whole, '120', 'seconds that one summary may take'),
+};
+
+function optionsOf(values: Values<typeof FLAGS>) {
+  const { file, url, model } = values;
   if ((url === undefined) !== (model === undefined)) throw new Error('Give --url with --model.');
   if (url !== undefined && !/^https?:$/.test(URL.parse(url)?.protocol ?? '')) {
     throw new Error(`--url: "${url}" is no URL such as http://127.0.0.1:8080/v1`);
   }
-  const budget = whole('budget', values.budget ?? (file === undefined ? '500' : '4000'), 100);
-  const recall = whole('recall', values.recall ?? String(budget >> 2));
+  const budget = values.budget ?? (file === undefined ? 500 : 4000);
+  const recall = values.recall ?? budget >> 2;
   if (2 * recall > budget) throw new Error(`--recall (${recall}) is above half of the budget.`);
   return {
-    file,
-    url,
-    model,
+    ...values,
     budget,
     recall,
-    join: whole('join', values.join ?? (file === undefined ? '100' : '1')),
-    contexts: whole('contexts', values.contexts ?? '10'),
-    waitMs: 1000 * whole('wait', values.wait ?? '120'),
+    join: values.join ?? (file === undefined ? 100 : 1),
+    waitMs: 1000 * values.wait,
   };
 }
 
-const options = startProgram(USAGE, parse);
+const options = checked(() => optionsOf(startProgram('remembered [FILE]', FLAGS)));
 
 /** Joined conversations have the system messages of the first. */
 async function readStories(): Promise<Story[]> {
@@ -86,8 +81,8 @@ async function printTable(client: Client, stories: readonly Story[]): Promise<vo
     `${options.file ?? "The project's sample"}: ${counted(total, 'value')} in ${contexts}`,
   );
   console.log(`token_budget ${budget}, recall_tokens ${options.recall}`);
-  console.log(`Summaries: ${model ?? 'a stand-in, not a model. It lists the newest values.'}\n`);
-  console.log('| Window | Unasked | Asked for |\n|---|--:|--:|');
+  console.log(`Summaries: ${model ?? 'a stand-in, not a model. It lists the newest values.'}`);
+  printHead('Window', 'Unasked', 'Asked for');
   for (const recall of [0, options.recall]) {
     for (const strategy of ['last_n', 'summary'] as const) {
       const settings: Settings = {
@@ -102,15 +97,12 @@ async function printTable(client: Client, stories: readonly Story[]): Promise<vo
         sums.asked += kept.asked;
       }
       const name = `\`${strategy}\`${recall === 0 ? '' : ' and recall'}`;
-      console.log(`| ${name} | ${share(sums.unasked)} | ${share(sums.asked)} |`);
+      printRow(name, share(sums.unasked), share(sums.asked));
     }
   }
 }
 
-const given = await readStories().catch((error: unknown) => {
-  console.error(messageOf(error));
-  process.exit(2);
-});
+const given = await readStories().catch(refuse);
 const standIn = options.url === undefined ? await startStandIn() : null;
 const key = standIn === null ? process.env['FASTPACA_UPSTREAM_KEY'] : undefined;
 const cluster = await ClusterProcesses.start(1, {

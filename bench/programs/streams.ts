@@ -7,15 +7,16 @@ import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
 import { Agent, request } from 'undici';
-import { call, ClusterProcesses, until } from '../test/support/processes.ts';
-import { atRate } from './load/loops.ts';
-import { whole } from './program.ts';
+import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
+import { flag, whole } from '../flags.ts';
+import { atRate } from '../load/loops.ts';
+import { startProgram } from '../program.ts';
 
-const { values } = parseArgs({ options: { subscribers: { type: 'string', default: '2000' }, seconds: { type: 'string', default: '10' } } });
-const SUBSCRIBERS = whole('subscribers', values.subscribers);
-const SECONDS = whole('seconds', values.seconds);
+const { subscribers: SUBSCRIBERS, seconds: SECONDS } = startProgram('streams', {
+  subscribers: flag(whole, '2000', 'subscribers at most'),
+  seconds: flag(whole, '10', 'length of each load'),
+});
 const STAMP = Buffer.from('sent:');
 
 let url = '';

@@ -1,16 +1,17 @@
 /** Bytes that a call at an application's URL leaves on a node and in Postgres, hot and cold. */
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
-import { parseArgs } from 'node:util';
 import { Level } from 'level';
-import { GROUP_COUNT } from '../src/base/constants.ts';
-import { inTurns } from '../src/base/in-turns.ts';
-import { readGroup, Space } from '../src/storage/disk-format.ts';
-import { say, serveModel } from '../test/support/model/index.ts';
-import { PostgresServer } from '../test/support/postgres.ts';
-import { call, ClusterProcesses, until, type NodeProcess } from '../test/support/processes.ts';
-import { proseWriter } from './load/prose.ts';
-import { named, startProgram, whole } from './program.ts';
+import { GROUP_COUNT } from '../../src/base/constants.ts';
+import { inTurns } from '../../src/base/in-turns.ts';
+import { readGroup, Space } from '../../src/storage/disk-format.ts';
+import { say, serveModel } from '../../test/support/model/index.ts';
+import { PostgresServer } from '../../test/support/postgres.ts';
+import { call, ClusterProcesses, until, type NodeProcess } from '../../test/support/processes.ts';
+import { flag, someOf, whole } from '../flags.ts';
+import { proseWriter } from '../load/prose.ts';
+import { startProgram } from '../program.ts';
+import { printHead, printRow } from '../report/table.ts';
 
 const KINDS = [
   { name: 'short-prompt', turns: 1, promptLength: 1000, imageBytes: 0 },
@@ -25,20 +26,12 @@ const ANSWER_LENGTH = 600;
 const USERS = 200;
 const CHATS_AT_ONCE = 16;
 const WAIT_MS = 600_000;
-const NAMES = KINDS.map(({ name }) => name).join();
-const USAGE = `npm run bench -- sizing [--calls 1000] [--only ${NAMES}]`;
 const TABLE_BYTES = `SELECT sum(pg_total_relation_size(oid)) AS value FROM pg_class
   WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace`;
 
-const options = startProgram(USAGE, (args) => {
-  const { values } = parseArgs({
-    args,
-    options: {
-      calls: { type: 'string', default: '1000' },
-      only: { type: 'string', default: NAMES },
-    },
-  });
-  return { calls: whole('calls', values.calls), kinds: named('only', values.only, KINDS) };
+const options = startProgram('sizing', {
+  calls: flag(whole, '1000', 'calls of each kind'),
+  only: someOf(KINDS, 'kinds of conversation'),
 });
 const prose = proseWriter();
 const model = await serveModel((seen) => say(seen, prose(ANSWER_LENGTH)));
@@ -119,9 +112,8 @@ async function measure(node: NodeProcess, kind: Kind): Promise<string[]> {
   return [...hot, ...cold].map((bytes) => (bytes / calls / 1000).toFixed(2));
 }
 
-console.log('| KB for each call | Hot: node | Hot: Postgres | Cold: node | Cold: Postgres |');
-console.log('|---|--:|--:|--:|--:|');
-for (const kind of options.kinds) {
+printHead('KB for each call', 'Hot: node', 'Hot: Postgres', 'Cold: node', 'Cold: Postgres');
+for (const kind of options.only) {
   await postgres.query('DROP SCHEMA public CASCADE; CREATE SCHEMA public');
   const cluster = await ClusterProcesses.create(1, {
     FASTPACA_UPSTREAM_URL: model.url,
@@ -134,7 +126,7 @@ for (const kind of options.kinds) {
   process.once('exit', () => node.running && void node.kill('SIGKILL'));
   await node.startReady();
   const cells = await measure(node, kind).finally(() => cluster.stop());
-  console.log(`| ${kind.name} | ${cells.join(' | ')} |`);
+  printRow(kind.name, ...cells);
 }
 model.close();
 await postgres.remove();

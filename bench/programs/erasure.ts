@@ -1,22 +1,22 @@
 /**
  * Erases users with ten conversations each, on three real nodes with Postgres and default settings:
  * several in a row, one beside appends, and one right after the restore of a backup.
- *
- *   npm run bench -- erasure [--conversations 3000] [--users 3] [--skip-restore]
  */
 import assert from 'node:assert/strict';
 import { readdirSync, statSync } from 'node:fs';
 import { loadavg } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
-import { inTurns } from '../src/base/in-turns.ts';
-import { PostgresServer } from '../test/support/postgres.ts';
-import { call, ClusterProcesses, noise, until } from '../test/support/processes.ts';
-import { execute } from '../test/support/programs.ts';
-import { RetryingClient } from '../test/support/retrying.ts';
-import { textOf } from './load/text.ts';
-import { sampleProcesses } from './measure/proc.ts';
+import { inTurns } from '../../src/base/in-turns.ts';
+import { PostgresServer } from '../../test/support/postgres.ts';
+import { call, ClusterProcesses, noise, until } from '../../test/support/processes.ts';
+import { execute } from '../../test/support/programs.ts';
+import { RetryingClient } from '../../test/support/retrying.ts';
+import { flag, toggle, whole } from '../flags.ts';
+import { Latencies } from '../load/latencies.ts';
+import { textOf } from '../load/text.ts';
+import { sampleProcesses } from '../measure/proc.ts';
+import { startProgram } from '../program.ts';
 
 const PER_USER = 10;
 const MESSAGES = 36;
@@ -26,15 +26,11 @@ const POLL_MS = 250;
 const APPEND_PAUSE_MS = 10;
 const WAIT_MS = 900_000;
 
-const { values } = parseArgs({
-  options: {
-    conversations: { type: 'string', default: '3000' },
-    users: { type: 'string', default: '3' },
-    'skip-restore': { type: 'boolean', default: false },
-  },
+const { conversations, users, skipRestore } = startProgram('erasure', {
+  conversations: flag(whole, '3000', 'stored conversations'),
+  users: flag(whole, '3', 'users who are erased in a row'),
+  skipRestore: toggle('leaves out the erasure after a restore'),
 });
-const conversations = Number(values.conversations);
-const users = Number(values.users);
 
 function messageOf(which: number): object {
   const parts = [{ type: 'text', text: textOf(which, MESSAGE_BYTES) }];
@@ -83,18 +79,17 @@ async function erase(cluster: ClusterProcesses, user: number, label: string): Pr
 
 /** Appends to the newer half of the conversations until `work` ends, and prints the latencies. */
 async function appendDuring(cluster: ClusterProcesses, work: Promise<void>): Promise<void> {
-  const times: number[] = [];
+  const times = new Latencies();
   const ended = work.then(() => true);
   while (!(await Promise.race([ended, delay(APPEND_PAUSE_MS, false)]))) {
     const id = `chat-${conversations - 1 - Math.floor((Math.random() * conversations) / 2)}`;
     const start = performance.now();
     const url = `${cluster.node(0).url}/v1/contexts/${id}/messages`;
     assert.equal((await call(url, 'POST', { message: messageOf(0) })).status, 201);
-    times.push(performance.now() - start);
+    times.add(performance.now() - start);
   }
-  times.sort((a, b) => a - b);
-  const [p50, p99] = [0.5, 0.99].map((share) => times[Math.floor(times.length * share)]);
-  console.log(`  ${times.length} appends: p50 ${p50?.toFixed(0)} ms, p99 ${p99?.toFixed(0)} ms`);
+  const { p50, p99 } = times.percentiles() ?? {};
+  console.log(`  ${times.count} appends: p50 ${p50?.toFixed(0)} ms, p99 ${p99?.toFixed(0)} ms`);
 }
 
 /** Runs `work` on three nodes that are not started yet, with an empty archive. */
@@ -132,7 +127,7 @@ await withCluster(async (cluster, postgres) => {
   console.log('without an erasure');
   await appendDuring(cluster, delay(5000));
   await appendDuring(cluster, erase(cluster, users, 'beside appends'));
-  if (values['skip-restore']) return;
+  if (skipRestore) return;
   await fastpaca(['backup', 'backup', '--url', cluster.node(0).url], cluster.dir);
   await Promise.all(cluster.nodes.map((node) => node.kill('SIGKILL')));
   await withCluster(async (restored) => {

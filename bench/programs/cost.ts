@@ -1,9 +1,8 @@
 /**
  * Input cost of a long conversation, as a multiple of the minimum that knows the future. Prints the
- * table of docs/benchmarks.md. Without a file it plays generated conversations of an agent.
+ * table of bench/cost/README.md. Without a file it plays generated conversations of an agent.
  */
-import { parseArgs } from 'node:util';
-import { chatsOf, synthetic } from './chats.ts';
+import { chatsOf, synthetic } from '../chats.ts';
 import {
   billOf,
   minimumOf,
@@ -11,38 +10,30 @@ import {
   type Call,
   type Setting,
   type Subject,
-} from './cost/bill.ts';
-import { Conversation, tokensOf } from './cost/conversation.ts';
-import { langChainSubjects } from './cost/langchain.ts';
-import { parsePrices } from './cost/prices.ts';
-import { SDK_SUBJECTS } from './cost/sdks.ts';
-import { BY_HAND, STORE_SUBJECTS } from './cost/store.ts';
-import { missingPackage } from './packages/index.ts';
+} from '../cost/bill.ts';
+import { Conversation, tokensOf } from '../cost/conversation.ts';
+import { langChainSubjects } from '../cost/langchain.ts';
+import { parsePrices } from '../cost/prices.ts';
+import { SDK_SUBJECTS } from '../cost/sdks.ts';
+import { BY_HAND, STORE_SUBJECTS } from '../cost/store.ts';
+import { flag, operand, optional, whole } from '../flags.ts';
+import { missingPackage } from '../packages/index.ts';
+import { refuse, startProgram } from '../program.ts';
+import { printHead, printRow } from '../report/table.ts';
 
-const USAGE =
-  'npm run bench -- cost [FILE.jsonl] [--budget 32000] [--kept 8000] ' +
-  '[--prices MODEL|WRITE,READ] [--only TEXT]';
-const OPTIONS = {
-  budget: { type: 'string', default: '32000' },
-  kept: { type: 'string', default: '8000' },
-  prices: { type: 'string', default: 'gpt-6-sol' },
-  only: { type: 'string', default: '' },
-} as const;
 const GENERATED = { visits: 40, tokens: 4000 };
 
-function parseTokens(flag: string, text: string): number {
-  if (/^[1-9]\d{0,7}$/.test(text)) return Number(text);
-  throw new Error(`${flag} must be a number of tokens, not "${text}".`);
-}
+const options = startProgram('cost [FILE]', {
+  file: operand(optional(String, 'conversations as JSONL (generated ones)')),
+  budget: flag(whole, '32000', 'token budget'),
+  kept: flag(whole, '8000', 'newest tokens that each window must keep'),
+  prices: flag(parsePrices, 'gpt-6-sol', 'a model, or the cache prices WRITE,READ'),
+  only: optional(String, 'text in the names of the measured subjects'),
+});
 
 async function readArguments(): Promise<{ setting: Setting; subjects: Subject[] }> {
-  const { values, positionals } = parseArgs({ allowPositionals: true, options: OPTIONS });
-  const budget = parseTokens('--budget', values.budget);
-  const kept = parseTokens('--kept', values.kept);
+  const { file, budget, kept, prices, only = '' } = options;
   if (kept >= budget) throw new Error(`--kept (${kept}) must be below --budget (${budget}).`);
-  const prices = parsePrices(values.prices);
-  const [file, second] = positionals;
-  if (second !== undefined) throw new Error(`Give one file; "${second}" is a second one.`);
   const conversation = new Conversation(
     file === undefined
       ? Array.from({ length: GENERATED.visits }, (_, i) => synthetic(GENERATED.tokens, i + 1))
@@ -53,9 +44,9 @@ async function readArguments(): Promise<{ setting: Setting; subjects: Subject[] 
   if (install !== null) process.stderr.write(`LangChain is left out. To add it: ${install}\n`);
   const langChain = install === null ? await langChainSubjects() : [];
   const all = [...STORE_SUBJECTS, ...langChain, ...SDK_SUBJECTS, ...BY_HAND];
-  const subjects = all.filter(({ name }) => name.includes(values.only));
-  if (subjects.length === 0) throw new Error(`No subject has "${values.only}" in its name.`);
-  print(file ?? 'Generated conversations');
+  const subjects = all.filter(({ name }) => name.includes(only));
+  if (subjects.length === 0) throw new Error(`No subject has "${only}" in its name.`);
+  console.log(file ?? 'Generated conversations');
   return { setting: { conversation, budget, kept, prices, isCold: false }, subjects };
 }
 
@@ -78,18 +69,17 @@ function percents(...shares: number[]): string {
   return [...new Set(texts)].join(' / ');
 }
 
-function print(line: string): void {
-  process.stdout.write(`${line}\n`);
-}
-
 async function printTable(setting: Setting, subjects: readonly Subject[]): Promise<void> {
   const { conversation, budget, kept, prices } = setting;
   const least = { warm: minimumOf(setting), cold: minimumOf({ ...setting, isCold: true }) };
-  print(`${conversation.calls.length} calls, ${tokensOf(conversation.log)} tokens`);
-  print(`Budget ${budget}, kept ${kept}, cache write ${prices.write}, cache read ${prices.read}`);
-  print(`Minimum in input tokens: ${least.warm.toFixed(0)} warm, ${least.cold.toFixed(0)} cold\n`);
-  print('| Window | Warm | Cold | Ids shown | Budget filled | Guarantee kept |');
-  print('|---|--:|--:|--:|--:|--:|');
+  console.log(`${conversation.calls.length} calls, ${tokensOf(conversation.log)} tokens`);
+  console.log(
+    `Budget ${budget}, kept ${kept}, cache write ${prices.write}, cache read ${prices.read}`,
+  );
+  console.log(
+    `Minimum in input tokens: ${least.warm.toFixed(0)} warm, ${least.cold.toFixed(0)} cold`,
+  );
+  printHead('Window', 'Warm', 'Cold', 'Ids shown', 'Budget filled', 'Guarantee kept');
   // Subjects of one name are settings of one program. The cheapest counts.
   for (const name of new Set(subjects.map((one) => one.name))) {
     const bills = [];
@@ -103,12 +93,9 @@ async function printTable(setting: Setting, subjects: readonly Subject[]): Promi
       percents(warm.filled, cold.filled),
       percents(warm.guaranteeKept, cold.guaranteeKept),
     ];
-    print(`| ${name} | ${cells.join(' | ')} |`);
+    printRow(name, ...cells);
   }
 }
 
-const given = await readArguments().catch((error: Error) => {
-  process.stderr.write(`${error.message}\nUsage: ${USAGE}\n`);
-  process.exit(2);
-});
+const given = await readArguments().catch(refuse);
 await printTable(given.setting, given.subjects);

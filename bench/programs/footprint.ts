@@ -1,16 +1,16 @@
 /**
  * Bytes written and resident memory of three nodes after a fixed amount of work. Timed windows
  * are too short for this: most bytes are written later, when LevelDB compacts.
- *
- *   npm run bench -- footprint turns|appends COUNT [CHECKOUT]
  */
 import { resolve } from 'node:path';
-import { appends, turns } from './applications/fastpaca.ts';
-import { partition } from './applications/plans.ts';
-import { closedLoop } from './load/loops.ts';
-import { sampleProcesses } from './measure/proc.ts';
-import { Runner } from './runner.ts';
-import { fastpaca, HERE } from './subjects/fastpaca.ts';
+import { appends, turns } from '../applications/fastpaca.ts';
+import { partition } from '../applications/plans.ts';
+import { atLeast, flag, oneOf, operand, optional } from '../flags.ts';
+import { closedLoop } from '../load/loops.ts';
+import { sampleProcesses } from '../measure/proc.ts';
+import { startProgram } from '../program.ts';
+import { Runner } from '../runner.ts';
+import { fastpaca, HERE } from '../subjects/fastpaca.ts';
 
 const MESSAGE_BYTES = 440;
 const WORKERS = 64;
@@ -46,10 +46,9 @@ async function measure(isTurns: boolean, count: number, root: string): Promise<v
   await runner.stop();
 }
 
-const [work, count, root = HERE] = process.argv.slice(2);
-if ((work === 'turns' || work === 'appends') && Number(count) >= STEPS) {
-  await measure(work === 'turns', Number(count), resolve(root));
-} else {
-  console.error('usage: npm run bench -- footprint turns|appends COUNT [CHECKOUT]');
-  process.exitCode = 2;
-}
+const options = startProgram('footprint [WORK] [COUNT] [CHECKOUT]', {
+  work: operand(flag(oneOf(['turns', 'appends']), 'turns', 'turns or appends')),
+  count: operand(flag(atLeast(STEPS), '40000', 'how many')),
+  checkout: operand(optional(String, 'another checkout, which is measured instead')),
+});
+await measure(options.work === 'turns', options.count, resolve(options.checkout ?? HERE));

@@ -1,6 +1,5 @@
 /**
  * One node with a year of cold conversations, and a real Postgres. Linux only.
- * `npm run bench -- year [--contexts 100000,1000000] [--turns 3000]`
  *
  * `--from CHECKOUT` instead upgrades a node of the previous release, whose conversations are hot.
  * Either way the first start builds the indexes while it serves.
@@ -10,16 +9,19 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
-import { inTurns } from '../src/base/in-turns.ts';
-import { PostgresServer, queryOnce } from '../test/support/postgres.ts';
-import { until } from '../test/support/processes.ts';
-import { turns } from './applications/fastpaca.ts';
-import { sample, withNode } from './measure/data-directory.ts';
-import { median } from './report/summary.ts';
-import { HERE } from './subjects/fastpaca.ts';
-import type { RunningSubject } from './subjects/types.ts';
-import { fillYear } from './year/fill.ts';
+import { inTurns } from '../../src/base/in-turns.ts';
+import { PostgresServer, queryOnce } from '../../test/support/postgres.ts';
+import { until } from '../../test/support/processes.ts';
+import { turns } from '../applications/fastpaca.ts';
+import { atLeast, flag, listOf, optional, whole } from '../flags.ts';
+import { timed } from '../load/latencies.ts';
+import { sample, withNode } from '../measure/data-directory.ts';
+import { startProgram } from '../program.ts';
+import { median } from '../report/summary.ts';
+import { printHead, printRow } from '../report/table.ts';
+import { HERE } from '../subjects/fastpaca.ts';
+import type { RunningSubject } from '../subjects/types.ts';
+import { fillYear } from '../year/fill.ts';
 
 const MESSAGES = 40;
 const STARTS = 5;
@@ -34,18 +36,15 @@ const BILL = '/costs?by=day&limit=1000';
 
 type Figures = Record<string, number>;
 
-const { values } = parseArgs({
-  options: {
-    contexts: { type: 'string', default: '100000,1000000' },
-    turns: { type: 'string', default: '3000' },
-    from: { type: 'string' },
-  },
+const {
+  contexts: sizes,
+  turns: turnCount,
+  from,
+} = startProgram('year', {
+  contexts: flag(listOf(atLeast(CONTEXTS_MIN)), '100000,1000000', 'stored conversations'),
+  turns: flag(whole, '3000', 'measured turns'),
+  from: optional(String, 'checkout of the previous release, whose node is upgraded'),
 });
-
-function atLeast(min: number, name: string, text: string): number {
-  if (/^\d+$/.test(text) && Number(text) >= min) return Number(text);
-  throw new Error(`--${name} is ${text}. Pass an integer of at least ${min}.`);
-}
 
 function idsOf(prefix: string, length = SAMPLES): string[] {
   return Array.from({ length }, (_, i) => `${prefix}-${i}`);
@@ -65,12 +64,6 @@ async function get({ urls }: RunningSubject, path: string): Promise<string> {
   const text = await response.text();
   assert.ok(response.ok, `${path} answered ${response.status}: ${text}`);
   return text;
-}
-
-async function timed(work: () => Promise<unknown>): Promise<number> {
-  const start = performance.now();
-  await work();
-  return performance.now() - start;
 }
 
 async function medianMs(items: readonly string[], work: (item: string) => Promise<unknown>) {
@@ -205,21 +198,17 @@ async function measureUpgrade(directory: string, count: number, root: string): P
   return { ...build, ...pages, ...(await withNode(options, (node) => afterStart(node, count))) };
 }
 
-const sizes = values.contexts.split(',').map((text) => atLeast(CONTEXTS_MIN, 'contexts', text));
-const turnCount = atLeast(1, 'turns', values.turns);
 const dir = fs.mkdtempSync(join(tmpdir(), 'fastpaca-bench-'));
 process.on('exit', () => fs.rmSync(dir, { recursive: true, force: true, maxRetries: 10 }));
-// Nodes are killed as this process exits, which a signal alone would not make it do.
-for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(130));
 
 const columns: Figures[] = [];
 for (const count of sizes) {
   const directory = fs.mkdtempSync(join(dir, 'run-'));
-  if (values.from === undefined) columns.push(await measureYear(directory, count));
-  else columns.push(await measureUpgrade(directory, count, resolve(values.from)));
+  if (from === undefined) columns.push(await measureYear(directory, count));
+  else columns.push(await measureUpgrade(directory, count, resolve(from)));
   fs.rmSync(directory, { recursive: true });
 }
-console.log(`| Conversations | ${sizes.join(' | ')} |\n|---|${'--:|'.repeat(sizes.length)}`);
+printHead('Conversations', ...sizes.map(String));
 for (const title of Object.keys(columns[0] ?? {})) {
-  console.log(`| ${title} | ${columns.map((figures) => figures[title]?.toFixed(1)).join(' | ')} |`);
+  printRow(title, ...columns.map((figures) => figures[title]));
 }

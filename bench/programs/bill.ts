@@ -1,16 +1,15 @@
 /**
  * Replays conversations on real nodes with Postgres, times the page "Costs", and compares it, the API,
- * the command line and SQL with the replay's ledger:
- *
- *   npm run bench -- bill [--conversations 10000] [--nodes 1]
+ * the command line and SQL with the replay's ledger.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { parseArgs } from 'node:util';
 import type { Page } from 'playwright-core';
-import * as replays from '../test/service/bill-replay.ts';
-import { launchChromium } from '../test/support/chromium.ts';
-import { PostgresServer } from '../test/support/postgres.ts';
-import { call, ClusterProcesses, type NodeProcess } from '../test/support/processes.ts';
+import * as replays from '../../test/service/bill-replay.ts';
+import { launchChromium } from '../../test/support/chromium.ts';
+import { PostgresServer } from '../../test/support/postgres.ts';
+import { call, ClusterProcesses, type NodeProcess } from '../../test/support/processes.ts';
+import { flag, whole } from '../flags.ts';
+import { startProgram } from '../program.ts';
 
 const WAIT_MS = 300_000;
 const ROUNDS = 5;
@@ -64,17 +63,15 @@ async function assertPage(page: Page, ledger: readonly replays.Entry[]): Promise
   }
 }
 
-const { values } = parseArgs({
-  options: {
-    conversations: { type: 'string', default: '10000' },
-    nodes: { type: 'string', default: '1' },
-  },
+const options = startProgram('bill', {
+  conversations: flag(whole, '10000', 'replayed conversations'),
+  nodes: flag(whole, '1', 'nodes of the store'),
 });
 const browser = await launchChromium();
 const postgres = await PostgresServer.start();
 let cluster: ClusterProcesses | undefined;
 try {
-  cluster = await ClusterProcesses.create(Number(values.nodes), {
+  cluster = await ClusterProcesses.create(options.nodes, {
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: postgres.url,
     FASTPACA_REQUEST_TIMEOUT_MS: '30000',
@@ -84,12 +81,12 @@ try {
   const [first, urls] = [cluster.node(0), cluster.nodes.map(({ url }) => url)];
   // Early, so that the start of the browser's processes is not timed.
   const page = await browser.newPage();
-  const ledger = await replays.replay(urls, Number(values.conversations));
-  console.log(`${values.conversations} conversations, ${ledger.length} calls`);
+  const ledger = await replays.replay(urls, options.conversations);
+  console.log(`${options.conversations} conversations, ${ledger.length} calls`);
   await replays.assertSql(postgres.url, ledger, WAIT_MS);
   console.log(`the page at first:        ${await timePage(page, first)}`);
   for (let round = 1; round <= ROUNDS; round++) {
-    ledger.push(...(await replays.replay(urls, NEW, Number(values.conversations) + round * NEW)));
+    ledger.push(...(await replays.replay(urls, NEW, options.conversations + round * NEW)));
     console.log(`the page after new calls: ${await timePage(page, first)}`);
   }
   await assertPage(page, ledger);

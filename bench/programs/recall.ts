@@ -1,0 +1,28 @@
+/** Hits and times of recall on real nodes, with LoCoMo (Maharana et al., 2024). */
+import { ClusterProcesses } from '../../test/support/processes.ts';
+import { flag, operand, optional, toggle, whole } from '../flags.ts';
+import { refuse, startProgram } from '../program.ts';
+import { measureHits } from '../recall/hits.ts';
+import { measureEvidence, measureReads } from '../recall/in-window.ts';
+import { readLocomo } from '../recall/locomo.ts';
+import { measureTimes } from '../recall/times.ts';
+
+const options = startProgram('recall FILE', {
+  file: operand(optional(String, 'locomo10.json')),
+  bare: toggle("leaves out speakers' names and photos' captions"),
+  time: toggle('measures times instead of hits'),
+  window: toggle('measures windows with recall_tokens'),
+  nodes: flag(whole, '1', 'nodes of the store'),
+});
+const file =
+  options.file ?? refuse('Name data/locomo10.json of https://github.com/snap-research/locomo.');
+const samples = readLocomo(file, options.bare);
+const cluster = await ClusterProcesses.start(options.nodes);
+try {
+  const [ofHits, ofTimes] = options.window
+    ? [measureEvidence, measureReads]
+    : [measureHits, measureTimes];
+  await (options.time ? ofTimes : ofHits)(cluster.node(0).url, samples);
+} finally {
+  await cluster.stop();
+}
