@@ -21,9 +21,11 @@ const COMMAND = /^.*<<-?'?(\w+)'?.*\n(?:.*\n)*?\1\n|^(?:.*\\\n)*.*\n/;
 const START = /\bfastpaca start\b(?!.*--(?:check|help))/;
 /** Their output may lag behind the command before, so they are repeated. */
 const READING =
-  /^(?:psql|fastpaca (?:costs|window|ls|search|cluster status)|curl(?!.* (?:-d|--json|-X) ))/s;
+  /^(?:psql|jq -c|fastpaca (?:costs|window|ls|search|cluster status)|curl(?!.* (?:-d|--json|-X) ))/s;
 /** By default, curl succeeds with any status. */
 const STRICT_CURL = 'curl() { command curl --fail-with-body "$@"; }\n';
+/** A page may leave notes out. Some appear only when a command has to wait. */
+const NOTE = /^fastpaca: note: .*$/gm;
 const LAG_MS = 20_000;
 
 function stepsOf(page: string) {
@@ -48,7 +50,8 @@ async function check(terminal: Terminal, command: string, shown: string): Promis
   const holds = async () => {
     const { isOk, output } = await terminal.run(shown === '' ? STRICT_CURL + command : command);
     printed = output;
-    return shown === '' ? isOk : matches(shown, output);
+    if (shown === '') return isOk;
+    return matches(shown, output) || matches(shown, output.replaceAll(NOTE, ''));
   };
   if (READING.test(command)) await until(`$ ${command}`, holds, LAG_MS, async () => printed);
   else assert.ok(await holds(), `$ ${command}${printed}`);
