@@ -75,7 +75,7 @@ export function calibrated(explanation: Explanation): Explanation {
 export function rowsOf({ window, explanation, opened, reused }: Log): Row[] {
   const known = new Map(explanation.messages.map((one) => [one.seq, one]));
   const sent = window.messages.map((message, index) => ({ ...sentOf(message, index, index < reused, known), tokens: Math.round(message.token_count * explanation.arithmetic.calibration) }));
-  const folds = (explanation.left_out ?? []).flatMap((run) => foldsOf(run, opened));
+  const folds = joined(explanation.left_out ?? []).flatMap((run) => foldsOf(run, opened));
   const unsent = [...folds, ...opened].sort((a, b) => seqOf(a) - seqOf(b));
   const rows: Row[] = [];
   const tools = resultNames(window.messages);
@@ -101,6 +101,18 @@ function sentOf(message: WindowMessage, index: number, isReused: boolean, known:
 }
 
 const seqOf = (row: Unsent | Fold): number => (row.type === 'fold' ? row.from_seq : row.explained.seq);
+
+/** Questions outlast their answers, so each of them would get a line. A joined run has its last version. */
+function joined(runs: readonly LeftOut[]): LeftOut[] {
+  const result: LeftOut[] = [];
+  for (const run of runs) {
+    const last = result.at(-1);
+    const goesOn = last?.to_seq === run.from_seq - 1 && last.state === run.state && last.rule === run.rule;
+    if (!goesOn || (run.messages > 1 && run.at_version > last.at_version)) result.push(run);
+    else result[result.length - 1] = { ...last, to_seq: run.to_seq, messages: last.messages + run.messages, at_version: Math.max(last.at_version, run.at_version) };
+  }
+  return result;
+}
 
 /** Rest of a run beside the messages that are shown one by one. */
 function foldsOf(run: LeftOut, opened: readonly Unsent[]): Fold[] {

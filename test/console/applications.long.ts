@@ -126,7 +126,7 @@ test('a conversation whose only call failed has its costs, and a vote is no edit
 
 test('the window page follows its address to another conversation', async () => {
   await browser.inOneView('#/conversations/long/window', KEY, async (page) => {
-    await page.getByText('Do you sell bicycles for children?').first().waitFor();
+    await page.getByText(SUMMARY).first().waitFor();
     await page.goto(`${url}/console/#/conversations/refused/window?version=1`);
     await page.getByText(REFUSED).waitFor();
   });

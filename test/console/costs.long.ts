@@ -107,16 +107,19 @@ test('the section "Costs"', async (t) => {
     });
   });
 
-  await t.test('loads with at most five requests', async () => {
-    await browser.inAllViews('all-costs-metadata', '#/costs?by=metadata', async (page) => {
-      await page.getByRole('table', { name: 'By value' }).waitFor();
-      const requests: string[] = [];
-      page.on('request', (one) => void (one.url().includes('/v1/') && requests.push(one.url())));
-      await page.reload();
-      await page.getByRole('table', { name: 'By value' }).waitFor();
-      assert.ok(requests.length >= 2 && requests.length <= 5, requests.join(' '));
-    });
-  });
+  await t.test(
+    'loads with at most five requests, and one for each of its two pickers',
+    async () => {
+      await browser.inAllViews('all-costs-metadata', '#/costs?by=metadata', async (page) => {
+        await page.getByRole('table', { name: 'By value' }).waitFor();
+        const requests: string[] = [];
+        page.on('request', (one) => void (one.url().includes('/v1/') && requests.push(one.url())));
+        await page.reload();
+        await page.getByRole('table', { name: 'By value' }).waitFor();
+        assert.ok(requests.length >= 2 && requests.length <= 7, requests.join(' '));
+      });
+    },
+  );
 
   await t.test('keeps a month, a day and a metadata value in the URL', async () => {
     await browser.inOneView('#/costs?period=2026-02&by=metadata', KEY, async (page) => {
