@@ -126,6 +126,22 @@ describe('Kubernetes', () => {
     });
   }
 
+  test('only the first settings of applications replace the pods', async () => {
+    await type(INSTALL);
+    await rolledOut();
+    writeFileSync(
+      join(plane.dir, 'apps.yaml'),
+      /^# apps\.yaml\n(.*?)```/ms.exec(read(CHART_PAGE))?.[1] ?? '',
+    );
+    await type(...documented(CHART_PAGE, 'Applications'));
+    await rolledOut();
+    const pods = await podIds();
+    await type(...documented(CHART_PAGE, 'Answer during an outage'));
+    await rolledOut();
+    assert.deepEqual(await podIds(), pods);
+    assert.match(await type(`${KUBECTL} get configmaps,secrets --output yaml`), /apps\.json/);
+  });
+
   test('an upgrade that stops all members replaces every pod, and keeps the claims', async () => {
     const claimIds = async () => (await claims()).map(({ metadata }) => metadata.uid);
     await type(INSTALL.replace('./helm', './released'));
