@@ -25,7 +25,6 @@ export class Exchange {
   readonly #patience: Patience;
   readonly #stored: StoredCall;
 
-  /** Throws ApiError invalid_request. */
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
     const model = call.protocol.modelOf(call.body.fields);
     this.#parts = parts;

@@ -41,11 +41,9 @@ export class StoredCall {
   readonly #abort: AbortController;
   readonly #meter: CallMeter;
   readonly #patience: Patience;
-  readonly #findings: Findings;
   /** Chunks for the call's draft, until the call has begun. Null once it goes on without the store. */
   #draft: OpenCall | string[] | null = [];
 
-  /** Throws ApiError invalid_request. */
   constructor(running: RunningCall, meter: CallMeter, patience: Patience) {
     this.#abort = running.abort;
     this.#running = patience.isBounded
@@ -53,19 +51,21 @@ export class StoredCall {
       : running;
     this.#meter = meter;
     this.#patience = patience;
-    this.#findings = findingsOf(this.#running);
   }
 
   /** Before the model is asked. Throws ApiError. */
   async begin(): Promise<Start | Replay> {
-    const start = (await this.#patience.wait(this.#begin())) ?? this.#giveUp();
+    const start =
+      (await this.#patience.wait(this.#begin(findingsOf(this.#running)))) ?? this.#giveUp();
     if (start.kind === 'turn') await this.#preparePrompt(start);
     return start;
   }
 
-  /** Begins once the request is on its way. Only a call of the returned function waits for that. */
+  /** Begins once the request is on its way. Only a call of the returned function waits for that. Throws ApiError invalid_request. */
   beginMeanwhile(): () => Promise<Start> {
-    const beginning = this.#beginOrAbort().finally(() => this.#running.call.body.wait());
+    const beginning = this.#beginOrAbort(findingsOf(this.#running)).finally(() =>
+      this.#running.call.body.wait(),
+    );
     let start: Promise<Start> | undefined;
     return () =>
       (start ??= this.#patience.wait(beginning).then((begun) => begun ?? this.#giveUp()));
@@ -89,9 +89,10 @@ export class StoredCall {
     return undefined;
   }
 
-  async #begin(): Promise<Start | Replay> {
+  /** `findings` hold the parsed messages, so they must not outlast this. */
+  async #begin(findings: Findings): Promise<Start | Replay> {
     const { parts, call } = this.#running;
-    const begun = await beginCall(this.#running, this.#findings, this.#meter);
+    const begun = await beginCall(this.#running, findings, this.#meter);
     if (this.#draft === null) {
       if (begun.kind !== 'replay') await this.#undo(begun);
       return { kind: 'unstored' };
@@ -111,10 +112,10 @@ export class StoredCall {
     return { ...begun, attempts, omissions };
   }
 
-  async #beginOrAbort(): Promise<Start> {
+  async #beginOrAbort(findings: Findings): Promise<Start> {
     try {
       await setImmediate();
-      const start = await this.#begin();
+      const start = await this.#begin(findings);
       if (start.kind === 'replay') throw new Error('a call that is no retry has an earlier answer');
       return start;
     } catch (cause) {
