@@ -5,10 +5,10 @@
  */
 import { randomInt } from 'node:crypto';
 import { appendFile, readFile, rm } from 'node:fs/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ApiError } from '../base/errors.ts';
 import { reasonOf, type JobLog } from '../base/job.ts';
 import { isObject, parseOr } from '../base/json.ts';
-import { pause } from '../base/pause.ts';
 import { isOutcomeUnknown } from '../base/repeat-write.ts';
 import type { Usage } from '../contexts/index.ts';
 import type { ContextService } from '../service/index.ts';
@@ -42,7 +42,7 @@ export class UnbilledCalls {
   readonly #options: Options;
   /** By tag, in the order of their next attempts. */
   readonly #records = new Map<number, UnbilledCall>();
-  readonly #closing = new AbortController();
+  #isClosed = false;
   #fileChanges = Promise.resolve();
   #isDraining = false;
   /** Takes the records of calls that outlive a restart. */
@@ -76,7 +76,7 @@ export class UnbilledCalls {
 
   /** Records that are added later still reach the file. */
   close(): Promise<void> {
-    this.#closing.abort();
+    this.#isClosed = true;
     return this.flushed();
   }
 
@@ -115,15 +115,14 @@ export class UnbilledCalls {
   async #drain(): Promise<void> {
     if (this.#isDraining) return;
     this.#isDraining = true;
-    const { signal } = this.#closing;
-    while (this.size > 0 && !signal.aborted) {
+    while (this.size > 0 && !this.#isClosed) {
       const first: UnbilledCall[] = [];
       for (const record of this.values()) if (first.push(record) === AT_ONCE) break;
       const done = await Promise.all(first.map((record) => this.#takeUp(record)));
-      if (!done.includes(true)) await pause(RETRY_MS, signal);
+      if (!done.includes(true)) await sleep(RETRY_MS, null, { ref: false });
     }
     // After a close, the file may be that of the next run.
-    if (!signal.aborted) this.#changeFile((file) => rm(file, { force: true }));
+    if (!this.#isClosed) this.#changeFile((file) => rm(file, { force: true }));
     this.#isDraining = false;
   }
 
