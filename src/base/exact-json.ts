@@ -53,6 +53,6 @@ function fitsDouble(literal: string): boolean {
   return printings.some((printed) => significantDigits(printed) === digits);
 }
 
-function significantDigits(literal: string): string {
+export function significantDigits(literal: string): string {
   return /[1-9](?:\d*[1-9])?/.exec(literal.replace(/\.|e.*/gi, ''))?.[0] ?? '';
 }

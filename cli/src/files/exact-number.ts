@@ -1,4 +1,5 @@
 /** JSON numbers that a double would change, such as 64-bit ids. */
+import { significantDigits } from '../../../src/base/exact-json.ts';
 
 export class ExactNumber {
   readonly text: string;
@@ -27,10 +28,8 @@ export function fitsDouble(text: string): boolean {
   const number = Number(text);
   if (!/[.e]/i.test(text)) return Number.isSafeInteger(number);
   const printed = String(number);
-  return printed === text || (Number.isFinite(number) && digitsOf(printed) === digitsOf(text));
-}
-
-/** The significant digits. */
-function digitsOf(text: string): string {
-  return /[1-9](?:\d*[1-9])?/.exec(text.replace(/e.*|\./gi, ''))?.[0] ?? '';
+  return (
+    printed === text ||
+    (Number.isFinite(number) && significantDigits(printed) === significantDigits(text))
+  );
 }

@@ -1,5 +1,5 @@
 /**
- * The texts and files in the messages of any API. Each can give way to a note, so roles, calls and
+ * The texts and files in the messages of any API. Each can be replaced by a note, so roles, calls and
  * results stay in their places and the request stays valid.
  */
 import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../base/json.ts';
@@ -8,6 +8,7 @@ import { WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { Medium } from '../../models/index.ts';
 import { SUMMARY_PREFIX } from '../../service/index.ts';
 import { MARK } from './cache-marks.ts';
+import { stopReasonOf } from './openai.ts';
 
 const NOTE = '[Left out: the model server has refused some earlier content.]';
 const MEDIA = new Map<unknown, Medium>([
@@ -84,10 +85,7 @@ export function isDeclined(
   response: JsonObject,
   { model, hasOutput }: { model: string; hasOutput: boolean },
 ): boolean {
-  const reason =
-    response['stop_reason'] ??
-    asObject(listIn(response['choices'])[0])['finish_reason'] ??
-    asObject(response['incomplete_details'])['reason'];
+  const reason = stopReasonOf(response);
   const isClaude = /claude/i.test(`${model} ${response['model']}`);
   return reason === 'refusal' || (reason === 'content_filter' && (isClaude || !hasOutput));
 }

@@ -21,10 +21,7 @@ export const openai = {
     return isObject(error) ? error : { message: error };
   },
   stopErrorOf(response) {
-    const reason =
-      firstChoice(response)?.finish_reason ??
-      response['stop_reason'] ??
-      asObject(response['incomplete_details'])['reason'];
+    const reason = stopReasonOf(response);
     if (typeof reason !== 'string' || !OVERFLOW.test(reason)) return null;
     return { code: 'context_length_exceeded', message: `The model gave no answer: ${reason}.` };
   },
@@ -65,6 +62,15 @@ export const openai = {
   isOpening: ({ type }) => type === undefined || OPENING.test(String(type)),
   isLast: ({ data }) => data === '[DONE]',
 } satisfies Partial<Protocol>;
+
+/** The reason why a response has ended, in any of the three APIs. */
+export function stopReasonOf(response: JsonObject): unknown {
+  return (
+    firstChoice(response)?.finish_reason ??
+    response['stop_reason'] ??
+    asObject(response['incomplete_details'])['reason']
+  );
+}
 
 /** A deferred tool is not in the prompt until a search finds it. The usage then shows its size. */
 function loadedTools(tools: unknown): unknown {
