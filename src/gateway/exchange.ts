@@ -8,7 +8,7 @@ import type { ModelCall } from './call.ts';
 import { receiptOf } from './end/receipt.ts';
 import type { Replay } from './find/finding.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
-import { Patience } from './patience.ts';
+import { StoreWait } from './store-wait.ts';
 import { CHARS_PER_TOKEN, sizeKeyOf } from './plan/budgets.ts';
 import { cutAlone } from './prompts/cut-alone.ts';
 import { eventText } from './relay/event-relay.ts';
@@ -22,7 +22,7 @@ export class Exchange {
   readonly #call: ModelCall;
   readonly #abort: AbortController;
   readonly #meter: CallMeter;
-  readonly #patience: Patience;
+  readonly #storeWait: StoreWait;
   readonly #stored: StoredCall;
 
   constructor(parts: GatewayParts, call: ModelCall, abort: AbortController) {
@@ -31,8 +31,8 @@ export class Exchange {
     this.#call = call;
     this.#abort = abort;
     this.#meter = new CallMeter(parts, { prefix: TURN_PREFIX, model, isAside: false });
-    this.#patience = new Patience({ parts, call, abort });
-    this.#stored = new StoredCall({ parts, call, abort }, this.#meter, this.#patience);
+    this.#storeWait = new StoreWait({ parts, call, abort });
+    this.#stored = new StoredCall({ parts, call, abort }, this.#meter, this.#storeWait);
   }
 
   /** Throws ApiError, unless the answer has begun. */
@@ -54,7 +54,7 @@ export class Exchange {
     if (destination.kind !== 'sought' || isAside) return false;
     // The model would be paid for an answer that the program does not get.
     if (destination.app.isLimited) return false;
-    if (!this.#patience.isBounded && this.#parts.mayRefuseWrites()) return false;
+    if (!this.#storeWait.isBounded && this.#parts.mayRefuseWrites()) return false;
     // It may have its answer already.
     if (isRetry) return false;
     if (cuts !== 'ifTooLong') return cuts === 'never';

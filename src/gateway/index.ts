@@ -12,7 +12,7 @@
  *   relay/       give the program the answer, but for its end
  *   end/         store the answer and its record, with the second command
  *
- * Only then does the program see the end, unless its application does not wait (patience.ts).
+ * Only then does the program see the end, unless its application does not wait (store-wait.ts).
  */
 export type { App, Call, Destination, Turn } from './call.ts';
 export { Gateway } from './gateway.ts';

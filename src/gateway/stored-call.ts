@@ -1,6 +1,6 @@
 /**
- * The store's side of one call: its beginning, its draft and its end. If the call runs out of
- * patience, its program is answered all the same:
+ * The store's side of one call: its beginning, its draft and its end. If its wait for the store
+ * times out (store-wait.ts), the program still gets its answer:
  *
  *   at the beginning   no text is stored, and the ledger gets the record
  *   at the end         the answer is stored if its draft is still open, and else only the record
@@ -19,7 +19,7 @@ import type { Findings, Replay } from './find/finding.ts';
 import { Omissions } from './omit/omissions.ts';
 import type { RunningCall } from './parts.ts';
 import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
-import type { Patience } from './patience.ts';
+import type { StoreWait } from './store-wait.ts';
 import { Attempts } from './send/attempts.ts';
 
 type AttemptedTurn = OpenTurn & { readonly attempts: Attempts; readonly omissions: Omissions };
@@ -40,23 +40,23 @@ export class StoredCall {
   /** Ends the call of the model. */
   readonly #abort: AbortController;
   readonly #meter: CallMeter;
-  readonly #patience: Patience;
+  readonly #storeWait: StoreWait;
   /** Chunks for the call's draft, until the call has begun. Null once it goes on without the store. */
   #draft: OpenCall | string[] | null = [];
 
-  constructor(running: RunningCall, meter: CallMeter, patience: Patience) {
+  constructor(running: RunningCall, meter: CallMeter, storeWait: StoreWait) {
     this.#abort = running.abort;
-    this.#running = patience.isBounded
-      ? { ...running, abort: storeAbortOf(running.abort, patience) }
+    this.#running = storeWait.isBounded
+      ? { ...running, abort: storeAbortOf(running.abort, storeWait) }
       : running;
     this.#meter = meter;
-    this.#patience = patience;
+    this.#storeWait = storeWait;
   }
 
   /** Before the model is asked. Throws ApiError. */
   async begin(): Promise<Start | Replay> {
     const start =
-      (await this.#patience.wait(this.#begin(findingsOf(this.#running)))) ?? this.#giveUp();
+      (await this.#storeWait.wait(this.#begin(findingsOf(this.#running)))) ?? this.#giveUp();
     if (start.kind === 'turn') await this.#preparePrompt(start);
     return start;
   }
@@ -68,7 +68,7 @@ export class StoredCall {
     );
     let start: Promise<Start> | undefined;
     return () =>
-      (start ??= this.#patience.wait(beginning).then((begun) => begun ?? this.#giveUp()));
+      (start ??= this.#storeWait.wait(beginning).then((begun) => begun ?? this.#giveUp()));
   }
 
   show(json: string): void {
@@ -83,8 +83,8 @@ export class StoredCall {
       start.kind === 'turn'
         ? this.#endTurn(start, outcome)
         : start.open.end(outcome).then(() => undefined);
-    const error = await this.#patience.wait(ending);
-    if (error !== null && !this.#patience.forgives(error)) return error;
+    const error = await this.#storeWait.wait(ending);
+    if (error !== null && !this.#storeWait.tolerates(error)) return error;
     this.#running.parts.metrics.callsUnstored.inc();
     return undefined;
   }
@@ -119,7 +119,7 @@ export class StoredCall {
       if (start.kind === 'replay') throw new Error('a call that is no retry has an earlier answer');
       return start;
     } catch (cause) {
-      if (this.#draft === null || this.#patience.forgives(cause)) return this.#giveUp();
+      if (this.#draft === null || this.#storeWait.tolerates(cause)) return this.#giveUp();
       const error = asApiError(cause, this.#running.parts);
       this.#abort.abort(error);
       return { kind: 'unstored', error };
@@ -135,7 +135,8 @@ export class StoredCall {
   /** A command that was on its way has begun the call after all. */
   async #undo(begun: OpenTurn | OpenAside): Promise<void> {
     await begun.open.cancel(begun.kind === 'turn' ? begun.question : null);
-    // An erasure of its user may have ended before the context existed. A key must keep its id.
+    // An erasure of the user may have missed this context. One whose id comes from an
+    // Idempotency-Key is not purged, because a retry needs that id.
     const { parts, call } = this.#running;
     const { context } = begun.conversation;
     if (begun.isCreated && call.idempotencyKey === null)
@@ -145,7 +146,7 @@ export class StoredCall {
   async #preparePrompt(turn: AttemptedTurn): Promise<void> {
     const { prompt } = turn.attempts;
     try {
-      await this.#patience.wait(prompt.prepare());
+      await this.#storeWait.wait(prompt.prepare());
       turn.omissions.apply();
       this.#abort.signal.throwIfAborted();
     } catch (error) {
@@ -184,11 +185,11 @@ export class StoredCall {
 }
 
 /** An erasure or a stop still ends the call of the model. The expiry of its draft does not. */
-function storeAbortOf(model: AbortController, patience: Patience): AbortController {
+function storeAbortOf(model: AbortController, storeWait: StoreWait): AbortController {
   const store = new AbortController();
   model.signal.addEventListener('abort', () => store.abort(model.signal.reason));
   store.signal.addEventListener('abort', () => {
-    if (!patience.forgives(store.signal.reason)) model.abort(store.signal.reason);
+    if (!storeWait.tolerates(store.signal.reason)) model.abort(store.signal.reason);
   });
   if (model.signal.aborted) store.abort(model.signal.reason);
   return store;

@@ -112,7 +112,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   limitRate(api, counter, config);
   authorizeCallers(api, callers);
   keepToOwnUser(api, config.depthMax);
-  if (deps.formats !== undefined) waitForFormat(api, deps.formats, { timeoutMs: config.requestTimeoutMs, isImpatient: (request) => answersUnstored(request, deps) });
+  if (deps.formats !== undefined) waitForFormat(api, deps.formats, { timeoutMs: config.requestTimeoutMs, skipsWait: (request) => answersUnstored(request, deps) });
   // No tenant can take all streams.
   limitTenants(api, { ...deps, counter, streamsMax: Math.ceil((streams?.max ?? 0) / 2) });
   shareTime(api, deps.shares, config.requestTimeoutMs);

@@ -15,7 +15,7 @@ import type { ContextService } from '../service/index.ts';
 
 /** Further records are lost, and logged. */
 const RECORDS_MAX = 200_000;
-/** The ledger recognises a repetition among more writes than these. */
+/** Batch size. It must stay below the number of tags by which the ledger detects duplicates. */
 const AT_ONCE = 32;
 const RETRY_MS = 1000;
 const TAG_MAX = 2 ** 47;

@@ -26,7 +26,7 @@ export interface OwnRequest {
   readonly kept: number;
   /** Which they were. Earlier releases have not recorded it. */
   readonly held?: Held;
-  /** Earlier contents that gave way to a note, because the model server had refused some. */
+  /** Earlier contents that were replaced by a note, because the model server had refused some. */
   readonly leftOut?: { readonly texts: number; readonly files: number };
 }
 

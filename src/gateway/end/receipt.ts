@@ -41,7 +41,7 @@ export interface Receipt {
   readonly tooLongFor?: string | undefined;
   /** Present once a cut or a refusal may have outdated thinking: that of so many of the newest answers holds. */
   readonly freshCount?: number | undefined;
-  /** With `differs`: the earlier contents that gave way to a note, because of a refusal. */
+  /** With `differs`: the earlier contents that were replaced by a note, because of a refusal. */
   readonly leftOut?: { readonly texts: number; readonly files: number } | undefined;
   /** The contents that the next request for this model leaves out. */
   readonly omitted?: (SearchState & { readonly model: string }) | undefined;

@@ -7,7 +7,7 @@ const SCOPES_MAX = 10_000;
 const QUESTIONS_MAX = 10_000;
 const SCOPE_MS = 86_400_000;
 const SUMS_MAX = 500_000;
-/** An entry without sums takes the memory of so many. */
+/** Overhead of a cache entry, counted in checksums. */
 const ENTRY_SUMS = 50;
 
 type Failure = 'refused' | 'declined';
@@ -50,7 +50,7 @@ export function sumCount({ refused, groups }: SearchState): number {
   return groups.reduce((count, { sums }) => count + sums.length, refused.length);
 }
 
-/** Of each beginning of the list. */
+/** One digest for each prefix of the list. */
 function digestsOf(scope: string, values: readonly string[]): string[] {
   let digest = scope;
   return values.map((value) => (digest = hash('sha256', digest + value, 'base64')));

@@ -30,7 +30,7 @@ import {
   type Suspect,
 } from './search.ts';
 
-/** In one receipt. With more, each call searches anew. */
+/** Checksums in one receipt. A larger state is not stored, and the next call repeats the search. */
 const SUMS_MAX = 4096;
 
 interface Options {
@@ -45,7 +45,7 @@ interface Options {
 export class Omissions {
   readonly #options: Options;
   readonly #model: string;
-  /** In the memory. */
+  /** Key in `memory.unanswered`. */
   readonly #key: string;
   readonly #scope: string;
   readonly #before: SearchState;

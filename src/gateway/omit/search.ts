@@ -1,6 +1,6 @@
 /**
  * Finds the earlier contents of a conversation that its model refuses. An attempt that succeeds is
- * paid and final, so a call only guesses, and later calls bring back what was left out in vain:
+ * paid and final, so a call only guesses, and later calls restore the contents that were not the cause:
  *
  *   contents   1 2 3 4 5 6 7 8      the server refuses 4, and does not say so
  *   call 1     - - 3 4 5 6 7 8      refused
@@ -16,17 +16,17 @@ import type { Content } from '../protocols/contents.ts';
 /** Few, because each guess sends the question again, which may be what the server refuses. */
 const GUESSED_GROUPS = 4;
 const TRIALS_MAX = 2;
-/** Links expire together, and a server names one at a time. After so many, all files go. */
+/** Links expire together, and a server names one at a time. Beyond this count, all files are omitted. */
 const NAMED_MAX = 10;
 const REPEATS_MAX = 16;
-/** A single content gets its one trial after so long, as its host may have been down. */
+/** Delay before a single content is retried once, since its host may have been down. */
 const TRIAL_DELAY_MS = 600_000;
-/** So many different questions in a row are declined before the history is suspected. */
+/** Consecutive declined questions after which the history is omitted too. */
 const DECLINED_MAX = 3;
 
 export interface Suspect extends Content {
   readonly sum: number;
-  /** The call is about it, so it is never left out. */
+  /** Part of the new messages, which are never omitted. */
   readonly isNew: boolean;
   /** It is of an earlier question that was refused, and that the program has kept. */
   readonly hasFailed?: boolean;
@@ -117,10 +117,10 @@ export class OmissionSearch {
     return this.#guess.length > 0;
   }
 
-  /** `present`: the sums that the request lacked. Others have left the window, or were accepted. */
-  afterAnswer(present: ReadonlySet<number>): SearchState {
+  /** `leftOut`: the sums that the request lacked. Others have left the window, or were accepted. */
+  afterAnswer(leftOut: ReadonlySet<number>): SearchState {
     this.#addGroup(this.#guess);
-    const stays = (sum: number) => present.has(sum);
+    const stays = (sum: number) => leftOut.has(sum);
     const groups = this.#groups.map(({ sums, dueAt }) => ({ sums: sums.filter(stays), dueAt }));
     return {
       refused: this.#refused.filter(stays),

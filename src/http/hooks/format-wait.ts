@@ -11,16 +11,16 @@ export interface Formats {
 interface Options {
   readonly timeoutMs: number;
   /** The gateway bounds the wait of such a call itself. */
-  readonly isImpatient: (request: FastifyRequest) => boolean;
+  readonly skipsWait: (request: FastifyRequest) => boolean;
 }
 
 export function waitForFormat(
   api: FastifyInstance,
   formats: Formats,
-  { timeoutMs, isImpatient }: Options,
+  { timeoutMs, skipsWait }: Options,
 ): void {
   api.addHook('preHandler', (request, _reply, done) => {
-    if (formats.isOpen || !needsData(request.call) || isImpatient(request)) return done();
+    if (formats.isOpen || !needsData(request.call) || skipsWait(request)) return done();
     Promise.resolve(formats.commandFormat(performance.now() + timeoutMs)).then(() => done(), done);
   });
 }

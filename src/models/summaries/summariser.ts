@@ -13,7 +13,7 @@ import type { CallParts } from '../open-call.ts';
 import { persist } from '../persist.ts';
 import { SHRINK } from '../refusal.ts';
 import type { Upstream } from '../upstream.ts';
-import { Attempts } from './summary-attempts.ts';
+import { SummaryAttempts } from './summary-attempts.ts';
 import {
   answerTokensOf,
   CLIENT,
@@ -51,7 +51,7 @@ export class Summariser {
   readonly #options: SummariserOptions;
   readonly #calls: SummaryCalls;
   /** By context. */
-  readonly #attempts = new LruCache<Attempts>(CONTEXTS_MAX, () => 1);
+  readonly #attempts = new LruCache<SummaryAttempts>(CONTEXTS_MAX, () => 1);
   readonly #faults = new SummaryFaults();
 
   constructor(options: SummariserOptions) {
@@ -79,7 +79,7 @@ export class Summariser {
       this.#attempts.delete(context);
       return false;
     }
-    const attempts = Attempts.at(start, this.#attempts.get(context));
+    const attempts = SummaryAttempts.at(start, this.#attempts.get(context));
     this.#attempts.keep(context, attempts);
     attempts.assertMayAsk(start);
 
@@ -120,7 +120,7 @@ export class Summariser {
   }
 
   /** Null if the piece needs another step. */
-  async #textFor(task: Task, attempts: Attempts): Promise<string | null> {
+  async #textFor(task: Task, attempts: SummaryAttempts): Promise<string | null> {
     const { piece } = task;
     // The piece has only thinking, or parts that no model reads.
     if (piece.transcript === '' && piece.summary !== '') return piece.summary;
@@ -143,7 +143,7 @@ export class Summariser {
     return verdict === null ? null : this.#skip(task, verdict);
   }
 
-  async #checked(task: Task, answer: Answer, attempts: Attempts): Promise<string | null> {
+  async #checked(task: Task, answer: Answer, attempts: SummaryAttempts): Promise<string | null> {
     const { piece, model } = task;
     const isTooLong = (await this.#count(task, answer.text)) > piece.summaryTokens;
     const fault = isTooLong ? 'cutOff' : answer.fault;

@@ -44,7 +44,7 @@ interface Search {
   readonly nearEnd: Position;
 }
 
-export class Attempts {
+export class SummaryAttempts {
   /** Of the answers that have failed the check. */
   readonly faults: Fault[] = [];
   readonly #key: string;
@@ -63,8 +63,8 @@ export class Attempts {
   }
 
   /** `last` itself, unless the piece has another start or other settings. */
-  static at(piece: Piece, last: Attempts | undefined): Attempts {
-    const next = new Attempts(piece);
+  static at(piece: Piece, last: SummaryAttempts | undefined): SummaryAttempts {
+    const next = new SummaryAttempts(piece);
     if (last === undefined || last.#incarnation !== next.#incarnation) return next;
     if (last.#key === next.#key) return last;
     const search = last.#search;

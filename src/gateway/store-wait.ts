@@ -8,7 +8,7 @@ const WAIT_MS = 1500;
 /** The same while the node knows of a low disk or a missing quorum. */
 const TROUBLED_WAIT_MS = 500;
 
-export class Patience {
+export class StoreWait {
   /** False: the call waits for the store, and fails with it. */
   readonly isBounded: boolean;
   readonly #parts: RunningCall['parts'];
@@ -21,7 +21,7 @@ export class Patience {
   }
 
   /** Whether the call goes on after this error. */
-  forgives(error: unknown): boolean {
+  tolerates(error: unknown): boolean {
     return this.isBounded && isStoreFailure(error);
   }
 
@@ -34,7 +34,7 @@ export class Patience {
     try {
       return await within(totalMs - this.#waitedMs, work, null);
     } catch (error) {
-      if (this.forgives(error)) return null;
+      if (this.tolerates(error)) return null;
       throw error;
     } finally {
       this.#waitedMs += performance.now() - startedAt;
