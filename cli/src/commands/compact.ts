@@ -19,7 +19,7 @@ export function compact(program: Command): void {
     .argument('<id>', 'conversation')
     .argument('[summary]', 'default: standard input')
     .option('--keep <count>', 'newest messages that stay as they are', wholeNumber, 4)
-    .addHelpText('after', '\nThe system prompt stays, and so does the log: show and export have all messages.\nA tool call stays with its result, so a few more messages may be kept.\n\nExample, with any program that calls a model:\n  fastpaca window ID --for openai | summarise | fastpaca compact ID')
+    .addHelpText('after', '\nThe system prompt stays, and so does the log: show and export have all messages.\nA tool call stays with its result, so a few more messages may be kept.\nUnder the policy summary, your text replaces the stored summary, and later ones\nbuild on it.\n\nExample, with any program that calls a model:\n  fastpaca window ID --for openai | summarise | fastpaca compact ID')
     .action(async (id: string, argument: string | undefined, { keep }: { readonly keep: number }) => {
       const context = (await authorize(command, { rights: ['read', 'write'], ids: [id] })).client.context(id);
       // Messages may come while the summary is written: they stay. Other edits end the claim.

@@ -18,6 +18,11 @@ const SHOWN = 280;
 const LEAD = 60;
 const TABLE_LEAD = 12;
 
+const HELP = `
+A question shows a system prompt only once, even if many conversations have it.
+To list every message with certain words, put each word in double quotes.
+In a pipe, each matching message is one line.`;
+
 export function search(program: Command): void {
   const command = program
     .command('search')
@@ -28,7 +33,8 @@ export function search(program: Command): void {
     .option('--prefix <text>', 'only ids that begin with it', notEmpty)
     .option('--since <time>', 'such as 30d or 2026-01-01', timeOf)
     .option('--until <time>', 'only messages before it', timeOf)
-    .option('-n, --limit <count>', 'how many messages', wholeNumber, 20);
+    .option('-n, --limit <count>', 'how many messages; approximate for an overview', wholeNumber, 20)
+    .addHelpText('after', HELP);
   addMetadataOption(command).action(async (words: readonly string[], options: Options) => {
     const { context, prefix, since, until } = options;
     if (words.length === 0 && (since ?? until) === undefined) command.error('error: pass words to search for, or --since or --until for an overview');
