@@ -25,7 +25,7 @@ export const DRAFT_BODY = {
   ...closed({
     id: { type: 'string', description: 'Your own id: 1 to 128 letters, digits and . _ : -. Makes the call repeatable. Absent: a random one.' },
     metadata: { type: 'object', additionalProperties: true, description: `At most ${DRAFT_METADATA_BYTES_MAX} bytes.` },
-    ttl_seconds: { type: 'integer', minimum: 1, maximum: DRAFT_TTL_SECONDS_MAX, default: TTL_SECONDS_DEFAULT, description: 'The draft expires this long after its last chunk.' },
+    ttl_seconds: { type: 'integer', minimum: 1, maximum: DRAFT_TTL_SECONDS_MAX, default: TTL_SECONDS_DEFAULT, description: 'The draft expires this long after its last chunk, or a few seconds later.' },
   }, []),
   examples: [{ id: 'answer-17' }],
 } as const;

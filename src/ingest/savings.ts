@@ -34,7 +34,11 @@ export const SAVINGS_FIELDS = {
 } as const;
 
 export const MASK_FIELDS = {
-  mask: { type: 'boolean', description: 'Old calls stay, and their results become a note.' },
+  mask: {
+    type: 'boolean',
+    description:
+      'Old calls stay, even if skip_kinds lists them, and a cut replaces their results by "[This older tool result is no longer shown.]". In a turn above the target, the newest messages stay unmasked up to half the target. So do results that the provider accepts only in their own structure.',
+  },
   keep_tools: {
     type: 'array',
     maxItems: KEEP_TOOLS_MAX,

@@ -31,12 +31,12 @@ const DIGITS_ALWAYS_EXACT = 15;
 const MODEL_NAME = /^[!-~]+$/;
 const METADATA = { type: 'object', additionalProperties: true } as const;
 const RATIO = { type: 'number', exclusiveMinimum: 0, maximum: 1 } as const;
-const TARGET_RATIO = { target_ratio: { ...RATIO, default: DEFAULT_POLICY.targetRatio, description: 'Share of token_budget that a compaction cuts to; at most trigger_ratio.' } } as const;
+const TARGET_RATIO = { target_ratio: { ...RATIO, default: DEFAULT_POLICY.targetRatio, description: 'Share of token_budget that a cut leaves; at most trigger_ratio.' } } as const;
 const PIN = {
   pin: { type: 'boolean', default: true, description: 'Keep leading system messages and a replacement until everything else is gone.' },
-  pin_first_messages: { type: 'boolean', default: false, description: "Keep the user's messages before the first answer, up to a quarter of the budget." },
+  pin_first_messages: { type: 'boolean', default: false, description: "Keep the user's messages before the first answer, up to a quarter of the budget. Of the first 64, each that still fits is kept. With budget_tokens, the quarter is of that." },
 } as const;
-const RECALL = { recall_tokens: { type: 'integer', minimum: 0, maximum: 50_000_000, default: 0, description: 'Tokens of the budget, at most half, for earlier messages that match the newest question.' } } as const;
+const RECALL = { recall_tokens: { type: 'integer', minimum: 0, maximum: 50_000_000, default: 0, description: 'Tokens of the budget, at most half, for earlier messages that match the newest question. A tool call is quoted with the beginning of its result, and a result with its call. A read with full has no such passages.' } } as const;
 const LIMIT = { limit: { type: 'integer', minimum: 1, maximum: POLICY_LIMIT_MAX, default: POLICY_LIMIT_MAX } } as const;
 const SKIP_KINDS = { skip_kinds: { type: 'array', minItems: 1, maxItems: SKIP_KINDS_MAX, items: { type: 'string', minLength: 1, maxLength: 128 }, default: DEFAULT_SKIP_KINDS } } as const;
 const SUMMARY = {

@@ -51,7 +51,7 @@ export const SUMMARY_BODY = {
         type: 'number',
         minimum: 0,
         maximum: 1,
-        description: `Under manual: share of the budget that stays as messages; absent: ${KEEP_RATIO_DEFAULT}.`,
+        description: `Under manual: share of the budget that stays as messages; absent: ${KEEP_RATIO_DEFAULT}. The newest question and step always stay.`,
       },
       ttl_seconds: {
         type: 'integer',

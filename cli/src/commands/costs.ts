@@ -53,7 +53,7 @@ export function costs(program: Command): void {
       `how many rows; else all, or ${TABLE_ROWS} in a table`,
       wholeNumber,
     )
-    .option('--csv', 'print CSV for a spreadsheet');
+    .option('--csv', "print CSV, with ' before a name that looks like a formula or number");
   addMetadataOption(addAppOption(command)).action(
     async ({ csv, limit, app, ...given }: Options) => {
       const query = { ...given, metadata: withApp(given.metadata, app) };

@@ -19,7 +19,11 @@ export function undelete(program: Command): void {
     .summary('make deleted conversations active again')
     .description('Make deleted conversations active again: those named, or all that match.')
     .argument('[id...]', "conversations; 'fastpaca ls --deleted' lists them")
-    .option('--since <time>', 'those deleted since, such as 2h or 2026-01-05T09:05', sinceOf)
+    .option(
+      '--since <time>',
+      'those deleted since, such as 2h, or 2026-01-05T09:05 in local time',
+      sinceOf,
+    )
     .action((ids: readonly string[], options: Options) => run(command, ids, options));
 }
 

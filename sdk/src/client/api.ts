@@ -15,7 +15,7 @@ export interface components {
                  *     ]
                  */
                 skip_kinds?: string[];
-                /** Old calls stay, and their results become a note. */
+                /** Old calls stay, even if skip_kinds lists them, and a cut replaces their results by "[This older tool result is no longer shown.]". In a turn above the target, the newest messages stay unmasked up to half the target. So do results that the provider accepts only in their own structure. */
                 mask?: boolean;
                 /** Tools whose results are not masked. */
                 keep_tools?: string[];
@@ -29,7 +29,7 @@ export interface components {
                  */
                 pin?: boolean;
                 /**
-                 * Keep the user's messages before the first answer, up to a quarter of the budget.
+                 * Keep the user's messages before the first answer, up to a quarter of the budget. Of the first 64, each that still fits is kept. With budget_tokens, the quarter is of that.
                  * @default false
                  */
                 pin_first_messages?: boolean;
@@ -175,13 +175,13 @@ export interface components {
             metadata?: Record<string, unknown>;
             /** Replaces the estimate. */
             token_count?: number;
-            /** The client's own id. It names at most one current message of a context. */
+            /** The client's own id. It names at most one current message of a context. An empty one counts as none. */
             id?: string;
             /** Ignored. */
             seq?: unknown;
             /** Ignored. */
             version?: unknown;
-            /** Original time of an imported message, in RFC 3339. Ignored if it is no such time, beside seq or version, and in edits and replacements. */
+            /** Original time of an imported message, in RFC 3339, from the year 1 to 9999. It is kept to the millisecond. Ignored if it is no such time, beside seq or version, and in edits and replacements. */
             inserted_at?: unknown;
             /** Ignored. */
             edited_at?: unknown;
@@ -223,7 +223,9 @@ export interface components {
                 to_seq: number;
             }[];
             truncated: boolean;
+            /** Even what every window keeps does not fit. Tool results then get a quarter of the budget. */
             over_budget: boolean;
+            /** SHA-256 of everything before the newest message. Without `for`, that includes metadata. */
             prefix_hash: string;
             stable_since_version: number;
             /** With recall_tokens, once messages have left: those that the window quotes before its newest question. `tokens` are counted ones. */
@@ -476,19 +478,19 @@ export interface components {
                 to_seq?: number;
                 /** Only messages above this version, for readers that resume. */
                 after_version?: number;
-                /** `branches`: displaced messages too, each with `branch`. `all`: removed messages and former contents too, each with `replaced_at_version`. */
+                /** `branches`: displaced messages too, each with `branch`. `all`: removed messages and former contents too, each with `replaced_at_version`. Former contents precede the present one, and do not count towards limit. */
                 include?: "current" | "branches" | "all";
                 /** With include=all: of former contents only those that were replaced before this version. */
                 replaced_before?: number;
-                /** `items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them. */
+                /** `items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them. The output of a failed tool has the status incomplete. */
                 parts?: "stored" | "items";
-                /** `links` replaces files by the paths of their content. */
+                /** `links` replaces files by the paths of their content. A path ends in ?base64 for plain base64, and has ?type= for an uncommon media type. */
                 attachments?: "inline" | "links";
             } & components["schemas"]["Limit"] & components["schemas"]["Consistency"];
             getTail: {
                 /** Newest messages to skip. */
                 offset?: number;
-                /** `links` replaces files by the paths of their content. */
+                /** `links` replaces files by the paths of their content. A path ends in ?base64 for plain base64, and has ?type= for an uncommon media type. */
                 attachments?: "inline" | "links";
                 /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
                 after_version?: number;
@@ -504,7 +506,7 @@ export interface components {
             recall: {
                 /** Replaces since and until: a date, a weekday, yesterday. */
                 day?: string;
-                /** Adds the words of each message that match. */
+                /** Adds the words of each message that match. A mere neighbour of a match has none. */
                 include?: "matches";
                 /** Leaves out the window of the context that is being answered. */
                 exclude?: "window";
@@ -514,7 +516,7 @@ export interface components {
                 context?: string;
                 /** Scope: only contexts whose id starts with it. */
                 prefix?: string;
-                /** Most tokens of the answer, counted as JSON. */
+                /** Most tokens of the answer, counted as JSON by the default tokenizer. */
                 budget_tokens?: number;
             } & components["schemas"]["TimeRange"] & components["schemas"]["Consistency"];
             getWindow: {
@@ -544,9 +546,9 @@ export interface components {
                 from_seq?: number;
                 /** With explain=true: the messages of the window, and the others as runs in left_out, without pages. */
                 fold?: boolean;
-                /** `items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them. */
+                /** `items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them. The output of a failed tool has the status incomplete. */
                 parts?: "stored" | "items";
-                /** `links` replaces files by the paths of their content. */
+                /** `links` replaces files by the paths of their content. A path ends in ?base64 for plain base64, and has ?type= for an uncommon media type. */
                 attachments?: "inline" | "links";
                 /** Accept any state with at least this version. A replica that has it answers without asking the leader. */
                 after_version?: number;
@@ -581,7 +583,7 @@ export interface components {
                 /** At most 1024 bytes. */
                 metadata?: Record<string, unknown>;
                 /**
-                 * The draft expires this long after its last chunk.
+                 * The draft expires this long after its last chunk, or a few seconds later.
                  * @default 60
                  */
                 ttl_seconds?: number;
@@ -597,7 +599,7 @@ export interface components {
             reportUsage: {
                 /** Version of the window that was sent; absent: the newest, and a bill only. */
                 version?: number;
-                /** Names the call. Of reports with one id, that with the most tokens counts. */
+                /** Names the call. Of reports with one id, that with the most tokens counts. Above 256 characters, an id is stored as its hash, and the other names are cut off. */
                 id?: string | null;
                 /** Name of the provider that served the call, or the URL that was called. */
                 provider?: string | null;
@@ -615,15 +617,15 @@ export interface components {
                 cached_tokens?: number;
                 /** Tokens among input_tokens that were written to the prompt cache. */
                 cache_write_tokens?: number;
-                /** Tokens among cache_write_tokens that are cached for one hour. */
+                /** Tokens among cache_write_tokens that are cached for one hour. Absent: all, if the context uses such a cache. */
                 cache_write_1h_tokens?: number;
                 /** Tokens of tool definitions among the input, if known. */
                 tool_tokens?: number;
-                /** Time of the call, in RFC 3339; absent or in the future: now. */
+                /** Time of the call, in RFC 3339; absent or in the future: now. A call that is reported after one with a later version gets the time of that one. */
                 at?: string;
                 /** false: a bill only, which says nothing about the size of the window. */
                 calibrate?: boolean;
-                /** true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window fits. It is no bill. */
+                /** true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window normally fits. It is no bill. */
                 refused?: boolean;
                 /** Number of a further call of the same answer, from 1. It is a bill only. */
                 step?: number;
@@ -720,7 +722,7 @@ export interface components {
                 stored: boolean;
                 /** null: nothing is due, or another worker has the piece. */
                 piece: string | null;
-                /** The summary so far, which has no seq, and the next messages. */
+                /** The summary so far, which has no seq, and the next messages. A message that exceeds a piece comes as some of its parts, or as a stretch of its text. */
                 messages: components["schemas"]["Message"][];
                 /** The same as one text for a model, with the length to keep to. */
                 prompt: string;
@@ -758,7 +760,7 @@ export interface components {
                     cached_tokens: number;
                     /** input_tokens less cached_tokens. */
                     missed_tokens: number;
-                    /** Missed tokens beyond those of new messages. */
+                    /** Missed tokens beyond those of new messages. An estimate if the window changed. */
                     extra_tokens: number;
                     output_tokens: number;
                     /** Cause of the miss; null if only new messages were paid. */
@@ -864,7 +866,7 @@ export interface components {
             /** @default 10000 */
             limit?: number;
             /**
-             * Share of token_budget that a compaction cuts to; at most trigger_ratio.
+             * Share of token_budget that a cut leaves; at most trigger_ratio.
              * @default 0.5
              */
             target_ratio?: number;
@@ -874,12 +876,12 @@ export interface components {
              */
             pin?: boolean;
             /**
-             * Keep the user's messages before the first answer, up to a quarter of the budget.
+             * Keep the user's messages before the first answer, up to a quarter of the budget. Of the first 64, each that still fits is kept. With budget_tokens, the quarter is of that.
              * @default false
              */
             pin_first_messages?: boolean;
             /**
-             * Tokens of the budget, at most half, for earlier messages that match the newest question.
+             * Tokens of the budget, at most half, for earlier messages that match the newest question. A tool call is quoted with the beginning of its result, and a result with its call. A read with full has no such passages.
              * @default 0
              */
             recall_tokens?: number;
@@ -906,7 +908,7 @@ export interface components {
             cached_tokens: number;
             /** input_tokens less cached_tokens. */
             missed_tokens: number;
-            /** Missed tokens beyond those of new messages. */
+            /** Missed tokens beyond those of new messages. An estimate if the window changed. */
             extra_tokens: number;
             output_tokens: number;
         };

@@ -35,5 +35,6 @@ export const CONTEXT_CALLS = {
     total: closed(PRICED_SUM),
     last: closed({ model: { type: 'string' }, ...RESULT }, []),
   }),
-  description: 'The sum of the model calls, and the last one. Absent if there is none.',
+  description:
+    'The sum of the model calls, and the last one. Absent if there is none. `last` skips calls for a summary or title, unless the newest 16 are all such.',
 } as const;

@@ -114,8 +114,8 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     summary: 'Search the contexts that changed last, without an archive',
     description: 'Searches one context after the other, newest first. A page may have no results and still have a next_cursor.',
     query: {
-      q: { type: 'string', maxLength: QUERY_BYTES_MAX, default: '', description: 'Words, or "phrases" in quotes, all of which must occur, also inside a word. With in=metadata it may be empty: all match.' },
-      in: { type: 'string', enum: ['messages', 'metadata'], default: 'messages', description: '`metadata` searches the id and all values of the metadata.' },
+      q: { type: 'string', maxLength: QUERY_BYTES_MAX, default: '', description: 'Words, or "phrases" in quotes, all of which must occur, also inside a word. Case is ignored. With in=metadata it may be empty: all match.' },
+      in: { type: 'string', enum: ['messages', 'metadata'], default: 'messages', description: '`metadata` searches the id and all values of the metadata. The time range then selects the contexts that were active in it.' },
       ...PREFIX,
       ...FILTERS,
       ...TIME_RANGE,
@@ -159,7 +159,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const deleteContext = operation({
     call: { name: 'deleteContext', rights: ['write'] },
     summary: 'Tombstone or purge a context',
-    description: 'A tombstoned context can be read, but appends answer 409 until it is undeleted. Purge erases the content: 202 while that is in progress, 204 once it is complete. Both can be repeated.',
+    description: 'A tombstoned context can be read, but appends answer 409 until it is undeleted. Purge erases the content: 202 while that is in progress, 204 once it is complete. Both can be repeated, but not with keep_id, which would erase new messages too. With keep_id, 204 means that nothing was left to erase.',
     params: CONTEXT,
     query: {
       purge: { type: 'boolean', default: false, description: 'Erase the content permanently.' },

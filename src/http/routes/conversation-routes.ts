@@ -159,6 +159,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
   const createItems = operation({
     call: { name: 'createItems', rights: ['append'] },
     summary: 'Append items to a conversation (OpenAI)',
+    description: 'Items of unknown types are kept. An item gets a new id if it has none, or one like fc_seq17_1, which only names a position. The ids of item references must be unique too.',
     params: CONTEXT,
     query: INCLUDE,
     headers: IDEMPOTENCY_KEY,

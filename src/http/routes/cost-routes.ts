@@ -26,7 +26,10 @@ const TOKENS = {
   input_tokens: count,
   cached_tokens: count,
   missed_tokens: { ...count, description: 'input_tokens less cached_tokens.' },
-  extra_tokens: { ...count, description: 'Missed tokens beyond those of new messages.' },
+  extra_tokens: {
+    ...count,
+    description: 'Missed tokens beyond those of new messages. An estimate if the window changed.',
+  },
   output_tokens: count,
 } as const;
 const SUM = closed({ calls: count, ...TOKENS });

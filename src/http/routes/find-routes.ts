@@ -11,14 +11,15 @@ export function mountFindRoutes(api: Api, { store, sender, answers }: ApiRouteDe
   const findMessages = operation({
     call: { name: 'findMessages', rights: ['read'], lane: 'long' },
     summary: 'Find a text in one context, newest messages first',
-    description: 'Searches texts, tool inputs and tool results, in the window or not.',
+    description:
+      'Searches texts, tool inputs and tool results, in the window or not. A match must lie within one text or value. Call ids, signatures and base64 are not searched. A snippet has 200 characters on each side of the first match.',
     params: CONTEXT,
     query: {
       q: {
         type: 'string',
         minLength: 1,
         maxLength: TEXT_BYTES_MAX,
-        description: 'The text to find, literally; case is ignored.',
+        description: 'The text to find, literally; case and Unicode normalisation are ignored.',
       },
       limit: {
         type: 'integer',

@@ -119,7 +119,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
       from_seq: { type: 'integer', minimum: 1, default: 1, description: 'First seq.' },
       to_seq: { type: 'integer', minimum: 0, description: 'Last seq; absent: to the end.' },
       after_version: { type: 'integer', minimum: 0, description: 'Only messages above this version, for readers that resume.' },
-      include: { type: 'string', enum: ['current', 'branches', 'all'], default: 'current', description: '`branches`: displaced messages too, each with `branch`. `all`: removed messages and former contents too, each with `replaced_at_version`.' },
+      include: { type: 'string', enum: ['current', 'branches', 'all'], default: 'current', description: '`branches`: displaced messages too, each with `branch`. `all`: removed messages and former contents too, each with `replaced_at_version`. Former contents precede the present one, and do not count towards limit.' },
       replaced_before: { type: 'integer', minimum: 1, description: 'With include=all: of former contents only those that were replaced before this version.' },
       ...PARTS,
       ...LIMIT,
@@ -187,7 +187,7 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
   const replaceMessage = operation({
     call: { name: `replaceMessage${suffix}`, rights: ['write'] },
     summary: `Replace a message by its ${by}`,
-    description: 'It keeps its seq and place. Earlier windows keep the former content.',
+    description: 'It keeps its seq and place. Earlier windows keep the former content. With the same role, the same JSON text of parts and no other token_count, it only changes the metadata, like a patch.',
     params,
     body: { ...closed({ message: ref('NewMessage'), if_version: count }, ['message']), examples: [{ message: EXAMPLE_MESSAGE }] },
     success: { 200: ref('Appended') },
@@ -201,7 +201,7 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
   const patchMessage = operation({
     call: { name: `patchMessage${suffix}`, rights: ['write'] },
     summary: `Change the metadata of a message by its ${by}`,
-    description: 'A JSON merge patch (RFC 7396). It takes a version, but is no edit: edited_at, window and summary stay.',
+    description: 'A JSON merge patch (RFC 7396). It takes a version, but is no edit: edited_at, window and summary stay. It sets updated_at of the context. The first patch of a message stores a copy of its parts, and include=all shows the former metadata.',
     params,
     body: PATCH_BODY,
     success: { 200: ref('Appended') },

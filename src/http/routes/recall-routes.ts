@@ -27,7 +27,7 @@ export const BUDGET = {
     minimum: 100,
     maximum: 100_000,
     default: 2000,
-    description: 'Most tokens of the answer, counted as JSON.',
+    description: 'Most tokens of the answer, counted as JSON by the default tokenizer.',
   },
 } as const;
 export const CURRENT = {
@@ -44,7 +44,7 @@ export const RECALL_QUERY = {
   include: {
     type: 'string',
     enum: ['matches'],
-    description: 'Adds the words of each message that match.',
+    description: 'Adds the words of each message that match. A mere neighbour of a match has none.',
   },
   exclude: {
     type: 'string',
@@ -134,7 +134,8 @@ export function mountRecallRoutes(api: Api, deps: ApiRouteDeps): void {
   const recall = operation({
     call: { name: 'recall', on: 'prefix', rights: ['read'], lane: 'long' },
     summary: 'Find passages that answer a question, or give an overview of a time',
-    description: 'Needs a scope: context, prefix, metadata, or a credential for some contexts.',
+    description:
+      'Needs a scope: context, prefix, metadata, or a credential for some contexts. All filters must hold, and none may be empty. The best passage comes first, and the newer of two equal ones. A match raises the scores of its neighbours, while questions, system prompts and repeated texts score lower. In a time range, an overview with the score 0 follows matches that take less than half the budget.',
     query: RECALL_QUERY,
     success: {
       200: closed({

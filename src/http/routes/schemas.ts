@@ -55,10 +55,10 @@ export function freshnessOf({ consistency, after_version: afterVersion }: { read
   return afterVersion === null ? consistency : { afterVersion };
 }
 export const ATTACHMENTS = {
-  attachments: { type: 'string', enum: ['inline', 'links'], default: 'inline', description: '`links` replaces files by the paths of their content.' },
+  attachments: { type: 'string', enum: ['inline', 'links'], default: 'inline', description: '`links` replaces files by the paths of their content. A path ends in ?base64 for plain base64, and has ?type= for an uncommon media type.' },
 } as const;
 export const LIMIT = { limit: { type: 'integer', minimum: 1, description: `Entries of a page: ${PAGE_LIMIT_DEFAULT} if absent, ${PAGE_LIMIT_MAX} at most; a larger limit counts as ${PAGE_LIMIT_MAX}.` } } as const;
-export const PARTS = { parts: { type: 'string', enum: ['stored', 'items'], default: 'stored', description: '`items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them.' } } as const;
+export const PARTS = { parts: { type: 'string', enum: ['stored', 'items'], default: 'stored', description: '`items`: as OpenAI items: messages, function calls and their outputs, whatever client wrote them. The output of a failed tool has the status incomplete.' } } as const;
 export const CURSOR = { cursor: { type: 'string', description: 'next_cursor of the previous page; absent: the first page.' } } as const;
 
 export const READ_ERRORS: readonly ErrorCode[] = ['invalid_context_id', 'context_not_found', 'timeout'];
@@ -75,8 +75,8 @@ export function pageOf(name: string, items: object, optional: object = {}): obje
 }
 
 const EXCERPT = { ...closed({ role: { type: 'string' }, parts: { type: 'array', items: { type: 'object', additionalProperties: true } } }), type: ['object', 'null'] } as const;
-const PREVIEW = { ...closed({ first: EXCERPT, last: EXCERPT, question: { type: 'string', description: 'The text of the newest question, or its two ends.' }, calls: CONTEXT_CALLS }, ['first', 'last']), description: 'With include=preview: the first question and the newest message, cut short, and the model calls.' } as const;
-export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { preview: PREVIEW, last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' }, last_message_at: { ...instant, description: 'With order=last_message_at.' } } }] };
+const PREVIEW = { ...closed({ first: EXCERPT, last: EXCERPT, question: { type: 'string', description: 'The text of the newest question, or its two ends. Absent if the last 8 messages have none.' }, calls: CONTEXT_CALLS }, ['first', 'last']), description: 'With include=preview: the first question and the newest message, cut short, and the model calls. `first` is among the first 16 messages. Questions skip the preambles of coding agents: texts that begin with "# AGENTS.md instructions", or are wrapped in a tag with - or _ in its name. Texts are cut at 1,500 characters, lists and objects at 12 members, and parts at 8,192 characters. Files and large texts are not loaded, and end in "…".' } as const;
+export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { preview: PREVIEW, last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' }, last_message_at: { ...instant, description: 'With order=last_message_at, which sorts equal times by id: inserted_at of the message that was appended last, even if it is removed. An imported time is kept between 1970 and updated_at. Until a message is appended, it is the time of creation, also for a fork, or updated_at for data of an earlier release.' } } }] };
 
 export const RECENT_PAGE = closed({
   results: listOf(closed({
@@ -157,8 +157,8 @@ const windowRest = {
   token_budget: count,
   segments: { type: 'array', items: closed({ type: { type: 'string', enum: ['summary', 'live'] }, from_seq: count, to_seq: count }) },
   truncated: flag,
-  over_budget: flag,
-  prefix_hash: text,
+  over_budget: { ...flag, description: 'Even what every window keeps does not fit. Tool results then get a quarter of the budget.' },
+  prefix_hash: { ...text, description: 'SHA-256 of everything before the newest message. Without `for`, that includes metadata.' },
   stable_since_version: count,
 } as const;
 const dialect = { ...text, description: 'The dialect that was applied; absent: none.' } as const;
@@ -281,10 +281,10 @@ export const COMPONENTS: readonly Component[] = [
         ...Object.fromEntries(CHAT_MESSAGE_FIELDS.map((name) => [name, { description: 'With content: as in Chat Completions.' }])),
         metadata: anyObject,
         token_count: { ...count, maximum: TOKEN_COUNT_MAX, description: 'Replaces the estimate.' },
-        id: { type: 'string', maxLength: ID_BYTES_MAX, description: "The client's own id. It names at most one current message of a context." },
+        id: { type: 'string', maxLength: ID_BYTES_MAX, description: "The client's own id. It names at most one current message of a context. An empty one counts as none." },
         seq: { description: 'Ignored.' },
         version: { description: 'Ignored.' },
-        inserted_at: { description: 'Original time of an imported message, in RFC 3339. Ignored if it is no such time, beside seq or version, and in edits and replacements.' },
+        inserted_at: { description: 'Original time of an imported message, in RFC 3339, from the year 1 to 9999. It is kept to the millisecond. Ignored if it is no such time, beside seq or version, and in edits and replacements.' },
         edited_at: { description: 'Ignored.' },
         replaced_at_version: { description: 'Ignored.' },
         branch: { description: 'Ignored.' },

@@ -106,7 +106,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
       200: closed({
         stored: { type: 'boolean', description: 'False without a text, or if an edit or another worker came first.' },
         piece: { type: ['string', 'null'], description: 'null: nothing is due, or another worker has the piece.' },
-        messages: { type: 'array', items: ref('Message'), description: 'The summary so far, which has no seq, and the next messages.' },
+        messages: { type: 'array', items: ref('Message'), description: 'The summary so far, which has no seq, and the next messages. A message that exceeds a piece comes as some of its parts, or as a stretch of its text.' },
         prompt: { type: 'string', description: 'The same as one text for a model, with the length to keep to.' },
         has_files: { type: 'boolean', description: 'The messages have files in base64.' },
         instructions: { type: 'string' },

@@ -33,7 +33,8 @@ const FIELDS = {
   },
   id: {
     ...NAME,
-    description: 'Names the call. Of reports with one id, that with the most tokens counts.',
+    description:
+      'Names the call. Of reports with one id, that with the most tokens counts. Above 256 characters, an id is stored as its hash, and the other names are cut off.',
   },
   provider: {
     ...NAME,
@@ -55,12 +56,14 @@ const FIELDS = {
   },
   cache_write_1h_tokens: {
     ...TOKENS,
-    description: 'Tokens among cache_write_tokens that are cached for one hour.',
+    description:
+      'Tokens among cache_write_tokens that are cached for one hour. Absent: all, if the context uses such a cache.',
   },
   tool_tokens: { ...TOKENS, description: 'Tokens of tool definitions among the input, if known.' },
   at: {
     type: 'string',
-    description: 'Time of the call, in RFC 3339; absent or in the future: now.',
+    description:
+      'Time of the call, in RFC 3339; absent or in the future: now. A call that is reported after one with a later version gets the time of that one.',
   },
   calibrate: {
     type: 'boolean',
@@ -69,7 +72,7 @@ const FIELDS = {
   refused: {
     type: 'boolean',
     description:
-      'true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window fits. It is no bill.',
+      'true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window normally fits. It is no bill.',
   },
   step: {
     type: 'integer',
