@@ -2,7 +2,7 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { join } from 'node:path';
-import { setImmediate, setTimeout as sleep } from 'node:timers/promises';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyInstance } from 'fastify';
 import { ColdReads, type Archive } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
@@ -178,7 +178,6 @@ export class Node {
         connections.announceClose();
       },
       handOver: () => cluster.handOver(),
-      // Resolves only once the links of peers are closed, which running requests still need.
       closeListener: () => {
         this.base.listener.close();
         serverClosed = app.close();
@@ -203,10 +202,7 @@ export class Node {
     const { streams, summaries, ingest, longReads } = this.services;
     this.cluster.announceStop();
     this.cluster.router.close();
-    // A closing socket resets the connections that it has not accepted yet.
-    await setImmediate();
     this.base.listener.hold();
-    this.app.server.close();
     await Promise.all([streams.close(), summaries?.close(), this.untilIdle(RETIRE_GRACE_MS)]);
     await Promise.all([ingest.close(), longReads.close()]);
     await this.closeStore();

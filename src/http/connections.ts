@@ -13,7 +13,7 @@ import type { Logger } from '../telemetry/log.ts';
 import { answerEarly } from './error-answers.ts';
 import { networkOf } from './client-network.ts';
 
-/** A new connection without a byte for this long is idle. */
+/** A closing server waits this long for a request on a connection that is new, or whose answer has just ended. */
 const SILENT_MS = 250;
 /** Pipelined requests that may wait on a connection. It is closed after the last of them. */
 const WAITING_MAX = 32;
@@ -49,7 +49,8 @@ interface Connection {
   usedAt: number;
   /** The socket that carries HTTP. With TLS it replaces the TCP socket after the handshake. */
   socket: Socket;
-  sinceMs: number;
+  /** Until then, `closeIdle` expects a request. */
+  sparedUntilMs: number;
   /** Bytes of the TLS handshake; null until it is done. */
   bytesBefore: number | null;
   /** Answer of the newest request. */
@@ -86,11 +87,8 @@ export class Connections {
   /** Tracks the connections of `server`, with or without TLS. Call before it listens. */
   attach<S extends Server>(server: S): S {
     this.server = server;
-    const closeIdle = server.closeIdleConnections.bind(server);
-    // Node.js calls this too, and would close connections that are still sending the end of a large answer.
-    server.closeIdleConnections = () => {
-      if (![...this.all].some(isSending)) closeIdle();
-    };
+    // Node.js calls this too. Its own rule drops requests that are still unread, and the end of a large answer.
+    server.closeIdleConnections = () => this.closeIdle();
     const isTls = 'setSecureContext' in server;
     server.on('connection', (tcp: Socket) => this.accept(tcp, isTls));
     if (isTls) server.on('secureConnection', (socket: Socket) => this.secure(socket));
@@ -107,6 +105,7 @@ export class Connections {
       if (connection === undefined) return handler(request, response);
       if (connection.dropped > 0 || connection.waiting >= WAITING_MAX) return drop(connection);
       connection.response = response;
+      connection.sparedUntilMs = 0;
       this.touch(connection);
       if (request.headers.host === undefined && request.httpVersion === '1.1') {
         return this.refuse(response, 400, new ApiError('invalid_request', 'An HTTP/1.1 request must have a Host header.', { path: 'Host' }));
@@ -161,12 +160,14 @@ export class Connections {
 
   /** Closes connections without a request. Call it again until `open` is 0, because busy ones become idle later. */
   closeIdle(): void {
-    this.server?.closeIdleConnections();
-    // Node.js counts a connection without any request as busy until its headers are overdue.
-    const before = performance.now() - SILENT_MS;
-    for (const { socket, isUpgraded, bytesBefore, sinceMs } of this.all) {
-      if (!isUpgraded && (bytesBefore === null || socket.bytesRead === bytesBefore) && sinceMs < before) socket.destroy();
-    }
+    const nowMs = performance.now();
+    // Requests that have already arrived are read first.
+    setImmediate(() => {
+      for (const connection of this.all) {
+        if (isInUse(connection)) connection.sparedUntilMs = nowMs + SILENT_MS;
+        else if (connection.sparedUntilMs < nowMs) connection.socket.destroy();
+      }
+    });
   }
 
   /** Closes all connections that speak HTTP. */
@@ -188,7 +189,7 @@ export class Connections {
     this.hasAccepted = true;
     const client = networkOf(tcp.remoteAddress ?? '');
     const ofClient = this.clients.get(client) ?? new Set();
-    const connection: Connection = { ofClient, usedAt: ++this.uses, socket: tcp, sinceMs: performance.now(), bytesBefore: isTls ? null : 0, response: null, waiting: 0, dropped: 0, isGuest: !this.makeRoom(), isUpgraded: false };
+    const connection: Connection = { ofClient, usedAt: ++this.uses, socket: tcp, sparedUntilMs: performance.now() + SILENT_MS, bytesBefore: isTls ? null : 0, response: null, waiting: 0, dropped: 0, isGuest: !this.makeRoom(), isUpgraded: false };
     const address = isTls ? addressOf(tcp) : null;
     this.all.add(connection);
     this.clients.set(client, ofClient.add(connection));
@@ -218,7 +219,7 @@ export class Connections {
     const connection = this.byAddress.get(addressOf(socket));
     if (connection === undefined) return;
     connection.socket = socket;
-    connection.sinceMs = performance.now();
+    connection.sparedUntilMs = performance.now() + SILENT_MS;
     connection.bytesBefore = socket.bytesRead;
     this.bySocket.set(socket, connection);
   }
@@ -288,9 +289,11 @@ function isWritten(response: ServerResponse | null): boolean {
   return response === null || (response.socket === null && response.writableFinished);
 }
 
-/** Whether the end of an answer is still in the send buffer. */
-function isSending({ response }: Connection): boolean {
-  return response !== null && response.writableEnded && !response.writableFinished && !response.destroyed;
+/** Whether a request, an answer or a stream is under way. */
+function isInUse({ socket, bytesBefore, response, isUpgraded }: Connection): boolean {
+  if (isUpgraded) return true;
+  if (response === null) return bytesBefore !== null && socket.bytesRead > bytesBefore;
+  return !response.req.complete || !isWritten(response);
 }
 
 function idleOf(ofClient: Set<Connection>): Connection | null {

@@ -1,14 +1,15 @@
 /**
  * Listens on several sockets that share one port. Node.js accepts one connection per socket and turn of the event loop, so
  * with a single socket a burst of connections would delay others.
- * All but the server's own socket outlive a restart within the process.
+ * The sockets outlive a restart within the process, because closing one resets the connections that it has not accepted yet.
  */
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import type { Server, Socket } from 'node:net';
 import type { FastifyInstance } from 'fastify';
 
-const SOCKETS = 16;
+/** Other systems lack reusePort, or send all connections to one of the sockets. */
+const SOCKETS = process.platform === 'linux' ? 16 : 1;
 /** Connections that may wait for the next server. Further ones are closed. */
 const WAITING_MAX = 512;
 
@@ -18,29 +19,31 @@ export class Listener {
   private server: Server | null = null;
   private port: number | null = null;
 
-  /** Gives `app` the waiting connections and all new ones. Rejects when the address is in use or cannot be bound. */
-  async serve(app: FastifyInstance, address: { readonly host: string; readonly port: number }): Promise<void> {
-    // Other systems lack reusePort, or send all connections to one of the sockets.
-    if (process.platform !== 'linux') return void (await app.listen(address));
+  /** Gives `app` the waiting connections and all new ones. Resolves to the port. Rejects when the address is in use or cannot be bound. */
+  async serve(app: FastifyInstance, address: { readonly host: string; readonly port: number }): Promise<number> {
     this.port ??= await probePort(address);
-    const shared = { host: address.host, port: this.port, reusePort: true };
-    await app.listen(shared);
+    const shared = { host: address.host, port: this.port, reusePort: SOCKETS > 1 };
+    await app.ready();
+    // On this event, a server begins to enforce its timeouts.
+    app.server.emit('listening');
     this.server = app.server;
     for (const connection of this.waiting.splice(0)) this.accept(connection);
-    while (this.sockets.length < SOCKETS - 1) {
+    while (this.sockets.length < SOCKETS) {
       const socket = createServer({ allowHalfOpen: true, noDelay: true, pauseOnConnect: true }, (connection) => this.accept(connection));
       this.sockets.push(socket);
       await once(socket.listen(shared), 'listening');
     }
+    return this.port;
   }
 
-  /** New connections wait, unread, for the next `serve`. */
+  /** Closes the server. New connections wait, unread, for the next `serve`. */
   hold(): void {
+    this.server?.close();
     this.server = null;
   }
 
-  /** The caller closes the server. */
   close(): void {
+    this.hold();
     for (const socket of this.sockets) socket.close();
   }
 

@@ -221,8 +221,10 @@ test('closing idle connections lets a client take its large answer to the end', 
   reader.socket.resume();
   await until('all of it or the end', () => reader.text.length > LARGE || reader.isClosed);
   assert.ok(reader.text.length > LARGE, `${reader.text.length} bytes came`);
-  connections.closeIdle();
-  await reader.closed();
+  await until('it is closed', () => {
+    connections.closeIdle();
+    return reader.isClosed;
+  });
 });
 
 test('what the runtime would refuse by itself is answered in the form of the API', async (t) => {
@@ -261,10 +263,8 @@ test('a port that another process has is refused, though the sockets of one serv
   const [first, second] = [fastify(), fastify()];
   const listener = new Listener();
   try {
-    await listener.serve(first, { host: '127.0.0.1', port: 0 });
-    const address = first.server.address();
-    assert.ok(typeof address === 'object' && address !== null);
-    await assert.rejects(new Listener().serve(second, { host: '127.0.0.1', port: address.port }), { code: 'EADDRINUSE' });
+    const port = await listener.serve(first, { host: '127.0.0.1', port: 0 });
+    await assert.rejects(new Listener().serve(second, { host: '127.0.0.1', port }), { code: 'EADDRINUSE' });
   } finally {
     listener.close();
     await Promise.all([first.close(), second.close()]);

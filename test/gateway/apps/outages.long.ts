@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { inspect } from 'node:util';
 import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
 import { run } from '../../cli/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
@@ -244,7 +245,7 @@ test('the restart after a full disk refuses no call, and waits for none', async 
   await disk.free();
   const statuses: Promise<number | string>[] = [];
   const timer = setInterval(() => {
-    statuses.push(ask(node, 'shop', [`Q${statuses.length}`]).then(({ status }) => status, String));
+    statuses.push(ask(node, 'shop', [`Q${statuses.length}`]).then(({ status }) => status, inspect));
   }, 50);
   t.after(() => clearInterval(timer));
   await until('it is back', async () => (await node.readiness()).status === 200);

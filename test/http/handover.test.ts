@@ -1,0 +1,91 @@
+/** A server that stops, or leaves its port to the next, drops no request that has reached it. */
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { test, type TestContext } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
+import type { AppDeps } from '../../src/http/app.ts';
+import { Connections } from '../../src/http/connections.ts';
+import { Listener } from '../../src/http/listen.ts';
+import { startApp } from '../support/http-double.ts';
+import { get, listening, Wire } from '../support/http-wire.ts';
+import { until } from '../support/mesh.ts';
+
+const REQUEST = get('/v1/contexts/c');
+
+async function statusesOf(client: Wire, count: number): Promise<number[]> {
+  await until('an answer or the end', () => client.isClosed || client.statuses.length === count);
+  client.socket.destroy();
+  return client.statuses;
+}
+
+/** Resolves to the port. */
+async function serve(t: TestContext, listener: Listener, deps: Partial<AppDeps> = {}) {
+  const { app } = await startApp({}, deps);
+  t.after(async () => {
+    listener.close();
+    await app.close();
+  });
+  return listener.serve(app, { host: '127.0.0.1', port: 0 });
+}
+
+test('a new connection has time for its request, and is closed if none comes', async (t) => {
+  let now = performance.now();
+  t.mock.method(performance, 'now', () => now);
+  const connections = new Connections();
+  const { open, app } = await listening(t, {}, { connections });
+  const [client, silent] = [await open(), await open()];
+  await until('both are accepted', () => connections.open === 2);
+  app.server.close();
+  await setImmediate();
+  assert.deepEqual(await statusesOf(client.send(REQUEST), 1), [200]);
+  now += 1000;
+  connections.closeIdle();
+  t.mock.restoreAll();
+  await silent.closed();
+});
+
+test('a connection whose next request has arrived unread is not idle', async (t) => {
+  const connections = new Connections();
+  const { open } = await listening(t, {}, { connections });
+  const client = (await open()).send(REQUEST);
+  await client.answers(1);
+  await setImmediate();
+  client.send(REQUEST);
+  connections.closeIdle();
+  assert.deepEqual(await statusesOf(client, 2), [200, 200]);
+});
+
+test('a connection whose answer has just ended may be used again', async (t) => {
+  const now = performance.now();
+  t.mock.method(performance, 'now', () => now);
+  const connections = new Connections();
+  const { open, app } = await listening(t, {}, { connections });
+  const client = await open();
+  client.send('PUT /v1/contexts/c HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n');
+  client.send('Content-Type: application/json\r\n\r\n');
+  await once(app.server, 'request');
+  connections.closeIdle();
+  await setImmediate();
+  await client.send('{}').answers(1);
+  connections.closeIdle();
+  await setImmediate();
+  assert.equal((await statusesOf(client.send(REQUEST), 2))[1], 200);
+});
+
+test('connections that wait in the kernel reach the next server', async (t) => {
+  const listener = new Listener();
+  const port = await serve(t, listener);
+  const opening = Promise.all(Array.from({ length: 200 }, () => Wire.open(port)));
+  // The clients connect in the next tick, before the server can accept.
+  process.nextTick(() => listener.hold());
+  const clients = await opening;
+  for (const client of clients) client.send(REQUEST);
+  await serve(t, listener);
+  for (const client of clients) assert.deepEqual(await statusesOf(client, 1), [200]);
+});
+
+test('a server behind the listener ends a request whose headers are overdue', async (t) => {
+  const timeouts = { headersMs: 20, requestMs: 40, checkMs: 10 };
+  const client = await Wire.open(await serve(t, new Listener(), { timeouts }));
+  assert.deepEqual(await statusesOf(client.send('GET / HTTP/1.1\r\n'), 1), [408]);
+});
