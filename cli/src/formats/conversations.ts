@@ -158,6 +158,7 @@ export function readConversation(record: Json, reading: Reading): Piece {
     entries: [...system, ...entries, ...answer],
     ...datesIn(record, reading),
     settings: readSettings(fields, reading),
+    ...(record['kept_forever'] === true && { isKeptForever: true }),
   };
 }
 

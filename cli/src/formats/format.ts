@@ -65,6 +65,8 @@ export interface Piece {
   /** Other records with the same id continue it. */
   readonly isPartial?: boolean;
   readonly settings?: Settings | undefined;
+  /** It is exempt from the retention of its application. */
+  readonly isKeptForever?: boolean | undefined;
   /** Milliseconds since 1970. Default: the times of the first and the last message. */
   readonly createdAt?: number | undefined;
   readonly updatedAt?: number | undefined;

@@ -56,8 +56,7 @@ interface Origin {
 }
 
 /** A piece in the spool. */
-interface Head
-  extends Origin, Pick<Piece, 'arrangement' | 'current' | 'settings' | 'createdAt' | 'updatedAt'> {
+interface Head extends Origin, Omit<Piece, 'id' | 'entries' | 'isPartial'> {
   readonly slots: Slot[];
 }
 
@@ -67,6 +66,7 @@ type Link = readonly [before: readonly number[], head?: Head];
 export interface Conversation extends Omit<Origin, 'copy' | 'source' | 'file' | 'owners'> {
   readonly id: string;
   readonly settings: Settings;
+  readonly isKeptForever: Piece['isKeptForever'];
   /** The fields of its metadata that name its owner. */
   readonly owner: Json;
   readonly slots: readonly Slot[];
@@ -151,7 +151,7 @@ export class Plan {
     const { prefix = '' } = this.#options;
     for (const [name, offset] of this.#links) {
       const head = this.#copiesAt(offset).reduce((a, b) => this.#longer(name, a, b));
-      const { place, format, createdAt, updatedAt } = head;
+      const { place, format, createdAt, updatedAt, isKeptForever } = head;
       const [id, formerId] = prefix === '' ? [name, head.formerId] : [prefix + name, undefined];
       const unbilled = callsOf(head.slots);
       const settings = { ...head.settings, ...this.#options.settings };
@@ -176,7 +176,7 @@ export class Plan {
         const { kept, calls } = this.#withoutRepeats(branch.slots, unbilled, place);
         const times = timesOf(branch.slots, [createdAt, branch.name ? undefined : updatedAt]);
         const slots = this.#withUniqueIds(kept, place);
-        yield { ...named, owner, place, format, slots, times, calls };
+        yield { ...named, isKeptForever, owner, place, format, slots, times, calls };
       }
     }
   }

@@ -24,7 +24,8 @@ export async function printPreview(
 
 /** One line, in pieces: a conversation may exceed the longest string. */
 function* asJson(plan: Plan, conversation: Conversation): Generator<string, void> {
-  yield `${JSON.stringify({ id: conversation.id, ...conversation.settings }).slice(0, -1)},"messages":[`;
+  const { id, settings, isKeptForever } = conversation;
+  yield `${JSON.stringify({ id, ...settings, kept_forever: isKeptForever }).slice(0, -1)},"messages":[`;
   let separator = '';
   for (const message of plan.messages(conversation)) {
     yield separator + JSON.stringify(message);

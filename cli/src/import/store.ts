@@ -85,6 +85,7 @@ export class Store {
     for (let attempt = 1; ; attempt++) {
       try {
         const versions = await this.#complete(context, conversation, onAdded);
+        if (conversation.isKeptForever) await keepForever(context);
         if (versions.size > 0) await this.#reportCalls(context, conversation, versions);
         return added;
       } catch (error) {
@@ -301,4 +302,10 @@ function* batchesOf(messages: Iterable<ForeignMessage>): Generator<ForeignMessag
     parts += message.parts.length;
   }
   if (batch.length > 0) yield batch;
+}
+
+/** Only a PUT to an existing context exempts it. A retention that was set here since then stays. */
+async function keepForever(context: Context): Promise<void> {
+  const { app, ttl_seconds } = await context.info();
+  if (app === undefined && ttl_seconds === null) await context.update({ ttl_seconds });
 }

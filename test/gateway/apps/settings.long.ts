@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { withAppSettings, type ContextInfo } from '../../../src/service/index.ts';
 import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
+import { outputOf, run } from '../../cli/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
 import { say, serveModel, startModel, type Seen } from '../../support/model/index.ts';
 import { call, startCluster, until } from '../../support/processes.ts';
@@ -95,6 +96,20 @@ test('a chat that is older than its entry can be kept for ever', async () => {
   await save({ early: { ttl_seconds: 900, policy: SUMMARY } });
   await ask('early', id);
   assert.deepEqual(await settingsOf(id), [null, 'summary']);
+});
+
+test('a chat that is kept for ever stays so through export and import', async () => {
+  const [kept, other] = [await create('moved'), await create('moved')];
+  for (const id of [kept, other]) await ask('moved', id);
+  await operate(`/contexts/${kept}`, 'PUT', { ttl_seconds: null });
+  const env = { FASTPACA_URL: node.url, FASTPACA_API_KEY: OPERATOR };
+  const lines = outputOf(await run(['export', kept, other], env));
+  const previewed = outputOf(await run(['import', '-', '--dry-run', '--json'], env, lines));
+  outputOf(await run(['import', '-', '--prefix', 'copy-'], env, previewed));
+  await save({ moved: { ttl_seconds: 900 } });
+  for (const id of [kept, other]) await ask('moved', `copy-${id}`);
+  assert.deepEqual(await settingsOf(`copy-${kept}`), [null, 'last_n']);
+  assert.deepEqual(await settingsOf(`copy-${other}`), [900, 'last_n']);
 });
 
 test('a PUT holds against the turn that applies a changed file', async () => {
