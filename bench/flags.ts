@@ -1,4 +1,6 @@
 /** Flags of the benchmarks. One declaration gives a flag's default, check, type and help. */
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { messageOf } from '../src/base/errors.ts';
 
@@ -50,6 +52,12 @@ export function positive(text: string): number {
   throw new Error(`"${text}" is no number above 0`);
 }
 
+/** The absolute path of a checkout of this project. */
+export function checkout(path: string): string {
+  if (existsSync(resolve(path, 'src/main.ts'))) return resolve(path);
+  throw new Error(`${path} is no checkout`);
+}
+
 /** Values between commas, each once. */
 export function listOf<T>(parse: Parser<T>): Parser<T[]> {
   return (list) => [...new Set(list.split(',').map(parse))];
@@ -75,6 +83,7 @@ export function someOf<const T extends Choice>(all: readonly T[], help: string):
 }
 
 export const PROFILE = optional(String, 'folder for CPU profiles');
+export const WARMUP = flag(positive, '20', 'seconds of load before a node is measured');
 
 function dashed(key: string): string {
   return key.replaceAll(/[A-Z]/g, '-$&').toLowerCase();

@@ -1,5 +1,7 @@
 /** Start of every benchmark: help, refusal of bad options, and cleanup after a signal. */
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { messageOf } from '../src/base/errors.ts';
 import { helpOf, parseFlags, type Flags, type Values } from './flags.ts';
 import { isInMemory } from './measure/proc.ts';
@@ -38,4 +40,10 @@ export function checked<T>(read: () => T): T {
   } catch (error) {
     return refuse(error);
   }
+}
+
+/** Returns `directory`, by default a new one, and removes it when the program exits. */
+export function temporary(directory = mkdtempSync(join(tmpdir(), 'fastpaca-bench-'))): string {
+  process.once('exit', () => rmSync(directory, { recursive: true, force: true, maxRetries: 10 }));
+  return directory;
 }

@@ -1,9 +1,11 @@
 /** The two ways to make load: workers that wait for each answer, and calls at a fixed rate. */
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Application } from '../applications/types.ts';
 import { Latencies } from './latencies.ts';
 
 /** After a failure, so that a worker never spins. */
 const PAUSE_MS = 100;
+const WARM_UP_WORKERS = 16;
 
 interface Loop<T> {
   /** One plan for each worker, which repeats it. */
@@ -37,6 +39,26 @@ export async function closedLoop<T>(
   };
   await Promise.all(plans.map(work));
   return { latencies, errors };
+}
+
+/**
+ * Calls without a pause, and throws if a call failed. At a low fixed rate, a node would take
+ * minutes to compile the code of these calls.
+ */
+export async function warmUp(
+  seconds: number,
+  call: (worker: number) => Promise<unknown>,
+): Promise<void> {
+  const end = performance.now() + seconds * 1000;
+  const plans = Array.from({ length: WARM_UP_WORKERS }, (_, worker) => [worker]);
+  const { errors } = await closedLoop({ plans, isOver: () => performance.now() > end }, call);
+  if (errors.length > 0) throw new Error(`The warm-up failed: ${errors[0]}`);
+}
+
+/** Warms up in conversations of `length` messages that nothing else uses. */
+export async function warmUpWith(application: Application, length: number, seconds: number) {
+  for (let i = 0; i < WARM_UP_WORKERS; i++) await application.fill(`warm-up-${i}`, length, 0);
+  await warmUp(seconds, (worker) => application.perform(`warm-up-${worker}`, 0));
 }
 
 /** Starts each call when it is due, so a stall delays many calls, as it would many users. */

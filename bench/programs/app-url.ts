@@ -1,12 +1,10 @@
 /** The URL of an application on one node: the disk of a long chat, and a call among many conversations. */
-import * as fs from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { compareDisk } from '../app-url/disk.ts';
 import { compareSizes } from '../app-url/sizes.ts';
 import { flag, listOf, optional, PROFILE, someOf, whole } from '../flags.ts';
 import { startModel } from '../gateway/model.ts';
-import { refuse, startProgram } from '../program.ts';
+import { refuse, startProgram, temporary } from '../program.ts';
 
 const options = startProgram('app-url', {
   parts: someOf(['disk', 'cpu'], 'what is measured'),
@@ -19,12 +17,8 @@ const options = startProgram('app-url', {
 });
 if (options.calls > Math.min(...options.contexts)) refuse('--calls must not exceed --contexts');
 
-const dir = resolve(options.dir ?? fs.mkdtempSync(join(tmpdir(), 'fastpaca-bench-')));
-const scratch = join(dir, 'run');
-process.on('exit', () => {
-  const temporary = options.dir === undefined ? dir : scratch;
-  fs.rmSync(temporary, { recursive: true, force: true, maxRetries: 10 });
-});
+const dir = resolve(options.dir ?? temporary());
+const scratch = temporary(join(dir, 'run'));
 const model = await startModel();
 const setup = {
   ...options,

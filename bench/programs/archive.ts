@@ -8,6 +8,7 @@ import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
 import { RetryingClient } from '../../test/support/retrying.ts';
 import { PostgresServer } from '../../test/support/postgres.ts';
 import { flag, whole } from '../flags.ts';
+import { timed } from '../load/latencies.ts';
 import { residentMegabytes } from '../measure/resident.ts';
 import { startProgram } from '../program.ts';
 
@@ -59,6 +60,17 @@ async function isSettled(cluster: ClusterProcesses, contexts: number): Promise<b
   return true;
 }
 
+async function readPages(url: string, id: string, messages: number): Promise<void> {
+  let seen = 0;
+  for (let next: unknown = 1; next !== null; ) {
+    const { json } = await call(`${url}/v1/contexts/${id}/messages?limit=1000&from_seq=${String(next)}`);
+    const page = json['messages'] as { seq: number }[];
+    for (const { seq } of page) assert.equal(seq, ++seen);
+    next = json['next_seq'];
+  }
+  assert.equal(seen, messages);
+}
+
 async function read(messages: number): Promise<void> {
   await withCluster(async (cluster) => {
     const id = 'long';
@@ -67,22 +79,14 @@ async function read(messages: number): Promise<void> {
     const digests = await fill(client, id, messages);
     await until('all to be archived', () => isSettled(cluster, 1), DRAINED_MS);
     const { url, pid } = cluster.node(2);
-    let started = performance.now();
-    let seen = 0;
-    for (let next: unknown = 1; next !== null; ) {
-      const { json } = await call(`${url}/v1/contexts/${id}/messages?limit=1000&from_seq=${String(next)}`);
-      const page = json['messages'] as { seq: number }[];
-      for (const { seq } of page) assert.equal(seq, ++seen);
-      next = json['next_seq'];
-    }
-    assert.equal(seen, messages);
-    const pagedMs = performance.now() - started;
+    const coldPagedMs = Math.round(await timed(() => readPages(url, id, messages)));
+    const pagedMs = await timed(() => readPages(url, id, messages));
     const before = residentMegabytes(pid);
-    started = performance.now();
+    const started = performance.now();
     const lines = await linesOf(url, id);
     const exportMs = performance.now() - started;
     assert.deepEqual(lines.map(digest), digests);
-    console.log(JSON.stringify({ messages, pagedMs: Math.round(pagedMs), exportMs: Math.round(exportMs), exportMegabytes: Math.round(lines.join('\n').length / 2 ** 20), residentBefore: before, residentAfter: residentMegabytes(pid) }));
+    console.log(JSON.stringify({ messages, coldPagedMs, pagedMs: Math.round(pagedMs), exportMs: Math.round(exportMs), exportMegabytes: Math.round(lines.join('\n').length / 2 ** 20), residentBefore: before, residentAfter: residentMegabytes(pid) }));
   });
 }
 

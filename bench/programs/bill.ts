@@ -13,8 +13,8 @@ import { startProgram } from '../program.ts';
 
 const WAIT_MS = 300_000;
 const ROUNDS = 5;
-/** Conversations that come between two loads of the page. */
-const NEW = 200;
+/** Conversations that come between two loads of the page, at most. */
+const NEW_MAX = 200;
 const TABLES = [
   ['Conversations', 'By conversation', 'context'],
   ['Models', 'By model', 'model'],
@@ -85,8 +85,9 @@ try {
   console.log(`${options.conversations} conversations, ${ledger.length} calls`);
   await replays.assertSql(postgres.url, ledger, WAIT_MS);
   console.log(`the page at first:        ${await timePage(page, first)}`);
+  const added = Math.min(NEW_MAX, options.conversations);
   for (let round = 1; round <= ROUNDS; round++) {
-    ledger.push(...(await replays.replay(urls, NEW, options.conversations + round * NEW)));
+    ledger.push(...(await replays.replay(urls, added, options.conversations + round * added)));
     console.log(`the page after new calls: ${await timePage(page, first)}`);
   }
   await assertPage(page, ledger);

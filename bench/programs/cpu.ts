@@ -5,17 +5,16 @@
  */
 import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { turns } from '../applications/fastpaca.ts';
 import { appends } from '../applications/http.ts';
 import type { Application, Connection } from '../applications/types.ts';
-import { atLeast, flag, listOf, optional, PROFILE, someOf, whole } from '../flags.ts';
+import { atLeast, checkout, flag, listOf, optional, PROFILE, someOf, whole } from '../flags.ts';
 import { Chat } from '../gateway/chat.ts';
 import { MESSAGE_BYTES, startModel } from '../gateway/model.ts';
 import { sample } from '../measure/data-directory.ts';
-import { startProgram } from '../program.ts';
+import { startProgram, temporary } from '../program.ts';
 import { printHead, printRow } from '../report/table.ts';
 import { fastpaca, HERE } from '../subjects/fastpaca.ts';
 import type { RunningSubject } from '../subjects/types.ts';
@@ -34,7 +33,7 @@ interface Cluster extends RunningSubject {
 }
 
 const options = startProgram('cpu', {
-  against: optional(listOf(String), 'paths of other checkouts; ratios are to the first'),
+  against: optional(listOf(checkout), 'paths of other checkouts; ratios are to the first'),
   loads: someOf(LOADS, 'what is measured'),
   contexts: optional(atLeast(WORKERS), 'conversations (1000 for appends, else 200)'),
   warmup: flag(atLeast(0), '70', 'unmeasured rounds, each of 500 appends or 100 turns or calls'),
@@ -43,7 +42,7 @@ const options = startProgram('cpu', {
   seconds: flag(whole, '10', 'length of each'),
   profile: PROFILE,
 });
-const roots = [...(options.against ?? []).map((path) => resolve(path)), HERE];
+const roots = [...(options.against ?? []), HERE];
 const profileDirectory = options.profile ?? null;
 
 /** Chats through the URL of an application. Each call sends the whole history. */
@@ -110,8 +109,7 @@ function cellsOf(runs: readonly number[][], cluster: number) {
   return [meanOf(cluster), ratio.toFixed(3), ratios.join(', ')];
 }
 
-const dir = fs.mkdtempSync(join(tmpdir(), 'fastpaca-bench-'));
-process.on('exit', () => fs.rmSync(dir, { recursive: true, force: true, maxRetries: 10 }));
+const dir = temporary();
 const model = await startModel();
 const env = { FASTPACA_UPSTREAM_URL: model.url };
 const running: Cluster[] = [];

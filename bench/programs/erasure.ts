@@ -12,11 +12,12 @@ import { PostgresServer } from '../../test/support/postgres.ts';
 import { call, ClusterProcesses, noise, until } from '../../test/support/processes.ts';
 import { execute } from '../../test/support/programs.ts';
 import { RetryingClient } from '../../test/support/retrying.ts';
-import { flag, toggle, whole } from '../flags.ts';
-import { Latencies } from '../load/latencies.ts';
+import { flag, toggle, WARMUP, whole } from '../flags.ts';
+import { Latencies, timed } from '../load/latencies.ts';
+import { warmUp } from '../load/loops.ts';
 import { textOf } from '../load/text.ts';
 import { sampleProcesses } from '../measure/proc.ts';
-import { startProgram } from '../program.ts';
+import { refuse, startProgram } from '../program.ts';
 
 const PER_USER = 10;
 const MESSAGES = 36;
@@ -26,15 +27,25 @@ const POLL_MS = 250;
 const APPEND_PAUSE_MS = 10;
 const WAIT_MS = 900_000;
 
-const { conversations, users, skipRestore } = startProgram('erasure', {
+const { conversations, users, warmup, skipRestore } = startProgram('erasure', {
   conversations: flag(whole, '3000', 'stored conversations'),
   users: flag(whole, '3', 'users who are erased in a row'),
+  warmup: WARMUP,
   skipRestore: toggle('leaves out the erasure after a restore'),
 });
+// Two more users are erased later, and the newer half of the conversations gets appends.
+const least = 2 * (users + 2) * PER_USER;
+if (conversations < least) refuse(`--conversations must be at least ${least} for these --users`);
 
 function messageOf(which: number): object {
   const parts = [{ type: 'text', text: textOf(which, MESSAGE_BYTES) }];
   return { role: which % 2 === 0 ? 'user' : 'assistant', parts };
+}
+
+async function append(cluster: ClusterProcesses, id: string): Promise<void> {
+  const url = `${cluster.node(0).url}/v1/contexts/${id}/messages`;
+  const { status, text } = await call(url, 'POST', { message: messageOf(0), create: true });
+  assert.equal(status, 201, text);
 }
 
 async function fill(cluster: ClusterProcesses, postgres: PostgresServer): Promise<void> {
@@ -49,7 +60,9 @@ async function fill(cluster: ClusterProcesses, postgres: PostgresServer): Promis
   });
   const isArchived = async (): Promise<boolean> => {
     await delay(2000);
-    const [row] = await postgres.query<{ count: string }>('SELECT count(*) FROM messages');
+    const [row] = await postgres.query<{ count: string }>(
+      "SELECT count(*) FROM messages WHERE context_id LIKE 'chat-%'",
+    );
     return Number(row?.count) === conversations * MESSAGES;
   };
   await until('the archive', isArchived, WAIT_MS);
@@ -75,6 +88,10 @@ async function erase(cluster: ClusterProcesses, user: number, label: string): Pr
   const [wrote, has] = [written() - before, size].map((bytes) => Math.round(bytes / 1e6));
   const load = loadavg()[0]?.toFixed(1);
   console.log(`${label}: ${seconds} s, a node wrote ${wrote} MB and has ${has} MB (load ${load})`);
+  for (let i = user * PER_USER; i < (user + 1) * PER_USER; i++) {
+    const { status } = await call(`${cluster.node(1).url}/v1/contexts/chat-${i}`);
+    assert.equal(status, 404, `chat-${i} answers ${status} after its erasure`);
+  }
 }
 
 /** Appends to the newer half of the conversations until `work` ends, and prints the latencies. */
@@ -83,10 +100,7 @@ async function appendDuring(cluster: ClusterProcesses, work: Promise<void>): Pro
   const ended = work.then(() => true);
   while (!(await Promise.race([ended, delay(APPEND_PAUSE_MS, false)]))) {
     const id = `chat-${conversations - 1 - Math.floor((Math.random() * conversations) / 2)}`;
-    const start = performance.now();
-    const url = `${cluster.node(0).url}/v1/contexts/${id}/messages`;
-    assert.equal((await call(url, 'POST', { message: messageOf(0) })).status, 201);
-    times.add(performance.now() - start);
+    times.add(await timed(() => append(cluster, id)));
   }
   const { p50, p99 } = times.percentiles() ?? {};
   console.log(`  ${times.count} appends: p50 ${p50?.toFixed(0)} ms, p99 ${p99?.toFixed(0)} ms`);
@@ -121,6 +135,7 @@ async function fastpaca(args: string[], cwd: string, env = {}): Promise<void> {
 
 await withCluster(async (cluster, postgres) => {
   await startAll(cluster);
+  await warmUp(warmup, (worker) => append(cluster, `warm-up-${worker}`));
   await fill(cluster, postgres);
   console.log(`${conversations} conversations of ${MESSAGES} messages`);
   for (let user = 0; user < users; user++) await erase(cluster, user, `user ${user + 1}`);

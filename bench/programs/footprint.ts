@@ -2,10 +2,9 @@
  * Bytes written and resident memory of three nodes after a fixed amount of work. Timed windows
  * are too short for this: most bytes are written later, when LevelDB compacts.
  */
-import { resolve } from 'node:path';
 import { appends, turns } from '../applications/fastpaca.ts';
 import { partition } from '../applications/plans.ts';
-import { atLeast, flag, oneOf, operand, optional } from '../flags.ts';
+import { atLeast, checkout, flag, oneOf, operand, optional } from '../flags.ts';
 import { closedLoop } from '../load/loops.ts';
 import { sampleProcesses } from '../measure/proc.ts';
 import { startProgram } from '../program.ts';
@@ -49,6 +48,6 @@ async function measure(isTurns: boolean, count: number, root: string): Promise<v
 const options = startProgram('footprint [WORK] [COUNT] [CHECKOUT]', {
   work: operand(flag(oneOf(['turns', 'appends']), 'turns', 'turns or appends')),
   count: operand(flag(atLeast(STEPS), '40000', 'how many')),
-  checkout: operand(optional(String, 'another checkout, which is measured instead')),
+  checkout: operand(optional(checkout, 'another checkout, which is measured instead')),
 });
-await measure(options.work === 'turns', options.count, resolve(options.checkout ?? HERE));
+await measure(options.work === 'turns', options.count, options.checkout ?? HERE);

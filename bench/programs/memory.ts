@@ -2,13 +2,13 @@
  * Resident memory of one node through imports by the command line, and after them (Linux).
  */
 import { execFile } from 'node:child_process';
-import { readFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { ClusterProcesses } from '../../test/support/processes.ts';
 import { flag, whole } from '../flags.ts';
+import { residentMegabytes } from '../measure/resident.ts';
 import { startProgram } from '../program.ts';
 import { printHead, printRow } from '../report/table.ts';
 
@@ -38,9 +38,8 @@ function* conversations(name: string): Generator<string> {
 }
 
 function report(moment: string, pid: number): void {
-  const status = readFileSync(`/proc/${pid}/status`, 'latin1');
   const cells = ['VmRSS', 'RssAnon', 'RssFile', 'VmHWM'].map((field) =>
-    Math.round(Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1]) / 1024),
+    String(residentMegabytes(pid, field)),
   );
   printRow(moment, ...cells);
 }

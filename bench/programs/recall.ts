@@ -1,7 +1,7 @@
 /** Hits and times of recall on real nodes, with LoCoMo (Maharana et al., 2024). */
 import { ClusterProcesses } from '../../test/support/processes.ts';
 import { flag, operand, optional, toggle, whole } from '../flags.ts';
-import { refuse, startProgram } from '../program.ts';
+import { checked, refuse, startProgram } from '../program.ts';
 import { measureHits } from '../recall/hits.ts';
 import { measureEvidence, measureReads } from '../recall/in-window.ts';
 import { readLocomo } from '../recall/locomo.ts';
@@ -16,7 +16,7 @@ const options = startProgram('recall FILE', {
 });
 const file =
   options.file ?? refuse('Name data/locomo10.json of https://github.com/snap-research/locomo.');
-const samples = readLocomo(file, options.bare);
+const samples = checked(() => readLocomo(file, options.bare));
 const cluster = await ClusterProcesses.start(options.nodes);
 try {
   const [ofHits, ofTimes] = options.window

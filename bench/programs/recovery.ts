@@ -11,6 +11,7 @@ const { kills, messages: messageCount } = startProgram('recovery', {
   kills: flag(whole, '20', 'nodes that are killed, one after the other'),
   messages: flag(whole, '100000', 'stored messages'),
 });
+const contexts = Math.min(1000, messageCount);
 
 interface GroupView {
   readonly id: number;
@@ -47,7 +48,6 @@ async function evenLeaders(url: string): Promise<void> {
 }
 
 async function fill(urls: readonly string[], total: number): Promise<void> {
-  const contexts = 1000;
   const batch = 100;
   const text = 'All work and no play makes a fine conversation. '.repeat(9);
   let next = 0;
@@ -58,8 +58,9 @@ async function fill(urls: readonly string[], total: number): Promise<void> {
         const i = next++;
         const url = urls[i % urls.length] ?? '';
         await call(`${url}/v1/contexts/fill-${i}`, 'PUT', {});
-        for (let n = 0; n < total / contexts; n += batch) {
-          const count = Math.min(batch, total / contexts - n);
+        const length = Math.ceil((total - i) / contexts);
+        for (let n = 0; n < length; n += batch) {
+          const count = Math.min(batch, length - n);
           const messages = Array.from({ length: count }, () => ({ role: 'user', parts: [{ type: 'text', text }] }));
           const answer = await call(`${url}/v1/contexts/fill-${i}/messages`, 'POST', { messages });
           if (answer.status !== 201) throw new Error(`append answered ${answer.status}: ${answer.text}`);
@@ -69,6 +70,12 @@ async function fill(urls: readonly string[], total: number): Promise<void> {
       }
     }),
   );
+}
+
+async function assertStored(url: string): Promise<void> {
+  let stored = 0;
+  for (let i = 0; i < contexts; i++) stored += Number((await call(`${url}/v1/contexts/fill-${i}`)).json['last_seq']);
+  if (stored !== messageCount) throw new Error(`${stored} of ${messageCount} messages are left`);
 }
 
 const cluster = await ClusterProcesses.create(3);
@@ -103,6 +110,7 @@ try {
     victim.start();
     await victim.ready();
   }
+  await assertStored(cluster.node(0).url);
   times.sort((a, b) => a - b);
   rows.push(`| every group has a leader again after \`kill -9\` of a node, ${kills} kills | p50 ${ms(quantile(times, 0.5))}, p90 ${ms(quantile(times, 0.9))}, max ${ms(times.at(-1) ?? NaN)} |`);
 } finally {

@@ -5,14 +5,14 @@
  */
 import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { groupOf } from '../../src/base/constants.ts';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { turns } from '../applications/fastpaca.ts';
 import type { Application } from '../applications/types.ts';
-import { atLeast, flag, listOf, optional, PROFILE, whole } from '../flags.ts';
+import { atLeast, checkout, flag, listOf, optional, PROFILE, WARMUP, whole } from '../flags.ts';
+import { warmUpWith } from '../load/loops.ts';
 import {
   awaitCompactions,
   copyData,
@@ -22,7 +22,8 @@ import {
   withNode,
   writeRows,
 } from '../measure/data-directory.ts';
-import { refuse, startProgram } from '../program.ts';
+import { residentMegabytes } from '../measure/resident.ts';
+import { refuse, startProgram, temporary } from '../program.ts';
 import { median } from '../report/summary.ts';
 import { printHead, rowOf } from '../report/table.ts';
 import { inOrderOf } from '../runner.ts';
@@ -48,9 +49,10 @@ type Figures = Record<keyof typeof COLUMNS, number>;
 
 const options = startProgram('scale', {
   contexts: flag(listOf(whole), '20000,200000', 'stored conversations'),
-  against: optional(String, 'another checkout, which is measured too'),
+  against: optional(checkout, 'another checkout, which is measured too'),
   runs: flag(whole, '5', 'interleaved runs'),
-  turns: flag(atLeast(2), '10000', 'turns, of which a fifth warm the node'),
+  turns: flag(atLeast(2), '10000', 'turns, of which a fifth are not measured'),
+  warmup: WARMUP,
   dir: optional(String, 'folder that keeps the filled data for the next time'),
   profile: PROFILE,
 });
@@ -93,9 +95,10 @@ async function listingSeconds({ urls }: RunningSubject): Promise<number> {
   return (performance.now() - start) / 1000;
 }
 
-/** Each conversation has one turn. The first fifth of them warms the node up. */
+/** Each conversation has one turn. The first fifth of them warms the code that reads the disk. */
 async function turnCosts(node: RunningSubject, contexts: number) {
   const application = await applicationOf(node);
+  await warmUpWith(application, MESSAGES, options.warmup);
   const ids = idsOf(turnCount, contexts / turnCount);
   const measured = ids.filter((_, i) => i % 5 > 0);
   const turn = async (id: string): Promise<void> => {
@@ -110,11 +113,10 @@ async function turnCosts(node: RunningSubject, contexts: number) {
   const before = sample(node.pids());
   await inTurns(measured, WORKERS, turn);
   const after = sample(node.pids());
-  const status = fs.readFileSync(`/proc/${node.pids()[0]}/status`, 'latin1');
   return {
     turnMs: ((after.cpuSeconds - before.cpuSeconds) * 1000) / measured.length,
     turnKb: (after.writtenBytes - before.writtenBytes) / 1000 / measured.length,
-    allocatedMib: Number(/RssAnon:\s+(\d+)/.exec(status)?.[1]) / 1024,
+    allocatedMib: residentMegabytes(node.pids()[0], 'RssAnon'),
   };
 }
 
@@ -145,7 +147,7 @@ async function main(): Promise<void> {
     const directory = join(dir, `${contexts}`);
     if (!fs.existsSync(join(directory, 'filled'))) await fill(directory, contexts);
   }
-  const roots = options.against === undefined ? [HERE] : [resolve(options.against), HERE];
+  const roots = options.against === undefined ? [HERE] : [options.against, HERE];
   const points = roots.flatMap((root) =>
     sizes.map((contexts) => ({ root, contexts, all: [] as Figures[] })),
   );
@@ -161,9 +163,6 @@ async function main(): Promise<void> {
 
 const { contexts: sizes, runs, turns: turnCount } = options;
 if (turnCount > Math.min(...sizes)) refuse('--turns must not exceed --contexts');
-const dir = resolve(options.dir ?? fs.mkdtempSync(join(tmpdir(), 'fastpaca-bench-')));
-process.on('exit', () => {
-  const temporary = options.dir === undefined ? dir : join(dir, 'run');
-  fs.rmSync(temporary, { recursive: true, force: true, maxRetries: 10 });
-});
+const dir = resolve(options.dir ?? temporary());
+temporary(join(dir, 'run'));
 await main();

@@ -9,13 +9,14 @@ import type { Socket } from 'node:net';
 import { setTimeout as pause } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { call, ClusterProcesses, until } from '../../test/support/processes.ts';
-import { flag, whole } from '../flags.ts';
-import { atRate } from '../load/loops.ts';
+import { flag, WARMUP, whole } from '../flags.ts';
+import { atRate, warmUp } from '../load/loops.ts';
 import { startProgram } from '../program.ts';
 
-const { subscribers: SUBSCRIBERS, seconds: SECONDS } = startProgram('streams', {
+const { subscribers: SUBSCRIBERS, seconds: SECONDS, warmup } = startProgram('streams', {
   subscribers: flag(whole, '2000', 'subscribers at most'),
   seconds: flag(whole, '10', 'length of each load'),
+  warmup: WARMUP,
 });
 const STAMP = Buffer.from('sent:');
 
@@ -116,6 +117,15 @@ async function createAll(ids: readonly string[]): Promise<void> {
   }
 }
 
+/** In a context of its own, because thousands of subscribers could not follow this rate. */
+async function warmUpAppends(seconds: number): Promise<void> {
+  const recorder = new Recorder();
+  await createAll(['warm-up']);
+  const socket = await subscribe('warm-up', recorder);
+  await warmUp(seconds, () => recorder.append('warm-up'));
+  socket.destroy();
+}
+
 async function audience(name: string, ids: readonly string[], targets: readonly string[], perSecond: number): Promise<string> {
   const recorder = new Recorder();
   await createAll(targets);
@@ -123,7 +133,8 @@ async function audience(name: string, ids: readonly string[], targets: readonly 
   const sockets = await subscribeAll(ids, recorder);
   const after = await residentBytes();
   const append = (n: number): Promise<void> => recorder.append(targets[n % targets.length] ?? '');
-  await atRate({ perSecond, seconds: 1 }, append);
+  await warmUpAppends(warmup / 2);
+  await atRate({ perSecond, seconds: warmup / 2 }, append);
   recorder.reset();
   const cpuBefore = await metric('process_cpu_seconds_total');
   await atRate({ perSecond, seconds: SECONDS }, append);

@@ -10,9 +10,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient, type Client } from '../../sdk/src/index.ts';
 import { until } from '../../test/support/processes.ts';
 import { partition } from '../applications/plans.ts';
-import { flag, whole } from '../flags.ts';
+import { flag, WARMUP, whole } from '../flags.ts';
 import { Latencies } from '../load/latencies.ts';
-import { atRate } from '../load/loops.ts';
+import { atRate, warmUp } from '../load/loops.ts';
 import { textOf } from '../load/text.ts';
 import { startProgram } from '../program.ts';
 import { printHead, printRow } from '../report/table.ts';
@@ -30,6 +30,7 @@ const options = startProgram('summaries', {
   rate: flag(whole, '100', 'appends a second'),
   seconds: flag(whole, '20', 'duration of the appends without summaries in each round'),
   rounds: flag(whole, '2', 'rounds, each with new contexts'),
+  warmup: WARMUP,
   nodes: flag(whole, '3', 'nodes of the store'),
 });
 /** Contexts of this round for which the model has not answered yet. */
@@ -75,7 +76,7 @@ async function round(client: Client, number: number, all: Timings): Promise<void
   await forEach(ids, (id) =>
     client.context(id).append(Array.from({ length: MESSAGES }, (_, i) => said(id, i))),
   );
-  // The nodes compile their code, and write out what the filling has left.
+  // The nodes write out what the filling has left.
   await append({ seconds: seconds / 2 });
   const own = newTimings();
   await append({ seconds }, own.without, all.without);
@@ -114,6 +115,9 @@ const env = {
 const runner = new Runner({ store: fastpaca(), nodes: options.nodes, env, profileDirectory: null });
 try {
   const client = createClient({ baseUrl: (await runner.startServers())?.urls ?? [] });
+  await warmUp(options.warmup, (worker) =>
+    client.context(`warm-up-${worker}`, { budget: BUDGET }).append(said('warm-up', worker)),
+  );
   printHead('Round', 'Without: p50 / p99 ms', 'Beside summaries', 'p99, times', 'Summarised');
   const all = newTimings();
   for (let number = 1; number <= options.rounds; number++) await round(client, number, all);

@@ -2,7 +2,7 @@
  * Latency of one tenant's appends and window reads, alone and beside a tenant at full throttle;
  * then the speed of a tenant beside a nearly idle one. Fails if a measured call fails. Linux only.
  */
-import { flag, optional, someOf, whole } from '../flags.ts';
+import { flag, optional, someOf, WARMUP, whole } from '../flags.ts';
 import { startProgram } from '../program.ts';
 import { besideBusy } from '../tenants/busy.ts';
 import { besideIdle } from '../tenants/idle.ts';
@@ -13,7 +13,7 @@ const options = startProgram('tenants', {
   loads: someOf(Object.keys(LOADS), 'loads of the busy tenant'),
   seconds: flag(whole, '20', 'length of each measurement'),
   rounds: flag(whole, '3', 'measurements alone, and as many beside the busy tenant'),
-  warmup: flag(whole, '20', 'seconds of load before them'),
+  warmup: WARMUP,
   nodes: flag(whole, '1', 'nodes of the store'),
   share: optional(whole, 'share of the busy tenant'),
 });

@@ -6,17 +6,18 @@
  */
 import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { PostgresServer, queryOnce } from '../../test/support/postgres.ts';
 import { until } from '../../test/support/processes.ts';
 import { turns } from '../applications/fastpaca.ts';
-import { atLeast, flag, listOf, optional, whole } from '../flags.ts';
+import { atLeast, checkout, flag, listOf, optional, WARMUP, whole } from '../flags.ts';
 import { timed } from '../load/latencies.ts';
+import { warmUpWith } from '../load/loops.ts';
 import { sample, withNode } from '../measure/data-directory.ts';
-import { startProgram } from '../program.ts';
+import { residentMegabytes } from '../measure/resident.ts';
+import { startProgram, temporary } from '../program.ts';
 import { median } from '../report/summary.ts';
 import { printHead, printRow } from '../report/table.ts';
 import { HERE } from '../subjects/fastpaca.ts';
@@ -24,7 +25,6 @@ import type { RunningSubject } from '../subjects/types.ts';
 import { fillYear } from '../year/fill.ts';
 
 const MESSAGES = 40;
-const STARTS = 5;
 const WORKERS = 16;
 const TURNS_PER_CONVERSATION = 10;
 /** Conversations that really become cold, and as many that stay hot. */
@@ -39,11 +39,15 @@ type Figures = Record<string, number>;
 const {
   contexts: sizes,
   turns: turnCount,
+  starts,
+  warmup,
   from,
 } = startProgram('year', {
   contexts: flag(listOf(atLeast(CONTEXTS_MIN)), '100000,1000000', 'stored conversations'),
   turns: flag(whole, '3000', 'measured turns'),
-  from: optional(String, 'checkout of the previous release, whose node is upgraded'),
+  starts: flag(whole, '5', 'starts after which the first listing is timed'),
+  warmup: WARMUP,
+  from: optional(checkout, 'checkout of the previous release, whose node is upgraded'),
 });
 
 function idsOf(prefix: string, length = SAMPLES): string[] {
@@ -101,7 +105,7 @@ async function whileBuilding(node: RunningSubject, directory: string): Promise<F
 
 async function firstPages(options: ReturnType<typeof optionsOf>): Promise<Figures> {
   const times: number[] = [];
-  while (times.length < STARTS)
+  while (times.length < starts)
     times.push(await withNode(options, (node) => timed(() => get(node, NEWEST_PAGE))));
   return noted({
     "An application's newest page after a start: median, ms": median(times) ?? NaN,
@@ -123,6 +127,7 @@ async function afterStart(node: RunningSubject, count: number): Promise<Figures>
 
 async function turnCosts(node: RunningSubject): Promise<Figures> {
   const application = await applicationOf(node);
+  await warmUpWith(application, MESSAGES, warmup);
   const ids = idsOf('turns', Math.ceil(turnCount / TURNS_PER_CONVERSATION));
   await create(node, ids);
   const round = () => inTurns(ids, WORKERS, async (id) => void (await application.perform(id, 0)));
@@ -131,12 +136,11 @@ async function turnCosts(node: RunningSubject): Promise<Figures> {
   for (let i = 0; i < TURNS_PER_CONVERSATION; i++) await round();
   const cpuMs = (sample(node.pids()).cpuSeconds - before.cpuSeconds) * 1000;
   const first = async (id: string) => assert.equal(await application.perform(id, 0), MESSAGES + 1);
-  const status = fs.readFileSync(`/proc/${node.pids()[0]}/status`, 'latin1');
   return noted({
     'CPU of a turn, ms': cpuMs / (ids.length * TURNS_PER_CONVERSATION),
     'First turn in a hot conversation, ms': await medianMs(idsOf('hot'), first),
     'First turn in a cold conversation, ms': await medianMs(idsOf('cold'), first),
-    'Allocated memory, MiB': Number(/RssAnon:\s+(\d+)/.exec(status)?.[1]) / 1024,
+    'Allocated memory, MiB': residentMegabytes(node.pids()[0], 'RssAnon'),
   });
 }
 
@@ -198,14 +202,12 @@ async function measureUpgrade(directory: string, count: number, root: string): P
   return { ...build, ...pages, ...(await withNode(options, (node) => afterStart(node, count))) };
 }
 
-const dir = fs.mkdtempSync(join(tmpdir(), 'fastpaca-bench-'));
-process.on('exit', () => fs.rmSync(dir, { recursive: true, force: true, maxRetries: 10 }));
-
+const dir = temporary();
 const columns: Figures[] = [];
 for (const count of sizes) {
   const directory = fs.mkdtempSync(join(dir, 'run-'));
   if (from === undefined) columns.push(await measureYear(directory, count));
-  else columns.push(await measureUpgrade(directory, count, resolve(from)));
+  else columns.push(await measureUpgrade(directory, count, from));
   fs.rmSync(directory, { recursive: true });
 }
 printHead('Conversations', ...sizes.map(String));

@@ -5,15 +5,13 @@ import { join } from 'node:path';
 import { Pool } from 'undici';
 import { bearer, GuardedCluster, keyOf, said } from '../../test/access/setup.ts';
 import { Latencies } from '../load/latencies.ts';
-import { atRate, closedLoop } from '../load/loops.ts';
+import { atRate, warmUp } from '../load/loops.ts';
 import { textOf } from '../load/text.ts';
 import { printHead, printRow } from '../report/table.ts';
 import { LONG, WITH_FILE, withFile, type Job, type Served } from './loads.ts';
 
 const CONTEXTS = 20;
 const CALLS_A_SECOND = 200;
-/** At the quiet rate, the node would take minutes to compile the code of these calls. */
-const WARM_UP_CLIENTS = 16;
 const LISTED = 2000;
 /** The busy tenant stands for another machine, and must not take this one's cores. */
 const IDLE_PRIORITY = ['--idle', '0'];
@@ -68,13 +66,13 @@ function beQuiet(pool: Pool, forMs: number, timings = newTimings()): Promise<voi
 }
 
 /** Half of the time for each tenant's kinds of call. */
-async function warmUp(pool: Pool, job: Job, ms: number): Promise<void> {
-  const end = performance.now() + ms / 2;
-  const plans = Array.from({ length: WARM_UP_CLIENTS }, (_, i) => [2 * i, 2 * i + 1]);
+async function warmUpBoth(pool: Pool, job: Job, seconds: number): Promise<void> {
   const ignored = newTimings();
-  const isOver = (): boolean => performance.now() > end;
-  await closedLoop({ plans, isOver }, (turn) => callQuietly(pool, turn, ignored));
-  await beside(job, {}, () => beQuiet(pool, ms / 2));
+  await warmUp(seconds / 2, async (worker) => {
+    await callQuietly(pool, 2 * worker, ignored);
+    await callQuietly(pool, 2 * worker + 1, ignored);
+  });
+  await beside(job, {}, () => beQuiet(pool, (seconds * 1000) / 2));
 }
 
 /** Runs `work` from the first request of the busy tenant on, whose answers it adds to `served`. */
@@ -116,7 +114,7 @@ export async function besideBusy(options: Options): Promise<void> {
   const served: Served = {};
   try {
     await fill(cluster);
-    await warmUp(pool, job, options.warmup * 1000);
+    await warmUpBoth(pool, job, options.warmup);
     for (let round = 0; round < rounds; round++) {
       await beQuiet(pool, REST_MS);
       await beQuiet(pool, ms, alone);

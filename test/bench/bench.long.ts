@@ -79,7 +79,7 @@ test('a name runs its benchmark, and an unknown one lists the names', async () =
 
 test('scale fills a folder, measures a copy of it, and keeps only the folder', async () => {
   const dir = join(directory, 'scale');
-  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', '--dir', dir, '--contexts', '20', '--turns', '10', '--runs', '1']);
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', '--dir', dir, '--contexts', '20', '--turns', '10', '--warmup', '0.1', '--runs', '1']);
   assert.match(stdout, /^\| this \| 20( \| [\d.,]+){6} \|$/m);
   assert.deepEqual(await readdir(dir), ['20']);
 });
@@ -98,7 +98,7 @@ test('app-url compares the disk of a chat, and continues conversations among cop
 });
 
 test('appends are timed without and beside summaries, until each context has one', async () => {
-  const args = ['--nodes', '1', '--contexts', '3', '--model-ms', '20', '--rate', '10', '--seconds', '1', '--rounds', '1'];
+  const args = ['--nodes', '1', '--contexts', '3', '--model-ms', '20', '--rate', '10', '--warmup', '0.1', '--seconds', '1', '--rounds', '1'];
   const { stdout, stderr } = await run(process.execPath, [MAIN, 'bench', 'summaries', ...args]);
   assert.match(stdout, /^\| 1( \| [\d.,]+ \/ [\d.,]+){2} \| [\d.,]+ \| 3 in \d+ s \|\n\| All /m, stderr);
 });

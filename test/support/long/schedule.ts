@@ -18,6 +18,7 @@ const STARTS_CLUSTER = /(\.start|\.create|start\w*Cluster)\(\s*[2-9]\b|'--cluste
 /** Very large texts, and clusters that the pattern above does not find. */
 const DEMANDING = matching([
   'bench/bench',
+  'bench/programs',
   'chat/browser',
   'cli/large-files',
   'deploy/compose',
