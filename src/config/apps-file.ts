@@ -5,7 +5,12 @@ import { isTenantName, TENANT_NAMES } from '../base/tenant-names.ts';
 import { closed, expected, matches, shorten, validate, type ValueOf } from '../base/validation.ts';
 import { NO_BUDGET } from '../contexts/index.ts';
 import { mergeSettings, parsePut, PUT_BODY } from '../ingest/index.ts';
-import { isUpstreamUrl, UPSTREAM_URLS, type Endpoint } from './upstream-settings.ts';
+import {
+  isUpstreamUrl,
+  UPSTREAM_URLS,
+  withoutCallPath,
+  type Endpoint,
+} from './upstream-settings.ts';
 
 export const EVERY_APP = '*';
 
@@ -125,5 +130,5 @@ function parsePolicy(policy: JsonObject, budget: AppSettings['tokenBudget']) {
 
 function parseUpstream({ url, key_env }: Required<Entry>['upstream'], keyIn: KeyReader): Endpoint {
   if (!isUpstreamUrl(url)) throw new Error(`upstream.url must be ${UPSTREAM_URLS}`);
-  return { url, key: key_env === undefined ? null : keyIn(key_env) };
+  return { url: withoutCallPath(url), key: key_env === undefined ? null : keyIn(key_env) };
 }

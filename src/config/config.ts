@@ -9,7 +9,7 @@ import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';
 import { AUDIT_ALLOWED, parseAuditTarget, parseTenantLimits, TENANT_LIMITS_ALLOWED } from './access-settings.ts';
 import { readTraceSettings } from './trace-settings.ts';
 import { headerListProblem } from './upstream-headers.ts';
-import { endpointsOf, isUpstreamUrl, UPSTREAM_KEY, UPSTREAM_SETTINGS, UPSTREAM_URLS, withV1, type Endpoint } from './upstream-settings.ts';
+import { endpointsOf, isUpstreamUrl, UPSTREAM_KEY, UPSTREAM_SETTINGS, UPSTREAM_URLS, withoutCallPath, withV1, type Endpoint } from './upstream-settings.ts';
 
 /** An invalid variable. The message is one line: its name, the value, what is allowed. */
 export class ConfigError extends Error {
@@ -305,7 +305,7 @@ function endpoint(from: Reader, names: Record<'url' | 'key', VariableName>): End
   if (url !== null && !isUpstreamUrl(url)) throw from.bad(names.url, UPSTREAM_URLS);
   const key = from.optional(names.key, UPSTREAM_KEY, 'visible ASCII characters without spaces');
   if (url === null && key !== null) throw missing(names.url, names.key);
-  return url === null ? null : { url, key };
+  return url === null ? null : { url: withoutCallPath(url), key };
 }
 
 /** Names in lower case. */

@@ -33,11 +33,19 @@ interface Upstreams {
 
 export const UPSTREAM_URLS = `${ECHO}, or a URL that starts with http:// or https://, without a user name`;
 export const UPSTREAM_KEY = /^(?!["'])[!-~]+$/;
+const CALL_PATH = /(?:\/chat\/completions|(?<=\/v1)\/(?:responses|messages))\/*$/;
 
 export function isUpstreamUrl(url: string): boolean {
   if (url === ECHO) return true;
   const parsed = /^https?:\/\/[^\s#]+$/.test(url) ? URL.parse(url) : null;
   return parsed?.username === '' && parsed.password === '';
+}
+
+/** Providers' examples show the URL of a call, and people paste that. */
+export function withoutCallPath(url: string): string {
+  if (url === ECHO) return url;
+  const { origin, pathname, search } = new URL(url);
+  return CALL_PATH.test(pathname) ? `${origin}${pathname.replace(CALL_PATH, '')}${search}` : url;
 }
 
 /** The upstreams that are set, OpenAI's first. */
