@@ -50,6 +50,8 @@ test('the archive fails while Postgres hangs or is stopped, and recovers by itse
 
     await postgres.stop('fast');
     await assertShown(/The archive job is failing on \S+ connect ECONNREFUSED/);
+    const doctor = await execute('cli/fastpaca.js', ['doctor'], { cwd: browser.cluster.dir, env });
+    assert.match(doctor.out, /The archive job is failing/);
     await postgres.run();
     await healthy.waitFor();
   });

@@ -35,8 +35,8 @@ export function doctor(program: Command): void {
 It finds:
   tool results without their call, and calls that the conversation went on without an answer to
   messages that repeat the one before within a minute, as after a retry; messages without content
-  with an operator's key, full disks, whether the upstream answers, which models it lists, and why
-  no summaries are written; without conversations, it checks only these
+  with an operator's key, full disks, failing jobs, whether the upstream answers, which models it
+  lists, and why no summaries are written; without conversations, it checks only these
 
 --fix keeps calls and results, which windows mend for providers, and what a user repeats.`,
     )
@@ -94,7 +94,9 @@ It finds:
 async function checkNodes(command: Command, session: Session, waiting: number | null): Promise<void> {
   await checkDisks(command, session);
   await checkUpstream(command, session);
-  await checkSummaries(command, session, waiting);
+  const jobs = await session.client.request<Jobs>({ path: '/cluster/jobs' });
+  showOtherJobs(command, jobs);
+  checkSummaries(command, jobs, waiting);
 }
 
 async function checkDisks(command: Command, { client }: Session): Promise<void> {
@@ -135,9 +137,15 @@ async function checkUpstream(command: Command, { client }: Session): Promise<voi
   }
 }
 
+/** They leave the exit code as it is, as in `cluster status`. */
+function showOtherJobs(command: Command, answer: Jobs): void {
+  const jobs = answer.jobs.filter(({ name }) => name !== 'summaries');
+  const say = isJson(command) ? note : print;
+  for (const { text, remedy } of jobProblems({ ...answer, jobs })) say(`${text} ${remedy}`);
+}
+
 /** `waiting`: conversations whose summary is due; null: none were checked. */
-async function checkSummaries(command: Command, { client }: Session, waiting: number | null): Promise<void> {
-  const answer = await client.request<Jobs>({ path: '/cluster/jobs' });
+function checkSummaries(command: Command, answer: Jobs, waiting: number | null): void {
   const jobs = answer.jobs.filter(({ name }) => name === 'summaries');
   const without = jobs.filter(({ state }) => state === 'off').map(({ node }) => node);
   const [problem] = jobProblems({ ...answer, jobs });
