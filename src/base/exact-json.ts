@@ -13,8 +13,11 @@ export class ExactNumber {
     this.literal = literal;
   }
 
+  /** The command line also runs on Node.js 20, without `JSON.rawJSON`. A string keeps the digits there. */
   toJSON(): unknown {
-    return (JSON as unknown as { rawJSON(text: string): unknown }).rawJSON(this.literal);
+    return (
+      (JSON as { rawJSON?: (text: string) => unknown }).rawJSON?.(this.literal) ?? this.literal
+    );
   }
 
   toString(): string {

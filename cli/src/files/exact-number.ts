@@ -1,22 +1,7 @@
 /** JSON numbers that a double would change, such as 64-bit ids. */
-import { significantDigits } from '../../../src/base/exact-json.ts';
+import { ExactNumber, significantDigits } from '../../../src/base/exact-json.ts';
 
-export class ExactNumber {
-  readonly text: string;
-
-  constructor(text: string) {
-    this.text = text;
-  }
-
-  toString(): string {
-    return this.text;
-  }
-
-  /** Node.js 20 lacks `JSON.rawJSON`; a string keeps the digits there. */
-  toJSON(): unknown {
-    return (JSON as { rawJSON?: (text: string) => unknown }).rawJSON?.(this.text) ?? this.text;
-  }
-}
+export { ExactNumber };
 
 /** A reviver for `JSON.parse`. Node.js 20 does not pass the source. */
 export function keepDigits(_key: string, value: unknown, read?: { source?: string }): unknown {
