@@ -113,9 +113,9 @@ function next({ directory, node }: Restored, archive: readonly string[]): string
   return [
     'Next:',
     `  1. Start node '${node}' with FASTPACA_RAFT_DATA_DIR=${directory}, and check its data. Give it its keys and settings again.`,
-    '  2. Start the other nodes with empty data directories, the same FASTPACA_CLUSTER_SECRET and this node as seed.',
+    '  2. For a cluster, start the other nodes with empty data directories, the same FASTPACA_CLUSTER_SECRET and this node as seed.',
     `  3. ${archive.join('\n     ')}`,
-    "  4. Erase again what was erased since. When 'fastpaca cluster status' shows 3 replicas, take a new backup.",
+    "  4. Erase again what was erased since. Take a new backup; in a cluster, once 'fastpaca cluster status' shows 3 replicas.",
   ];
 }
 

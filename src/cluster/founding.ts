@@ -360,7 +360,7 @@ export class Founding {
     this.#state = 'founded';
     const { keys, logger } = this.#options;
     keys.setFounded(record.mintedKey);
-    if (keys.all.length === 0) logger.warn({ type: 'founding' }, 'no other node can connect: this cluster was founded with FASTPACA_CLUSTER_SECRET, which is not set');
+    if (keys.all.length === 0) logger.warn({ type: 'founding' }, 'no other node can connect: this cluster needs FASTPACA_CLUSTER_SECRET for that, which is not set');
     this.discovery.settle();
     logger.info({ type: 'founding', cluster_id: record.clusterId, founders: record.members.map((member) => member.name) }, 'this node is a member of a cluster');
     this.#options.onFounded(record);
