@@ -40,7 +40,7 @@ export class Search {
   /** The answer's body. Throws ApiError archive_off, archive_unavailable, overloaded, and invalid_request for a wrong query. */
   async page({ text, prefix, metadata, limit, cursor, range }: SearchRequest, client: ClientName = () => ''): Promise<Buffer> {
     const { archive } = this;
-    if (archive === null) throw new ApiError('archive_off', 'Searches read the archive, which is off. Set FASTPACA_ARCHIVER_ENABLED and DATABASE_URL on every node.');
+    if (archive === null) throw new ApiError('archive_off', 'Searches read the archive, which is off. Set FASTPACA_ARCHIVER_ENABLED and DATABASE_URL on every node, or use /v1/search/recent.');
     const phrases = phrasesOf(text);
     const query = [text, metadata, ...(prefix === '' ? [] : [prefix]), ...(range === undefined ? [] : [range])];
     const after = cursor === null ? null : readCursor(cursor, query, isPlace);
