@@ -183,7 +183,6 @@ export class Node {
         serverClosed = app.close();
       },
       finishAnswers: async () => gateway?.close(),
-      closeIdle: () => connections.closeIdle(),
       isBusy: () => connections.open > 0 || cluster.isBusy,
       answerWaiting: () => {
         cluster.router.close();
@@ -219,10 +218,7 @@ export class Node {
   private async untilIdle(msMax: number): Promise<void> {
     const { connections } = this.services;
     const deadline = performance.now() + msMax;
-    while (connections.open > 0 && performance.now() < deadline) {
-      connections.closeIdle();
-      await sleep(POLL_MS);
-    }
+    while (connections.open > 0 && performance.now() < deadline) await sleep(POLL_MS);
   }
 
   /** Jobs, links and storage. */

@@ -19,12 +19,10 @@ interface StoppingNode {
   readonly announce: () => void;
   /** Begins to hand over every leadership; returns how many are still held. */
   readonly handOver: () => number;
-  /** Stops listening. */
+  /** Stops listening, and closes each connection once it carries no request. */
   readonly closeListener: () => void;
   /** Resolves once the answers of models are stored. That time counts towards no limit here. */
   readonly finishAnswers: () => Promise<void>;
-  /** Closes connections that carry no request. */
-  readonly closeIdle: () => void;
   /** True while a client waits for an answer of this node, or another node for one that this one leads to. */
   readonly isBusy: () => boolean;
   /** Every call that still waits is answered now. */
@@ -47,15 +45,11 @@ export async function stopServing(node: StoppingNode): Promise<void> {
   started = performance.now() - spent;
   await repeat(() => {
     node.handOver();
-    node.closeIdle();
     return !node.isBusy() || past(REQUESTS_MS);
   });
   node.answerWaiting();
   const answered = performance.now();
-  await repeat(() => {
-    node.closeIdle();
-    return !node.isBusy() || performance.now() - answered >= LAST_ANSWERS_MS;
-  });
+  await repeat(() => !node.isBusy() || performance.now() - answered >= LAST_ANSWERS_MS);
 }
 
 /** Resolves when no leadership is left here, or after HANDOVER_MS. */

@@ -13,8 +13,9 @@ import type { Logger } from '../telemetry/log.ts';
 import { answerEarly } from './error-answers.ts';
 import { networkOf } from './client-network.ts';
 
-/** A closing server waits this long for a request on a connection that is new, or whose answer has just ended. */
+/** A closing server waits this long for a request on a connection that is new, or that it has just seen in use. */
 const SILENT_MS = 250;
+const CLOSING_POLL_MS = 20;
 /** Pipelined requests that may wait on a connection. It is closed after the last of them. */
 const WAITING_MAX = 32;
 /** Requests beyond those are dropped, up to this number (64 KiB of the shortest); then the client is disconnected. */
@@ -51,7 +52,7 @@ interface Connection {
   socket: Socket;
   /** Until then, `closeIdle` expects a request. */
   sparedUntilMs: number;
-  /** Bytes of the TLS handshake; null until it is done. */
+  /** Bytes of the TLS handshake and of complete requests; null during the handshake. */
   bytesBefore: number | null;
   /** Answer of the newest request. */
   response: ServerResponse | null;
@@ -76,6 +77,7 @@ export class Connections {
   private closed = 0;
   private nextLogMs = 0;
   private hasAccepted = false;
+  private closingTimer: NodeJS.Timeout | undefined;
   private readonly bySocket = new WeakMap<Socket, Connection>();
   /** TLS only: finds the connection of a TLS socket, which shares only the client's address with its TCP socket. */
   private readonly byAddress = new Map<string, Connection>();
@@ -106,6 +108,7 @@ export class Connections {
       if (connection.dropped > 0 || connection.waiting >= WAITING_MAX) return drop(connection);
       connection.response = response;
       connection.sparedUntilMs = 0;
+      request.on('end', () => (connection.bytesBefore = connection.socket.bytesRead));
       this.touch(connection);
       if (request.headers.host === undefined && request.httpVersion === '1.1') {
         return this.refuse(response, 400, new ApiError('invalid_request', 'An HTTP/1.1 request must have a Host header.', { path: 'Host' }));
@@ -158,16 +161,12 @@ export class Connections {
     });
   }
 
-  /** Closes connections without a request. Call it again until `open` is 0, because busy ones become idle later. */
+  /** Closes connections without a request, and the others once they have none. */
   closeIdle(): void {
-    const nowMs = performance.now();
-    // Requests that have already arrived are read first.
-    setImmediate(() => {
-      for (const connection of this.all) {
-        if (isInUse(connection)) connection.sparedUntilMs = nowMs + SILENT_MS;
-        else if (connection.sparedUntilMs < nowMs) connection.socket.destroy();
-      }
-    });
+    clearTimeout(this.closingTimer);
+    if (this.open === 0) return;
+    // Between a timer and an immediate, Node.js reads the requests that have arrived.
+    this.closingTimer = setTimeout(() => setImmediate(() => this.closeUnused()), CLOSING_POLL_MS);
   }
 
   /** Closes all connections that speak HTTP. */
@@ -183,6 +182,15 @@ export class Connections {
   /** Closes all connections, so that the server can close. */
   destroyAll(): void {
     for (const { socket } of this.all) socket.destroy();
+  }
+
+  private closeUnused(): void {
+    const nowMs = performance.now();
+    for (const connection of this.all) {
+      if (isInUse(connection)) connection.sparedUntilMs = nowMs + SILENT_MS;
+      else if (connection.sparedUntilMs < nowMs) connection.socket.destroy();
+    }
+    this.closeIdle();
   }
 
   private accept(tcp: Socket, isTls: boolean): void {
@@ -291,9 +299,7 @@ function isWritten(response: ServerResponse | null): boolean {
 
 /** Whether a request, an answer or a stream is under way. */
 function isInUse({ socket, bytesBefore, response, isUpgraded }: Connection): boolean {
-  if (isUpgraded) return true;
-  if (response === null) return bytesBefore !== null && socket.bytesRead > bytesBefore;
-  return !response.req.complete || !isWritten(response);
+  return isUpgraded || !isWritten(response) || (bytesBefore !== null && socket.bytesRead > bytesBefore);
 }
 
 function idleOf(ofClient: Set<Connection>): Connection | null {

@@ -33,8 +33,7 @@ test('a stop hands over, then finishes requests, and waits for neither beyond it
       handOver: () => Number((now += 1000) < ledUntil),
       closeListener: note,
       finishAnswers: async () => undefined,
-      closeIdle: () => (now += steps.length === 3 ? 1000 : 0),
-      isBusy: () => now < busyUntil,
+      isBusy: () => (now += steps.length === 3 ? 1000 : 0) < busyUntil,
       answerWaiting: note,
     });
     return [...steps, now];

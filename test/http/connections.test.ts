@@ -221,10 +221,7 @@ test('closing idle connections lets a client take its large answer to the end', 
   reader.socket.resume();
   await until('all of it or the end', () => reader.text.length > LARGE || reader.isClosed);
   assert.ok(reader.text.length > LARGE, `${reader.text.length} bytes came`);
-  await until('it is closed', () => {
-    connections.closeIdle();
-    return reader.isClosed;
-  });
+  await reader.closed();
 });
 
 test('what the runtime would refuse by itself is answered in the form of the API', async (t) => {

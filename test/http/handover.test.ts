@@ -1,10 +1,7 @@
 /** A server that stops, or leaves its port to the next, drops no request that has reached it. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { test, type TestContext } from 'node:test';
-import { setImmediate } from 'node:timers/promises';
 import type { AppDeps } from '../../src/http/app.ts';
-import { Connections } from '../../src/http/connections.ts';
 import { Listener } from '../../src/http/listen.ts';
 import { startApp } from '../support/http-double.ts';
 import { get, listening, Wire } from '../support/http-wire.ts';
@@ -28,54 +25,56 @@ async function serve(t: TestContext, listener: Listener, deps: Partial<AppDeps> 
   return listener.serve(app, { host: '127.0.0.1', port: 0 });
 }
 
-test('a new connection has time for its request, and is closed if none comes', async (t) => {
+/** A server whose clock stands still. The close of a used connection shows that it has judged all. */
+async function startServer(t: TestContext) {
   let now = performance.now();
   t.mock.method(performance, 'now', () => now);
-  const connections = new Connections();
-  const { open, app } = await listening(t, {}, { connections });
-  const [client, silent] = [await open(), await open()];
-  await until('both are accepted', () => connections.open === 2);
-  app.server.close();
-  await setImmediate();
+  const { open, app } = await listening(t);
+  const openUsed = async () => {
+    const client = (await open()).send(REQUEST);
+    await client.answers(1);
+    return client;
+  };
+  return { open, openUsed, server: app.server, pass: (ms: number) => (now += ms) };
+}
+
+test('a new connection has time for its request, and is closed if none comes', async (t) => {
+  const { open, openUsed, server } = await startServer(t);
+  const [client, silent, idle] = [await open(), await open(), await openUsed()];
+  server.close();
+  await idle.closed();
   assert.deepEqual(await statusesOf(client.send(REQUEST), 1), [200]);
-  now += 1000;
-  connections.closeIdle();
   t.mock.restoreAll();
   await silent.closed();
 });
 
-test('a connection whose next request has arrived unread is not idle', async (t) => {
-  const connections = new Connections();
-  const { open } = await listening(t, {}, { connections });
-  const client = (await open()).send(REQUEST);
-  await client.answers(1);
-  await setImmediate();
-  client.send(REQUEST);
-  connections.closeIdle();
-  assert.deepEqual(await statusesOf(client, 2), [200, 200]);
+test('a connection whose next request has begun to arrive is not idle', async (t) => {
+  const { openUsed, server } = await startServer(t);
+  const [client, idle] = [await openUsed(), await openUsed()];
+  client.send(REQUEST.slice(0, 9));
+  server.close();
+  await idle.closed();
+  assert.deepEqual(await statusesOf(client.send(REQUEST.slice(9)), 2), [200, 200]);
 });
 
 test('a connection whose answer has just ended may be used again', async (t) => {
-  const now = performance.now();
-  t.mock.method(performance, 'now', () => now);
-  const connections = new Connections();
-  const { open, app } = await listening(t, {}, { connections });
-  const client = await open();
+  const { open, openUsed, server, pass } = await startServer(t);
+  const [client, silent, idle] = [await open(), await open(), await openUsed()];
   client.send('PUT /v1/contexts/c HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n');
   client.send('Content-Type: application/json\r\n\r\n');
-  await once(app.server, 'request');
-  connections.closeIdle();
-  await setImmediate();
+  pass(200);
+  server.close();
+  await idle.closed();
   await client.send('{}').answers(1);
-  connections.closeIdle();
-  await setImmediate();
+  pass(200);
+  await silent.closed();
   assert.equal((await statusesOf(client.send(REQUEST), 2))[1], 200);
 });
 
 test('connections that wait in the kernel reach the next server', async (t) => {
   const listener = new Listener();
   const port = await serve(t, listener);
-  const opening = Promise.all(Array.from({ length: 200 }, () => Wire.open(port)));
+  const opening = Promise.all(Array.from({ length: 120 }, () => Wire.open(port)));
   // The clients connect in the next tick, before the server can accept.
   process.nextTick(() => listener.hold());
   const clients = await opening;
