@@ -18,15 +18,21 @@ async function askWithLateWrite(t: TestContext, app: string, headers = {}): Prom
   const calls = await store.atomicCalls();
   const answered = Promise.withResolvers<void>();
   const applied = Promise.withResolvers<string>();
+  let isProposed = false;
   const { mock } = t.mock.method(calls, 'begin');
   mock.mockImplementationOnce(async (beginning) => {
+    isProposed = true;
     mock.restore();
     await answered.promise;
-    const outcome = await calls.begin(beginning);
-    applied.resolve(beginning.context);
+    const outcome = calls.begin(beginning);
+    applied.resolve(outcome.then(() => beginning.context));
     return outcome;
   });
-  await ask(app, [user('Q1')], telling('A1'), headers);
+  // On a slow machine, a call gives up on the store before it has a command.
+  await until('a call has proposed', async () => {
+    await ask(app, [user('Q1')], telling('A1'), headers);
+    return isProposed;
+  });
   answered.resolve();
   return applied.promise;
 }
@@ -40,7 +46,9 @@ test('with a key it is taken back, and a retry is stored in its place', async (t
   const key = { 'idempotency-key': 'k' };
   const id = await askWithLateWrite(t, 'keyed', key);
   await until('it is taken back', async () => (await stored(id)).length === 0);
-  await ask('keyed', [user('Q1')], telling('A2'), key);
-  await until('the retry is stored', async () => (await stored(id)).length === 2);
+  await until('a retry is stored', async () => {
+    await ask('keyed', [user('Q1')], telling('A2'), key);
+    return (await stored(id)).length === 2;
+  });
   assert.deepEqual(await stored(id), ['Q1', telling('A2')]);
 });

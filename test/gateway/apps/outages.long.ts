@@ -107,14 +107,25 @@ async function untilBilled(node: NodeProcess, app: string, calls: number): Promi
   await until(`${app} has ${due}`, async () => (await read()) === due, undefined, read);
 }
 
+/** Repeats the request while groups elect their leaders. */
+async function served(node: NodeProcess, path: string, method = 'GET') {
+  let body: Record<string, unknown> = {};
+  await until(`${path} is served`, async () => {
+    const { status, json } = await api(node, path, method);
+    body = json;
+    return status !== 503;
+  });
+  return body;
+}
+
 async function stored(node: NodeProcess, app: string): Promise<string[][]> {
-  const contexts = (await api(node, `contexts?metadata.app=${app}`)).json['contexts'] as {
+  const contexts = (await served(node, `contexts?metadata.app=${app}`))['contexts'] as {
     id: string;
   }[];
   const windows = await Promise.all(
-    contexts.map(({ id }) => api(node, `contexts/${id}/context?for=openai`)),
+    contexts.map(({ id }) => served(node, `contexts/${id}/context?for=openai`)),
   );
-  return windows.map(({ json }) => textsOf(json['messages']));
+  return windows.map((json) => textsOf(json['messages']));
 }
 
 /** Returns the function that lets the model end its stream. */
@@ -122,8 +133,9 @@ async function beginStream(node: NodeProcess, app: string) {
   const asked = new Promise<Seen>((resolve) => model.next.push(resolve));
   const answer = ask(node, app, ['Tell me a story.'], { stream: true });
   const seen = await asked;
-  delta(seen, { role: 'assistant', content: 'Once' });
   await until('its question is stored', async () => (await stored(node, app)).length === 1);
+  // Not earlier: the first token may start the bounded wait for the store.
+  delta(seen, { role: 'assistant', content: 'Once' });
   return async (): Promise<string> => {
     endChat(seen);
     return (await answer).text;
@@ -181,7 +193,7 @@ test('without a quorum chats go on, and afterwards the store has their bills and
       const isLost = async () =>
         (await api(other, 'costs?metadata.app=expired')).text.includes('"calls":1');
       await until('the call has expired', isLost);
-      await api(other, 'contexts?metadata.app=erased&purge=true', 'DELETE');
+      await served(other, 'contexts?metadata.app=erased&purge=true', 'DELETE');
       assert.deepEqual(await stored(other, 'erased'), []);
     } finally {
       process.kill(node.pid, 'SIGCONT');

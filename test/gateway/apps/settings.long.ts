@@ -110,6 +110,9 @@ test('a chat that is kept for ever stays so through export and import', async ()
   for (const id of [kept, other]) await ask('moved', `copy-${id}`);
   assert.deepEqual(await settingsOf(`copy-${kept}`), [null, 'last_n']);
   assert.deepEqual(await settingsOf(`copy-${other}`), [900, 'last_n']);
+  await operate(`/contexts/copy-${kept}`, 'PUT', { ttl_seconds: 77 });
+  outputOf(await run(['import', '-', '--prefix', 'copy-'], env, lines));
+  assert.deepEqual(await settingsOf(`copy-${kept}`), [77, 'last_n']);
 });
 
 test('a PUT holds against the turn that applies a changed file', async () => {
