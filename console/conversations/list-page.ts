@@ -83,6 +83,7 @@ async function openIfExists(id: string): Promise<void> {
 
 interface List {
   readonly query: Filters;
+  readonly isFolded: boolean;
   readonly rows: readonly Row[];
   readonly cursor: string | null;
   /** Why the rest cannot be listed in this order. */
@@ -137,10 +138,11 @@ function ContextList({ filters: { status = 'active', rows: shown, ...filters }, 
   const order = filters['prefix'] ? 'id' : status === 'active' ? 'last_message_at' : 'updated_at';
   const query = { order, ...filters, ...(scope && { prefix: scope }), ...(status !== 'all' && { status }) };
   const key = JSON.stringify(query);
+  const isFolded = shown !== 'all' && !(FAMILY in filters);
   const [longer, setLonger] = useState<List | null>(null);
-  useEffect(() => setLonger(null), [key]);
+  useEffect(() => setLonger(null), [key, isFolded]);
   const isLonger = JSON.stringify(longer?.query) === key;
-  const first = useLoaded((signal) => extended({ query, rows: [], cursor: null }, signal), [key, isLonger], isLonger ? null : REFRESH_MS);
+  const first = useLoaded((signal) => extended({ query, isFolded, rows: [], cursor: null }, signal), [key, isFolded, isLonger], isLonger ? null : REFRESH_MS);
   const list = isLonger ? longer : first.data;
   // The rows of the last query stay until those of this one have come.
   if (list === null || (first.error !== null && JSON.stringify(list.query) !== key)) return html`<${Waiting} ...${first} />`;
@@ -148,10 +150,9 @@ function ContextList({ filters: { status = 'active', rows: shown, ...filters }, 
   const isFiltered = isSplit || status === 'tombstoned' || Object.keys(filters).some((name) => name !== 'order');
   const none = isFiltered ? html`<p class="quiet" role="status">No conversation matches.</p>` : html`<${FirstSteps} prefix=${scope} />`;
   const root = list.query[FAMILY];
-  const isFolded = shown !== 'all' && root === undefined;
   return html`${problem(first.error)}
     ${root === undefined ? null : html`<${FamilyBar} key=${root} root=${root} listed=${rows} />`}
-    ${rows.length > 0 ? rowTable(rows, { isFolded, hasMore: cursor !== null }) : cursor === null && end === undefined ? none : null}
+    ${rows.length > 0 ? rowTable(rows, { isFolded: list.isFolded, hasMore: cursor !== null }) : cursor === null && end === undefined ? none : null}
     ${cursor === null ? null : html`<${More} key=${cursor} isAuto=${!isSplit} load=${() => extended(list).then(setLonger)} />`}
     ${end === undefined ? null : html`<p class="notice" role="alert">${end} <a href=${linkWith({ order: 'id' })}>List by id</a></p>`}`;
 }

@@ -52,7 +52,14 @@ await ask('chat', [...turns(1, 2), 'Is this polite?'], 'Yes.');
 
 test('the list has a row for a family, one for empty attempts, and the tickets of a batch', async () => {
   await browser.inAllViews('folded', '', async (page) => {
+    const checked = Promise.withResolvers<void>();
+    const attempts = /\/v1\/contexts\?.*failing/;
+    await page.route(attempts, (route) => checked.promise.then(() => route.continue()));
+    const asked = page.waitForRequest(attempts);
     await page.getByRole('link', { name: '3 attempts' }).click();
+    await asked;
+    assert.equal(await page.locator('tbody tr').count(), 5, 'the former rows stay as they were');
+    checked.resolve();
     await page.getByRole('link', { name: question(1) }).waitFor({ state: 'detached' });
     assert.equal(await page.locator('tbody tr').count(), 3);
     await page.goBack();
