@@ -3,8 +3,6 @@
  * genai-prices. The package finds a model, and prices its rare units such as searches and audio.
  * Tokens are priced here, because its arithmetic takes many times as long as reading a call.
  */
-import { readFileSync } from 'node:fs';
-import { findPackageJSON } from 'node:module';
 import type { ConditionalPrice, ModelInfo, PriceVariant } from '@pydantic/genai-prices';
 import { LruCache } from '../../base/lru-cache.ts';
 import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
@@ -55,12 +53,6 @@ export type PricedCall = Pick<ModelCall, 'usage' | 'stampMs' | 'ttlSeconds'>;
 /** The table has a megabyte, so it is loaded when needed. It is never updated over the network. */
 export function loadPricePackage(): Promise<PricePackage> {
   return import('@pydantic/genai-prices');
-}
-
-/** Does not load the table. */
-export function priceTableVersion(): string {
-  const path = findPackageJSON('@pydantic/genai-prices', import.meta.url) ?? '';
-  return (JSON.parse(readFileSync(path, 'utf8')) as { version: string }).version;
 }
 
 export class Prices {
