@@ -15,9 +15,8 @@ export class ExactNumber {
 
   /** The command line also runs on Node.js 20, without `JSON.rawJSON`. A string keeps the digits there. */
   toJSON(): unknown {
-    return (
-      (JSON as { rawJSON?: (text: string) => unknown }).rawJSON?.(this.literal) ?? this.literal
-    );
+    const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown };
+    return rawJSON === undefined ? this.literal : rawJSON(this.literal);
   }
 
   toString(): string {

@@ -55,8 +55,8 @@ export class StoredCall {
 
   /** Before the model is asked. Throws ApiError. */
   async begin(): Promise<Start | Replay> {
-    const start =
-      (await this.#storeWait.wait(this.#begin(findingsOf(this.#running)))) ?? this.#giveUp();
+    const beginning = this.#begin(findingsOf(this.#running));
+    const start = (await this.#storeWait.wait(beginning)) ?? this.#giveUp();
     if (start.kind === 'turn') await this.#preparePrompt(start);
     return start;
   }

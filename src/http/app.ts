@@ -150,7 +150,6 @@ function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connecti
     bodyLimit: config.bodyBytesMax,
     // Requests are served while the node closes; node.ts closes the store after the server.
     return503OnClosing: false,
-    forceCloseConnections: 'idle',
     // No id is longer, so one that is too long is refused as an id and not as an unknown path.
     routerOptions: { maxParamLength: HEADER_BYTES_MAX },
     rewriteUrl: (request) => encodeConversationId({ url: routedUrl(withContextInPath(request)) }),

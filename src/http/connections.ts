@@ -50,7 +50,7 @@ interface Connection {
   usedAt: number;
   /** The socket that carries HTTP. With TLS it replaces the TCP socket after the handshake. */
   socket: Socket;
-  /** Until then, `closeIdle` expects a request. */
+  /** `closeIdle` keeps the connection open until this time. */
   sparedUntilMs: number;
   /** Bytes of the TLS handshake and of complete requests; null during the handshake. */
   bytesBefore: number | null;
@@ -299,7 +299,8 @@ function isWritten(response: ServerResponse | null): boolean {
 
 /** Whether a request, an answer or a stream is under way. */
 function isInUse({ socket, bytesBefore, response, isUpgraded }: Connection): boolean {
-  return isUpgraded || !isWritten(response) || (bytesBefore !== null && socket.bytesRead > bytesBefore);
+  const isReceiving = bytesBefore !== null && socket.bytesRead > bytesBefore;
+  return isUpgraded || isReceiving || !isWritten(response);
 }
 
 function idleOf(ofClient: Set<Connection>): Connection | null {

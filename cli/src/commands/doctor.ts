@@ -137,7 +137,7 @@ async function checkUpstream(command: Command, { client }: Session): Promise<voi
   }
 }
 
-/** They leave the exit code as it is, as in `cluster status`. */
+/** Their problems do not change the exit code, as in `cluster status`. */
 function showOtherJobs(command: Command, answer: Jobs): void {
   const jobs = answer.jobs.filter(({ name }) => name !== 'summaries');
   const say = isJson(command) ? note : print;

@@ -102,15 +102,17 @@ async function read(client: Client, id: string): Promise<Exported | null> {
   return { info, messages };
 }
 
-/** Without its application's link, `ttl_seconds: null` looks like the default, which follows that application. */
-function isKeptForever({ ttl_seconds, app }: Exported['info']): boolean {
-  return ttl_seconds === null && app !== undefined && !app.follows.includes('ttl_seconds');
+/** `ttl_seconds: null` is also the default, so an exemption from the application's retention needs its own field. */
+function settingsOf(info: Exported['info']): object {
+  const settings = exportedSettings(info);
+  const hasOwnTtl = info.app !== undefined && !info.app.follows.includes('ttl_seconds');
+  return hasOwnTtl && info.ttl_seconds === null ? { ...settings, kept_forever: true } : settings;
 }
 
 /** The id comes first: PartialFile looks for it there. */
 function lineOf({ info, messages }: Exported, format: Format, shape: (messages: readonly Message[]) => readonly object[]): string {
   const { id, metadata } = info;
-  const settings = format === 'fastpaca' ? { ...exportedSettings(info), ...(isKeptForever(info) && { kept_forever: true }) } : {};
+  const settings = format === 'fastpaca' ? settingsOf(info) : {};
   const line = messages.filter(({ branch }) => branch !== true);
   const displaced = messages.filter(({ branch }) => branch === true);
   const branches = displaced.length === 0 ? {} : { branches: shape(displaced) };

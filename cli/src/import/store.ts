@@ -304,8 +304,8 @@ function* batchesOf(messages: Iterable<ForeignMessage>): Generator<ForeignMessag
   if (batch.length > 0) yield batch;
 }
 
-/** Only a PUT to an existing context exempts it. A retention that was set here since then stays. */
+/** Only a PUT to an existing context exempts it from retention. A repeated import keeps later changes. */
 async function keepForever(context: Context): Promise<void> {
   const { app, ttl_seconds } = await context.info();
-  if (app === undefined && ttl_seconds === null) await context.update({ ttl_seconds });
+  if (app === undefined && ttl_seconds === null) await context.update({ ttl_seconds: null });
 }
