@@ -85,7 +85,6 @@ export class Store {
     for (let attempt = 1; ; attempt++) {
       try {
         const versions = await this.#complete(context, conversation, onAdded);
-        if (conversation.isKeptForever) await keepForever(context);
         if (versions.size > 0) await this.#reportCalls(context, conversation, versions);
         return added;
       } catch (error) {
@@ -106,7 +105,7 @@ export class Store {
     conversation: Conversation,
     onAdded: (messages: number) => void,
   ): Promise<Match['versions']> {
-    const { slots, settings, calls, owner } = conversation;
+    const { slots, settings, calls, isKeptForever } = conversation;
     const info = await ifExists(() => context.info(), null);
     if (info?.status === 'tombstoned') {
       throw refusal(
@@ -114,16 +113,16 @@ export class Store {
           `Bring it back with: ${undeleteLine(context.id, this.#access)}`,
       );
     }
-    if (info === null && slots.length === 0) await context.update(this.#withLimit(settings));
+    if (info === null && (slots.length === 0 || isKeptForever)) {
+      await context.update(this.#withLimit(settings));
+    }
     const match = await this.#storedStart(conversation, info);
     if (match === null) {
       throw refusal(`the conversation ${context.id} has other messages already. ${RENAME}`);
     }
-    if (info !== null && this.#settings !== null)
-      await context.update(this.#changes(this.#settings, conversation, info.policy as Policy));
-    // Earlier versions left the owner of rows on their messages.
-    const metadata = filtered(owner, (_, key) => info !== null && !isFilled(info.metadata[key]));
-    if (Object.keys(metadata).length > 0) await context.patchMetadata(metadata);
+    if (info !== null) await this.#updateExisting(context, conversation, info);
+    // Before the messages, so that an interrupted import leaves none that could expire.
+    if (isKeptForever) await keepForever(context);
     // Answers that were written here keep their windows.
     const isImport = (info?.message_count ?? 0) === 0 || info?.imported_seq !== undefined;
     const imported = isImport ? { imported: conversation.times } : {};
@@ -139,6 +138,14 @@ export class Store {
       onAdded(batch.length);
     }
     return match.versions;
+  }
+
+  async #updateExisting(context: Context, conversation: Conversation, info: ContextInfo) {
+    if (this.#settings !== null)
+      await context.update(this.#changes(this.#settings, conversation, info.policy as Policy));
+    // Earlier versions left the owner of rows on their messages.
+    const metadata = filtered(conversation.owner, (_, key) => !isFilled(info.metadata[key]));
+    if (Object.keys(metadata).length > 0) await context.patchMetadata(metadata);
   }
 
   /** Reports the calls that the context lacks, by version and step: a stored call may have no id. */

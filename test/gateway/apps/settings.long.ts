@@ -1,12 +1,14 @@
 /** The settings of applications on a real node, while their file changes. */
 import assert from 'node:assert/strict';
 import { renameSync, writeFileSync } from 'node:fs';
+import { request as httpRequest } from 'node:http';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { withAppSettings, type ContextInfo } from '../../../src/service/index.ts';
 import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
 import { outputOf, run } from '../../cli/setup.ts';
 import { newDirectory } from '../../storage/stores.ts';
+import { serve } from '../../support/http-server.ts';
 import { say, serveModel, startModel, type Seen } from '../../support/model/index.ts';
 import { call, startCluster, until } from '../../support/processes.ts';
 import { user } from '../calls/setup.ts';
@@ -113,6 +115,29 @@ test('a chat that is kept for ever stays so through export and import', async ()
   await operate(`/contexts/copy-${kept}`, 'PUT', { ttl_seconds: 77 });
   outputOf(await run(['import', '-', '--prefix', 'copy-'], env, lines));
   assert.deepEqual(await settingsOf(`copy-${kept}`), [77, 'last_n']);
+});
+
+test('an import that ends after its first messages has already exempted their chat', async (t) => {
+  let hasAppended = false;
+  const proxy = await serve(t, (request, response) => {
+    if (hasAppended) return void response.writeHead(403).end();
+    const { method, url = '', headers } = request;
+    hasAppended = method === 'POST' && url.endsWith('/messages');
+    const passed = request.pipe(httpRequest(node.url + url, { method, headers }));
+    passed.on('response', (answer) => {
+      answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers));
+    });
+  });
+  const dates = { created_at: '2024-01-01T00:00:00.000Z', updated_at: '2024-02-01T00:00:00.000Z' };
+  const chat = { id: 'halted', metadata: { app: 'halted' }, kept_forever: true, ...dates };
+  const messages = Array.from({ length: 1500 }, (_, i) => user(`Q${i}`));
+  const env = { FASTPACA_URL: proxy, FASTPACA_API_KEY: OPERATOR };
+  const { code } = await run(['import', '-'], env, JSON.stringify({ ...chat, messages }));
+  assert.notEqual(code, 0);
+  assert.partialDeepStrictEqual(await operate('/contexts/halted'), dates);
+  await save({ halted: { ttl_seconds: 900 } });
+  await ask('halted', 'halted');
+  assert.deepEqual(await settingsOf('halted'), [null, 'last_n']);
 });
 
 test('a PUT holds against the turn that applies a changed file', async () => {
