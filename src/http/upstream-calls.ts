@@ -54,6 +54,16 @@ export function modelApiOf(url: string, headers: IncomingHttpHeaders = {}): Mode
   return asksAnthropic || isBelow(split.path, MESSAGES) ? 'anthropic' : 'openai';
 }
 
+/** Whether a request that has no route is a gateway's call below a wrong base URL. */
+export function hasWrongBase(url: string): boolean {
+  const [given = ''] = url.split('?');
+  const call = UPSTREAM_CALLS.find(({ path }) => {
+    // Without Anthropic's /v1, it is more likely an append.
+    return given.endsWith(path === MESSAGES ? `/v1${path}` : path);
+  });
+  return call !== undefined && splitAtBase(url)?.path !== call.path;
+}
+
 /** The route of a call. At a context, /messages is the append, so Anthropic's keeps its /v1. */
 export function routeOf(base: string, path: string): string {
   return isAmbiguous({ base, path }) ? `${base}/v1${path}` : `${base}${path}`;

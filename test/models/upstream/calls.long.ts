@@ -4,7 +4,8 @@ import { once } from 'node:events';
 import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { text as textOf } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { toFile } from 'openai';
+import Anthropic from '@anthropic-ai/sdk';
+import OpenAI, { toFile } from 'openai';
 import { call } from '../../support/processes.ts';
 import { startGateway, UPSTREAM_KEY } from '../../gateway/calls/setup.ts';
 import { answering, CHAT, JSON_HEADERS, SSE_HEADERS, startRawUpstream } from './raw-upstream.ts';
@@ -72,6 +73,24 @@ test('no other path reaches the upstream', async () => {
     assert.equal((await send('DELETE', `${base}/models/m`)).status, 404);
   }
   assert.equal(upstream.received.length, count);
+});
+
+test("at a wrong base URL, the providers' packages show the right ones", async () => {
+  const refusal = { status: 404, message: /base URL.*\/v1\/apps\/NAME/ };
+  for (const base of ['', '/apps/shop', '/v1/app/shop', '/api/v1', '/v1/chat/completions']) {
+    const openai = new OpenAI({ baseURL: url + base, apiKey: 'key' });
+    await assert.rejects(openai.chat.completions.create(CHAT), refusal, base);
+    await assert.rejects(openai.models.list({ query: { a: 1 } }), refusal, base);
+  }
+  const anthropic = new Anthropic({ baseURL: `${url}/apps/shop`, apiKey: 'key' });
+  await assert.rejects(anthropic.messages.create({ ...CHAT, max_tokens: 1 }), refusal);
+});
+
+test('a wrong method, and a wrong path of the store, do not blame the base URL', async () => {
+  assert.match((await send('GET', '/v1/chat/completions')).text, /openapi\.json/);
+  const { text } = await send('POST', '/v1/context/c/messages');
+  assert.equal(JSON.parse(text).error, 'not_found');
+  assert.match(text, /openapi\.json/);
 });
 
 test('a further /v1 below a context leads to the gateway, and to no call of the store', async () => {
