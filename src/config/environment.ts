@@ -31,7 +31,7 @@ export interface Environment {
   readonly places: Map<string, string>;
   /** They prevent a start. */
   readonly problems: string[];
-  /** Lines without effect. */
+  /** Settings without effect. */
   readonly warnings: string[];
 }
 
@@ -74,12 +74,22 @@ export function loadEnvironment(variables: Variables, sources: Sources): Environ
     remaining.filter(({ name }) => isSetting(name)),
   );
   if (variables['FASTPACA_APPS_FILE']) assignKeys(environment, remaining);
-  // Unlike a variable, an option cannot be meant for another program.
-  const database = ['DATABASE_URL', 'FASTPACA_POSTGRES_URL'].find((name) => name in settings);
-  if (database !== undefined && !variables['FASTPACA_ARCHIVER_ENABLED']) {
-    environment.problems.push(`${optionOf(database)} has no effect without --archiver-enabled.`);
-  }
+  if (!variables['FASTPACA_ARCHIVER_ENABLED']) reportUnusedDatabase(environment, settings);
   return environment;
+}
+
+function reportUnusedDatabase(environment: Environment, options: Settings): void {
+  const { variables, problems, warnings } = environment;
+  for (const name of ['DATABASE_URL', 'FASTPACA_POSTGRES_URL']) {
+    // Unlike a variable, an option cannot be meant for another program.
+    if (name in options) {
+      problems.push(`${optionOf(name)} has no effect without --archiver-enabled.`);
+    } else if (variables[name]) {
+      warnings.push(
+        `${name} is ignored: set FASTPACA_ARCHIVER_ENABLED to true for an archive, or to false`,
+      );
+    }
+  }
 }
 
 /** The message of the error, after the file and line of its variable. */

@@ -73,6 +73,16 @@ test('of the variables of an application, a node takes those of its libraries', 
   assert.deepEqual(taken('FASTPACA_ARCHIVER_ENABLED=true'), [...taken(''), 'DATABASE_URL']);
 });
 
+test('a database without the archive gets a warning, unless the archive is turned off', () => {
+  const url = 'postgres://user:secret@db/fastpaca';
+  assert.match(load('', { DATABASE_URL: url }).warnings.join(), /^DATABASE_URL .*ARCHIVER_ENABLED/);
+  assert.match(load(`FASTPACA_POSTGRES_URL=${url}`).warnings.join(), /^FASTPACA_POSTGRES_URL /);
+  for (const choice of ['true', 'false']) {
+    const { warnings } = load(`FASTPACA_ARCHIVER_ENABLED=${choice}`, { DATABASE_URL: url });
+    assert.deepEqual(warnings, []);
+  }
+});
+
 test('single quotes keep # and $', () => {
   assert.equal(load(`${NAME}='\${A}#b'`).variables[NAME], '${A}#b');
 });
