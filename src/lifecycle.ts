@@ -76,7 +76,7 @@ async function start(environment: Environment, pretty: boolean): Promise<void> {
     ? createTerminalLogger(config, environment.variables['FASTPACA_LOG_LEVEL'] ? config.logLevel : 'warn')
     : createLogger({ level: config.logLevel, node: config.nodeName });
   for (const file of environment.files) logger.info({ type: 'env_file', file }, 'environment file read');
-  for (const reason of environment.warnings) logger.warn({ type: 'setting_overridden', reason }, 'setting overridden');
+  for (const reason of environment.warnings) logger.warn({ type: 'setting_overridden', reason }, 'setting without effect');
   // OpenTelemetry's SDK reads its settings from there.
   Object.assign(process.env, config.traces.variables);
   warnIfOpen(config, logger, process.env['NODE_ENV'] === 'production');
@@ -122,7 +122,7 @@ class Runner {
     const ms = STOP_MS + (this.config.upstream === null ? 0 : MODEL_ANSWERS_MS);
     setTimeout(() => this.fail(new Error(`the node did not stop within ${ms} ms`), 'stop_timeout'), ms).unref();
     if (this.node === null) process.exit(0);
-    Promise.all([this.node, ...this.retired].map((node) => node.close())).then(
+    this.closeNodes().then(
       () => {
         this.logger.info({ type: 'stopped' }, 'stopped');
         process.exit(0);
@@ -133,6 +133,12 @@ class Runner {
 
   reloadTls(): void {
     void this.node?.reloadTls();
+  }
+
+  /** A restart ends first, because connections wait for its node, which then owns the port. */
+  private async closeNodes(): Promise<void> {
+    await this.running;
+    await Promise.all([this.node, ...this.retired].map((node) => node?.close()));
   }
 
   private async run(previous?: RunningNode): Promise<void> {
@@ -162,7 +168,6 @@ class Runner {
     }
     this.retired.add(node);
     await node.retire();
-    if (this.stopping) return;
     await this.run(node);
     node.closeWhenIdle().then(
       () => this.retired.delete(node),

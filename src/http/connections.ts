@@ -165,6 +165,8 @@ export class Connections {
   closeIdle(): void {
     clearTimeout(this.closingTimer);
     if (this.open === 0) return;
+    const sparedUntilMs = performance.now() + SILENT_MS;
+    for (const connection of this.all) if (isInUse(connection)) connection.sparedUntilMs = sparedUntilMs;
     // Between a timer and an immediate, Node.js reads the requests that have arrived.
     this.closingTimer = setTimeout(() => setImmediate(() => this.closeUnused()), CLOSING_POLL_MS);
   }
@@ -187,8 +189,7 @@ export class Connections {
   private closeUnused(): void {
     const nowMs = performance.now();
     for (const connection of this.all) {
-      if (isInUse(connection)) connection.sparedUntilMs = nowMs + SILENT_MS;
-      else if (connection.sparedUntilMs < nowMs) connection.socket.destroy();
+      if (!isInUse(connection) && connection.sparedUntilMs < nowMs) connection.socket.destroy();
     }
     this.closeIdle();
   }

@@ -1,4 +1,4 @@
-/** A server that stops, or leaves its port to the next, drops no request that has reached it. */
+/** A server that stops, or leaves its port to the next, drops no request of a connection that it has. */
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import type { AppDeps } from '../../src/http/app.ts';
@@ -69,6 +69,27 @@ test('a connection whose answer has just ended may be used again', async (t) => 
   pass(200);
   await silent.closed();
   assert.equal((await statusesOf(client.send(REQUEST), 2))[1], 200);
+});
+
+test('so may one whose answer ends right after the server has closed', async (t) => {
+  const { openUsed, server } = await startServer(t);
+  const [client, idle] = [await openUsed(), await openUsed()];
+  server.once('request', () => server.close());
+  await client.send(REQUEST).answers(2);
+  await idle.closed();
+  assert.deepEqual(await statusesOf(client.send(REQUEST), 3), [200, 200, 200]);
+});
+
+test('512 connections wait for the next server, and a further one is closed', async (t) => {
+  const listener = new Listener();
+  const port = await serve(t, listener);
+  listener.hold();
+  const clients: Wire[] = [];
+  while (clients.length <= 512) clients.push(await Wire.open(port));
+  await until('one is closed', () => clients.some(({ isClosed }) => isClosed));
+  await serve(t, listener);
+  const statuses = await Promise.all(clients.map((client) => statusesOf(client.send(REQUEST), 1)));
+  assert.equal(statuses.flat().length, 512);
 });
 
 test('connections that wait in the kernel reach the next server', async (t) => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { inspect } from 'node:util';
 import { bearer, keyOf, keysJson, OPERATOR } from '../../access/setup.ts';
 import { run } from '../../cli/setup.ts';
@@ -230,11 +230,11 @@ for (const limits of [['SOFT'], ['SOFT', 'HARD']]) {
   });
 }
 
-test('the restart after a full disk refuses no call, and waits for none', async (t) => {
-  const trail = join(files, 'audit.jsonl');
+/** A node whose disk has filled up during a streamed answer. */
+async function haltWithinStream(t: TestContext, settings: Record<string, string>) {
   const cluster = await ClusterProcesses.create(1, {
     ...env,
-    FASTPACA_AUDIT: trail,
+    ...settings,
     FASTPACA_DISK_SOFT_FREE_BYTES: String(2 ** 25),
     FASTPACA_DISK_HARD_FREE_BYTES: String(2 ** 24),
     FASTPACA_BALLAST_BYTES: '0',
@@ -250,6 +250,12 @@ test('the restart after a full disk refuses no call, and waits for none', async 
   const endEarly = await beginStream(node, 'early');
   await disk.fill(2 ** 23);
   await until('it halts', async () => (await node.readiness()).text.includes('read_only'));
+  return { node, disk, endEarly };
+}
+
+test('the restart after a full disk refuses no call, and waits for none', async (t) => {
+  const trail = join(files, 'audit.jsonl');
+  const { node, disk, endEarly } = await haltWithinStream(t, { FASTPACA_AUDIT: trail });
   const asked = new Promise<Seen>((resolve) => model.next.push(resolve));
   const late = ask(node, 'late', ['Hello'], { stream: true });
   const seen = await asked;
@@ -274,6 +280,17 @@ test('the restart after a full disk refuses no call, and waits for none', async 
   assert.doesNotMatch(await node.log(), /audit_failed|fatal error/);
   const lines = (await readFile(trail, 'utf8')).trim().split('\n');
   for (const [i, line] of lines.entries()) assert.equal(JSON.parse(line).n, i + 1);
+});
+
+test('a stop during that restart closes the port, and lets answers end', async (t) => {
+  const { node, disk, endEarly } = await haltWithinStream(t, { FASTPACA_LOG_LEVEL: 'info' });
+  await disk.free();
+  await until('it restarts', async () => (await node.log()).includes('disk_freed'));
+  const exit = node.kill('SIGTERM');
+  const outcome = () => call(`${node.url}/health/live`).then(() => 'answered', inspect);
+  await until('the port is closed', async () => (await outcome()).includes('ECONNREFUSED'));
+  assert.match(await endEarly(), /Once.*\[DONE\]\n\n$/s);
+  assert.equal((await exit).code, 0);
 });
 
 test('a node that has not found its cluster yet answers too', async (t) => {
