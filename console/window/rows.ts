@@ -108,8 +108,17 @@ function joined(runs: readonly LeftOut[]): LeftOut[] {
   for (const run of runs) {
     const last = result.at(-1);
     const goesOn = last?.to_seq === run.from_seq - 1 && last.state === run.state && last.rule === run.rule;
-    if (!goesOn || (run.messages > 1 && run.at_version > last.at_version)) result.push(run);
-    else result[result.length - 1] = { ...last, to_seq: run.to_seq, messages: last.messages + run.messages, at_version: Math.max(last.at_version, run.at_version) };
+    const isLaterCut = goesOn && run.messages > 1 && run.at_version > last.at_version;
+    if (!goesOn || isLaterCut) {
+      result.push(run);
+      continue;
+    }
+    result[result.length - 1] = {
+      ...last,
+      to_seq: run.to_seq,
+      messages: last.messages + run.messages,
+      at_version: Math.max(last.at_version, run.at_version),
+    };
   }
   return result;
 }

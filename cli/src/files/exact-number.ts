@@ -9,6 +9,7 @@ export function keepDigits(_key: string, value: unknown, read?: { source?: strin
   return fitsDouble(read.source) ? value : new ExactNumber(read.source);
 }
 
+/** Stricter than the gateway's rule: an import also keeps the spare digits of 0.10000000000000001. */
 export function fitsDouble(text: string): boolean {
   const number = Number(text);
   if (!/[.e]/i.test(text)) return Number.isSafeInteger(number);
