@@ -1,6 +1,6 @@
 /** Hits and times of recall on real nodes, with LoCoMo (Maharana et al., 2024). */
 import { ClusterProcesses } from '../../test/support/processes.ts';
-import { flag, operand, optional, toggle, whole } from '../flags.ts';
+import { flag, operand, optional, toggle, WARMUP, whole } from '../flags.ts';
 import { checked, refuse, startProgram } from '../program.ts';
 import { measureHits } from '../recall/hits.ts';
 import { measureEvidence, measureReads } from '../recall/in-window.ts';
@@ -13,6 +13,7 @@ const options = startProgram('recall FILE', {
   time: toggle('measures times instead of hits'),
   window: toggle('measures windows with recall_tokens'),
   nodes: flag(whole, '1', 'nodes of the store'),
+  warmup: WARMUP,
 });
 const file =
   options.file ?? refuse('Name data/locomo10.json of https://github.com/snap-research/locomo.');
@@ -22,7 +23,8 @@ try {
   const [ofHits, ofTimes] = options.window
     ? [measureEvidence, measureReads]
     : [measureHits, measureTimes];
-  await (options.time ? ofTimes : ofHits)(cluster.node(0).url, samples);
+  const { url } = cluster.node(0);
+  await (options.time ? ofTimes(url, samples, options.warmup) : ofHits(url, samples));
 } finally {
   await cluster.stop();
 }

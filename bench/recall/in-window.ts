@@ -1,5 +1,6 @@
 /** Windows with `recall_tokens`: how often they have all evidence for a question, and how long a read takes. */
 import { call } from '../../test/support/processes.ts';
+import { warmUp } from '../load/loops.ts';
 import { median } from '../report/summary.ts';
 import { printHead, printRow } from '../report/table.ts';
 import { printShares } from './hits.ts';
@@ -83,10 +84,24 @@ function bare(text: string): string {
   return text.replaceAll(/\s+/g, '');
 }
 
+/** Each worker asks in a context of its own, which soon outgrows its window. */
+function warmUpReads(url: string, turns: readonly Turn[], seconds: number): Promise<void> {
+  return warmUp(seconds, async (worker) => {
+    const context = `${url}/v1/contexts/warm-up-${worker}`;
+    await fill(context, turns.slice(0, 50), {});
+    await windowFor(context, turns[0]?.content ?? '');
+  });
+}
+
 /** Each read is the first after a new question. */
-export async function measureReads(url: string, samples: readonly Sample[]): Promise<void> {
+export async function measureReads(
+  url: string,
+  samples: readonly Sample[],
+  warmup: number,
+): Promise<void> {
   const all = samples.flatMap(({ sessions }) => sessions.flat());
   const questions = samples.flatMap((sample) => sample.questions);
+  await warmUpReads(url, all, warmup);
   printHead('Messages', 'recall_tokens', 'Median ms', 'First read, ms', 'Incomplete');
   for (const [size, recall] of [...SIZES.map((count) => [count, RECALL]), [10_000, 0]] as [
     number,

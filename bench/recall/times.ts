@@ -2,6 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { call } from '../../test/support/processes.ts';
 import { Latencies, timed } from '../load/latencies.ts';
+import { warmUp } from '../load/loops.ts';
 import { recall, store, type Sample } from './locomo.ts';
 
 const SESSION_MESSAGES = 50;
@@ -15,7 +16,11 @@ const ROUNDS = 5;
 const ROUND_MS = 5000;
 const APPEND_EVERY_MS = 5;
 
-export async function measureTimes(url: string, samples: readonly Sample[]): Promise<void> {
+export async function measureTimes(
+  url: string,
+  samples: readonly Sample[],
+  warmup: number,
+): Promise<void> {
   const turns = samples.flatMap(({ sessions }) => sessions.flat());
   const questions = samples.flatMap((sample) => sample.questions);
   let asked = 0;
@@ -32,6 +37,7 @@ export async function measureTimes(url: string, samples: readonly Sample[]): Pro
   await delay(2000);
   const user = { 'metadata.user_id': 'u-200' };
   console.log(`first call after the start: ${(await timed(() => ask(user))).toFixed(0)} ms`);
+  await warmUp(warmup, () => ask({ 'metadata.user_id': 'u-20' }));
   for (const size of SIZES) {
     for (const scope of [{ 'metadata.user_id': `u-${size}` }, { prefix: `u-${size}/` }]) {
       const times = new Latencies();
@@ -45,11 +51,15 @@ export async function measureTimes(url: string, samples: readonly Sample[]): Pro
     cold.add(await timed(() => ask({ 'metadata.user_id': `cold-${i}` })));
   }
   console.log(`10000 messages that are not cached: ${shown(cold, ['p50', 'p95'])}`);
-  await appendsBeside(url, () => ask(user));
+  await appendsBeside(url, () => ask(user), warmup);
 }
 
 /** Rounds with and without recalls take turns. Appends are sent on a schedule. */
-async function appendsBeside(url: string, ask: () => Promise<unknown>): Promise<void> {
+async function appendsBeside(
+  url: string,
+  ask: () => Promise<unknown>,
+  warmup: number,
+): Promise<void> {
   const [alone, beside, recalls] = [new Latencies(), new Latencies(), new Latencies()];
   const body = { message: { role: 'user', content: 'Hello, are you there?' }, create: true };
   let sent = 0;
@@ -68,7 +78,7 @@ async function appendsBeside(url: string, ask: () => Promise<unknown>): Promise<
     }
     await Promise.all(all);
   };
-  await round(new Latencies(), 0);
+  await warmUp(warmup, append);
   for (let i = 0; i < ROUNDS; i++) {
     await round(alone, 0);
     await round(beside, AT_ONCE);
