@@ -13,7 +13,7 @@ import type { Metrics } from '../telemetry/metrics.ts';
 import { EMPTY_STREAM_HEADERS, isEventSource } from '../streams/index.ts';
 import { credentialOf } from './hooks/callers.ts';
 import { isMcpUrl } from './hooks/rights.ts';
-import { hasWrongBase, modelApiOf } from './upstream-calls.ts';
+import { hasWrongBase, modelApiOf, type RequestHead } from './upstream-calls.ts';
 
 export const JSON_TYPE = 'application/json; charset=utf-8';
 /** The field `limit` of a refusal by `max_usd_per_day`. */
@@ -49,12 +49,13 @@ export function errorFormOf(url: string, headers?: IncomingHttpHeaders): ModelAp
   return /^\/v1\/conversations(?:[/?]|$)/.test(url) ? 'openai' : modelApiOf(url, headers);
 }
 
-function textOf(error: ApiError, { url = '', headers, is404 }: { url?: string | undefined; headers: IncomingHttpHeaders; is404?: boolean }): string {
+function textOf(error: ApiError, request: RequestHead & { is404?: boolean }): string {
+  const { url = '', headers, is404 } = request;
   const { code, status, message, fields } = error;
   // MCP clients show the message of this form only.
   if (isMcpUrl(url)) return `${JSON.stringify({ jsonrpc: '2.0', id: null, error: { code: JSON_RPC_SERVER_ERROR, message, data: error.toBody() } })}\n`;
   // Anthropic's packages show any form, and OpenAI's only their own.
-  const form = errorFormOf(url, headers) ?? (is404 && hasWrongBase(url) ? 'openai' : null);
+  const form = errorFormOf(url, headers) ?? (is404 && hasWrongBase(request) ? 'openai' : null);
   if (form === 'anthropic') {
     const named = ANTHROPIC_ERRORS[status] ?? (status < 500 ? 'invalid_request_error' : 'api_error');
     return `${JSON.stringify({ type: 'error', error: { type: named, message, details: { error_code: code } } })}\n`;
@@ -102,7 +103,7 @@ export function unknownCall({ method, url, headers }: FastifyRequest): ApiError 
   // A proxy in front may have removed the header Upgrade.
   const refusal = headers['sec-websocket-key'] === undefined ? null : webSocketRefusal(url);
   if (method !== 'POST' && url.startsWith('/v1/responses/')) return new ApiError('not_found', 'There is no such response. Its id was not made by this store, or the response was not stored.');
-  const advice = hasWrongBase(url) ? "The path of your program's base URL must be /v1/apps/NAME, /v1/contexts/ID or /v1." : 'GET /openapi.json lists every call.';
+  const advice = hasWrongBase({ method, url, headers }) ? "The path of your program's base URL must be /v1/apps/NAME, /v1/contexts/ID or /v1." : 'GET /openapi.json lists every call.';
   return refusal ?? new ApiError('not_found', `There is no ${method} at this path. ${advice}`);
 }
 

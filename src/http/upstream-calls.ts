@@ -2,7 +2,7 @@
  * The closed list of calls that reach the upstream from each base URL. It has none that reads or
  * changes the operator's account, such as its files, batches or voices.
  */
-import type { IncomingHttpHeaders } from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { splitAtBase, type ModelApi, type SplitUrl } from '../base/base-urls.ts';
 
 export interface UpstreamCall {
@@ -12,6 +12,8 @@ export interface UpstreamCall {
   /** `turn`: part of a conversation. `upload`: JSON or a form with files. `read`: a GET. */
   readonly kind: 'turn' | 'json' | 'upload' | 'read';
 }
+
+export type RequestHead = Pick<IncomingMessage, 'method' | 'url' | 'headers'>;
 
 export const MODEL_PATH = '/models/:model';
 const MODELS = '/models/';
@@ -55,13 +57,12 @@ export function modelApiOf(url: string, headers: IncomingHttpHeaders = {}): Mode
 }
 
 /** Whether a request that has no route is a gateway's call below a wrong base URL. */
-export function hasWrongBase(url: string): boolean {
+export function hasWrongBase({ method, url = '', headers }: RequestHead): boolean {
   const [given = ''] = url.split('?');
-  const call = UPSTREAM_CALLS.find(({ path }) => {
-    // Without Anthropic's /v1, it is more likely an append.
-    return given.endsWith(path === MESSAGES ? `/v1${path}` : path);
-  });
-  return call !== undefined && splitAtBase(url)?.path !== call.path;
+  const call = UPSTREAM_CALLS.find(({ path }) => given.endsWith(path));
+  if (call === undefined || method !== (call.kind === 'read' ? 'GET' : 'POST')) return false;
+  const isAppend = call.path === MESSAGES && !('anthropic-version' in headers);
+  return !isAppend && splitAtBase(url)?.path !== call.path;
 }
 
 /** The route of a call. At a context, /messages is the append, so Anthropic's keeps its /v1. */

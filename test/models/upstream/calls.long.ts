@@ -84,13 +84,17 @@ test("at a wrong base URL, the providers' packages show the right ones", async (
   }
   const anthropic = new Anthropic({ baseURL: `${url}/apps/shop`, apiKey: 'key' });
   await assert.rejects(anthropic.messages.create({ ...CHAT, max_tokens: 1 }), refusal);
+  const withoutV1 = await send('POST', '/messages', { 'anthropic-version': '2023-06-01' });
+  assert.match(withoutV1.text, refusal.message);
 });
 
 test('a wrong method, and a wrong path of the store, do not blame the base URL', async () => {
   assert.match((await send('GET', '/v1/chat/completions')).text, /openapi\.json/);
-  const { text } = await send('POST', '/v1/context/c/messages');
-  assert.equal(JSON.parse(text).error, 'not_found');
-  assert.match(text, /openapi\.json/);
+  for (const path of ['/v1/context/c/messages', '/v1/contexts/models']) {
+    const { text } = await send('POST', path);
+    assert.equal(JSON.parse(text).error, 'not_found');
+    assert.match(text, /openapi\.json/);
+  }
 });
 
 test('a further /v1 below a context leads to the gateway, and to no call of the store', async () => {
