@@ -36,6 +36,7 @@ export function loadSharedSettings(settings: Settings, dotenv: boolean): Config 
   }
   const environment = loadEnvironment(process.env, { execArgv: [], dotenv, settings });
   if (environment.problems.length > 0) throw new Error(environment.problems.join('\n'));
+  for (const warning of environment.warnings) process.stderr.write(`fastpaca: ${warning}\n`);
   for (const name of PER_NODE) process.env[name] = '';
   if (!process.env['FASTPACA_HOST']?.trim()) process.env['FASTPACA_HOST'] = '127.0.0.1';
   try {

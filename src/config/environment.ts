@@ -74,19 +74,24 @@ export function loadEnvironment(variables: Variables, sources: Sources): Environ
     remaining.filter(({ name }) => isSetting(name)),
   );
   if (variables['FASTPACA_APPS_FILE']) assignKeys(environment, remaining);
-  if (!variables['FASTPACA_ARCHIVER_ENABLED']) reportUnusedDatabase(environment, settings);
+  if (!variables['FASTPACA_ARCHIVER_ENABLED'])
+    reportUnusedDatabase(environment, settings, remaining);
   return environment;
 }
 
-function reportUnusedDatabase(environment: Environment, options: Settings): void {
+function reportUnusedDatabase(
+  environment: Environment,
+  options: Settings,
+  lines: readonly Assignment[],
+): void {
   const { variables, problems, warnings } = environment;
   for (const name of ['DATABASE_URL', 'FASTPACA_POSTGRES_URL']) {
     // Unlike a variable, an option cannot be meant for another program.
     if (name in options) {
       problems.push(`${optionOf(name)} has no effect without --archiver-enabled.`);
-    } else if (variables[name]) {
+    } else if (variables[name] || lines.some((line) => line.name === name)) {
       warnings.push(
-        `${name} is ignored: set FASTPACA_ARCHIVER_ENABLED to true for an archive, or to false`,
+        `${name} is ignored: set FASTPACA_ARCHIVER_ENABLED to true, or to false if you want no archive`,
       );
     }
   }

@@ -70,10 +70,14 @@ test('a terminal shows the addresses and no log, and Ctrl-C stops the node', asy
 
 test('--cluster runs three nodes with the settings of .env, and stops them', async (t) => {
   const [cwd, port] = [newFolder(), await freePort(3)];
-  writeFileSync(join(cwd, '.env'), `FASTPACA_API_KEY=${KEY}\nFASTPACA_NODE_NAME=single\n`);
+  writeFileSync(
+    join(cwd, '.env'),
+    `FASTPACA_API_KEY=${KEY}\nFASTPACA_NODE_NAME=single\nDATABASE_URL=a\n`,
+  );
   const words = [...FASTPACA, 'start', '--cluster', `--port=${port}`];
   words.push('--upstream', 'http://127.0.0.1:1/v1');
-  const { child, closed } = await launch(t, words, { cwd, awaited: `:${port}/console/` });
+  const { child, closed, output } = await launch(t, words, { cwd, awaited: `:${port}/console/` });
+  assert.match(output(), /DATABASE_URL is ignored/);
   const at = (node: number): string => `http://127.0.0.1:${port + node}/v1/contexts/chat`;
   await call(at(0), 'PUT', {}, WITH_KEY);
   assert.equal((await call(at(1))).status, 401);

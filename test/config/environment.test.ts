@@ -77,6 +77,7 @@ test('a database without the archive gets a warning, unless the archive is turne
   const url = 'postgres://user:secret@db/fastpaca';
   assert.match(load('', { DATABASE_URL: url }).warnings.join(), /^DATABASE_URL .*ARCHIVER_ENABLED/);
   assert.match(load(`FASTPACA_POSTGRES_URL=${url}`).warnings.join(), /^FASTPACA_POSTGRES_URL /);
+  assert.match(load(`DATABASE_URL=${url}`).warnings.join(), /^DATABASE_URL /);
   for (const choice of ['true', 'false']) {
     const { warnings } = load(`FASTPACA_ARCHIVER_ENABLED=${choice}`, { DATABASE_URL: url });
     assert.deepEqual(warnings, []);
