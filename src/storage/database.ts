@@ -20,11 +20,13 @@ type Pair = [key: Uint8Array, value: Uint8Array];
 const LARGE_BYTES = 1024 ** 3;
 const ROWS_PER_READ = 1000;
 const READ_AHEAD_BYTES = 1024 * 1024;
-const ITERATOR_POLL_MS = 5;
+const POLL_MS = 5;
 
 /** Tracks its open iterators: each keeps the rows and the files that it can see. */
 export class Database extends Level<Uint8Array, Uint8Array> {
+  upperLevelBytesMax = Number.POSITIVE_INFINITY;
   readonly #iterators = new Set<Resource>();
+  #rangeCompactions = 0;
 
   override attachResource(resource: Resource): void {
     super.attachResource(resource);
@@ -36,16 +38,44 @@ export class Database extends Level<Uint8Array, Uint8Array> {
     this.#iterators.delete(resource);
   }
 
+  override async compactRange(start: Uint8Array, end: Uint8Array): Promise<void> {
+    this.#rangeCompactions++;
+    try {
+      await super.compactRange(start, end);
+    } finally {
+      this.#rangeCompactions--;
+    }
+  }
+
+  /**
+   * True while writes must wait. The compaction of a range merges level 0 into level 1 until no new table has arrived
+   * meanwhile. LevelDB slows writes only for level 0, so level 1 would grow until its next copy fills the disk.
+   */
+  get isBehind(): boolean {
+    return this.#rangeCompactions > 0 && upperLevelBytes(this) > this.upperLevelBytesMax;
+  }
+
+  async caughtUp(): Promise<void> {
+    while (this.isBehind) await sleep(POLL_MS);
+  }
+
   /** Waits for the open iterators, writes the memtable to a table, and deletes obsolete files. */
   async flush(): Promise<void> {
     const open = [...this.#iterators];
-    while (open.some((iterator) => this.#iterators.has(iterator))) await sleep(ITERATOR_POLL_MS);
+    while (open.some((iterator) => this.#iterators.has(iterator))) await sleep(POLL_MS);
     // No key is in this range, so no table is rewritten.
     await this.compactRange(Uint8Array.of(0), Uint8Array.of(0));
   }
 }
 
-export async function openDatabase(location: string, options: { writeBufferSize?: number; maxFileSize?: number; createIfMissing: boolean }): Promise<Database> {
+interface OpenOptions {
+  readonly writeBufferSize?: number;
+  readonly maxFileSize?: number;
+  readonly upperLevelBytesMax?: number;
+  readonly createIfMissing: boolean;
+}
+
+export async function openDatabase(location: string, { upperLevelBytesMax, ...options }: OpenOptions): Promise<Database> {
   const db = new Database(location, {
     ...options,
     keyEncoding: 'view',
@@ -57,6 +87,7 @@ export async function openDatabase(location: string, options: { writeBufferSize?
     // A compaction makes a system call for each block. Reads touch only their part of a block, as tables are mapped.
     blockSize: 32 * 1024,
   });
+  if (upperLevelBytesMax !== undefined) db.upperLevelBytesMax = upperLevelBytesMax;
   await db.open();
   return db;
 }

@@ -20,8 +20,11 @@ export interface DiskSpaceOptions {
 
 const POLL_MS = 1000;
 const STEP_BYTES = 1024 * 1024;
-/** However small its tables are set, one compaction of LevelDB can write 25 MiB before it deletes any. */
-const WANTED_BYTES_MIN = 56 * 1024 * 1024;
+/**
+ * Room for two compactions. However small LevelDB's tables are set, one can write about 25 MiB. If a read is under way at
+ * its end, its old tables stay until the next has ended.
+ */
+const WANTED_BYTES_MIN = 64 * 1024 * 1024;
 
 export class DiskSpace {
   state: SpaceState = 'ok';

@@ -97,7 +97,9 @@ export class DurableWriter {
       const batch = this.db.batch();
       for (const job of jobs) job.encode(batch);
       stats.rows += batch.length;
-      batch.write({ sync: true }).then(
+      const write = (): Promise<void> => batch.write({ sync: true });
+      const written = this.db.isBehind ? this.db.caughtUp().then(write) : write();
+      written.then(
         () => this.finish(jobs),
         (error: unknown) => this.fail(error),
       );

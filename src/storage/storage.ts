@@ -152,7 +152,7 @@ export class Storage implements HostStorage {
     await mkdir(location, { recursive: true, mode: 0o700 });
     await checkWriteAheadLogs(location);
     const limits = limitsOf((await measureVolume(location)).totalBytes);
-    const db = await openDatabase(location, { writeBufferSize: options.writeBufferBytes ?? limits.writeBufferBytes, maxFileSize: limits.tableBytes, createIfMissing: true });
+    const db = await openDatabase(location, { writeBufferSize: options.writeBufferBytes ?? limits.writeBufferBytes, maxFileSize: limits.tableBytes, upperLevelBytesMax: limits.upperLevelBytes, createIfMissing: true });
     const storage = new Storage(db, directory, { ...options, limits });
     try {
       await storage.load(directory);

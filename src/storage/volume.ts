@@ -1,13 +1,17 @@
-/** The size of a node's volume, and the limits that follow it. From 16 GiB on they are constant. */
+/** The size of a node's volume, and the limits that follow it. From 16 GiB on, most are constant. */
 import { statfs } from 'node:fs/promises';
 
 const MIB = 1024 * 1024;
+/** LevelDB leaves 10 MiB in level 1, and three buffers in level 0. */
+const RESTING_UPPER_LEVEL_BYTES = 16 * MIB;
 
 export interface VolumeLimits {
   /** LevelDB holds up to 12 buffers in level 0. Their compaction must fit well into a quarter of the volume. */
   readonly writeBufferBytes: number;
   /** One compaction rewrites up to 25 tables. */
   readonly tableBytes: number;
+  /** Levels 0 and 1 while a range is compacted. Two copies must fit into the quarter that is kept free. */
+  readonly upperLevelBytes: number;
   /** The Raft logs of all groups. */
   readonly logBytes: number;
 }
@@ -24,6 +28,7 @@ export function limitsOf(totalBytes: number): VolumeLimits {
   return {
     writeBufferBytes: share(256, 64 * MIB),
     tableBytes: share(512, 8 * MIB),
+    upperLevelBytes: Math.max(RESTING_UPPER_LEVEL_BYTES, totalBytes / 12),
     logBytes: share(16, 1024 * MIB),
   };
 }

@@ -147,8 +147,8 @@ test('three nodes take five times the size of a volume, and refuse no write', as
   for (let hour = 0; hour < hours; hour++) {
     await site.write(perHour);
     await site.passMinutes(60);
-    // In a real hour, the nodes would have had the time for this.
-    await site.untilFree(site.volumeBytes * 0.3);
+    // In a real hour, the nodes would have freed the 64 MiB that they keep for compactions.
+    await site.untilFree(60 * MIB);
   }
   const count = hours * perHour;
   const hotShare = ((count - (await site.cold()).length) * FILE_BYTES) / site.volumeBytes;
