@@ -30,7 +30,7 @@ const BULK_BESIDE_URGENT_BYTES = 256 * 1024;
 const BULK_ALONE_BYTES = 1024 * 1024;
 
 export class DurableWriter {
-  /** `lastBatchMs` includes the sync; `batchStartedAt` is 0 while no batch is in flight. */
+  /** `lastBatchMs` includes the sync and any wait for a compaction; `batchStartedAt` is 0 while no batch is in flight. */
   readonly stats = { rows: 0, lastBatchMs: 0, batchStartedAt: 0 };
   private readonly db: Database;
   private readonly onError: (error: Error) => void;

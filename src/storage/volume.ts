@@ -1,8 +1,8 @@
-/** The size of a node's volume, and the limits that follow it. From 16 GiB on, most are constant. */
+/** The size of a node's volume, and the limits that follow it. From 16 GiB on they are constant. */
 import { statfs } from 'node:fs/promises';
 
 const MIB = 1024 * 1024;
-/** LevelDB leaves 10 MiB in level 1, and three buffers in level 0. */
+/** LevelDB leaves up to 10 MiB in level 1, and three of a small volume's buffers in level 0. */
 const RESTING_UPPER_LEVEL_BYTES = 16 * MIB;
 
 export interface VolumeLimits {
@@ -28,7 +28,7 @@ export function limitsOf(totalBytes: number): VolumeLimits {
   return {
     writeBufferBytes: share(256, 64 * MIB),
     tableBytes: share(512, 8 * MIB),
-    upperLevelBytes: Math.max(RESTING_UPPER_LEVEL_BYTES, totalBytes / 12),
+    upperLevelBytes: Math.max(RESTING_UPPER_LEVEL_BYTES, share(12, 1024 * MIB)),
     logBytes: share(16, 1024 * MIB),
   };
 }

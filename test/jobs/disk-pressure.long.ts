@@ -147,7 +147,7 @@ test('three nodes take five times the size of a volume, and refuse no write', as
   for (let hour = 0; hour < hours; hour++) {
     await site.write(perHour);
     await site.passMinutes(60);
-    // In a real hour, the nodes would have freed the 64 MiB that they keep for compactions.
+    // In a real hour, the nodes would have freed most of their 64 MiB for compactions.
     await site.untilFree(60 * MIB);
   }
   const count = hours * perHour;
