@@ -135,7 +135,7 @@ class Runner {
     void this.node?.reloadTls();
   }
 
-  /** A restart ends first, because connections wait for its node, which then owns the port. */
+  /** Waits for a restart under way: only the new node can serve the waiting connections and close the port. */
   private async closeNodes(): Promise<void> {
     await this.running;
     await Promise.all([this.node, ...this.retired].map((node) => node?.close()));

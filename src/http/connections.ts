@@ -166,7 +166,9 @@ export class Connections {
     clearTimeout(this.closingTimer);
     if (this.open === 0) return;
     const sparedUntilMs = performance.now() + SILENT_MS;
-    for (const connection of this.all) if (isInUse(connection)) connection.sparedUntilMs = sparedUntilMs;
+    for (const connection of this.all) {
+      if (isInUse(connection)) connection.sparedUntilMs = sparedUntilMs;
+    }
     // Between a timer and an immediate, Node.js reads the requests that have arrived.
     this.closingTimer = setTimeout(() => setImmediate(() => this.closeUnused()), CLOSING_POLL_MS);
   }

@@ -54,8 +54,9 @@ function textOf(error: ApiError, request: RequestHead & { is404?: boolean }): st
   const { code, status, message, fields } = error;
   // MCP clients show the message of this form only.
   if (isMcpUrl(url)) return `${JSON.stringify({ jsonrpc: '2.0', id: null, error: { code: JSON_RPC_SERVER_ERROR, message, data: error.toBody() } })}\n`;
+  let form = errorFormOf(url, headers);
   // Anthropic's packages show any form, and OpenAI's only their own.
-  const form = errorFormOf(url, headers) ?? (is404 && hasWrongBase(request) ? 'openai' : null);
+  if (is404 && hasWrongBase(request)) form ??= 'openai';
   if (form === 'anthropic') {
     const named = ANTHROPIC_ERRORS[status] ?? (status < 500 ? 'invalid_request_error' : 'api_error');
     return `${JSON.stringify({ type: 'error', error: { type: named, message, details: { error_code: code } } })}\n`;
@@ -103,7 +104,9 @@ export function unknownCall({ method, url, headers }: FastifyRequest): ApiError 
   // A proxy in front may have removed the header Upgrade.
   const refusal = headers['sec-websocket-key'] === undefined ? null : webSocketRefusal(url);
   if (method !== 'POST' && url.startsWith('/v1/responses/')) return new ApiError('not_found', 'There is no such response. Its id was not made by this store, or the response was not stored.');
-  const advice = hasWrongBase({ method, url, headers }) ? "The path of your program's base URL must be /v1/apps/NAME, /v1/contexts/ID or /v1." : 'GET /openapi.json lists every call.';
+  const advice = hasWrongBase({ method, url, headers })
+    ? "The path of your program's base URL must be /v1/apps/NAME, /v1/contexts/ID or /v1."
+    : 'GET /openapi.json lists every call.';
   return refusal ?? new ApiError('not_found', `There is no ${method} at this path. ${advice}`);
 }
 

@@ -71,7 +71,7 @@ test('a connection whose answer has just ended may be used again', async (t) => 
   assert.equal((await statusesOf(client.send(REQUEST), 2))[1], 200);
 });
 
-test('so may one whose answer ends right after the server has closed', async (t) => {
+test('a connection whose answer ends right after the close may be used again', async (t) => {
   const { openUsed, server } = await startServer(t);
   const [client, idle] = [await openUsed(), await openUsed()];
   server.once('request', () => server.close());
