@@ -1,8 +1,9 @@
 /** Writes beside the compaction of a range, as in a sweep or an erasure. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { openDatabase, upperLevelBytes } from '../../src/storage/database.ts';
+import { Database, openDatabase, upperLevelBytes } from '../../src/storage/database.ts';
 import { DurableWriter } from '../../src/storage/durable-writer.ts';
+import { Storage } from '../../src/storage/index.ts';
 import { newDirectory } from './stores.ts';
 
 const MIB = 1024 * 1024;
@@ -30,4 +31,13 @@ test('fast writes do not pile up in the levels that LevelDB rewrites at once', a
   // The write buffers come on top of the limit.
   assert.ok(state.peakBytes <= 22 * MIB, `${state.peakBytes / MIB} MiB`);
   assert.equal((await db.keys().all()).length, 4 * BATCHES);
+});
+
+test("a store's database has the bound of its volume", async (t) => {
+  const open = t.mock.method(Database.prototype, 'open');
+  const storage = await Storage.open(newDirectory());
+  t.after(() => storage.close());
+  const db = open.mock.calls[0]?.this;
+  assert.ok(db instanceof Database);
+  assert.equal(db.upperLevelBytesMax, storage.limits.upperLevelBytes);
 });
