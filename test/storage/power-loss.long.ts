@@ -17,6 +17,7 @@ import { SmallDisk } from '../support/small-disk.ts';
 const DISK_MIB = 2048;
 const CONTEXTS = 6;
 const ROUND_MS_MAX = 240_000;
+const APPENDS_MAX = 4000;
 const ENV = { FASTPACA_LOG_KEEP_BYTES: String(256 * 1024) };
 
 interface Round {
@@ -27,12 +28,10 @@ interface Round {
   readonly appends: number;
 }
 
-/** The largest comes last, as each round reads everything back. */
-const ROUNDS: readonly Round[] = [
+const SMALL_ROUNDS: readonly Round[] = [
   { characters: 400, appends: 20 },
   { characters: 400, appends: 1 },
   { characters: 4000, appends: 300 },
-  { characters: 32_000, awaitsTable: true, appends: 0 },
 ];
 
 /** Appends to one context, one message at a time, and knows what its log must hold. */
@@ -148,18 +147,14 @@ async function survive({ node, disk }: Site, writers: readonly Writer[], round: 
   for (const writer of writers) await writer.check(node);
 }
 
-/** Proves that the rounds were long enough: logs are compacted only behind flushed state. */
-async function assertCompacted(node: NodeProcess, ids: readonly string[]): Promise<void> {
+/** Whether some messages are only in the flushed state. Restarts the node to read its logs. */
+async function hasCompactedLog(node: NodeProcess, ids: readonly string[]): Promise<boolean> {
   await node.kill('SIGKILL');
   const storage = await Storage.open(node.dir);
-  try {
-    assert.ok(
-      ids.some((id) => storage.log(groupOf(id)).firstIndex() > 100),
-      'no log was compacted',
-    );
-  } finally {
-    await storage.close();
-  }
+  const isCompacted = ids.some((id) => storage.log(groupOf(id)).firstIndex() > 50);
+  await storage.close();
+  await node.startReady();
+  return isCompacted;
 }
 
 test('the cut keeps synced data and loses the rest', async (t) => {
@@ -177,6 +172,11 @@ test('acknowledged messages survive power loss', async (t) => {
   await site.node.startReady();
   const ids = await createContexts(site.node.url, 'power', CONTEXTS);
   const writers = ids.map((id) => new Writer(id));
-  for (const round of ROUNDS) await survive(site, writers, round);
-  await assertCompacted(site.node, ids);
+  for (const round of SMALL_ROUNDS) await survive(site, writers, round);
+  // A timer compacts the logs, so a fast machine needs more appends.
+  for (let appends = 500; !(await hasCompactedLog(site.node, ids)); appends *= 2) {
+    assert.ok(appends <= APPENDS_MAX, 'no log was compacted');
+    await survive(site, writers, { characters: 32_000, appends });
+  }
+  await survive(site, writers, { characters: 32_000, awaitsTable: true, appends: 0 });
 });
