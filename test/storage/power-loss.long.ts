@@ -151,10 +151,12 @@ async function survive({ node, disk }: Site, writers: readonly Writer[], round: 
 async function hasCompactedLog(node: NodeProcess, ids: readonly string[]): Promise<boolean> {
   await node.kill('SIGKILL');
   const storage = await Storage.open(node.dir);
-  const isCompacted = ids.some((id) => storage.log(groupOf(id)).firstIndex() > 50);
-  await storage.close();
-  await node.startReady();
-  return isCompacted;
+  try {
+    return ids.some((id) => storage.log(groupOf(id)).firstIndex() > 100);
+  } finally {
+    await storage.close();
+    await node.startReady();
+  }
 }
 
 test('the cut keeps synced data and loses the rest', async (t) => {
