@@ -49,7 +49,7 @@ type Figures = Record<keyof typeof COLUMNS, number>;
 
 const options = startProgram('scale', {
   contexts: flag(listOf(whole), '20000,200000', 'stored conversations'),
-  against: optional(checkout, 'another checkout, which is measured too'),
+  against: optional(checkout, 'an earlier checkout, which stores the data and is measured too'),
   runs: flag(whole, '5', 'interleaved runs'),
   turns: flag(atLeast(2), '10000', 'turns, of which a fifth are not measured'),
   warmup: WARMUP,
@@ -71,7 +71,9 @@ function applicationOf({ urls }: RunningSubject): Promise<Application> {
 async function fill(directory: string, contexts: number): Promise<void> {
   fs.rmSync(directory, { recursive: true, force: true });
   fs.mkdirSync(directory, { recursive: true });
-  await withNode({ root: HERE, directory, env: {}, profileDirectory: null }, async (node) =>
+  // An earlier release cannot open what this one has stored.
+  const root = options.against ?? HERE;
+  await withNode({ root, directory, env: {}, profileDirectory: null }, async (node) =>
     (await applicationOf(node)).fill(ORIGINAL, MESSAGES, 0),
   );
   const storage = await Storage.open(join(directory, 'node-1'));

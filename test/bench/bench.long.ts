@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { promisify } from 'node:util';
 import type { Measurement } from '../../bench/runner.ts';
 import { newDirectory } from '../storage/stores.ts';
+import { PREVIOUS_RELEASE, releasedServer } from '../support/released.ts';
 
 const run = promisify(execFile);
 const MAIN = join(import.meta.dirname, '../../scripts/run.ts');
@@ -82,6 +83,13 @@ test('scale fills a folder, measures a copy of it, and keeps only the folder', a
   const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', '--dir', dir, '--contexts', '20', '--turns', '10', '--warmup', '0.1', '--runs', '1']);
   assert.match(stdout, /^\| this \| 20( \| [\d.,]+){6} \|$/m);
   assert.deepEqual(await readdir(dir), ['20']);
+});
+
+test('scale measures the previous release too, which cannot open newer data', async () => {
+  const previous = join(releasedServer(PREVIOUS_RELEASE), '../..');
+  const args = ['--contexts', '20', '--turns', '10', '--warmup', '0.1', '--runs', '1'];
+  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', '--against', previous, ...args]);
+  assert.deepEqual(stdout.match(/(?<=^\| ).+(?= \| 20( \| [\d.,]+){6} \|$)/gm), [previous, 'this']);
 });
 
 test('cpu measures appends, turns and calls', async () => {
