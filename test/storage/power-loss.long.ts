@@ -17,7 +17,7 @@ import { SmallDisk } from '../support/small-disk.ts';
 const DISK_MIB = 2048;
 const CONTEXTS = 6;
 const ROUND_MS_MAX = 240_000;
-const APPENDS_MAX = 4000;
+const ROUND_APPENDS_MAX = 4000;
 const ENV = { FASTPACA_LOG_KEEP_BYTES: String(256 * 1024) };
 
 interface Round {
@@ -177,7 +177,7 @@ test('acknowledged messages survive power loss', async (t) => {
   for (const round of SMALL_ROUNDS) await survive(site, writers, round);
   // A timer compacts the logs, so a fast machine needs more appends.
   for (let appends = 500; !(await hasCompactedLog(site.node, ids)); appends *= 2) {
-    assert.ok(appends <= APPENDS_MAX, 'no log was compacted');
+    assert.ok(appends <= ROUND_APPENDS_MAX, 'no log was compacted');
     await survive(site, writers, { characters: 32_000, appends });
   }
   await survive(site, writers, { characters: 32_000, awaitsTable: true, appends: 0 });
