@@ -57,6 +57,9 @@ const options = startProgram('scale', {
   profile: PROFILE,
 });
 
+/** The checkout that stores the data. An earlier release cannot open that of a later one. */
+const filler = options.against ?? HERE;
+
 /** Ids in no order, like UUIDs. Sorted ones would spare LevelDB most of its compactions. */
 function idsOf(length: number, stride = 1): string[] {
   const id = (n: number): string => createHash('sha256').update(`${n}`).digest('hex').slice(0, 36);
@@ -71,9 +74,7 @@ function applicationOf({ urls }: RunningSubject): Promise<Application> {
 async function fill(directory: string, contexts: number): Promise<void> {
   fs.rmSync(directory, { recursive: true, force: true });
   fs.mkdirSync(directory, { recursive: true });
-  // An earlier release cannot open what this one has stored.
-  const root = options.against ?? HERE;
-  await withNode({ root, directory, env: {}, profileDirectory: null }, async (node) =>
+  await withNode({ root: filler, directory, env: {}, profileDirectory: null }, async (node) =>
     (await applicationOf(node)).fill(ORIGINAL, MESSAGES, 0),
   );
   const storage = await Storage.open(join(directory, 'node-1'));
@@ -86,7 +87,12 @@ async function fill(directory: string, contexts: number): Promise<void> {
   await indexRows(storage);
   await awaitCompactions();
   await storage.close();
-  fs.writeFileSync(join(directory, 'filled'), '');
+  fs.writeFileSync(join(directory, 'filled'), filler);
+}
+
+function isFilled(directory: string): boolean {
+  const marker = join(directory, 'filled');
+  return fs.existsSync(marker) && fs.readFileSync(marker, 'utf8') === filler;
 }
 
 async function listingSeconds({ urls }: RunningSubject): Promise<number> {
@@ -147,7 +153,7 @@ function row(root: string, contexts: number, all: readonly Figures[]): string {
 async function main(): Promise<void> {
   for (const contexts of sizes) {
     const directory = join(dir, `${contexts}`);
-    if (!fs.existsSync(join(directory, 'filled'))) await fill(directory, contexts);
+    if (!isFilled(directory)) await fill(directory, contexts);
   }
   const roots = options.against === undefined ? [HERE] : [options.against, HERE];
   const points = roots.flatMap((root) =>

@@ -78,18 +78,17 @@ test('a name runs its benchmark, and an unknown one lists the names', async () =
   await assert.rejects(run(process.execPath, [MAIN, 'bench', 'cots']), { code: 2, stderr: /Unknown name: cots[^]* cost, / });
 });
 
-test('scale fills a folder, measures a copy of it, and keeps only the folder', async () => {
+test('scale measures a copy of a folder that it keeps, and fills it anew for an earlier release', async () => {
   const dir = join(directory, 'scale');
-  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', '--dir', dir, '--contexts', '20', '--turns', '10', '--warmup', '0.1', '--runs', '1']);
-  assert.match(stdout, /^\| this \| 20( \| [\d.,]+){6} \|$/m);
+  const measured = async (...more: string[]) => {
+    const args = ['--dir', dir, '--contexts', '20', '--turns', '10', '--warmup', '0.1', '--runs', '1'];
+    const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', ...args, ...more]);
+    return stdout.match(/(?<=^\| ).+(?= \| 20( \| [\d.,]+){6} \|$)/gm);
+  };
+  assert.deepEqual(await measured(), ['this']);
   assert.deepEqual(await readdir(dir), ['20']);
-});
-
-test('scale measures the previous release too, which cannot open newer data', async () => {
   const previous = join(releasedServer(PREVIOUS_RELEASE), '../..');
-  const args = ['--contexts', '20', '--turns', '10', '--warmup', '0.1', '--runs', '1'];
-  const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', '--against', previous, ...args]);
-  assert.deepEqual(stdout.match(/(?<=^\| ).+(?= \| 20( \| [\d.,]+){6} \|$)/gm), [previous, 'this']);
+  assert.deepEqual(await measured('--against', previous), [previous, 'this']);
 });
 
 test('cpu measures appends, turns and calls', async () => {
