@@ -49,7 +49,7 @@ type Figures = Record<keyof typeof COLUMNS, number>;
 
 const options = startProgram('scale', {
   contexts: flag(listOf(whole), '20000,200000', 'stored conversations'),
-  against: optional(checkout, 'an earlier checkout, which stores the data and is measured too'),
+  against: optional(checkout, 'older checkout to compare with'),
   runs: flag(whole, '5', 'interleaved runs'),
   turns: flag(atLeast(2), '10000', 'turns, of which a fifth are not measured'),
   warmup: WARMUP,
@@ -57,8 +57,8 @@ const options = startProgram('scale', {
   profile: PROFILE,
 });
 
-/** The checkout that stores the data. An earlier release cannot open that of a later one. */
-const filler = options.against ?? HERE;
+/** Writes the test data, because a release cannot open data of a newer format. */
+const oldestCheckout = options.against ?? HERE;
 
 /** Ids in no order, like UUIDs. Sorted ones would spare LevelDB most of its compactions. */
 function idsOf(length: number, stride = 1): string[] {
@@ -74,8 +74,9 @@ function applicationOf({ urls }: RunningSubject): Promise<Application> {
 async function fill(directory: string, contexts: number): Promise<void> {
   fs.rmSync(directory, { recursive: true, force: true });
   fs.mkdirSync(directory, { recursive: true });
-  await withNode({ root: filler, directory, env: {}, profileDirectory: null }, async (node) =>
-    (await applicationOf(node)).fill(ORIGINAL, MESSAGES, 0),
+  await withNode(
+    { root: oldestCheckout, directory, env: {}, profileDirectory: null },
+    async (node) => (await applicationOf(node)).fill(ORIGINAL, MESSAGES, 0),
   );
   const storage = await Storage.open(join(directory, 'node-1'));
   const rows = await rowsOf(storage, ORIGINAL);
@@ -87,12 +88,12 @@ async function fill(directory: string, contexts: number): Promise<void> {
   await indexRows(storage);
   await awaitCompactions();
   await storage.close();
-  fs.writeFileSync(join(directory, 'filled'), filler);
+  fs.writeFileSync(join(directory, 'filled'), oldestCheckout);
 }
 
 function isFilled(directory: string): boolean {
   const marker = join(directory, 'filled');
-  return fs.existsSync(marker) && fs.readFileSync(marker, 'utf8') === filler;
+  return fs.existsSync(marker) && fs.readFileSync(marker, 'utf8') === oldestCheckout;
 }
 
 async function listingSeconds({ urls }: RunningSubject): Promise<number> {

@@ -78,17 +78,17 @@ test('a name runs its benchmark, and an unknown one lists the names', async () =
   await assert.rejects(run(process.execPath, [MAIN, 'bench', 'cots']), { code: 2, stderr: /Unknown name: cots[^]* cost, / });
 });
 
-test('scale measures a copy of a folder that it keeps, and fills it anew for an earlier release', async () => {
+test('scale keeps its data in --dir, and rebuilds it for an older release', async () => {
   const dir = join(directory, 'scale');
-  const measured = async (...more: string[]) => {
+  const runScale = async (...more: string[]) => {
     const args = ['--dir', dir, '--contexts', '20', '--turns', '10', '--warmup', '0.1', '--runs', '1'];
     const { stdout } = await run(process.execPath, [MAIN, 'bench', 'scale', ...args, ...more]);
     return stdout.match(/(?<=^\| ).+(?= \| 20( \| [\d.,]+){6} \|$)/gm);
   };
-  assert.deepEqual(await measured(), ['this']);
+  assert.deepEqual(await runScale(), ['this']);
   assert.deepEqual(await readdir(dir), ['20']);
   const previous = join(releasedServer(PREVIOUS_RELEASE), '../..');
-  assert.deepEqual(await measured('--against', previous), [previous, 'this']);
+  assert.deepEqual(await runScale('--against', previous), [previous, 'this']);
 });
 
 test('cpu measures appends, turns and calls', async () => {
