@@ -4,12 +4,13 @@
  * Postgres refuses to run as root, so as root it runs as `nobody`,
  * which every Linux has; no user is created.
  */
-import { spawn, spawnSync, type ChildProcess } from 'node:child_process';
+import { execFile, spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { chownSync, mkdtempSync, openSync, closeSync, readFileSync, rmSync } from 'node:fs';
+import { chownSync, mkdtempSync, openSync, closeSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
+import { promisify } from 'node:util';
 import pg from 'pg';
 import { machinePostgres } from './machine-postgres.ts';
 import { freePort } from './ports.ts';
@@ -88,6 +89,38 @@ export class PostgresServer {
     server.settings = settings;
     await server.run();
     return server;
+  }
+
+  /** Starts a copy of this server on another port. With `streamsFrom`, it is a standby that gets its WAL at that port. */
+  async copy({ streamsFrom }: { readonly streamsFrom?: number } = {}): Promise<PostgresServer> {
+    const dir = mkdtempSync(join(tmpdir(), 'fastpaca-postgres-'));
+    if (this.identity.uid !== undefined) chownSync(dir, NOBODY, NOBODY);
+    const copy = new PostgresServer(await freePort(), dir, this.bin, this.identity);
+    copy.settings = this.settings;
+    try {
+      const flags = ['-d', this.url, '-D', copy.dataDir, '--checkpoint=fast', '--no-sync', '--no-manifest'];
+      // PATH may have links to only some of the programs.
+      const bin = dirname(realpathSync(join(this.bin, 'postgres')));
+      await promisify(execFile)(join(bin, 'pg_basebackup'), flags, { ...this.identity, cwd: dir, env: { HOME: dir, LC_ALL: 'C' } });
+      if (streamsFrom !== undefined) {
+        writeFileSync(join(copy.dataDir, 'standby.signal'), '');
+        // Of two values for one setting, Postgres takes the last.
+        copy.settings = [...this.settings, `primary_conninfo=host=127.0.0.1 port=${streamsFrom} user=postgres`];
+      }
+      await copy.run();
+    } catch (error) {
+      await copy.remove();
+      throw error;
+    }
+    return copy;
+  }
+
+  /** Crashes this server, and starts it at the same address with the data of `other`, which is removed. */
+  async replaceWith(other: PostgresServer): Promise<void> {
+    await Promise.all([this.stop('crash'), other.stop('fast')]);
+    rmSync(this.dataDir, { recursive: true });
+    renameSync(other.dataDir, this.dataDir);
+    await Promise.all([this.run(), other.remove()]);
   }
 
   get url(): string {
