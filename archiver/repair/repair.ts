@@ -7,6 +7,7 @@
 import type { Client } from 'pg';
 import { valueOf } from '../reader.ts';
 import { ContextRepair, type RepairOptions } from './context-repair.ts';
+import { settleLosses } from './losses.ts';
 
 const PAGE = 500;
 /** Repeated purges that wait for their check. Further ones get none. */
@@ -100,6 +101,11 @@ export class Repair {
         hasErasures ||= repair.hasErasures();
         yield;
       }
+      await settleLosses(
+        client,
+        page.map(({ context }) => context),
+        node,
+      );
       if (page.length < PAGE) break;
       from = { after: page.at(-1)?.context };
     }

@@ -1,0 +1,118 @@
+/** Summaries of the messages that the archive's tables have of many contexts. */
+import { gaps, union, type SeqRanges } from '../../src/base/seq-ranges.ts';
+import {
+  Cuts,
+  incarnationOf,
+  isTrimmed,
+  type ContextHeader,
+  type Rows,
+} from '../../src/contexts/records/index.ts';
+import type { Queryable } from '../images/writer.ts';
+
+export interface NamedHeader {
+  readonly context: string;
+  readonly header: ContextHeader;
+}
+
+export interface ArchivedLog {
+  /** Of the context in the table `contexts`; -1 if that lacks this life of it. */
+  readonly version: number;
+  /** Messages up to the header's last one that the tables lack. */
+  readonly missing: SeqRanges;
+  /** Messages that they have as removed. Counted only on request, since no index has it. */
+  readonly removedCount: number;
+}
+
+export function emptyLog({ lastSeq }: ContextHeader): ArchivedLog {
+  return { version: -1, missing: gaps([], 1, lastSeq + 1), removedCount: 0 };
+}
+
+/** `runs`: the first and the end of each run of seqs without a gap. */
+const logsQuery = (isRemoved: string): string => `
+SELECT n.id AS context, c.version::float8, m.* FROM unnest($1::text[], $2::int8[], $3::int8[]) AS n(id, incarnation, last_seq), LATERAL (
+  SELECT version FROM contexts WHERE id = n.id AND incarnation = n.incarnation AND status <> 'purged' OFFSET 0) AS c, LATERAL (
+  SELECT coalesce(json_agg(json_build_array(first, last + 1) ORDER BY first), '[]') AS runs, coalesce(sum(removed), 0)::float8 AS "removedCount" FROM (
+    SELECT min(seq) AS first, max(seq) AS last, count(*) FILTER (WHERE is_removed) AS removed FROM (
+      SELECT seq, seq - row_number() OVER (ORDER BY seq) AS run, ${isRemoved} AS is_removed
+      FROM messages WHERE context_id = n.id AND seq <= n.last_seq) AS own
+    GROUP BY run) AS runs) AS m`;
+
+/** Messages that one statement counts, unless a single context has more. */
+const COUNTED_MESSAGES = 200_000;
+
+interface LogRow extends Omit<ArchivedLog, 'missing'> {
+  readonly context: string;
+  readonly runs: readonly SeqRanges[];
+}
+
+/** Leaves out the contexts of which the archive has nothing, or another life. */
+export async function archivedLogs(
+  client: Queryable,
+  contexts: readonly NamedHeader[],
+  { countsRemoved }: { readonly countsRemoved: boolean },
+): Promise<Map<string, ArchivedLog>> {
+  const query = logsQuery(countsRemoved ? 'replaced_at_version IS NOT NULL' : 'false');
+  const logs = new Map<string, ArchivedLog>();
+  for (const batch of batchesOf(contexts)) {
+    const lastSeqs = new Map(batch.map(({ context, header }) => [context, header.lastSeq]));
+    const { rows } = await client.query<LogRow>(query, [
+      batch.map(({ context }) => context),
+      batch.map(({ header }) => incarnationOf(header)),
+      batch.map(({ header }) => header.lastSeq),
+    ]);
+    for (const { context, version, runs, removedCount } of rows) {
+      const missing = gaps(runs.flat(), 1, (lastSeqs.get(context) ?? 0) + 1);
+      logs.set(context, { version, missing, removedCount });
+    }
+  }
+  return logs;
+}
+
+function* batchesOf(contexts: readonly NamedHeader[]): Generator<NamedHeader[]> {
+  const batch: NamedHeader[] = [];
+  let messages = 0;
+  for (const next of contexts) {
+    batch.push(next);
+    messages += next.header.lastSeq;
+    if (messages < COUNTED_MESSAGES) continue;
+    messages = 0;
+    yield batch.splice(0);
+  }
+  if (batch.length > 0) yield batch;
+}
+
+const STALE = `
+SELECT id AS context, seq::float8 FROM unnest($1::text[], $2::int8[], $3::int8[]) AS n(id, seq, version)
+WHERE (SELECT coalesce(edited_at_version, 0) FROM messages m WHERE m.context_id = n.id AND m.seq = n.seq) < n.version`;
+
+/** Of hot contexts, the trimmed messages whose newest edit the archive lacks. */
+export async function staleMessages(
+  client: Queryable,
+  contexts: readonly string[],
+  rowsOf: (context: string) => Rows,
+): Promise<Map<string, SeqRanges>> {
+  const stale = new Map<string, SeqRanges>();
+  const edits = contexts.flatMap((context) => trimmedEdits(rowsOf(context), context));
+  if (edits.length === 0) return stale;
+  const { rows } = await client.query<{ context: string; seq: number }>(STALE, [
+    edits.map(({ context }) => context),
+    edits.map(({ seq }) => seq),
+    edits.map(({ version }) => version),
+  ]);
+  for (const { context, seq } of rows)
+    stale.set(context, union(stale.get(context) ?? [], [seq, seq + 1]));
+  return stale;
+}
+
+function trimmedEdits(rows: Rows, context: string) {
+  const header = rows.header(context);
+  if (header === undefined || header.editedVersion === 0 || header.cold !== undefined) return [];
+  const versions = new Map<number, number>();
+  const cuts = new Cuts(rows, context);
+  for (let number = 1; number <= cuts.count; number++) {
+    const cut = cuts.at(number);
+    if (cut?.kind === 'replaced' && isTrimmed(header, cut.fromSeq))
+      versions.set(cut.fromSeq, cut.version);
+  }
+  return [...versions].map(([seq, version]) => ({ context, seq, version }));
+}

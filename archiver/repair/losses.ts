@@ -1,0 +1,103 @@
+/** Finds the contexts of which the archive lacks something that has left the nodes, and settles them. */
+import { countOf, minus, union, type SeqRanges } from '../../src/base/seq-ranges.ts';
+import {
+  isCold,
+  isVisible,
+  trimmedRanges,
+  type ContextHeader,
+} from '../../src/contexts/records/index.ts';
+import type { ArchiveNode } from '../backlog.ts';
+import type { Queryable } from '../images/writer.ts';
+import {
+  archivedLogs,
+  emptyLog,
+  staleMessages,
+  type ArchivedLog,
+  type NamedHeader,
+} from './archived-logs.ts';
+import { lostImages } from './lost-images.ts';
+
+export interface Loss {
+  readonly context: string;
+  /** `image`: of a cold context. `messages`: trimmed ones, or their newest edits. */
+  readonly kind: 'image' | 'messages';
+  /** It becomes a working conversation again, without the messages of `seqs`. */
+  readonly isRecoverable: boolean;
+  /** Messages that neither the nodes nor the archive's tables have. */
+  readonly seqs: SeqRanges;
+}
+
+/**
+ * Only reads. `client` is null where there is no archive. Without `rowsOf`, all trimmed messages
+ * count as lost if the archive lacks any edit that it has acknowledged.
+ */
+export async function findLosses(
+  client: Queryable | null,
+  contexts: readonly NamedHeader[],
+  rowsOf?: ArchiveNode['rowsOf'],
+): Promise<Loss[]> {
+  const visible = contexts.filter(({ header }) => isVisible(header));
+  const names = visible.flatMap(({ context, header }) =>
+    isCold(header) ? [{ context, ...header.cold }] : [],
+  );
+  const lost = client ? await lostImages(client, names) : new Set(names.map((n) => n.context));
+  const imageless = visible.filter(({ context }) => lost.has(context));
+  const trimmed = visible.filter(
+    ({ context, header }) => !lost.has(context) && trimmedRanges(header).length > 0,
+  );
+  return [
+    ...(await imageLosses(client, imageless)),
+    ...(await messageLosses(client, trimmed, rowsOf)),
+  ];
+}
+
+async function imageLosses(
+  client: Queryable | null,
+  contexts: readonly NamedHeader[],
+): Promise<Loss[]> {
+  const logs = client && (await archivedLogs(client, contexts, { countsRemoved: true }));
+  return contexts.map(({ context, header }) => {
+    const log = logs?.get(context) ?? emptyLog(header);
+    return { context, kind: 'image', isRecoverable: isSalvageable(header, log), seqs: log.missing };
+  });
+}
+
+/** Only the image told which messages were edited, removed or erased after the tables' state. */
+function isSalvageable(header: ContextHeader, log: ArchivedLog): boolean {
+  if (header.removedCount === header.lastSeq) return true;
+  if (log.version < header.editedVersion) return false;
+  const goneCount = log.removedCount + countOf(log.missing);
+  return goneCount >= header.removedCount && goneCount < header.lastSeq;
+}
+
+async function messageLosses(
+  client: Queryable | null,
+  contexts: readonly NamedHeader[],
+  rowsOf: ArchiveNode['rowsOf'] | undefined,
+): Promise<Loss[]> {
+  const logs = client && (await archivedLogs(client, contexts, { countsRemoved: false }));
+  const ids = contexts.map(({ context }) => context);
+  const stale = client && rowsOf && (await staleMessages(client, ids, rowsOf));
+  return contexts.flatMap(({ context, header }): Loss[] => {
+    const { version, missing } = logs?.get(context) ?? emptyLog(header);
+    const trimmed = trimmedRanges(header);
+    const lacksEdit =
+      version < header.editedVersion && header.editedVersion <= header.archivedVersion;
+    const edited = stale?.get(context) ?? (rowsOf === undefined && lacksEdit ? trimmed : []);
+    const seqs = union(minus(trimmed, minus(trimmed, missing)), edited);
+    return seqs.length === 0 ? [] : [{ context, kind: 'messages', isRecoverable: false, seqs }];
+  });
+}
+
+/** For the leader of the contexts' group, once an operator has accepted the loss. Repeatable. */
+export async function settleLosses(
+  client: Queryable | null,
+  contexts: readonly string[],
+  node: ArchiveNode,
+): Promise<void> {
+  const headers = contexts.flatMap((context) => {
+    const header = node.rowsOf(context).header(context);
+    return header === undefined ? [] : [{ context, header }];
+  });
+  await findLosses(client, headers, node.rowsOf);
+}
