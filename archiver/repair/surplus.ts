@@ -1,0 +1,84 @@
+/**
+ * Deletes what an adopted archive has beyond the nodes: their volumes are an old copy, or the
+ * archive was another cluster's. The group's flushes are paused meanwhile. The row of `contexts`
+ * changes last, so that a run after a crash finds what is left.
+ */
+import type { Queryable } from '../images/writer.ts';
+import { BY_INDEX } from '../postgres.ts';
+import { changesFor, summariesOf, type SurplusNode } from './surplus-changes.ts';
+
+/** Ids of all groups, so that each group has some dozens. */
+const PAGE = 10_000;
+/** Rows that one statement deletes from a table. A page of an image has about 256 KiB. */
+const DELETED_ROWS = 2000;
+const DELETED_PAGES = 64;
+
+const IDS = `SELECT id FROM contexts WHERE id > $1 ORDER BY id LIMIT ${PAGE}`;
+
+const deleteSome = (table: string, key: string, limit = DELETED_ROWS): string => `
+  DELETE FROM ${table} WHERE (context_id, ${key}) IN (
+    SELECT context_id, ${key} FROM ${table} WHERE context_id = ANY($1) LIMIT ${limit}) RETURNING 1`;
+
+/** Words and tools go with their messages. */
+const DELETE_CONTENT = `
+WITH m AS (${deleteSome('messages', 'seq')}
+), k AS (${deleteSome('compactions', 'version')}
+), b AS (${deleteSome('model_calls', 'version, ordinal')}
+), c AS (${deleteSome('fastpaca_calls', 'version, ordinal')}
+), p AS (${deleteSome('fastpaca_image_pages', 'image, page', DELETED_PAGES)}
+)
+SELECT ${DELETED_ROWS} IN ((SELECT count(*) FROM m), (SELECT count(*) FROM k), (SELECT count(*) FROM b), (SELECT count(*) FROM c))
+  OR (SELECT count(*) FROM p) = ${DELETED_PAGES} AS "hasMore", ${BY_INDEX}`;
+
+/** Marks go with their images, and labels with their contexts. */
+const DELETE_CONTEXTS = `
+WITH i AS (DELETE FROM fastpaca_images WHERE context_id = ANY($1)
+), u AS (DELETE FROM fastpaca_unfilled WHERE context_id = ANY($1)
+), c AS (DELETE FROM contexts WHERE id = ANY($1))
+SELECT ${BY_INDEX}`;
+
+/**
+ * Deletes the contexts of these groups that the nodes have no header of, each over the connection
+ * of its group. Yields after each page of ids.
+ */
+export async function* deleteUnknown(
+  db: Queryable,
+  groups: ReadonlyMap<number, Queryable>,
+  node: SurplusNode,
+): AsyncGenerator<void> {
+  for (let after: string | undefined = ''; after !== undefined;) {
+    const { rows } = await db.query<{ id: string }>(IDS, [after]);
+    const ids: string[] = rows.map(({ id }) => id);
+    for (const [group, own] of Map.groupBy(ids, (id) => node.groupOf(id))) {
+      const client = groups.get(group);
+      if (client === undefined) continue;
+      const unknown = own.filter((id) => node.rowsOf(id).header(id) === undefined);
+      if (unknown.length > 0) await deleteContexts(client, unknown);
+    }
+    after = ids[PAGE - 1];
+    yield;
+  }
+}
+
+async function deleteContexts(client: Queryable, ids: readonly string[]): Promise<void> {
+  for (let hasMore = true; hasMore;) {
+    const { rows } = await client.query<{ hasMore: boolean }>(DELETE_CONTENT, [ids]);
+    hasMore = rows[0]?.hasMore === true;
+  }
+  await client.query(DELETE_CONTEXTS, [ids]);
+}
+
+/**
+ * Leaves only rows that the nodes have archived, or would. A rewrite must follow: it adds the
+ * nodes' copy of each row that differed, and the settings. A context without surplus costs one
+ * statement.
+ */
+export async function deleteSurplus(
+  client: Queryable,
+  context: string,
+  node: SurplusNode,
+): Promise<void> {
+  for (const summary of await summariesOf(client, [context], node)) {
+    for await (const change of changesFor(client, summary, node)) await change.apply(client);
+  }
+}
