@@ -52,7 +52,7 @@ test('the archive fails while Postgres hangs or is stopped, and recovers by itse
     await assertShown(/The archive job is failing on \S+ connect ECONNREFUSED/);
     const doctor = await execute('cli/fastpaca.js', ['doctor'], { cwd: browser.cluster.dir, env });
     assert.match(doctor.out, /The archive job is failing/);
-    assert.equal(doctor.code, 0);
+    assert.equal(doctor.code, 1);
     await postgres.run();
     await healthy.waitFor();
   });

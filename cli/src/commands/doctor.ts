@@ -137,11 +137,12 @@ async function checkUpstream(command: Command, { client }: Session): Promise<voi
   }
 }
 
-/** Their problems do not change the exit code, as in `cluster status`. */
+/** Of their problems, only a failing archive changes the exit code: it may need an operator. */
 function showOtherJobs(command: Command, answer: Jobs): void {
   const jobs = answer.jobs.filter(({ name }) => name !== 'summaries');
   const say = isJson(command) ? note : print;
   for (const { text, remedy } of jobProblems({ ...answer, jobs })) say(`${text} ${remedy}`);
+  if (jobs.some(({ name, state }) => name === 'archive' && state === 'failing')) process.exitCode = ExitCode.refused;
 }
 
 /** `waiting`: conversations whose summary is due; null: none were checked. */
