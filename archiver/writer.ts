@@ -13,7 +13,7 @@ import { insertLabels, labelRow } from './facts/labels.ts';
 import { factColumns, insertTools, messageFacts } from './facts/messages.ts';
 import { WRITES_FACTS } from './facts/schema.ts';
 import { callRow, insertCalls } from './model-calls.ts';
-import { bytesArray, columnsOf, int8Array, isJsonbText, textOfLiteral } from './parameters.ts';
+import { bytesArray, columnsOf, int8Array, isJsonbPrintable, isJsonbText, textOfLiteral } from './parameters.ts';
 import { BY_INDEX, DURABLE, errorText, isDataError } from './postgres.ts';
 import { LIST_UNINDEXED } from './search.ts';
 
@@ -223,7 +223,7 @@ function messageColumns(slices: readonly ContextSlice[], withJson: boolean) {
 }
 
 function jsonb(text: Uint8Array, isWanted: boolean): Uint8Array | null {
-  return isWanted && isJsonbText(text) ? text : null;
+  return isWanted && isJsonbText(text) && isJsonbPrintable(text) ? text : null;
 }
 
 function contextColumns(slices: readonly ContextSlice[], withJson: boolean): (Buffer | number[])[] {

@@ -184,6 +184,8 @@ describe('what Postgres refuses', () => {
     'a lone low surrogate in metadata': { metadataText: '{"k":"\\uDE0A"}' },
     'a number beyond numeric': { metadataText: '{"n":1e200000}' },
     'a number with too many decimals': { partsText: '[{"type":"text","text":"","n":1e-20000}]' },
+    'a number that jsonb prints with 131,072 digits': { partsText: '[{"type":"data","quote":"\\"\\\\","n":1E+131071}]' },
+    'numbers that jsonb prints with 16,000 decimals': { metadataText: '{"n":[1e-16000,1e-16000]}' },
     'nesting deeper than its stack': { partsText: `[{"type":"text","text":"","n":${'['.repeat(50_000)}${']'.repeat(50_000)}}]` },
   };
   for (const [what, message] of Object.entries(poison)) {
@@ -201,6 +203,11 @@ describe('what Postgres refuses', () => {
     });
   }
 
+  test('numbers of the range of a double, and exponents in strings, keep their jsonb', async () => {
+    const partsText = `[{"type":"text","text":"\\"1e131071,","n":[true,false,${Array(500).fill('5e-324')}]}]`;
+    assert.equal((await writeBatch(client, [conversation('doubles', [{ partsText }]).entry])).jsonRefused, 0);
+  });
+
   test('a role and an id that are no text are left NULL', async () => {
     const { entry } = conversation('odd role', [{ roleText: '"a\\u0000"', idText: '"\\ud800"' }]);
     assert.equal((await writeBatch(client, [entry])).rowsInserted, 1);
@@ -209,7 +216,7 @@ describe('what Postgres refuses', () => {
 
   test('a context whose metadata is refused keeps the jsonb of its messages', async () => {
     const source = new MemoryBacklog();
-    source.create('odd metadata', { metadataText: Buffer.from('{"n":1e200000}') });
+    source.create('odd metadata', { metadataText: Buffer.from('{"n":1e131071}') });
     for (let i = 0; i < 3; i++) source.append('odd metadata');
     assert.equal((await writeBatch(client, [sliceOf(source, 'odd metadata')])).rowsInserted, 3);
     const [row] = await database.query(`SELECT count(parts)::int AS parts, (SELECT metadata FROM contexts WHERE id = 'odd metadata') AS metadata FROM messages WHERE context_id = 'odd metadata'`);
