@@ -124,6 +124,8 @@ const SNIPPET_BEFORE = 60;
 const SNIPPET_LENGTH = 200;
 const HAS_METADATA = `NOT EXISTS (SELECT FROM unnest($2::text[], $3::text[]) AS f(key, value)
         WHERE (jsonb_typeof(c.metadata->f.key) IN ('string', 'number', 'boolean') AND c.metadata->>f.key = f.value) IS NOT TRUE)`;
+/** A cursor needs the exact score, which a server with a lower setting prints rounded. The setting ends with the statement. */
+const EXACT_FLOATS = `set_config('extra_float_digits', '3', true) IS NOT NULL`;
 const find = (hasMetadata: string, rows = ALL_ROWS): string => `
 SELECT context_id AS context, seq::float8 AS seq, score, round(extract(epoch FROM inserted_at) * 1000)::float8 AS "insertedAt",
   substr(content, greatest(1, (SELECT coalesce(min(nullif(strpos(lower(content), lower(phrase)), 0)), 1) FROM unnest($1::text[]) AS phrase) - ${SNIPPET_BEFORE}), ${SNIPPET_LENGTH}) AS snippet
@@ -139,7 +141,7 @@ FROM (
   ) AS page
   WHERE $4::float8 IS NULL OR (score, inserted_at, context_id, seq) < ($4, to_timestamp($5::float8 / 1000.0), $6::text, $7::bigint)
   ORDER BY score DESC, inserted_at DESC, context_id DESC, seq DESC LIMIT $8
-) AS shown ORDER BY score DESC, inserted_at DESC, context_id DESC, seq DESC`;
+) AS shown WHERE (SELECT ${EXACT_FLOATS}) ORDER BY score DESC, inserted_at DESC, context_id DESC, seq DESC`;
 
 /**
  * Postgres has no statistics of words (statistics.ts), so a search chooses its plan. The planner expects few contexts from the

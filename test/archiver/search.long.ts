@@ -130,6 +130,17 @@ describe('a search', () => {
     assert.deepEqual(paged, all);
   });
 
+  test('has the same pages however Postgres prints numbers', async (t) => {
+    const url = new URL(database.url);
+    url.searchParams.set('options', `${url.searchParams.get('options') ?? ''} -c extra_float_digits=-10`);
+    const rounding = new ArchiveSearch({ config: { postgresUrl: url.href }, log, random: () => 0.5 });
+    t.after(() => rounding.close());
+    const all = await find({ phrases: ['plover'] });
+    const query = { phrases: ['plover'], prefix: '', metadata: [], limit: 5 };
+    const first = await rounding.find({ ...query, after: null });
+    assert.deepEqual([...first, ...(await rounding.find({ ...query, after: first.at(-1) ?? null }))], all.slice(0, 10));
+  });
+
   test('is answered in pages, whose cursors belong to their query', async () => {
     const service = new Search(search);
     const page = async (text: string, cursor: string | null): Promise<{ results: { context: string; seq: number; inserted_at: string }[]; next_cursor: string | null }> =>

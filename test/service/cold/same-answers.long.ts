@@ -22,6 +22,13 @@ const CHATS = 10;
 const READS_OF_A_ROUND = 4;
 /** Longer than drafts and restored messages stay. */
 const PAUSES_MS = [120_000, 120_000, 36_000_000];
+const UNUSUAL_OUTPUT = [
+  'extra_float_digits = 0',
+  'bytea_output = escape',
+  "DateStyle = 'SQL, DMY'",
+  "TimeZone = 'Asia/Kathmandu'",
+  'IntervalStyle = sql_standard',
+];
 
 mock.method(Cooling.prototype, 'open', () => undefined);
 // On a slow machine, the gateway would give up its search and begin a new conversation.
@@ -39,6 +46,9 @@ let nowMs = Date.now();
 
 async function open(database: string, coldAfterMs: number) {
   await postgres.query(`CREATE DATABASE ${database}`);
+  // No answer may depend on how a server prints its values.
+  for (const setting of coldAfterMs > 0 ? UNUSUAL_OUTPUT : [])
+    await postgres.query(`ALTER DATABASE ${database} SET ${setting}`);
   const settings = {
     DATABASE_URL: new URL(database, postgres.url).href,
     FASTPACA_UPSTREAM_URL: model.url,
