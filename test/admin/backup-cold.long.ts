@@ -25,7 +25,7 @@ import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { queryOnce } from '../support/postgres.ts';
 import { call, until, type NodeProcess } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';
-import { checkOutRelease, PREVIOUS_RELEASE } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 
 const COOLING = { FASTPACA_COLD_AFTER_MS: '1000' };
 const PHASES = ['copying', 'leaving', 'returning'];
@@ -178,21 +178,21 @@ test('a backup goes on while cold conversations return, cool again, are erased a
   assert.equal(requests, 1);
 });
 
-test('the previous release saves every phase, and refuses to restore it', async () => {
+test('a release without cold conversations saves every phase, and refuses to restore it', async () => {
   await source.kill('SIGTERM');
   await enterPhases(await BackupFolder.open(join(cluster.dir, 'raced')));
   await source.startReady();
   expected = await answers(source);
   const released = checkOutRelease(
     ['src', 'raft', 'archiver', 'console', 'cli', 'sdk'],
-    PREVIOUS_RELEASE,
+    RELEASES[7],
   );
   const run = (...args: string[]) =>
     execute(relative(ROOT, join(released, 'cli/fastpaca.js')), args, { cwd: cluster.dir, env: {} });
   assert.equal((await run('backup', folder, '--url', source.url)).err, '');
   const saved = await BackupFolder.open(folder);
   for (const id of [...PHASES, 'cold']) assert.equal(await phaseIn(saved, id), id);
-  assert.match((await run('restore', folder, '--trial')).err, /command format 8/);
+  assert.match((await run('restore', folder, '--trial')).err, /command format \d+/);
   assert.match((await trialCommand(folder, () => undefined)).out, /was read back.*\ncold +\d+ /s);
 });
 

@@ -7,8 +7,9 @@ import pg, { type Client } from 'pg';
 import { Backfill } from '../../archiver/facts/backfill.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
+import { CALL_FORMAT } from '../../src/contexts/index.ts';
 import { until } from '../support/processes.ts';
-import { checkOutRelease, PREVIOUS_RELEASE, RELEASES } from '../support/released.ts';
+import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { type TestDatabase } from '../support/postgres.ts';
 import { openTables, sliceOf } from './tables.ts';
@@ -18,6 +19,8 @@ type Archiver = typeof import('../../archiver/migrations.ts') &
   typeof import('../../archiver/writer.ts');
 
 const OPTIONS = { migrate: true, clusterId: 'c' };
+/** The last release whose archive has no tables of calls, tools and labels. */
+const BEFORE_FACTS = RELEASES[7];
 const INCOMPLETE = /this view is incomplete/;
 const RELATIONS = [
   'contexts',
@@ -96,7 +99,7 @@ async function fill(client: Client, { migrateOnBoot = true, check = async () => 
   return { rounds, log: options.log };
 }
 
-for (const release of Object.values(RELEASES)) {
+for (const [format, release] of Object.entries(RELEASES)) {
   test(`the archive of ${release} is migrated with the same results`, async () => {
     const released = await archiverOf(release);
     const { database, client } = await openTables('c', released.prepareArchive);
@@ -112,7 +115,7 @@ for (const release of Object.values(RELEASES)) {
     await prepareArchive(client, OPTIONS);
     const schema = await database.query('SELECT max(version) FROM fastpaca_migrations');
     assert.deepEqual(schema, [{ max: SCHEMA_VERSION }]);
-    if (release === PREVIOUS_RELEASE)
+    if (Number(format) >= CALL_FORMAT)
       assert.deepEqual(await resultsOf(database, client, ArchiveSearch), before);
     else await assert.rejects(client.query('TABLE ours'), INCOMPLETE);
     await fill(client);
@@ -127,7 +130,7 @@ for (const release of Object.values(RELEASES)) {
 }
 
 test('a large archive is filled in steps, by nodes that do not own it, and no view shows a part', async () => {
-  const released = await archiverOf(PREVIOUS_RELEASE);
+  const released = await archiverOf(BEFORE_FACTS);
   const { database, client } = await openTables('c', released.prepareArchive);
   const source = new MemoryBacklog();
   const partsText = '[{"type":"tool_call","id":"a","name":"find"}]';
@@ -164,7 +167,7 @@ test('a large archive is filled in steps, by nodes that do not own it, and no vi
 });
 
 test('a message that is erased while the backfill reads it gets no facts', async (t) => {
-  const released = await archiverOf(PREVIOUS_RELEASE);
+  const released = await archiverOf(BEFORE_FACTS);
   const { database, client } = await openTables();
   await released.writeBatch(client, sampleBatch(''));
   const query = client.query.bind(client);

@@ -1,6 +1,7 @@
 /** Rolling upgrade to a version with higher wire and command formats. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
+import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import { call, startCluster, type NodeProcess, until } from '../support/processes.ts';
 import { SERVER_SOURCE } from '../support/programs.ts';
 import { assertNothingLost, createContexts, Writers } from '../support/retrying.ts';
@@ -23,7 +24,7 @@ describe('a later version', () => {
     for (const [i, node] of cluster.nodes.entries()) {
       const before = writers.count;
       await until('appends to flow', () => writers.count > before + 50);
-      assert.deepEqual(await formats(node), { disk: 1, wire: 1, command: 8 }, 'a member speaks less');
+      assert.deepEqual(await formats(node), { disk: 1, wire: 1, command: COMMAND_FORMAT }, 'a member speaks less');
       assert.deepEqual(await node.kill('SIGTERM'), { code: 0, signal: null });
       await node.startReady(LATER_VERSION, SERVER_SOURCE);
       const after = writers.count;
@@ -34,7 +35,7 @@ describe('a later version', () => {
       assert.doesNotMatch(await node.log(), /malformed frame/);
     }
     for (const node of cluster.nodes) {
-      await until('the formats to be raised', async () => JSON.stringify(await formats(node)) === JSON.stringify({ disk: 1, wire: 2, command: 9 }));
+      await until('the formats to be raised', async () => JSON.stringify(await formats(node)) === JSON.stringify({ disk: 1, wire: 2, command: COMMAND_FORMAT + 1 }));
     }
     const raised = writers.count;
     await until('appends to flow in the new format', () => writers.count > raised + 100);
