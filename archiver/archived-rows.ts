@@ -2,7 +2,8 @@
  * Conversion between stored message rows and archived messages. The archive keeps the body that clients read and the
  * binary head of the row: row = head + the body's texts.
  */
-import { decodeMessageRow, messageTextLengths, type MessageRow } from '../src/contexts/records/index.ts';
+import { holds } from '../src/base/seq-ranges.ts';
+import { decodeMessageHead, decodeMessageRow, erasedRow, erasedSeqs, messageTextLengths, type MessageRow, type Rows } from '../src/contexts/records/index.ts';
 
 /** A message as reads get it back from the archive. */
 export interface ArchivedMessage {
@@ -78,4 +79,14 @@ export function joinRow({ seq, version, body, rowHead }: ArchivedMessage): Uint8
   const row = Buffer.concat([rowHead, role, id, parts, metadata]);
   if (!isValid || decodeMessageRow(row) === null) throw new Error(`archived message ${seq} has an unknown format`);
   return row;
+}
+
+/** The messages, with a row without content for each that the nodes know to be erased. */
+export function withoutErased(node: { rowsOf(context: string): Rows; renderMessage(seq: number, row: MessageRow): Uint8Array }, context: string, messages: ArchivedMessage[]): ArchivedMessage[] {
+  const erased = erasedSeqs(node.rowsOf(context), context);
+  if (erased.length === 0) return messages;
+  return messages.map((message) => {
+    const head = holds(erased, message.seq) ? decodeMessageHead(message.rowHead) : null;
+    return head === null || head.isErased === true ? message : splitRow(message.seq, erasedRow(head), node.renderMessage);
+  });
 }

@@ -1,29 +1,25 @@
 /**
  * Contexts of the groups this node leads that the archive is behind on. Reads them from replicated state and proposes
- * what is archived. Keeps nothing, so a restart or a new leader continues from the same rows.
+ * what is archived. Keeps nothing that a flush needs, so a restart or a new leader continues from the same rows.
  */
-import { setImmediate as yieldToEventLoop, setTimeout as sleep } from 'node:timers/promises';
-import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, encodeCommand, FLOOR_FORMAT, isCold, isEdit, lacksCalls, Removals, trimmedBy, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type ForkOrigin, type MessageRow, type Policy, type Rows } from '../src/contexts/records/index.ts';
+import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
+import { ACKS_MAX, Cuts, decodeCompaction, decodeHeader, isCold, isEdit, isPending, lacksCalls, Removals, isVisible, type ArchiveAck, type CompactionRecord, type ContextConfig, type ContextHeader, type ContextStatus, type ForkOrigin, type MessageRow, type Policy, type Rows } from '../src/contexts/records/index.ts';
 import { decoded } from '../src/base/codec.ts';
 import { gaps, withRange, type SeqRanges } from '../src/base/seq-ranges.ts';
 import { splitRow, type ArchiveMessage } from './archived-rows.ts';
 import { callsFrom, unarchivedCalls, withPrices, type CallPrices, type CallSlice, type PricedCall } from './model-calls.ts';
+import type { GroupWriter } from './positions/group-writer.ts';
+import type { ArchiveGroups } from './positions/ports.ts';
+import { Trims } from './trims.ts';
 
 const PAGE = 500;
 /** Message rows read in one turn of the event loop. */
 const ROWS_PER_TURN = 64;
 /** Compactions in one slice; the rest follow in later ones. */
 const COMPACTIONS_MAX = 1000;
-/** Messages being trimmed by all commands of this node; more at once delay appends. */
-export const TRIM_ROWS_AT_ONCE = 1024;
-/** LevelDB soon slows down all writes at this many level-0 files. */
-const LEVEL0_FILES_MAX = 6;
-const DISK_POLL_MS = 20;
-/** Marks wait no longer for the disk, because trimming comes second to archiving. */
-const DISK_WAIT_MS = 1000;
 
 /** The node, as far as the archive needs it. */
-export interface ArchiveNode {
+export interface ArchiveNode extends ArchiveGroups {
   /** As `storage.contexts`, but may leave out contexts without calls of earlier releases. */
   readonly withWork?: ArchiveNode['storage']['contexts'];
   readonly storage: {
@@ -34,18 +30,10 @@ export interface ArchiveNode {
   };
   readonly groupOf: (context: string) => number;
   readonly rowsOf: (context: string) => Rows;
-  /** Data groups with a replica on this node. */
-  readonly groups: () => readonly number[];
   readonly leads: (group: number) => boolean;
-  readonly newestImage: (group: number) => number;
-  readonly hosts: (group: number) => boolean;
-  /** True once the replica here has applied all that was committed before the call. Never rejects. */
-  readonly catchUp: (group: number) => Promise<boolean>;
   /** Whether every member writes facts, and none can go back to a release that does not. */
   readonly isUpgraded: () => boolean;
   readonly prices: () => Promise<CallPrices>;
-  /** Commits a command in a group led here; true once it is applied here. Never rejects. */
-  readonly propose: (group: number, command: Uint8Array) => Promise<boolean>;
   /** A message and a policy as the API returns them. */
   readonly renderMessage: (seq: number, row: MessageRow) => Uint8Array;
   readonly renderPolicy: (policy: Policy) => string;
@@ -105,13 +93,8 @@ export interface SliceBounds extends SliceStart {
   readonly bytesMax: number;
 }
 
-/** Marks of contexts in one group. */
-interface AckCommand {
-  readonly group: number;
-  readonly acks: readonly ArchiveAck[];
-  /** Messages that it trims. */
-  readonly rows: number;
-}
+/** By group. */
+export type GroupWriters = ReadonlyMap<number, GroupWriter>;
 
 /** Undefined if readers do not find the context. */
 export function contextState(rows: Rows, context: string, renderPolicy: ArchiveNode['renderPolicy']): ArchiveContext | undefined {
@@ -122,20 +105,24 @@ export function contextState(rows: Rows, context: string, renderPolicy: ArchiveN
 }
 
 export class Backlog {
+  private readonly trims: Trims;
   private readonly node: ArchiveNode;
   /** Groups without calls of earlier releases that the archive lacks. */
   private readonly backfilled = new Set<number>();
 
   constructor(node: ArchiveNode) {
     this.node = node;
+    this.trims = new Trims(node);
   }
 
-  /** One pass over all pending contexts, by group and id. */
-  async *pending(): AsyncGenerator<PendingContext, void, void> {
+  /** One pass over all pending contexts, by group and id. Leaves out those that only wait for a trim of these writers. */
+  async *pending(writers: GroupWriters): AsyncGenerator<PendingContext, void, void> {
     for (const group of this.node.groups().toSorted((a, b) => a - b)) {
       for await (const context of this.pendingIds(group)) {
         const header = this.node.rowsOf(context).header(context);
         if (!isVisible(header)) continue;
+        const writer = writers.get(group);
+        if (writer !== undefined && this.trims.has(writer, context) && !isPending(header)) continue;
         const { version, lastSeq, archivedSeq, trimmedSeq, window } = header;
         yield { context, version, lastSeq, archivedSeq, tailSize: lastSeq - trimmedSeq, windowTokens: window.tokens };
       }
@@ -226,66 +213,25 @@ export class Backlog {
     };
   }
 
-  /** By group, for those with a sound replica here. */
-  newestImages(): Map<number, number> {
-    const { groups, hosts, newestImage } = this.node;
-    return new Map(groups().filter(hosts).map((group) => [group, newestImage(group)]));
-  }
-
   isUpgraded(): boolean {
     return this.node.isUpgraded();
   }
 
-  /** Proposes marks and trims what they allow. A context whose command fails stays pending, as does one with messages left to trim. */
-  async ack(acks: readonly ArchiveAck[]): Promise<void> {
-    let applied = await this.mark(acks);
-    // One command trims a bounded number of messages, so a long context needs several.
-    while (applied.size > 0 && !this.isDiskBusy) {
-      applied = await this.mark(acks.filter((ack) => applied.has(ack.context) && this.trimmable([ack]) > 0));
-    }
-  }
-
-  /** Returns the contexts whose marks are applied here. */
-  private async mark(acks: readonly ArchiveAck[]): Promise<Set<string>> {
-    const applied = new Set<string>();
-    const commands: AckCommand[] = [];
-    for (const [group, all] of Map.groupBy(acks, ({ context }) => this.node.groupOf(context))) {
-      for (let at = 0; at < all.length; at += ACKS_MAX) {
+  /** Proposes the marks of a flush over the writers that made it. A context whose command fails stays pending. */
+  async ack(acks: readonly ArchiveAck[], writers: GroupWriters): Promise<void> {
+    const groups = [...Map.groupBy(acks, ({ context }) => this.node.groupOf(context))];
+    await Promise.all(groups.map(async ([group, all]) => {
+      const writer = writers.get(group);
+      for (let at = 0; writer !== undefined && at < all.length; at += ACKS_MAX) {
         const some = all.slice(at, at + ACKS_MAX);
-        commands.push({ group, acks: some, rows: this.trimmable(some) });
+        if (await writer.acknowledge({ acks: some })) for (const { context } of some) this.trims.add(writer, context);
       }
-    }
-    // Marks that trim little do not wait for those that trim much.
-    commands.sort((a, b) => a.rows - b.rows);
-    while (commands.length > 0) {
-      let rows = 0;
-      const end = commands.findIndex((command) => (rows += command.rows) > TRIM_ROWS_AT_ONCE);
-      await Promise.all(commands.splice(0, end === -1 ? commands.length : end).map((command) => this.propose(command, applied)));
-    }
-    return applied;
+    }));
   }
 
-  private async propose({ group, acks, rows }: AckCommand, applied: Set<string>): Promise<void> {
-    const { tailKeep, propose, trimmed } = this.node;
-    for (let waited = 0; rows > 0 && this.isDiskBusy && waited < DISK_WAIT_MS; waited += DISK_POLL_MS) await sleep(DISK_POLL_MS);
-    const context = acks[0]?.context ?? '';
-    const before = this.trimmedSeqs(acks);
-    if (!(await propose(group, encodeCommand({ type: 'ack_archived', context, acks, tailKeep }, FLOOR_FORMAT)))) return;
-    for (const ack of acks) applied.add(ack.context);
-    trimmed.inc(Math.max(0, this.trimmedSeqs(acks) - before));
-  }
-
-  private get isDiskBusy(): boolean {
-    return this.node.storage.stats().level0Files >= LEVEL0_FILES_MAX;
-  }
-
-  /** Messages that one command with these marks would trim. */
-  private trimmable(acks: readonly ArchiveAck[]): number {
-    return trimmedBy((context) => this.node.rowsOf(context).header(context), acks, this.node.tailKeep);
-  }
-
-  private trimmedSeqs(acks: readonly ArchiveAck[]): number {
-    return acks.reduce((sum, { context }) => sum + (this.node.rowsOf(context).header(context)?.trimmedSeq ?? 0), 0);
+  /** Trims the messages whose flush has outlasted the grace. */
+  trim(isClosed: () => boolean): Promise<void> {
+    return this.trims.run(isClosed);
   }
 
   private async compactions(context: string, header: ContextHeader): Promise<CompactionRecord[]> {

@@ -1,9 +1,10 @@
 /**
- * Connections to Postgres and their pools. Adds to the driver what libpq does on connecting: a
+ * Connections to Postgres. Adds to the driver what libpq does on connecting: a
  * second try with the other transport, and channel binding that can be required. Both use private
  * members of pg, so package.json allows only the minor version that the tests have run with.
  */
-import { EventEmitter } from 'node:events';
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import pg from 'pg';
 import {
   parseDatabase,
@@ -18,7 +19,9 @@ import { PostgresTls, type Transport } from './tls.ts';
 const CONNECT_MS = 5000;
 /** The driver gives up a silent server this long after the server itself should have cancelled the statement. */
 const SILENCE_MS = 5000;
-const IDLE_MS = 30_000;
+const CANCEL_MS = 1000;
+/** The protocol's code of a CancelRequest. */
+const CANCEL_CODE = 80_877_102;
 
 /** Messages of the driver and of PgBouncer; they have no code of their own. */
 const NO_TLS = /^The server does not support SSL/;
@@ -28,7 +31,7 @@ const UNKNOWN_AUTHORITY =
   /self.signed certificate|unable to (verify the first|get (local )?issuer) certificate/;
 
 interface Purpose {
-  readonly role: 'writer' | 'reader' | 'search';
+  readonly role: 'writer' | 'reader';
   /** The URL's statement_timeout overrides it. */
   readonly statementMs: number;
 }
@@ -38,6 +41,7 @@ export class Connector {
   readonly settings: DatabaseSettings;
   private readonly tls: PostgresTls;
   private readonly purpose: Purpose;
+  private readonly cancelRequests = new WeakMap<pg.Client, Buffer>();
 
   constructor(config: DatabaseConfig, purpose: Purpose) {
     this.settings = parseDatabase(config);
@@ -65,28 +69,25 @@ export class Connector {
     );
   }
 
-  pool(max: number): pg.Pool {
-    // The pool uses only the members that PooledClient has.
-    const Client = PooledClient.bind(null, this) as unknown as typeof pg.Client;
-    const pool = new pg.Pool({
-      Client,
-      max,
-      connectionTimeoutMillis: CONNECT_MS,
-      idleTimeoutMillis: IDLE_MS,
-    });
-    // The pool replaces idle connections that break.
-    pool.on('error', () => undefined);
-    return pool;
+  /** The time limit of a statement; 0: none. */
+  get statementMs(): number {
+    return this.settings.statementMs ?? this.purpose.statementMs;
+  }
+
+  /**
+   * Closes a connection, and cancels its statement. Postgres would not notice the closed socket
+   * while that waits for a lock or a standby. Never rejects.
+   */
+  async abandon(client: pg.Client): Promise<void> {
+    const request = this.cancelRequests.get(client);
+    this.cancelRequests.delete(client);
+    if (request !== undefined && !client.connection.stream.destroyed) await cancel(client, request);
+    client.connection.stream.destroy();
   }
 
   private async connectOver(transport: Transport, signal: AbortSignal): Promise<pg.Client> {
-    const {
-      driverUrl,
-      options,
-      negotiation,
-      channelBinding,
-      statementMs = this.purpose.statementMs,
-    } = this.settings;
+    const { driverUrl, options, negotiation, channelBinding } = this.settings;
+    const { statementMs } = this;
     const isTls = transport === 'tls';
     const config = {
       connectionString: driverUrl,
@@ -116,6 +117,9 @@ export class Connector {
     const client = new pg.Client(config);
     // Without a listener a connection that breaks ends the process.
     client.on('error', () => undefined);
+    client.connection.once('backendKeyData', (key: BackendKey) =>
+      this.cancelRequests.set(client, cancelRequest(key)),
+    );
     if (this.settings.channelBinding === 'require') requireChannelBinding(client);
     const close = (): void => void client.connection.stream.destroy();
     signal.addEventListener('abort', close);
@@ -129,6 +133,26 @@ export class Connector {
       signal.removeEventListener('abort', close);
     }
   }
+}
+
+interface BackendKey {
+  readonly processID: number;
+  readonly secretKey: number;
+}
+
+function cancelRequest({ processID, secretKey }: BackendKey): Buffer {
+  const request = Buffer.alloc(16);
+  for (const [i, field] of [request.length, CANCEL_CODE, processID, secretKey].entries())
+    request.writeInt32BE(field, 4 * i);
+  return request;
+}
+
+/** Over a connection of its own, which counts against no limit. The server closes it when it has acted. */
+async function cancel({ host, port }: pg.Client, request: Buffer): Promise<void> {
+  const socket = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
+  socket.resume().write(request);
+  await once(socket, 'close', { signal: AbortSignal.timeout(CANCEL_MS) }).catch(() => undefined);
+  socket.on('error', () => undefined).destroy();
 }
 
 /** Call it before `connect`: these listeners must run before those that send the password. */
@@ -182,45 +206,4 @@ function explain(errors: readonly unknown[]): unknown {
     );
   }
   return errors.length === 1 ? errors[0] : new Error(text);
-}
-
-/** Client of a pool. A pg.Client can connect only once, so this one stands for the try that succeeds. */
-class PooledClient extends EventEmitter {
-  /** The pool discards a client without this. It also discards one after any error. */
-  readonly _queryable = true;
-  private readonly connector: Connector;
-  private readonly ending = new AbortController();
-  private client: pg.Client | null = null;
-
-  constructor(connector: Connector) {
-    super();
-    this.connector = connector;
-  }
-
-  connect(done: (error?: unknown) => void): void {
-    this.connector.connect(this.ending.signal).then((client) => {
-      this.client = client;
-      client.on('error', (error) => this.emit('error', error));
-      return done();
-    }, done);
-  }
-
-  isConnected(): boolean {
-    return this.client !== null;
-  }
-
-  query(
-    text: string,
-    values: unknown[],
-    done: (error: Error, result: pg.QueryResult) => void,
-  ): void {
-    if (this.client === null) throw new Error('the pool used a client that is not connected');
-    this.client.query(text, values, done);
-  }
-
-  end(done: () => void = () => undefined): void {
-    this.ending.abort();
-    if (this.client === null) done();
-    else this.client.end(done);
-  }
 }

@@ -4,6 +4,7 @@
  */
 import { randomUUID } from 'node:crypto';
 import type pg from 'pg';
+import type { GroupPosition } from '../src/contexts/records/index.ts';
 import type { ContextSlice } from './backlog.ts';
 import { Connector } from './connection.ts';
 import { writeRestoredPages, type RestoredPage } from './images/copies.ts';
@@ -31,6 +32,9 @@ const FILLED_TABLES = [
 ];
 /** The restore that failed may have been of an earlier release. */
 const EXISTING = 'SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass(name) IS NOT NULL';
+const SET_POSITION = `
+WITH image AS (INSERT INTO fastpaca_newest_images SELECT $1, $4 WHERE $4::int8 > 0)
+UPDATE fastpaca_positions SET term = $2, count = $3 WHERE raft_group = $1`;
 const ASSIGN = `UPDATE fastpaca_archive SET cluster_id = $1 WHERE cluster_id = $2
 RETURNING set_config('synchronous_commit', 'on', true)`;
 
@@ -74,8 +78,9 @@ export class ArchiveFiller {
     return writeRestoredPages(this.#client, pages);
   }
 
-  async setNewestImage(group: number, image: number): Promise<void> {
-    await this.#client.query('INSERT INTO fastpaca_newest_images VALUES ($1, $2)', [group, image]);
+  /** Tells how far the group's rows reach. The nodes take an archive with less for one that went back. */
+  async setPosition(group: number, { term, count }: GroupPosition, image: number): Promise<void> {
+    await this.#client.query(SET_POSITION, [group, term, count, image]);
   }
 
   async assign(clusterId: string): Promise<void> {

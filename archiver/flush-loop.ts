@@ -4,29 +4,31 @@
  *
  * At most two batches are in memory: Postgres writes one while the next is read.
  */
-import type pg from 'pg';
+import { groupOf } from '../src/base/constants.ts';
 import { Job } from '../src/base/job.ts';
 import { pause } from '../src/base/pause.ts';
 import { plainId, tenantOf } from '../src/contexts/records/index.ts';
-import { Connector } from './connection.ts';
 import { Backfill } from './facts/backfill.ts';
+import type { IndexCleaner } from './index-cleaner.ts';
 import type { ArchiveOptions } from './options.ts';
-import type { ContextSlice, PendingContext, SliceStart } from './backlog.ts';
-import { checkNewestImages } from './images/losses.ts';
-import { prepareArchive } from './migrations.ts';
-import { ArchiveSetupError, Breaker, errorText, isTimeout, publicText } from './postgres.ts';
+import type { ContextSlice, GroupWriters, PendingContext, SliceStart } from './backlog.ts';
+import { StaleProof } from './positions/ports.ts';
+import { FAULTS } from './positions/verdict.ts';
+import type { Watch } from './positions/watch.ts';
+import { ArchiveSetupError, Breaker, errorText, isTimeout, publicText, type Queryable } from './postgres.ts';
+import { provedClient, type PostgresWriters } from './proved-client.ts';
 import type { Repair } from './repair/repair.ts';
-import { checkSearchPath } from './setup-checks.ts';
 import { stopSampling } from './statistics.ts';
 import { writeBatch } from './writer.ts';
 
-const STATEMENT_MS = 30_000;
 /** Message bodies in a batch; one message may exceed it. */
 const BATCH_BYTES = 8 * 1024 * 1024;
 /** The batch size is halved after a timeout, down to this, and grows by this with each success. */
 const BATCH_ROWS_STEP = 100;
 const RETRY_MS = 200;
 const RETRY_MS_MAX = 10_000;
+/** A proof fails now and then, when a leader or the keeper changes. So many in a row are a failure. */
+const STALE_PROOFS_MAX = 5;
 /** Pause before a context that Postgres rejected is tried again. */
 const REJECTED_MS = 60_000;
 /** Not below the largest batch: see `rejected`. */
@@ -51,7 +53,7 @@ interface Batch {
 interface Task {
   readonly name: 'repair' | 'upgrade';
   /** False if there is nothing more to do for now. */
-  step(client: pg.Client): Promise<boolean>;
+  step(): Promise<boolean>;
 }
 
 const TASK_FAILURES = {
@@ -59,102 +61,123 @@ const TASK_FAILURES = {
   upgrade: { type: 'archive_upgrade_failed', text: 'the archive cannot be upgraded' },
 };
 
+interface FlushParts {
+  readonly pool: Queryable;
+  readonly watch: Watch;
+  readonly writers: PostgresWriters;
+  readonly repair: Repair;
+  readonly indexCleaner: IndexCleaner;
+  /** Called when all pending contexts are flushed. Returns why the work that follows a flush fails, or null. */
+  readonly onFlushed: () => string | null;
+}
+
 export class FlushLoop {
   /** Its backlog counts the messages that are not archived. */
   readonly job: Job;
   /** The last flush failed for a reason that only an operator can remove. */
   isUnusable = false;
   private readonly options: ArchiveOptions;
-  private readonly flushed: () => string | null;
+  private readonly parts: FlushParts;
   private readonly breaker: Breaker;
-  private readonly connector: Connector;
   private readonly tasks: Task[];
   /** Why the last steps of a task failed, or null. */
   private taskFailure: string | null = null;
-  private readonly cancel = new AbortController();
-  private client: pg.Client | null = null;
   private batchRows: number;
   /**
    * Retry times of rejected contexts. A context that spans batches must not be acknowledged after its rejection, because
    * the archive lacks messages below the acknowledged one.
    */
   private readonly rejected = new Map<string, number>();
-  /** null until `start`. */
-  clusterId: string | null = null;
+  private staleProofs = 0;
   private appended = 0;
   private statisticsDueAt = 0;
   /** Contexts that the current flush left out, because Postgres rejects them. */
   private rejections = 0;
   private pausing: AbortController | null = null;
 
-  /** `flushed` is called when all pending contexts are flushed. It returns why the work that follows a flush fails, or null. */
-  constructor(options: ArchiveOptions, flushed: () => string | null = () => null, repair?: Repair) {
+  constructor(options: ArchiveOptions, parts: FlushParts) {
     this.job = new Job('archive', options.log);
     this.options = options;
-    this.flushed = flushed;
+    this.parts = parts;
     const backfill = new Backfill(options);
-    this.tasks = [{ name: 'upgrade', step: (client) => backfill.step(client) }];
-    if (repair !== undefined) this.tasks.push({ name: 'repair', step: (client) => repair.step(client) });
-    this.connector = new Connector(options.config, { role: 'writer', statementMs: STATEMENT_MS });
+    this.tasks = [{ name: 'repair', step: () => parts.repair.step() }, { name: 'upgrade', step: () => backfill.step(provedClient(parts.writers)) }];
     this.batchRows = options.config.batchSize;
     this.breaker = new Breaker({ stepMs: RETRY_MS, stepMsMax: RETRY_MS_MAX, random: options.random, now: () => performance.now() });
   }
 
-  /** Starts flushing; Postgres may be down. An archive that another cluster has claimed is never written. */
-  start(clusterId: string): void {
-    this.clusterId = clusterId;
-    this.job.start(() => this.run(clusterId));
+  start(): void {
+    this.job.start(() => this.run());
+  }
+
+  /** Ends the pause before the next flush. */
+  wake(): void {
+    this.pausing?.abort();
   }
 
   /** Reports messages committed in groups led here: a full batch does not wait for the interval. */
   noteAppended(count: number): void {
     this.appended += count;
-    if (this.isBatchDue) this.pausing?.abort();
+    if (this.isBatchDue) this.wake();
   }
 
-  /** Stops after the current flush, or cancels it after CLOSE_MS. */
-  async close(): Promise<void> {
+  /** Stops after the current flush, or calls `cancel` after CLOSE_MS. */
+  async close(cancel: () => unknown): Promise<void> {
     const ended = this.job.close();
-    this.pausing?.abort();
-    const timer = setTimeout(() => {
-      this.cancel.abort();
-      this.disconnect();
-    }, CLOSE_MS);
+    this.wake();
+    const timer = setTimeout(cancel, CLOSE_MS);
     await ended;
     clearTimeout(timer);
-    this.disconnect();
   }
 
   private get isBatchDue(): boolean {
     return this.appended >= this.batchRows && !this.breaker.isOpen;
   }
 
-  private async run(clusterId: string): Promise<void> {
+  private async run(): Promise<void> {
     while (!this.job.isClosed) {
+      let hasDrained = false;
       try {
-        if (this.breaker.enter()) await this.drain(clusterId);
-        // Keeps the gauges current while Postgres is down.
-        else for await (const _pending of this.survey());
+        hasDrained = this.breaker.enter() && (await this.drain());
+        // Keeps the gauges current while nothing can be written.
+        if (!hasDrained) for await (const _pending of this.survey(new Map()));
       } catch (error) {
         this.fail(error);
       }
-      if (!(await this.fill())) await this.pause();
+      if (!hasDrained || !(await this.fill())) await this.pause();
     }
+  }
+
+  /** Null while this node may not write yet. Throws ArchiveSetupError, and errors of Postgres. */
+  private async openWriters(): Promise<GroupWriters | null> {
+    const { pool, watch, writers, indexCleaner } = this.parts;
+    // Also with nothing to flush, a query shows that Postgres hangs or has recovered.
+    await (watch.mayWrite && this.staleProofs === 0 ? pool.query('SELECT 1') : watch.observe());
+    if (watch.fault !== null) throw new ArchiveSetupError(FAULTS[watch.fault]);
+    if (!watch.mayWrite) return null;
+    await writers.open();
+    await this.checkStatistics();
+    await indexCleaner.resume();
+    return writers.ready();
   }
 
   /**
    * Flushes all contexts that are pending, each up to its present end. Later messages wait for the interval or a full
-   * batch, because acknowledging a context costs about as much as an append.
+   * batch, because acknowledging a context costs about as much as an append. False if this node may not write yet.
    */
-  private async drain(clusterId: string): Promise<void> {
+  private async drain(): Promise<boolean> {
     this.appended = 0;
-    // Connects even with nothing to flush: this creates the tables and detects recovery.
-    await this.watched(async () => this.checkStatistics(await this.connect(clusterId)));
+    // The same writers read, write and acknowledge, so nothing that was read before a rollback is written after it.
+    const writers = await this.watched(() => this.openWriters());
     this.isUnusable = false;
     this.rejections = 0;
     if (this.breaker.isOpen) this.options.log.info({ type: 'archive_recovered', failures: this.breaker.failures }, 'archive is reachable again');
     this.breaker.succeeded();
-    const batches = this.batches();
+    if (writers === null) {
+      this.staleProofs = 0;
+      this.job.resumed();
+      return false;
+    }
+    const batches = this.batches(writers);
     let next = batches.next();
     let acked: Promise<void> | null = null;
     try {
@@ -163,38 +186,38 @@ export class FlushLoop {
         // A failed read counts when its batch is due.
         next.catch(() => undefined);
         const { value } = batch;
-        await this.watched(async () => this.write(await this.connect(clusterId), value));
+        const written = await this.watched(() => this.write(value, writers));
         if (this.rejected.size === 0) this.job.resumed();
         // A context's marks are proposed in the order of its messages.
         await acked;
-        acked = this.acknowledge(batch.value.slices.filter(({ context }) => !this.rejected.has(context)));
+        acked = this.acknowledge(written.filter(({ context }) => !this.rejected.has(context)), writers);
         acked.catch(() => undefined);
       }
-      // Without a batch, only a query shows that Postgres hangs.
-      await (acked ?? this.watched(async () => (await this.connect(clusterId)).query('SELECT 1')));
+      await acked;
     } finally {
       await Promise.allSettled([next, acked]);
     }
-    const failure = this.flushed() ?? this.taskFailure;
+    this.staleProofs = 0;
+    const failure = this.parts.onFlushed() ?? this.taskFailure;
     if (this.rejections > 0) this.job.failed('Postgres rejects some contexts, which the log names (archive_rejected)');
     else if (failure !== null) this.job.failed(failure);
     else this.job.succeeded();
+    return true;
   }
 
   /** Runs the tasks in place of the pause. True if the next flush came due before their end. */
   private async fill(): Promise<boolean> {
-    const { client, options: { config, log } } = this;
-    if (client === null || this.job.isClosed) return false;
+    const { config, log } = this.options;
+    if (this.job.isClosed) return false;
     const dueAt = performance.now() + config.flushIntervalMs;
     this.taskFailure = null;
     for (const { name, step } of this.tasks) {
       try {
-        while (await this.watched(() => step(client))) {
+        while (await this.watched(step)) {
           if (this.job.isClosed || this.isBatchDue || performance.now() >= dueAt) return true;
         }
       } catch (error) {
-        this.disconnect();
-        if (this.job.isClosed) return false;
+        if (this.job.isClosed || error instanceof StaleProof) return false;
         const { type, text } = TASK_FAILURES[name];
         this.taskFailure = `${text}: ${publicText(error)}`;
         log.warn({ type, reason: errorText(error) }, `${text}, will retry`);
@@ -209,10 +232,11 @@ export class FlushLoop {
     return work().finally(() => clearInterval(timer));
   }
 
-  private async *batches(): AsyncGenerator<Batch, void, void> {
+  private async *batches(writers: GroupWriters): AsyncGenerator<Batch, void, void> {
     const { backlog } = this.options;
     let batch: Batch = { slices: [], rows: 0, bytes: 0, calls: 0 };
-    for await (const { context, lastSeq, version } of this.survey()) {
+    for await (const { context, lastSeq, version } of this.survey(writers)) {
+      if (!writers.has(groupOf(context))) continue;
       if ((this.rejected.get(context) ?? 0) > performance.now()) {
         this.rejections++;
         continue;
@@ -237,13 +261,13 @@ export class FlushLoop {
   }
 
   /** One pass over the pending contexts, which updates the gauges at its end. */
-  private async *survey(): AsyncGenerator<PendingContext, void, void> {
+  private async *survey(writers: GroupWriters): AsyncGenerator<PendingContext, void, void> {
     const { backlog, metrics } = this.options;
     const lagOf = ({ lastSeq, archivedSeq }: PendingContext): number => lastSeq - archivedSeq;
     const lagging: PendingContext[] = [];
     let rows = 0;
     let contexts = 0;
-    for await (const pending of backlog.pending()) {
+    for await (const pending of backlog.pending(writers)) {
       rows += lagOf(pending);
       contexts++;
       // A long pass counts as behind before its end.
@@ -265,8 +289,13 @@ export class FlushLoop {
     }
   }
 
-  private async write(client: pg.Client, { slices, rows, bytes }: Batch): Promise<void> {
+  /** Returns the slices that it has written: those of the groups that are still led here. */
+  private async write({ slices: all, rows, bytes }: Batch, writers: GroupWriters): Promise<ContextSlice[]> {
     const { metrics, log, config, backlog } = this.options;
+    const slices = all.filter(({ context }) => writers.get(groupOf(context))?.isLive === true);
+    if (slices.length === 0) return slices;
+    const groups = new Set(slices.map(({ context }) => groupOf(context)));
+    const client = provedClient(this.parts.writers, [...writers.values()].filter(({ group }) => groups.has(group)));
     const startedAt = performance.now();
     metrics.attempted.inc(rows);
     metrics.bytesAttempted.inc(bytes);
@@ -288,15 +317,18 @@ export class FlushLoop {
       this.rejections++;
       log.error({ type: 'archive_rejected', context_id: context, reason }, 'archive rejected a context, which stays in hot storage');
     }
+    return slices;
   }
 
-  private async acknowledge(slices: readonly ContextSlice[]): Promise<void> {
-    await this.options.backlog.ack(slices.map(({ context, state, messages, calls }) => ({ context, upto: messages.at(-1)?.seq ?? 0, version: state.version, configRevision: state.configRevision, ...(calls && { calls: calls.ack }), ...(state.restored && { incarnation: state.restored.incarnation }) })));
+  private async acknowledge(slices: readonly ContextSlice[], writers: GroupWriters): Promise<void> {
+    await this.options.backlog.ack(slices.map(({ context, state, messages, calls }) => ({ context, upto: messages.at(-1)?.seq ?? 0, version: state.version, configRevision: state.configRevision, ...(calls && { calls: calls.ack }), ...(state.restored && { incarnation: state.restored.incarnation }) })), writers);
   }
 
   private fail(error: unknown): void {
-    this.disconnect();
     if (this.job.isClosed) return;
+    if (error instanceof StaleProof && ++this.staleProofs < STALE_PROOFS_MAX) return this.breaker.succeeded();
+    // Postgres may be set up again before it returns.
+    this.statisticsDueAt = 0;
     if (isTimeout(error)) this.batchRows = Math.max(Math.min(BATCH_ROWS_STEP, this.options.config.batchSize), this.batchRows >> 1);
     this.breaker.failed();
     this.isUnusable = error instanceof ArchiveSetupError;
@@ -305,40 +337,18 @@ export class FlushLoop {
     this.options.log.warn(fields, 'archive flush failed, messages stay in hot storage');
   }
 
-  private async connect(clusterId: string): Promise<pg.Client> {
-    if (this.client !== null) return this.client;
-    const { config, log } = this.options;
-    const client = await this.connector.connect(this.cancel.signal);
-    this.client = client;
-    client.on('error', () => this.disconnect(client));
-    const { searchPath } = this.connector.settings;
-    if (searchPath !== undefined) await checkSearchPath(client, searchPath, log);
-    // Checked on each new connection, because Postgres may have been set up again.
-    await prepareArchive(client, { migrate: config.migrateOnBoot, clusterId });
-    await checkNewestImages(client, this.options.backlog.newestImages());
-    this.statisticsDueAt = 0;
-    const { rows } = await client.query<{ name: string }>(`SELECT name FROM pg_settings WHERE name IN ('fsync', 'full_page_writes') AND setting = 'off'`);
-    for (const { name } of rows) log.warn({ type: 'archive_not_durable', setting: name }, `Postgres of the archive runs with ${name}=off: a crash loses messages that are trimmed here`);
-    return client;
-  }
-
-  private async checkStatistics(client: pg.Client): Promise<void> {
+  private async checkStatistics(): Promise<void> {
     const { config, log } = this.options;
     if (performance.now() < this.statisticsDueAt) return;
-    const isSettled = await stopSampling(client, { migrate: config.migrateOnBoot, log });
+    const isSettled = await stopSampling(provedClient(this.parts.writers), { migrate: config.migrateOnBoot, log });
     this.statisticsDueAt = isSettled ? Infinity : performance.now() + STATISTICS_RETRY_MS;
-  }
-
-  /** Ends the connection, even in the middle of a statement. */
-  private disconnect(client = this.client): void {
-    if (client === this.client) this.client = null;
-    client?.end().catch(() => undefined);
   }
 
   private async pause(): Promise<void> {
     if (this.job.isClosed || this.isBatchDue) return;
     const { flushIntervalMs } = this.options.config;
-    const ms = this.breaker.isOpen ? Math.min(this.breaker.waitMs(), flushIntervalMs) : flushIntervalMs;
+    const retryMs = this.breaker.isOpen ? this.breaker.waitMs() : RETRY_MS;
+    const ms = this.breaker.isOpen || this.staleProofs > 0 ? Math.min(retryMs, flushIntervalMs) : flushIntervalMs;
     this.pausing = new AbortController();
     await pause(ms, this.pausing.signal);
   }

@@ -5,12 +5,8 @@
  * `fastpaca_reindex` until its rebuild, so any node can resume it.
  */
 import { pause, within } from '../src/base/pause.ts';
-import type pg from 'pg';
-import { Connector } from './connection.ts';
-import type { DatabaseConfig } from './database-url.ts';
-import type { Queryable } from './images/writer.ts';
 import type { ArchiveOptions } from './options.ts';
-import { DURABLE, errorText, isBlocked } from './postgres.ts';
+import { errorText, isBlocked, type Queryable } from './postgres.ts';
 
 /** Size of `message_words` up to which a rebuild takes about a second. */
 const TABLE_BYTES_MAX = 16 * 1024 * 1024;
@@ -23,11 +19,10 @@ const WAIT_MS = 10_000;
 /** A node looks for abandoned requests at its start, and then this often. */
 const RESUME_MS = 3_600_000;
 const POLL_MS = 200;
-const STATEMENT_MS = 4000;
 
 const REQUEST = `
 INSERT INTO fastpaca_reindex DEFAULT VALUES
-ON CONFLICT (only_row) DO UPDATE SET requested_by = excluded.requested_by RETURNING ${DURABLE}`;
+ON CONFLICT (only_row) DO UPDATE SET requested_by = excluded.requested_by`;
 /** A request since the survey stays. */
 const COMPLETE = 'DELETE FROM fastpaca_reindex WHERE requested_by = $1::xid8';
 /** All deletions so far have a lower transaction id. */
@@ -56,15 +51,20 @@ interface Survey {
 }
 
 interface IndexCleanerOptions {
-  readonly config: DatabaseConfig;
+  /** The pool of writes. A rebuild changes no content, so it needs no proof. */
+  readonly pool: Queryable;
   readonly log: ArchiveOptions['log'];
   /** For tests. */
   readonly waitMs?: number;
 }
 
+/** Call it after an erasure, and before `clean`. */
+export async function requestRebuild(client: Queryable): Promise<void> {
+  await client.query(REQUEST);
+}
+
 export class IndexCleaner {
   private readonly options: IndexCleanerOptions;
-  private readonly pool: pg.Pool;
   private readonly closing = new AbortController();
   /** The newest rebuild; never rejects. */
   private last: Promise<void> = Promise.resolve();
@@ -75,19 +75,19 @@ export class IndexCleaner {
 
   constructor(options: IndexCleanerOptions) {
     this.options = options;
-    const purpose = { role: 'search', statementMs: STATEMENT_MS } as const;
-    this.pool = new Connector(options.config, purpose).pool(1);
   }
 
-  /** Call it after an erasure, and before `clean`. Not over this pool, which a rebuild may occupy. */
-  async request(client: Queryable): Promise<void> {
-    await client.query(REQUEST);
-  }
-
-  async resume(client: Queryable): Promise<void> {
+  /** Takes up a request that was left unfinished. Cheap to repeat. */
+  async resume(): Promise<void> {
     if (performance.now() < this.resumesAt) return;
-    if ((await client.query('SELECT FROM fastpaca_reindex')).rows.length > 0) void this.clean();
+    const { rows } = await this.options.pool.query('SELECT FROM fastpaca_reindex');
+    if (rows.length > 0) void this.clean();
     this.resumesAt = performance.now() + RESUME_MS;
+  }
+
+  /** Makes the next `resume` look for a request, as after a rollback or a repair. */
+  resumeSoon(): void {
+    this.resumesAt = 0;
   }
 
   /** Resolves after the rebuild, or without it if that is not near. */
@@ -102,7 +102,6 @@ export class IndexCleaner {
   async close(): Promise<void> {
     this.closing.abort();
     await this.last;
-    await this.pool.end();
   }
 
   private async run(): Promise<void> {
@@ -121,15 +120,16 @@ export class IndexCleaner {
   }
 
   private async rebuild(): Promise<void> {
-    const [table] = (await this.pool.query<Survey>(SURVEY)).rows;
+    const { pool } = this.options;
+    const [table] = (await pool.query<Survey>(SURVEY)).rows;
     if (table === undefined) return;
     if (table.bytes <= TABLE_BYTES_MAX) {
-      while ((await this.pool.query(IS_PAST, [table.horizon])).rows.length === 0) {
+      while ((await pool.query(IS_PAST, [table.horizon])).rows.length === 0) {
         if (!(await pause(POLL_MS, this.closing.signal))) return;
       }
-      await this.pool.query(REBUILD);
+      await pool.query(REBUILD);
       this.restsUntil = performance.now() + table.bytes / REST_BYTES_PER_MS;
     }
-    await this.pool.query(COMPLETE, [table.request]);
+    await pool.query(COMPLETE, [table.request]);
   }
 }

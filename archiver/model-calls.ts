@@ -1,5 +1,4 @@
 /** Model calls in the archive: `fastpaca_calls` has all, and `model_calls` those that bills count. */
-import type { Pool } from 'pg';
 import {
   chargeOf,
   CostRows,
@@ -16,6 +15,7 @@ import {
   type Rows,
 } from '../src/contexts/records/index.ts';
 import { fromExcluded, storableText } from './parameters.ts';
+import type { Queryable } from './postgres.ts';
 
 /** Calls of one context in a flush. They are read in one turn, because a late report moves them. */
 const CALLS_MAX = 1000;
@@ -164,7 +164,7 @@ export function callRow(call: PricedCall): object {
 
 /** Deletes the calls from before a context was cleared at `version`, unless it was restored since. */
 export async function eraseCallsBefore(
-  client: Pick<Pool, 'query'>,
+  client: Queryable,
   { context, version, incarnation }: { context: string; version: number; incarnation: number },
 ): Promise<void> {
   for (const table of ['model_calls', 'fastpaca_calls']) {

@@ -8,16 +8,18 @@ type ContextGauges<Name extends string> = Record<Name, { reset(): void; set(labe
 
 export interface ArchiveOptions {
   readonly config: DatabaseConfig & {
-    /** At least 2: one connection writes, the others read. */
+    /** Connections of all purposes together, at least 2. */
     readonly poolSize: number;
     readonly flushIntervalMs: number;
+    /** The nodes keep their copy this long after Postgres has committed it. */
+    readonly graceMs: number;
     /** Messages in one statement at most. */
     readonly batchSize: number;
     readonly migrateOnBoot: boolean;
   };
-  readonly backlog: Pick<Backlog, 'pending' | 'read' | 'ack' | 'stateOf' | 'allCalls' | 'fillShare' | 'isUpgraded' | 'newestImages'>;
+  readonly backlog: Pick<Backlog, 'pending' | 'read' | 'ack' | 'trim' | 'stateOf' | 'allCalls' | 'fillShare' | 'isUpgraded'>;
   readonly metrics: Gauges<'pendingRows' | 'pendingContexts'> &
-    Counters<'attempted' | 'inserted' | 'bytesAttempted' | 'bytesInserted' | 'jsonRefused'> &
+    Counters<'attempted' | 'inserted' | 'bytesAttempted' | 'bytesInserted' | 'jsonRefused' | 'rollbacks'> &
     ContextGauges<'lag' | 'tailSize' | 'llmTokenCount'> & { readonly flushDuration: { observe(milliseconds: number): void } };
   readonly log: Record<'info' | 'warn' | 'error', (fields: Readonly<{ type: string } & Record<string, unknown>>, message: string) => void>;
   /** In [0, 1): spreads retries. */

@@ -1,4 +1,5 @@
 /** Postgres failures: classification of errors, and the circuit breaker with its backoff. */
+import type { QueryResult, QueryResultRow } from 'pg';
 import { backoffMs } from '../src/base/backoff.ts';
 import { messageOf } from '../src/base/errors.ts';
 import { reasonOf } from '../src/base/job.ts';
@@ -6,8 +7,11 @@ import { reasonOf } from '../src/base/job.ts';
 /** The archive cannot be used until an operator changes something. The message is one line for the log. */
 export class ArchiveSetupError extends Error {}
 
-/** A column for statements whose rows then leave the nodes, and so must be on Postgres's disk. */
-export const DURABLE = `CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END AS durable`;
+/** Runs statements: a connection, a pool, or a client that proves each one. */
+export interface Queryable {
+  query<Row extends QueryResultRow = QueryResultRow>(text: string, values?: unknown[]): Promise<QueryResult<Row>>;
+}
+
 /** For the checks of foreign keys. A connection keeps their plans, and one made for a small table would scan it for each row. */
 export const BY_INDEX = `set_config('enable_seqscan', 'off', true)`;
 
@@ -15,6 +19,11 @@ export const BY_INDEX = `set_config('enable_seqscan', 'off', true)`;
 function sqlState(error: unknown): string {
   if (!(error instanceof Error) || !('code' in error) || typeof error.code !== 'string') return '';
   return /^[0-9A-Z]{5}$/.test(error.code) && !error.code.startsWith('E') ? error.code : '';
+}
+
+/** Postgres has refused the statement, and the connection can run another one. Classes 08 and 57P end it. */
+export function isStatementError(error: unknown): boolean {
+  return sqlState(error) !== '' && !/^(08|57P|25P03)/.test(sqlState(error));
 }
 
 /** A value is invalid (class 22) or exceeds a limit of Postgres (class 54): only some rows are affected. */

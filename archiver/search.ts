@@ -5,13 +5,11 @@
  * Text is split into plain words, the same way for messages and queries. Characters of languages without spaces are words of
  * their own, and a run of them is a phrase. This needs no extension and works in every locale.
  */
-import type pg from 'pg';
 import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../src/base/errors.ts';
-import { Connector } from './connection.ts';
 import { IS_BRANCH } from './facts/labels.ts';
 import type { ArchiveOptions } from './options.ts';
-import { ArchiveSetupError, Breaker, errorText, isDataError, isTimeout, publicText } from './postgres.ts';
-import type { OwnerCheck } from './setup-checks.ts';
+import { StaleProof } from './positions/ports.ts';
+import { ArchiveSetupError, Breaker, errorText, isDataError, isTimeout, publicText, type Queryable } from './postgres.ts';
 
 /** Characters of a message that are indexed. */
 const TEXT_MAX = 20_000;
@@ -87,14 +85,20 @@ const RANGE_MESSAGES = 256;
 export const LIST_UNINDEXED = `
   INSERT INTO fastpaca_unindexed (context_id, from_seq, to_seq) SELECT context_id, min(seq), max(seq) FROM inserted GROUP BY context_id, seq / ${RANGE_MESSAGES}`;
 
-/** Ranges in one step. Most have a few messages. */
-const STEP_RANGES = 16;
+/** Bounds of one step. Most ranges have a few messages. */
+const STEP_RANGES = 128;
+const STEP_MESSAGES = 2048;
 /**
  * Deletes the ranges that it indexes. It locks the messages, so that the words of one that is erased meanwhile do not stay. Nodes work side by side, each on ranges that no other has taken.
  */
 const INDEX_STEP = `
 WITH taken AS (
-  DELETE FROM fastpaca_unindexed WHERE id IN (SELECT id FROM fastpaca_unindexed ORDER BY id LIMIT ${STEP_RANGES} FOR UPDATE SKIP LOCKED) RETURNING context_id, from_seq, to_seq
+  DELETE FROM fastpaca_unindexed WHERE id IN (
+    SELECT id FROM (
+      SELECT id, sum(to_seq - from_seq + 1) OVER (ORDER BY id) AS messages
+      FROM (SELECT * FROM fastpaca_unindexed ORDER BY id LIMIT ${STEP_RANGES} FOR UPDATE SKIP LOCKED) AS free) AS counted
+    WHERE messages <= ${STEP_MESSAGES})
+  RETURNING context_id, from_seq, to_seq
 ), texts AS (
   SELECT DISTINCT ON (m.context_id, m.seq) m.context_id, m.seq, content
   FROM (SELECT m.* FROM taken t JOIN messages m ON m.context_id = t.context_id AND m.seq BETWEEN t.from_seq AND t.to_seq FOR SHARE OF m) AS m
@@ -160,9 +164,7 @@ SELECT FROM (
   SELECT words FROM message_words TABLESAMPLE SYSTEM (least(100, 100.0 * ${SAMPLE_BYTES} / (pg_relation_size('message_words') + 1))) REPEATABLE (0) LIMIT ${SAMPLE_ROWS}
 ) AS sample HAVING avg((words @@ fastpaca_query($1))::int) >= ${COMMON_SHARE}`;
 
-const FIND_MS = 4000;
-const INDEX_MS = 60_000;
-const FINDS_AT_ONCE = 2;
+const REPAIRING = 'The archive is being repaired, and may have erased text until then. Try again later.';
 const NO_ANSWER = 'The archive (Postgres) did not answer. Try again later.';
 
 export interface SearchHit {
@@ -188,31 +190,38 @@ export interface SearchQuery {
   readonly limit: number;
 }
 
+export interface SearchOptions extends Pick<ArchiveOptions, 'log' | 'random'> {
+  /** Runs a few statements at once, so that searches leave connections to other reads. */
+  readonly pool: Queryable;
+  readonly indexer: Queryable;
+  /** False while the archive lacks an acknowledged write. Throws ArchiveSetupError if it is not the cluster's. */
+  readonly isUpToDate: () => Promise<boolean>;
+}
+
 export class ArchiveSearch {
-  private readonly pool: pg.Pool;
-  private readonly indexer: pg.Pool;
+  private readonly pool: Queryable;
+  private readonly indexer: Queryable;
   private readonly breaker: Breaker;
   private readonly log: ArchiveOptions['log'];
-  private readonly checkOwner: OwnerCheck | undefined;
+  private readonly isUpToDate: SearchOptions['isUpToDate'];
   private indexing: Promise<void> | null = null;
   /** Consecutive failures of the indexing, and the last reason. */
   private failures = { count: 0, reason: '' };
   private isClosed = false;
 
-  constructor({ config, log, random }: Pick<ArchiveOptions, 'log' | 'random'> & { readonly config: Pick<ArchiveOptions['config'], 'postgresUrl' | 'postgresEnv'> }, checkOwner?: OwnerCheck) {
-    this.checkOwner = checkOwner;
+  constructor({ pool, indexer, isUpToDate, log, random }: SearchOptions) {
+    this.pool = pool;
+    this.indexer = indexer;
+    this.isUpToDate = isUpToDate;
     this.log = log;
     this.breaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now: () => performance.now() });
-    const pool = (statementMs: number, max: number): pg.Pool => new Connector(config, { role: 'search', statementMs }).pool(max);
-    this.pool = pool(FIND_MS, FINDS_AT_ONCE);
-    this.indexer = pool(INDEX_MS, 1);
   }
 
   /** Best matches first, the newest of equal ones. Throws ApiError archive_unavailable, and invalid_request for a text that Postgres refuses. */
   async find({ phrases, prefix, metadata, range, after, limit }: SearchQuery): Promise<readonly SearchHit[]> {
     if (!this.breaker.enter()) throw new ApiError('archive_unavailable', NO_ANSWER);
     try {
-      await this.checkOwner?.(this.pool);
+      if (!(await this.isUpToDate())) throw new ApiError('archive_unavailable', REPAIRING);
       const position = after === null ? [null, null, null, null] : [after.score, after.insertedAt, after.context, after.seq];
       const isFiltered = prefix !== '' || metadata.length > 0 || (range?.since ?? range?.until ?? null) !== null;
       const isSmall = prefix !== '' && (await this.pool.query(IS_LARGE_PREFIX, [prefix])).rows.length === 0;
@@ -222,9 +231,9 @@ export class ArchiveSearch {
       this.breaker.succeeded();
       return rows;
     } catch (error) {
-      if (error instanceof ArchiveSetupError) {
+      if (error instanceof ApiError || error instanceof ArchiveSetupError) {
         this.breaker.succeeded();
-        throw new ApiError('archive_unavailable', ARCHIVE_UNUSABLE, {}, PERMANENT_SECONDS);
+        throw error instanceof ApiError ? error : new ApiError('archive_unavailable', ARCHIVE_UNUSABLE, {}, PERMANENT_SECONDS);
       }
       if (isDataError(error) || isTimeout(error)) {
         this.breaker.succeeded();
@@ -246,7 +255,6 @@ export class ArchiveSearch {
   async close(): Promise<void> {
     this.isClosed = true;
     await this.indexing;
-    await Promise.all([this.pool.end(), this.indexer.end()]);
   }
 
   private async indexAll(): Promise<void> {
@@ -254,6 +262,7 @@ export class ArchiveSearch {
       for (let ranges = 1; ranges > 0 && !this.isClosed; ) ranges = (await this.indexer.query<{ ranges: number }>(INDEX_STEP)).rows[0]?.ranges ?? 0;
       this.failures = { count: 0, reason: '' };
     } catch (error) {
+      if (this.isClosed || error instanceof StaleProof) return;
       this.failures = { count: this.failures.count + 1, reason: publicText(error) };
       // Also when a purge deleted a message meanwhile. The next flush starts this again.
       this.log.warn({ type: 'archive_index_failed', reason: errorText(error) }, 'messages could not be indexed for searches, will retry');

@@ -1,5 +1,5 @@
 /** Checks for settings of the connection that do less than an operator expects. */
-import type { Client, Pool } from 'pg';
+import type { Client } from 'pg';
 import { parseDatabase, type DatabaseConfig } from './database-url.ts';
 import type { ArchiveOptions } from './options.ts';
 import { ArchiveSetupError, errorText } from './postgres.ts';
@@ -60,18 +60,17 @@ function firstSchema(searchPath: string): string {
   return first.startsWith('"') ? first.slice(1, -1) : first.toLowerCase();
 }
 
-/** Throws unless this cluster has claimed the archive; ArchiveSetupError if another one has. */
-export type OwnerCheck = (pool: Pick<Pool, 'query'>) => Promise<void>;
+const NOT_DURABLE = `
+SELECT name, current_setting('neon.tenant_id', true) IS NOT NULL AS "isNeon" FROM pg_settings
+WHERE name IN ('fsync', 'full_page_writes') AND setting = 'off'`;
 
-/** A node that does not know its cluster yet owns no archive. */
-export function ownerCheck(clusterId: () => string | null): OwnerCheck {
-  return async (pool) => {
-    const { rows } = await pool.query<{ id: string }>(
-      'SELECT cluster_id AS id FROM fastpaca_archive',
+/** Neon turns both off, because its storage makes commits durable and not the disk of Postgres. */
+export async function checkDurability(client: Client, log: ArchiveOptions['log']): Promise<void> {
+  const { rows } = await client.query<{ name: string; isNeon: boolean }>(NOT_DURABLE);
+  for (const { name } of rows.filter(({ isNeon }) => !isNeon)) {
+    log.warn(
+      { type: 'archive_not_durable', setting: name },
+      `Postgres of the archive runs with ${name}=off: a crash can damage it, unless its storage makes commits durable, as that of Neon does`,
     );
-    if (rows[0]?.id === clusterId()) return;
-    if (rows[0] === undefined || clusterId() === null)
-      throw new Error('this node has not claimed the archive yet');
-    throw new ArchiveSetupError('the archive does not belong to the cluster of this node');
-  };
+  }
 }

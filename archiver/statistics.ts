@@ -3,9 +3,9 @@
  * they outlast their rows. This is no numbered migration: nodes of any version work with and
  * without it, and it may have to wait for a lock or for an operator.
  */
-import type { Client } from 'pg';
 import type { ArchiveOptions } from './options.ts';
-import { errorText, isBlocked } from './postgres.ts';
+import { StaleProof } from './positions/ports.ts';
+import { errorText, isBlocked, type Queryable } from './postgres.ts';
 
 /** Columns that an erasure empties. Context ids stay reserved, and the planner needs them. */
 const CONTENT_COLUMNS = {
@@ -95,7 +95,7 @@ END $$`;
  * another session was in the way, so that a later try can succeed.
  */
 export async function stopSampling(
-  client: Client,
+  client: Queryable,
   { migrate, log }: { readonly migrate: boolean; readonly log: ArchiveOptions['log'] },
 ): Promise<boolean> {
   if ((await client.query(SAMPLED)).rows.length === 0) return true;
@@ -112,6 +112,7 @@ export async function stopSampling(
     await client.query(STOP_SAMPLING);
     return true;
   } catch (error) {
+    if (error instanceof StaleProof) throw error;
     warn(errorText(error));
     return !isBlocked(error);
   }

@@ -6,7 +6,6 @@
  * leader) without deadlocks, and keep a late flush from restoring a purged context, or from writing into one that
  * was restored from a backup since.
  */
-import type { Client } from 'pg';
 import type { ArchiveMessage } from './archived-rows.ts';
 import type { ContextSlice, RemovedRange } from './backlog.ts';
 import { insertLabels, labelRow } from './facts/labels.ts';
@@ -14,7 +13,7 @@ import { factColumns, insertTools, messageFacts } from './facts/messages.ts';
 import { WRITES_FACTS } from './facts/schema.ts';
 import { callRow, insertCalls } from './model-calls.ts';
 import { bytesArray, columnsOf, int8Array, isJsonbPrintable, isJsonbText, textOfLiteral } from './parameters.ts';
-import { BY_INDEX, DURABLE, errorText, isDataError } from './postgres.ts';
+import { BY_INDEX, errorText, isDataError, type Queryable } from './postgres.ts';
 import { LIST_UNINDEXED } from './search.ts';
 
 export interface BatchResult {
@@ -70,7 +69,7 @@ WITH touched AS (
 ), ${insertCalls('$41')}, listed AS (${LIST_UNINDEXED}
 )
 SELECT (SELECT count(*) FROM touched)::int AS contexts, (SELECT count(*) FROM inserted)::int AS rows, (SELECT coalesce(sum(bytes), 0) FROM inserted)::float8 AS bytes,
-  ${DURABLE}, ${BY_INDEX}`;
+  ${BY_INDEX}`;
 
 /**
  * Compares rows that were there already with those sent. A row with a later edit is right. So is one that only one side has erased
@@ -88,14 +87,14 @@ GROUP BY i.context_id`;
 const REMOVE_ROWS = 2000;
 /** Spares contexts that were restored since the batch. The locks keep that so while the function runs its statements. */
 const REMOVE = `
-SELECT fastpaca_remove(array_agg(id), array_agg(from_seq), array_agg(to_seq), array_agg(version)), ${DURABLE} FROM (
+SELECT fastpaca_remove(array_agg(id), array_agg(from_seq), array_agg(to_seq), array_agg(version)) FROM (
   SELECT r.* FROM unnest($1::text[], $2::int8[], $3::int8[], $4::int8[], $5::int8[]) WITH ORDINALITY AS r(id, from_seq, to_seq, version, incarnation, place)
   JOIN contexts c ON c.id = r.id AND c.incarnation = r.incarnation ORDER BY r.place FOR SHARE OF c) AS alive
 HAVING count(*) > 0`;
 const PURGED = `SELECT id FROM contexts WHERE id = ANY($1::text[]) AND status = 'purged'`;
 
 /** Throws errors of Postgres, except those about the data of single rows. */
-export async function writeBatch(client: Client, batch: readonly ContextSlice[]): Promise<BatchResult> {
+export async function writeBatch(client: Queryable, batch: readonly ContextSlice[]): Promise<BatchResult> {
   const result: BatchResult = { rowsInserted: 0, bytesInserted: 0, jsonRefused: 0, rejected: new Map() };
   const slices = [...batch].sort((a, b) => Buffer.compare(Buffer.from(a.context), Buffer.from(b.context)));
   await write(client, slices, result);
@@ -104,7 +103,7 @@ export async function writeBatch(client: Client, batch: readonly ContextSlice[])
 }
 
 /** Marks messages of earlier batches as removed. A long range takes several statements, so that none lasts long. */
-async function remove(client: Client, slices: readonly ContextSlice[]): Promise<void> {
+async function remove(client: Queryable, slices: readonly ContextSlice[]): Promise<void> {
   const pieces: (RemovedRange & { readonly id: Uint8Array; readonly incarnation: number })[] = [];
   let rows = 0;
   const flush = async (): Promise<void> => {
@@ -141,7 +140,7 @@ const LESS_JSON: readonly Json[] = [
 ];
 
 /** Halves the batch while Postgres refuses the data of some row, until that row stands alone and goes in without jsonb. */
-async function write(client: Client, slices: readonly ContextSlice[], result: BatchResult): Promise<void> {
+async function write(client: Queryable, slices: readonly ContextSlice[], result: BatchResult): Promise<void> {
   const refusal = await tryInsert(client, slices, ALL_JSON, result);
   if (refusal === null) return;
   const halves = split(slices);
@@ -154,7 +153,7 @@ async function write(client: Client, slices: readonly ContextSlice[], result: Ba
 }
 
 /** null on success, otherwise the reason why Postgres refuses the data. */
-async function tryInsert(client: Client, slices: readonly ContextSlice[], json: Json, result: BatchResult): Promise<string | null> {
+async function tryInsert(client: Queryable, slices: readonly ContextSlice[], json: Json, result: BatchResult): Promise<string | null> {
   try {
     await insert(client, slices, json, result);
     return null;
@@ -172,7 +171,7 @@ function split(slices: readonly ContextSlice[]): [ContextSlice[], ContextSlice[]
   return [[{ ...only, messages: only.messages.slice(0, middle), compactions: [], calls: undefined }], [{ ...only, messages: only.messages.slice(middle) }]];
 }
 
-async function insert(client: Client, slices: readonly ContextSlice[], json: Json, result: BatchResult): Promise<void> {
+async function insert(client: Queryable, slices: readonly ContextSlice[], json: Json, result: BatchResult): Promise<void> {
   const messages = messageColumns(slices, json.messages);
   const facts = await messageFacts(slices.flatMap(({ context, state, messages: own }) => own.map(({ seq, body, rowHead }) => ({ context, seq, body, rowHead, origin: state }))));
   const labels = JSON.stringify(slices.map(labelRow));

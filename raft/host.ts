@@ -296,6 +296,12 @@ export class RaftHost {
     return this.#replicas.get(group)?.raft.isLeader ?? false;
   }
 
+  /** The term in which this node leads `group`; else null. */
+  termLed(group: GroupId): number | null {
+    const raft = this.#replicas.get(group)?.raft;
+    return raft?.isLeader === true ? raft.term : null;
+  }
+
   /** The known leader of `group`; 0: none. */
   leader(group: GroupId): ReplicaId {
     return this.#replicas.get(group)?.raft.leader ?? 0;

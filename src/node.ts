@@ -4,17 +4,17 @@ import type { Duplex } from 'node:stream';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyInstance } from 'fastify';
-import { ColdReads, type Archive } from '../archiver/index.ts';
+import { ColdReads } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
 import { Storage, type StorageOptions } from './storage/index.ts';
-import { COLD_FORMAT, newestImage } from './contexts/index.ts';
+import { newestImage, POSITION_FORMAT } from './contexts/index.ts';
 import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { Bill, ContextService, DailySpend, Indexes, Listing, LongReads, messageExporter, Recall, Search, Tenants } from './service/index.ts';
 import { StreamServer } from './streams/index.ts';
-import { CompactionWebhook, Cooling, coolingReport, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle } from './jobs/index.ts';
+import { CompactionWebhook, Cooling, coolingReport, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle, type NodeArchive } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
 import type { Gateway } from './gateway/index.ts';
 import { Connections, Listener, buildApp, buildPeerApp, connectionPlaces } from './http/index.ts';
@@ -227,11 +227,11 @@ export class Node {
     const { connections, backups, webhook, erasure, expiredRows, sweeper, expiry, cooling, archive } = this.services;
     await cluster.closeMembership();
     await webhook?.close();
-    await Promise.all([erasure.close(), expiredRows.job.close(), sweeper.job.close(), expiry.close(), cooling?.close()]);
+    // With the archive, because that cancels the statements for which the jobs may wait.
+    await Promise.all([erasure.close(), expiredRows.job.close(), sweeper.job.close(), expiry.close(), cooling?.close(), archive?.close()]);
     await backups.close();
     await cluster.closeLinks();
     connections.destroyUpgraded();
-    await archive?.close();
     cluster.host.stop();
     await this.services.unbilled?.close();
     await this.base.indexes.close();
@@ -288,7 +288,7 @@ async function openAccess({ config, logger, metrics, identity }: Base, { keys, v
 }
 
 /** Step 3: the service room, streams and background jobs. */
-function buildServices({ config, logger, metrics, storage, identity, prices, indexes }: Base, cluster: ClusterNode, archive: Archive | null, openModels: OpenModels | null) {
+function buildServices({ config, logger, metrics, storage, identity, prices, indexes }: Base, cluster: ClusterNode, { archive, archiveControl }: NodeArchive, openModels: OpenModels | null) {
   const { host, router, links: network, machine, clock, view } = cluster;
   const leads = (group: number): boolean => host.isLeader(group) && cluster.formats.isOpen;
   const now = (): number => clock.now();
@@ -303,7 +303,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const bill = new Bill({ rows: storage, indexes, router, network, prices, timeoutMs });
   const listing = new Listing({ rows: storage, indexes, bill, cold, router, network, timeoutMs });
-  const tenants = new Tenants({ rows: storage, indexes, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), isArchiveUnusable: () => archive?.flushes.isUnusable === true, timeoutMs });
+  const tenants = new Tenants({ rows: storage, indexes, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), isArchiveUnusable: () => archiveControl.isUnusable, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const recall = new Recall({ scanner: store.scanner, listing, ingest });
   const shares = new Shares(config.tenantLimits);
@@ -339,19 +339,19 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
     timeoutMs,
   });
   const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: { contexts: indexes.withWork, get: (...row) => storage.get(...row) }, leads, counters: metrics.notices, logger, now, random: Math.random });
-  const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archive?.reader ?? null, logger });
-  const expiredRows = new ExpiredRows({ leads, storage, router, archive: archive?.reader ?? null, logger });
-  const sweeper = new Sweeper({ host, storage, router, erasure, archive: archive?.reader ?? null, logger, now });
+  const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archiveControl, logger });
+  const expiredRows = new ExpiredRows({ leads, storage, router, archive: archiveControl, logger });
+  const sweeper = new Sweeper({ host, storage, router, erasure, archive: archiveControl, logger, now });
   const expiry = new Expiry({ host, storage, indexes, router, logger, now });
-  const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, thaws: store.thaws, idle: indexedIdle(storage, indexes), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
+  const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, checkArchive: () => archive.check(), thaws: store.thaws, idle: indexedIdle(storage, indexes), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
   const { summaries = null, gateway = null, unbilled = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
   const dailySpend = new DailySpend({ bill, unbilled: () => unbilled?.values() ?? [], logger, now });
-  const reportArchive = () => archive?.flushes.job.reportWith(cooling?.job) ?? jobOff('archive');
+  const reportArchive = () => archiveControl.jobReport(cooling?.job);
   const jobs = () => [reportArchive(), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth(indexes.job)];
   metrics.jobsFrom(jobs);
   const reportCooling = () => coolingReport({
     counts: host.groups().map((group) => indexes.counts(group)),
-    followsDisk: config.coldAfterMs === null && router.hasFormat(COLD_FORMAT),
+    followsDisk: config.coldAfterMs === null && router.hasFormat(POSITION_FORMAT),
     archive: reportArchive(),
     disk: storage.stats(),
   });
@@ -364,7 +364,6 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
       if (event.type === 'call_lost' && leads(group)) metrics.modelCalled({ model: event.model, status: 'lost', inputTokens: 0, cachedTokens: 0, outputTokens: 0, firstTokenMs: null });
       if ((event.type === 'purged' || event.type === 'erasing' || event.type === 'hastened') && leads(group)) erasure.check(group);
       if (event.type === 'purged' && leads(group)) expiredRows.check(group);
-      if (event.type === 'hastened' && leads(group)) archive?.repair?.checkPurged(event.context);
       if (event.type === 'purged') webhook?.cancel(event.context);
       if (event.type !== 'context' || event.compactionTriggered === undefined || !leads(group)) return;
       webhook?.notify(group, { context: event.context, version: event.version, usedTokens: event.usedTokens, tokenBudget: event.compactionTriggered.tokenBudget });
@@ -394,7 +393,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
       expiry.open();
       cooling?.open();
       if (cooling !== null) storage.reclaimer.start();
-      archive?.flushes.start(clusterId);
+      archive?.start(clusterId);
     },
     halted: () => {
       // Nothing is applied here any more, and clients would not notice.
@@ -403,7 +402,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
       connections.announceClose();
     },
   });
-  return { connections, ingest, longReads, archive, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
+  return { connections, ingest, longReads, archive, archiveControl, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
 }
 
 type OpenModels = (parts: Omit<Models.Parts, 'unbilled'> & Pick<Base, 'metrics'>) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway; readonly unbilled: Models.UnbilledCalls };

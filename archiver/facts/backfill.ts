@@ -9,10 +9,9 @@
  * Messages are read from the archive, since they may be trimmed. Calls and labels come from the node.
  */
 import { setImmediate } from 'node:timers/promises';
-import type { Client } from 'pg';
 import type { ContextSlice } from '../backlog.ts';
 import type { ArchiveOptions } from '../options.ts';
-import { isBlocked } from '../postgres.ts';
+import { isBlocked, type Queryable } from '../postgres.ts';
 import { eraseCallsBefore } from '../model-calls.ts';
 import { writeBatch } from '../writer.ts';
 import { fillMessages, type UnfilledRange } from './fill-messages.ts';
@@ -82,7 +81,7 @@ export class Backfill {
   }
 
   /** False if this node has nothing more to do for now. Throws errors of Postgres. */
-  async step(client: Client): Promise<boolean> {
+  async step(client: Queryable): Promise<boolean> {
     if (this.#pass !== null) return this.#fillNext(client, this.#pass);
     const [progress] = (await client.query<Progress>(PROGRESS)).rows;
     if (progress === undefined) return false;
@@ -100,7 +99,7 @@ export class Backfill {
     return false;
   }
 
-  async #fillNext(client: Client, pass: Pass): Promise<boolean> {
+  async #fillNext(client: Queryable, pass: Pass): Promise<boolean> {
     const { backlog } = this.#options;
     const bounds = [pass.afterId, pass.lastId];
     const { rows } = await client.query<UnfilledRange & { id: number }>(NEXT_RANGES, bounds);
@@ -123,7 +122,7 @@ export class Backfill {
   }
 
   /** Flushes the labels and calls again. */
-  async #fillContexts(client: Client, contexts: ReadonlySet<string>): Promise<void> {
+  async #fillContexts(client: Queryable, contexts: ReadonlySet<string>): Promise<void> {
     const { backlog } = this.#options;
     const batch: ContextSlice[] = [];
     let calls = 0;
@@ -144,7 +143,7 @@ export class Backfill {
   }
 
   /** An earlier release that clears a context deletes only from `model_calls`. */
-  async #eraseCleared(client: Client, contexts: ReadonlySet<string>): Promise<void> {
+  async #eraseCleared(client: Queryable, contexts: ReadonlySet<string>): Promise<void> {
     for (const context of contexts) {
       const { clearedVersion: version = 0, restored } =
         this.#options.backlog.stateOf(context) ?? {};
@@ -153,7 +152,7 @@ export class Backfill {
     }
   }
 
-  async #checkTenants(client: Client): Promise<void> {
+  async #checkTenants(client: Queryable): Promise<void> {
     const { rows } = await client.query<{ name: string }>(FORMER_TENANT_SCHEMAS);
     this.#hasCheckedTenants = true;
     if (rows.length === 0) return;
@@ -164,7 +163,7 @@ export class Backfill {
     );
   }
 
-  async #switchViews(client: Client): Promise<void> {
+  async #switchViews(client: Queryable): Promise<void> {
     const { config, log } = this.#options;
     if (!config.migrateOnBoot) {
       const advice = 'the archive has its former views; start one node with MIGRATE_ON_BOOT=true';

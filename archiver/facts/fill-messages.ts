@@ -1,5 +1,5 @@
 /** Reads archived messages back, and writes their facts. No lock is held between the statements. */
-import type { Client } from 'pg';
+import type { Queryable } from '../postgres.ts';
 import type { ForkOrigin } from '../../src/contexts/records/index.ts';
 import { columnsOf } from '../parameters.ts';
 import { factColumns, insertTools, messageFacts, type SourceMessage } from './messages.ts';
@@ -46,7 +46,7 @@ WITH unchanged AS (
 ${insertTools('$5', 'unchanged')}`;
 
 export async function fillMessages(
-  client: Client,
+  client: Queryable,
   ranges: readonly UnfilledRange[],
   originOf: (context: string) => ForkOrigin | undefined,
 ): Promise<void> {

@@ -1,15 +1,13 @@
-/** The connection over which a node stores images, and deletes those that are outdated. */
-import type pg from 'pg';
-import type { ContextHeader } from '../../src/contexts/records/index.ts';
-import { Connector } from '../connection.ts';
+/** Stores images, and deletes those that are outdated. */
+import { groupOf } from '../../src/base/constants.ts';
 import type { ArchiveOptions } from '../options.ts';
-import type { OwnerCheck } from '../setup-checks.ts';
+import type { Written } from '../positions/group-writer.ts';
+import type { Queryable } from '../postgres.ts';
+import { provedClient, type PostgresWriters } from '../proved-client.ts';
 import type { ImageName } from './image.ts';
-import { archivedAmong } from './losses.ts';
 import { deleteImage } from './queries.ts';
 import { writeImages, type NewImage } from './writer.ts';
 
-const STATEMENT_MS = 30_000;
 /** So long a backup without the archive still matches it, and a replica that lags finds its image. */
 const OUTDATED_KEPT = '1 day';
 const PAGE = 500;
@@ -22,90 +20,61 @@ SELECT context_id AS context, image::float8 FROM fastpaca_images i
 WHERE outdated_at < now() - interval '${OUTDATED_KEPT}' AND (context_id, image) > ($1, $2)
 ORDER BY context_id, i.image LIMIT ${PAGE}`;
 
-interface IdleContext {
-  readonly context: string;
-  readonly header: ContextHeader;
+/** An image that Postgres has committed. Its rows may leave the nodes once `written` is settled. */
+export interface StoredImage extends ImageName {
+  readonly written: Written;
+}
+
+interface ImageStoreOptions {
+  readonly reads: Queryable;
+  readonly writers: PostgresWriters;
+  readonly backlog: Pick<ArchiveOptions['backlog'], 'stateOf'>;
 }
 
 export class ImageStore {
-  readonly #connector: Connector;
-  readonly #backlog: ArchiveOptions['backlog'];
-  readonly #checkOwner: OwnerCheck;
-  readonly #closing = new AbortController();
-  #client: pg.Client | null = null;
+  readonly #options: ImageStoreOptions;
 
-  constructor(
-    { config, backlog }: Pick<ArchiveOptions, 'config' | 'backlog'>,
-    checkOwner: OwnerCheck,
-  ) {
-    this.#connector = new Connector(config, { role: 'writer', statementMs: STATEMENT_MS });
-    this.#backlog = backlog;
-    this.#checkOwner = checkOwner;
+  constructor(options: ImageStoreOptions) {
+    this.#options = options;
   }
 
-  /**
-   * Checks the archive, lets `begin` make the images of those contexts that it can take, and stores
-   * them. All that uses one connection, which a failover ends. Throws ArchiveSetupError, and errors of Postgres.
-   */
+  /** The groups that can store images now. */
+  writableGroups(): ReadonlySet<number> {
+    return new Set(this.#options.writers.ready().keys());
+  }
+
+  /** Lets `begin` make the images of these contexts, and stores them. Throws StaleProof, and errors of Postgres. */
   async store(
-    contexts: readonly IdleContext[],
+    contexts: readonly string[],
     begin: (context: string) => Promise<NewImage | null>,
-  ): Promise<ImageName[]> {
-    return this.#connected(async (client) => {
-      const isFilling = (await client.query(IS_FILLING)).rows.length > 0;
-      const ready = isFilling ? [] : await archivedAmong(client, contexts);
-      const images = await Promise.all(ready.map(({ context }) => begin(context)));
-      return writeImages(
-        client,
-        images.filter((image) => image !== null),
-      );
+  ): Promise<StoredImage[]> {
+    const { reads, writers } = this.#options;
+    if ((await reads.query(IS_FILLING)).rows.length > 0) return [];
+    const groups = new Set(contexts.map(groupOf));
+    const own = new Map([...writers.ready()].filter(([group]) => groups.has(group)));
+    const begun = await Promise.all(contexts.filter((id) => own.has(groupOf(id))).map(begin));
+    const images = begun.filter((image) => image !== null);
+    if (images.length === 0) return [];
+    const names = await writeImages(provedClient(writers, [...own.values()]), images);
+    return names.flatMap((name) => {
+      const written = own.get(groupOf(name.context))?.written();
+      return written === undefined ? [] : { ...name, written };
     });
   }
 
   /** Deletes the outdated images of the contexts led here. After a restore, a header may name one again. */
   async deleteOutdated(): Promise<void> {
-    const hasImages = [...this.#backlog.newestImages().values()].some((image) => image > 0);
-    if (hasImages) await this.#connected((client) => this.#deleteOutdated(client));
-  }
-
-  async #deleteOutdated(client: pg.Client): Promise<void> {
-    const isOwn = this.#backlog.fillShare();
+    const { reads, writers, backlog } = this.#options;
     for (let after = { context: '', image: 0 }; ;) {
-      const { rows } = await client.query<typeof after>(OUTDATED, [after.context, after.image]);
+      const { rows } = await reads.query<typeof after>(OUTDATED, [after.context, after.image]);
       for (const found of rows) {
         after = found;
-        if (!(await isOwn(found.context))) continue;
-        if (this.#backlog.stateOf(found.context)?.cold?.image === found.image) continue;
-        await deleteImage(client, found);
+        const writer = writers.of(groupOf(found.context));
+        if (writer?.repair !== null) continue;
+        if (backlog.stateOf(found.context)?.cold?.image === found.image) continue;
+        await writers.transact([writer], (client) => deleteImage(client, found));
       }
       if (rows.length < PAGE) return;
     }
-  }
-
-  /** Also ends a statement that is under way. */
-  close(): void {
-    this.#closing.abort();
-    this.#disconnect();
-  }
-
-  async #connected<T>(work: (client: pg.Client) => Promise<T>): Promise<T> {
-    try {
-      const client = (this.#client ??= await this.#connect());
-      await this.#checkOwner(client);
-      return await work(client);
-    } catch (error) {
-      this.#disconnect();
-      throw error;
-    }
-  }
-
-  async #connect(): Promise<pg.Client> {
-    const client = await this.#connector.connect(this.#closing.signal);
-    return client.on('error', () => client === this.#client && this.#disconnect());
-  }
-
-  #disconnect(): void {
-    this.#client?.end().catch(() => undefined);
-    this.#client = null;
   }
 }

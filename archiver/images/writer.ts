@@ -9,17 +9,15 @@
  * The first step locks the context's row. So once an erasure has reached that row, no image of
  * the former content can begin, and the pages of one that it deletes have nothing to belong to.
  */
-import type { Client } from 'pg';
-import { groupOf } from '../../src/base/constants.ts';
 import { incarnationOf, type ContextHeader } from '../../src/contexts/records/index.ts';
 import { columnsOf } from '../parameters.ts';
-import { BY_INDEX, DURABLE } from '../postgres.ts';
+import { BY_INDEX, type Queryable } from '../postgres.ts';
 import { digestOf, encodeImage, type ImageName, type ImageRow } from './image.ts';
 
 /** Compressed pages in one statement; one page may exceed it. */
 const STATEMENT_BYTES = 4 * 1024 * 1024;
 
-export type Queryable = Pick<Client, 'query'>;
+export type { Queryable };
 
 export interface NewImage {
   readonly context: string;
@@ -50,23 +48,20 @@ SELECT p.* FROM unnest($1::text[], $2::int8[], $3::int8[], $4::bytea[]) AS p(id,
   SELECT FROM fastpaca_images i WHERE i.context_id = p.id AND i.image = p.image FOR KEY SHARE) AS begun
 RETURNING ${BY_INDEX}`;
 
-/** Counts the pages, because behind a pooler a crash may have lost some unnoticed. */
+/** Counts the pages, because an erasure may have deleted some. */
 const COMPLETE = `
 WITH completed AS (
   UPDATE fastpaca_images i SET manifest = n.manifest
-  FROM unnest($1::text[], $2::int8[], $3::int8[], $4::int8[], $5::bytea[]) AS n(id, image, raft_group, pages, manifest)
+  FROM unnest($1::text[], $2::int8[], $3::int8[], $4::bytea[]) AS n(id, image, pages, manifest)
   WHERE i.context_id = ANY($1) AND i.context_id = n.id AND i.image = n.image
     AND n.pages = (SELECT count(*) FROM fastpaca_image_pages p WHERE p.context_id = n.id AND p.image = n.image)
-  RETURNING i.context_id, i.image, n.raft_group
+  RETURNING i.context_id, i.image
 ), marked AS (
   INSERT INTO fastpaca_image_marks (context_id, image, mark, seq)
-  SELECT context_id, image, mark, seq FROM json_to_recordset($6) AS m(context text, mark text, seq int8)
+  SELECT context_id, image, mark, seq FROM json_to_recordset($5) AS m(context text, mark text, seq int8)
   JOIN completed ON context_id = m.context
-), counted AS (
-  INSERT INTO fastpaca_newest_images AS old SELECT raft_group, max(image) FROM completed GROUP BY 1 ORDER BY 1
-  ON CONFLICT (raft_group) DO UPDATE SET image = greatest(old.image, excluded.image)
 )
-SELECT context_id AS context, ${DURABLE}, ${BY_INDEX} FROM completed`;
+SELECT context_id AS context, ${BY_INDEX} FROM completed`;
 
 const idOf = ({ context }: { readonly context: string }): Buffer => Buffer.from(context);
 
@@ -90,7 +85,6 @@ export async function writeImages(
   const completed = await contextsOf(client, COMPLETE, [
     columns.texts(idOf),
     columns.integers(({ image }) => image),
-    columns.integers(({ context }) => groupOf(context)),
     columns.integers(({ pages }) => pages),
     columns.bytes(({ manifest }) => manifest),
     JSON.stringify(

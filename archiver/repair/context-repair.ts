@@ -1,20 +1,23 @@
 /**
  * Repair of one context in the archive. It deletes only what the context's own rows prove to be
- * erased. A flush after a rollback hides the gap before it, so all rows are written again.
+ * erased. An archive that an earlier release wrote may have gaps, so all rows are written again.
  */
-import type { Client } from 'pg';
+import type { SeqRanges } from '../../src/base/seq-ranges.ts';
 import {
+  archiveErasure,
+  erasedSeqs,
   incarnationOf,
   isVisible,
+  type ArchiveErasure,
   type ContextHeader,
   type Rows,
 } from '../../src/contexts/records/index.ts';
 import type { ArchiveNode } from '../backlog.ts';
 import { ColdMiss, ColdPages, isStillNeeded } from '../cold-reads.ts';
+import { eraseAll } from '../erasures.ts';
 import { eraseFormerImages, readImage } from '../images/queries.ts';
-import { eraseCallsBefore } from '../model-calls.ts';
 import type { ArchiveOptions } from '../options.ts';
-import { valueOf, type ArchiveReader } from '../reader.ts';
+import type { Queryable } from '../postgres.ts';
 import { writeBatch } from '../writer.ts';
 import { erasedAmong, readSlice, START } from './slices.ts';
 
@@ -25,49 +28,58 @@ SELECT FROM contexts WHERE id = $1 AND incarnation <= $2 AND (status <> 'purged'
   OR EXISTS (SELECT FROM fastpaca_images WHERE context_id = $1)
   OR EXISTS (SELECT FROM model_calls WHERE context_id = $1))`;
 
-export interface RepairOptions extends Pick<ArchiveOptions, 'log' | 'random'> {
+interface ContextRepairOptions extends Pick<ArchiveOptions, 'log'> {
   readonly node: ArchiveNode;
-  readonly reader: ArchiveReader;
 }
 
 export class ContextRepair {
-  readonly #client: Client;
+  readonly #client: Queryable;
   readonly #context: string;
-  readonly #options: RepairOptions;
+  readonly #options: ContextRepairOptions;
 
-  constructor(client: Client, context: string, options: RepairOptions) {
+  constructor(client: Queryable, context: string, options: ContextRepairOptions) {
     this.#client = client;
     this.#context = context;
     this.#options = options;
   }
 
-  /** Whether anything under this id was ever erased or purged. */
-  hasErasures(): boolean {
-    const header = this.#header();
-    return header !== undefined && (header.erasedVersion > 0 || incarnationOf(header) > 0);
-  }
-
-  /** True if the context is purged, and the archive had something of it. */
-  async erasePurged(): Promise<boolean> {
-    const header = this.#header();
-    // An unfinished fork was never archived, so rows with its id are not its own.
-    if (header?.status !== 'purged' || header.forkedFrom !== null) return false;
-    const purgedAt = incarnationOf(header);
-    const { rows } = await this.#client.query(HAS_REMAINS, [this.#context, purgedAt]);
-    if (rows.length === 0) return false;
-    valueOf(await this.#options.reader.erase(this.#context, purgedAt));
-    return true;
-  }
-
   /** Yields after each slice. */
-  async *rewrite(): AsyncGenerator<void> {
-    const { node, reader, log } = this.#options;
-    const context = this.#context;
+  async *run(): AsyncGenerator<void> {
     const header = this.#header();
-    if (!isVisible(header)) return;
+    if (header === undefined) return;
     const incarnation = incarnationOf(header);
+    // An unfinished fork was never archived, so rows with its id are not its own.
+    if (!isVisible(header) && header.forkedFrom !== null) return;
+    // An unfinished restore follows a purge.
+    const purgedAt = header.status === 'copying' ? header.createdAt : incarnation;
+    if (!isVisible(header)) return await this.#erasePurged(purgedAt);
     // The life before a restore was purged.
-    if (incarnation > 0) valueOf(await reader.erase(context, incarnation - 1));
+    if (incarnation > 0) await this.#erasePurged(incarnation - 1);
+    await this.#repeatErasures(header);
+    yield* this.#rewrite(incarnation);
+  }
+
+  async #erasePurged(purgedAt: number): Promise<void> {
+    const context = this.#context;
+    const { rows } = await this.#client.query(HAS_REMAINS, [context, purgedAt]);
+    if (rows.length > 0)
+      await this.#erase([archiveErasure('context', { context, incarnation: purgedAt })]);
+  }
+
+  /** Needs no row of an image, which may be lost. */
+  async #repeatErasures(header: ContextHeader): Promise<void> {
+    if (header.erasedVersion === 0) return;
+    const context = this.#context;
+    const incarnation = incarnationOf(header);
+    await this.#eraseMessages(erasedSeqs(this.#options.node.rowsOf(context), context), incarnation);
+    const upto = header.clearedVersion;
+    await this.#erase([archiveErasure('calls', { context, incarnation, upto })]);
+    await eraseFormerImages(this.#client, context, header);
+  }
+
+  async *#rewrite(incarnation: number): AsyncGenerator<void> {
+    const { node, log } = this.#options;
+    const context = this.#context;
     const prices = await node.prices();
     for (let from = START; ;) {
       const pages = new ColdPages();
@@ -81,29 +93,29 @@ export class ContextRepair {
           { type: 'archive_rejected', context_id: context, reason },
           'archive rejected the repair of a context',
         );
-      // After the write, which an erasure may have overtaken.
+      // Earlier releases kept no list of erased messages.
       const seqs = [from.seq, found.end.seq];
       const erased = await this.#read(pages, incarnation, (rows) =>
         erasedAmong(rows, context, seqs),
       );
       if (erased === null) return;
-      for (let i = 0; i < erased.length; i += 2) {
-        const range = { from: erased[i] ?? 0, to: (erased[i + 1] ?? 0) - 1, incarnation };
-        valueOf(await reader.eraseMessages(context, range, node.renderMessage));
-      }
-      if (found.isLast) return await this.#eraseCallsAndImages();
+      await this.#eraseMessages(erased, incarnation);
+      if (found.isLast) return;
       from = found.end;
       yield;
     }
   }
 
-  async #eraseCallsAndImages(): Promise<void> {
-    const context = this.#context;
-    const header = this.#header();
-    if (!isVisible(header) || header.erasedVersion === 0) return;
-    const cleared = { context, version: header.clearedVersion, incarnation: incarnationOf(header) };
-    await eraseCallsBefore(this.#client, cleared);
-    await eraseFormerImages(this.#client, context, header);
+  async #eraseMessages(seqs: SeqRanges, incarnation: number): Promise<void> {
+    for (let i = 0; i < seqs.length; i += 2) {
+      const range = { from: seqs[i] ?? 0, upto: (seqs[i + 1] ?? 0) - 1 };
+      const life = { context: this.#context, incarnation };
+      await this.#erase([archiveErasure('messages', { ...life, ...range })]);
+    }
+  }
+
+  #erase(erasures: readonly ArchiveErasure[]): Promise<void> {
+    return eraseAll(this.#client, erasures, this.#options.node.renderMessage);
   }
 
   /** Null if this life of the context has ended, or its image is lost. */
@@ -112,7 +124,7 @@ export class ContextRepair {
     incarnation: number,
     read: (rows: Rows) => T,
   ): Promise<T | null> {
-    const { node, log } = this.#options;
+    const { node } = this.#options;
     const context = this.#context;
     for (;;) {
       const header = this.#header();
@@ -124,14 +136,9 @@ export class ContextRepair {
         const { need } = error;
         const part = await readImage(this.#client, need, need);
         if (part !== null) pages.image.add(need.digest, need.from, part);
-        else if (isStillNeeded(node.rowsOf(context), context, need)) break;
+        else if (isStillNeeded(node.rowsOf(context), context, need)) return null;
       }
     }
-    log.error(
-      { type: 'context_lost', context_id: context },
-      'a cold context is lost, and cannot be repaired',
-    );
-    return null;
   }
 
   #header(): ContextHeader | undefined {

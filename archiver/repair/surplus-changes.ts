@@ -162,7 +162,9 @@ async function* compactionChanges(compared: Compared): AsyncGenerator<Change> {
   const differs = (rows: Rows, { version, stampMs }: ArchivedCompaction): boolean =>
     decodeCompaction(rows.get('compaction', context, version))?.stampMs !== stampMs;
   for (let after: number | undefined = -1; after !== undefined;) {
-    const page: ArchivedCompaction[] = (await db.query(COMPACTIONS, [context, after])).rows;
+    const page: ArchivedCompaction[] = (
+      await db.query<ArchivedCompaction>(COMPACTIONS, [context, after])
+    ).rows;
     const surplus = await surplusAmong(page, compared, differs);
     const versions = surplus.map(({ version }) => version);
     if (versions.length > 0)
@@ -204,7 +206,7 @@ async function* callChanges(compared: Compared): AsyncGenerator<Change> {
     return own.stampMs !== stampMs || tokensOf(own.usage) < tokens;
   };
   for (let after: number[] | undefined = [-1, 0]; after !== undefined;) {
-    const page: ArchivedCall[] = (await db.query(CALLS, [context, ...after])).rows;
+    const page: ArchivedCall[] = (await db.query<ArchivedCall>(CALLS, [context, ...after])).rows;
     const surplus = await surplusAmong(page, compared, differs);
     const keys = [surplus.map(({ version }) => version), surplus.map(({ ordinal }) => ordinal)];
     if (surplus.length > 0)

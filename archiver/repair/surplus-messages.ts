@@ -77,7 +77,7 @@ export async function* messageChanges(compared: Compared): AsyncGenerator<Change
   const { db, context, isForeign } = compared;
   const upto = isForeign ? 0 : compared.seq;
   for (let after: number | undefined = 0; after !== undefined;) {
-    const page: Found[] = (await db.query(MESSAGES, [context, after, upto])).rows;
+    const page: Found[] = (await db.query<Found>(MESSAGES, [context, after, upto])).rows;
     const { deleted, removals, edits } =
       (await readOwn(compared, (rows) => planOf(page, compared, rows))) ??
       planOf(page, compared, null);

@@ -10,8 +10,10 @@ import {
 } from '../../archiver/index.ts';
 import { decoded } from '../base/codec.ts';
 import {
+  archiveState,
   CostRows,
   decodeCompaction,
+  newestImage,
   quotedId,
   Removals,
   type CompactionRecord,
@@ -78,9 +80,9 @@ export class ArchiveBatch {
     await this.#added(1, page.bytes.length);
   }
 
-  /** The nodes take an archive with a lower number for one that was rolled back. */
-  async setNewestImage(group: number, image: number): Promise<void> {
-    if (image > 0) await this.#archive.setNewestImage(group, image);
+  /** Call it once for each group, with the rows of its snapshot. */
+  setPosition(group: number, rows: Rows): Promise<void> {
+    return this.#archive.setPosition(group, archiveState(rows).acked, newestImage(rows));
   }
 
   async flush(): Promise<void> {

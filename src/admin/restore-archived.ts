@@ -10,12 +10,15 @@ import type { GroupId } from '../../raft/types.ts';
 import { decoded } from '../base/codec.ts';
 import {
   apply,
+  archiveState,
+  archiveStateWrite,
   decodeConfig,
   decodeHeader,
   encodeHeader,
   isCold,
   isTrimmed,
   isVisible,
+  journalWrite,
   listing,
   markedAnswers,
   newestImage,
@@ -99,7 +102,7 @@ export class ArchivedRestore {
         await batch.addRow(image?.rows ?? stored, record);
       }
     }
-    await batch.setNewestImage(this.#group, newestImage(stored));
+    await batch.setPosition(this.#group, stored);
   }
 
   async toDisk(): Promise<void> {
@@ -112,6 +115,9 @@ export class ArchivedRestore {
     // A later, empty archive has lost nothing.
     if (newestImage(this.#stored) > 0)
       await this.#put([{ table: 'newestImage', context: '', key: '', value: null }]);
+    const { acked, firstKey, endKey } = archiveState(this.#stored);
+    for (let key = firstKey; key < endKey; key++) await this.#put([journalWrite(key, null)]);
+    if (acked.term > 0) await this.#put([archiveStateWrite(null)]);
     for await (const { context, header } of visibleContexts(this.#storage, this.#group)) {
       if (isCold(header)) throw new Error(`${quotedId(context)} has not returned from its image`);
       const value = encodeHeader(unarchivedHeader(header));

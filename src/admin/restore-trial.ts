@@ -23,7 +23,7 @@ const NO_ARCHIVE = {
   begin: async () => undefined,
   write: async () => undefined,
   writePages: async () => undefined,
-  setNewestImage: async () => undefined,
+  setPosition: async () => undefined,
   assign: async () => undefined,
   close: async () => undefined,
 };

@@ -91,13 +91,13 @@ export class ClusterNode {
   readonly membership: Membership;
   readonly router: Router;
   readonly sender: SnapshotSender;
+  readonly topologyMachine: TopologyMachine;
   readonly view: TopologyView;
   private readonly options: ClusterNodeOptions;
   /** This node as the table should have it. */
   private readonly self: Member;
   private readonly turn = new Turn();
   private readonly ticker: Ticker;
-  private readonly topologyMachine: TopologyMachine;
   private readonly receiver: SnapshotReceiver;
   private readonly statuses: PeerStatuses;
   private readonly recorder: Recorder;

@@ -37,6 +37,8 @@ export interface TlsConfig {
   readonly clientAuth: 'none' | 'require';
 }
 
+const GRACE_MS = 60_000;
+
 type ArchiverConfig = ArchiveOptions['config'];
 
 const MiB = 1024 * 1024;
@@ -102,7 +104,8 @@ export const VARIABLES = {
   FASTPACA_ARCHIVER_ENABLED: { defaultText: 'false', meaning: 'Archive messages to Postgres, and read old messages from there.' },
   DATABASE_URL: { defaultText: '', meaning: 'Postgres URL of the archive. Required if the archive is enabled, else ignored.', isSecret: true },
   FASTPACA_POSTGRES_URL: { defaultText: '', meaning: 'Overrides DATABASE_URL.', isSecret: true },
-  DB_POOL_SIZE: { defaultText: '10', meaning: 'Postgres connections per node, at least 2: one writes, the others read.' },
+  DB_POOL_SIZE: { defaultText: '10', meaning: 'Postgres connections per node, at least 2. Half of them write, but no more than three, and the others read.' },
+  FASTPACA_ARCHIVE_GRACE_MS: { defaultText: '', meaning: 'Time for which the nodes keep their copy of what Postgres has committed, and so what a failover may lose without harm. Unset: 60000, or FASTPACA_COLD_AFTER_MS if that is less.' },
   FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: { defaultText: '5000', meaning: 'Pause between archive flushes.' },
   FASTPACA_ARCHIVER_BATCH_SIZE: { defaultText: '5000', meaning: 'Maximum number of messages per archive flush.' },
   MIGRATE_ON_BOOT: { defaultText: 'true', meaning: 'Create and upgrade the tables of the archive at start.' },
@@ -335,6 +338,7 @@ function archiverConfig(from: Reader, env: Readonly<Record<string, string | unde
   const settings = {
     poolSize: from.integer('DB_POOL_SIZE', 1, 1000),
     flushIntervalMs: from.integer('FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS', 10, 3_600_000),
+    graceMs: graceMs(from),
     batchSize: from.integer('FASTPACA_ARCHIVER_BATCH_SIZE', 1, 100_000),
     migrateOnBoot: from.boolean('MIGRATE_ON_BOOT'),
   };
@@ -580,4 +584,10 @@ function coldAfterMs(from: Reader): number | null {
   const ms = from.integer('FASTPACA_COLD_AFTER_MS', 0);
   if (ms > 0 && ms < 1000) throw from.bad('FASTPACA_COLD_AFTER_MS', '0 for never, or at least 1000');
   return ms;
+}
+
+function graceMs(from: Reader): number {
+  // A forgotten id may be used again after two days, and no flush of its former life may wait so long.
+  if (from.given('FASTPACA_ARCHIVE_GRACE_MS') !== null) return from.integer('FASTPACA_ARCHIVE_GRACE_MS', 0, 86_400_000);
+  return Math.min(GRACE_MS, coldAfterMs(from) || GRACE_MS);
 }

@@ -1,14 +1,24 @@
 /** Connects the archive to this node: its groups, rows and proposals. */
-import { Backlog, openArchive, type Archive, type ArchiveNode } from '../../archiver/index.ts';
+import { Backlog, openArchive, type Archive, type ArchiveCluster, type ArchiveNode } from '../../archiver/index.ts';
 import type { ClusterNode, NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
-import { FACTS_FORMAT, newestImage } from '../contexts/index.ts';
+import { decodeHeader, FACTS_FORMAT, isVisible, POSITION_FORMAT } from '../contexts/index.ts';
 import { policyText, Prices, renderMessage, type Indexes } from '../service/index.ts';
+import type { Storage } from '../storage/index.ts';
+import { encodeDocument } from '../transport/index.ts';
+import { ArchiveControl } from './archive-control.ts';
+import { ArchivePeers } from './archive-peers.ts';
 
-/** null where no archive is configured; nothing of Postgres is loaded then. */
-export async function openNodeArchive({ config, storage, metrics, logger, prices, indexes }: NodeParts & { readonly prices: OwnPrices; readonly indexes: Indexes }, { host, machine, router }: ClusterNode): Promise<Archive | null> {
-  if (config.archiver === null) return null;
+const PAGE = 1000;
+
+export interface NodeArchive {
+  /** null where no archive is configured; nothing of Postgres is loaded then. */
+  readonly archive: Archive | null;
+  readonly archiveControl: ArchiveControl;
+}
+
+export async function openNodeArchive({ config, storage, metrics, logger, identity, prices, indexes }: NodeParts & { readonly prices: OwnPrices; readonly indexes: Indexes }, { host, machine, router, links, view, clock, topologyMachine }: ClusterNode): Promise<NodeArchive> {
   const node: ArchiveNode = {
     storage,
     withWork: indexes.withWork,
@@ -16,7 +26,8 @@ export async function openNodeArchive({ config, storage, metrics, logger, prices
     rowsOf: (context) => machine.rowsOf(context),
     groups: () => host.groups().filter((group) => group !== TOPOLOGY_GROUP),
     leads: (group) => host.isLeader(group),
-    newestImage: (group) => newestImage(machine.rows(group)),
+    termLed: (group) => host.termLed(group),
+    groupRows: (group) => machine.rows(group),
     hosts: (group) => router.hosts(group),
     catchUp: (group) => router.barrier(group).catch(() => false),
     isUpgraded: () => router.hasFormat(FACTS_FORMAT),
@@ -27,5 +38,29 @@ export async function openNodeArchive({ config, storage, metrics, logger, prices
     tailKeep: config.tailKeep,
     trimmed: metrics.archive.trimmed,
   };
-  return openArchive({ config: config.archiver, backlog: new Backlog(node), metrics: metrics.archive, log: logger, random: Math.random }, node);
+  const peers = new ArchivePeers(links, () => [...view.members().keys()].filter((name) => name !== identity.name));
+  const cluster: ArchiveCluster = {
+    hasPositions: () => router.hasFormat(POSITION_FORMAT),
+    record: () => topologyMachine.archiveRecord(),
+    catchUp: () => node.catchUp(TOPOLOGY_GROUP),
+    propose: (command) => router.propose(TOPOLOGY_GROUP, encodeDocument(command), 'essential').then((reply) => (reply as { ok: boolean }).ok, () => false),
+    askMembers: () => [...peers.ask().values()],
+    hasArchivedContexts: () => hasArchivedContexts(storage, node.groups().filter(node.hosts)),
+    now: () => clock.now(),
+  };
+  const archive = config.archiver && (await openArchive({ config: config.archiver, backlog: new Backlog(node), metrics: metrics.archive, log: logger, random: Math.random }, node, cluster));
+  return { archive, archiveControl: new ArchiveControl({ self: identity.name, archive, cluster, peers }) };
+}
+
+async function hasArchivedContexts(storage: Pick<Storage, 'contexts'>, groups: readonly number[]): Promise<boolean> {
+  for (const group of groups) {
+    for (let from = {}; ; ) {
+      const page = await storage.contexts(group, { ...from, limit: PAGE });
+      const headers = page.map(({ header }) => decodeHeader(header) ?? undefined);
+      if (headers.some((header) => isVisible(header) && header.archivedRevision >= 0)) return true;
+      if (page.length < PAGE) break;
+      from = { after: page.at(-1)?.context };
+    }
+  }
+  return false;
 }

@@ -1,17 +1,21 @@
 /**
  * Makes idle contexts cold, in the groups that this node leads (src/contexts/records/cold.ts). Each
- * command checks its phase, so this job keeps nothing, and a new leader takes up what it left.
+ * command checks its phase. The images that wait for the grace are only in memory: a new leader
+ * makes them again, and takes up whatever else this one has left.
  */
 import {
   errorText,
   publicText,
+  StaleProof,
   type Archive,
   type ImageKey,
   type ImageName,
   type ImageRow,
   type NewImage,
+  type StoredImage,
 } from '../../archiver/index.ts';
 import { groupOf } from '../base/constants.ts';
+import { inTurns } from '../base/in-turns.ts';
 import { Job, type JobLog } from '../base/job.ts';
 import type { ClusterNode } from '../cluster/index.ts';
 import {
@@ -23,6 +27,7 @@ import {
   isCold,
   markedAnswers,
   mayCool,
+  POSITION_FORMAT,
   type ColdHeader,
   type Command,
   type Reply,
@@ -43,13 +48,24 @@ const BATCH_CONTEXTS = 64;
 const FIRST_BATCH_CONTEXTS = 4;
 /** Bytes of a row in LevelDB besides its value: the unshared end of its key, lengths, checksum. */
 const ROW_OVERHEAD_BYTES = 24;
+/** Bounds the memory of the images that wait for the grace. */
+const WAITING_ROWS_MAX = 500_000;
+/** Pause before a context whose image the archive did not take is tried again. */
+const REFUSED_MS = 10_000;
 
 type SizedKey = ImageKey & { readonly bytes: number };
+
+/** An image that Postgres has, and the rows that leave after the grace. */
+interface Waiting extends StoredImage {
+  readonly keys: readonly SizedKey[];
+}
 
 export interface CoolingOptions {
   readonly storage: Pick<Storage, 'get' | 'allRows' | 'markDiverged'>;
   readonly router: Pick<Router, 'propose' | 'hasFormat'>;
-  readonly images: Pick<Archive['images'], 'store' | 'deleteOutdated' | 'close'>;
+  readonly images: Pick<Archive['images'], 'store' | 'writableGroups' | 'deleteOutdated'>;
+  /** Throws unless Postgres answers, and has this cluster's archive. Needs no quorum. */
+  readonly checkArchive: () => Promise<void>;
   readonly thaws: Thaws;
   readonly idle: IdleContexts;
   /** The groups led here whose contexts are to cool now. Asked again before each batch. */
@@ -66,8 +82,12 @@ export class Cooling {
   readonly job: Job;
   readonly #options: CoolingOptions;
   #outdatedDueAt = performance.now() + RETRY_MS;
-  /** Bytes that have left in this pass. */
-  #passBytes = 0;
+  /** By context, the oldest first. */
+  readonly #waiting = new Map<string, Waiting>();
+  /** Of all that wait. */
+  readonly #waitingSize = { rows: 0, bytes: 0 };
+  /** Retry times by context. */
+  readonly #refused = new Map<string, number>();
 
   constructor(options: CoolingOptions) {
     this.#options = options;
@@ -79,7 +99,6 @@ export class Cooling {
   }
 
   close(): Promise<void> {
-    this.#options.images.close();
     return this.job.close();
   }
 
@@ -92,6 +111,7 @@ export class Cooling {
         this.job.succeeded();
       } catch (error) {
         if (this.job.isClosed) return;
+        if (error instanceof StaleProof) continue;
         this.job.failed(`conversations cannot become cold: ${publicText(error)}`);
         const fields = { type: 'cooling_failed', reason: errorText(error) };
         this.#options.logger.warn(fields, 'idle conversations stay on the nodes, will retry');
@@ -102,64 +122,107 @@ export class Cooling {
 
   /** A halted node has room for one attempt, so it waits until the archive takes images. */
   async #resumeNode(): Promise<void> {
-    const { node, router, images } = this.#options;
-    if (node?.canResume !== true || !router.hasFormat(COLD_FORMAT)) return;
-    await images.store([], async () => null);
+    const { node, router, checkArchive } = this.#options;
+    if (node?.canResume !== true || !router.hasFormat(POSITION_FORMAT)) return;
+    await checkArchive();
     node.resume();
   }
 
-  /** Cools all contexts that are due. */
+  /** Deletes the rows whose images have outlasted the grace, or else stores the images that are due. */
   async pass(): Promise<void> {
-    const { router, groups, idle, idleMs, now } = this.#options;
-    if (!router.hasFormat(COLD_FORMAT) || groups().length === 0) return;
-    const idleBefore = Math.floor(now() - idleMs);
-    const bytesMax = this.#options.bytesMax?.();
-    const batch: string[] = [];
-    let batchSize = bytesMax === undefined ? BATCH_CONTEXTS : FIRST_BATCH_CONTEXTS;
-    let contexts = 0;
-    this.#passBytes = 0;
-    for await (const context of idle(groups(), idleBefore)) {
-      contexts++;
-      if (batch.push(context) < batchSize) continue;
-      await this.#coolAll(batch.splice(0), idleBefore);
-      if (this.job.isClosed || groups().length === 0) return;
-      if (bytesMax === undefined) continue;
-      if (this.#passBytes >= bytesMax) return;
-      const averageBytes = Math.max(1, this.#passBytes / contexts);
-      batchSize = Math.min(
-        BATCH_CONTEXTS,
-        2 * contexts,
-        (bytesMax - this.#passBytes) / averageBytes,
-      );
+    const { router, bytesMax } = this.#options;
+    if (!router.hasFormat(POSITION_FORMAT)) return;
+    // The disks' demand does not know yet of the rows that have just left.
+    if ((await this.#releaseSettled()) && bytesMax !== undefined) return;
+    for (const [context, retryAt] of this.#refused) {
+      if (retryAt <= performance.now()) this.#refused.delete(context);
     }
-    await this.#coolAll(batch, idleBefore);
+    await this.#storeDue(bytesMax?.() ?? null);
   }
 
-  async #coolAll(ids: readonly string[], idleBefore: number): Promise<void> {
+  /** Stops once about `bytesMax` wait for the grace. */
+  async #storeDue(bytesMax: number | null): Promise<void> {
+    const { groups, idle, idleMs, now } = this.#options;
+    const size = this.#waitingSize;
+    const isEnough = (): boolean =>
+      size.rows >= WAITING_ROWS_MAX || (bytesMax !== null && size.bytes >= bytesMax);
+    if (groups().length === 0 || isEnough()) return;
+    const idleBefore = Math.floor(now() - idleMs);
+    const batch: string[] = [];
+    let batchSize = bytesMax === null ? BATCH_CONTEXTS : FIRST_BATCH_CONTEXTS;
+    for await (const context of idle(groups(), idleBefore, (id) => this.#isPutOff(id))) {
+      if (batch.push(context) < batchSize) continue;
+      await this.#storeAll(batch.splice(0), idleBefore);
+      await this.#releaseSettled();
+      if (this.job.isClosed || groups().length === 0 || isEnough()) return;
+      if (bytesMax === null) continue;
+      const averageBytes = Math.max(1, size.bytes / Math.max(1, this.#waiting.size));
+      batchSize = Math.min(BATCH_CONTEXTS, 2 * batchSize, (bytesMax - size.bytes) / averageBytes);
+    }
+    await this.#storeAll(batch, idleBefore);
+  }
+
+  #isPutOff(context: string): boolean {
+    return this.#waiting.has(context) || this.#refused.has(context);
+  }
+
+  async #storeAll(ids: readonly string[], idleBefore: number): Promise<void> {
     const { storage, images, groups } = this.#options;
-    const due = new Set(groups());
-    const contexts = ids.flatMap((context) => {
-      const header = due.has(groupOf(context))
-        ? headerOf(storage, groupOf(context), context)
-        : null;
-      return header === null ? [] : { context, header };
-    });
-    const ready = contexts.filter(({ context, header }) =>
-      mayCool(this.#rowsOf(context), context, header),
-    );
-    for (const { context, header } of contexts)
+    const writable = images.writableGroups();
+    const due = new Set(groups().filter((group) => writable.has(group)));
+    const ready: string[] = [];
+    for (const context of ids.filter((id) => due.has(groupOf(id)))) {
+      const header = headerOf(storage, groupOf(context), context);
       if (isCold(header)) await this.#takeUp(context, header);
+      else if (header && mayCool(this.#rowsOf(context), context, header)) ready.push(context);
+    }
     if (ready.length === 0) return;
     const read = new Map<string, SizedKey[]>();
+    const begun: Pick<NewImage, 'context' | 'image'>[] = [];
     const stored = await images.store(ready, async (context) => {
       const image = await this.#begin(context, idleBefore);
+      if (image !== null) begun.push(image);
       return image && { ...image, rows: this.#readRows(image, read) };
     });
-    const leaving = stored.map(async (name) => {
-      const keys = read.get(name.context);
-      if (keys !== undefined) await this.#sweep(name, keys, 'cool');
-    });
-    await Promise.all(leaving);
+    for (const image of stored) {
+      const keys = read.get(image.context);
+      if (keys === undefined) continue;
+      this.#waiting.set(image.context, { ...image, keys });
+      this.#count(keys, 1);
+    }
+    for (const { context, image } of begun.filter((each) => !this.#waiting.has(each.context))) {
+      const isUnchanged = headerOf(storage, groupOf(context), context)?.cold?.image === image;
+      if (isUnchanged) this.#refused.set(context, performance.now() + REFUSED_MS);
+    }
+  }
+
+  /** True if rows have left. Forgets the images that Postgres may have lost, which a later pass makes again. */
+  async #releaseSettled(): Promise<boolean> {
+    const settled: Waiting[] = [];
+    for (const waiting of this.#waiting.values()) {
+      const { writer } = waiting.written;
+      if (writer.isSettled(waiting.written)) settled.push(waiting);
+      else if (writer.isLive) break;
+      this.#waiting.delete(waiting.context);
+      this.#count(waiting.keys, -1);
+    }
+    await inTurns(settled, BATCH_CONTEXTS, (waiting) => this.#release(waiting));
+    return settled.length > 0;
+  }
+
+  async #release({ written, keys, ...name }: Waiting): Promise<void> {
+    const { writer, position } = written;
+    const { context, image } = name;
+    const header = headerOf(this.#options.storage, writer.group, context);
+    if (this.job.isClosed || header?.cold?.image !== image) return;
+    const isLeaving = await writer.propose({ type: 'cool', ...name, ...stepOf(keys, 0), position });
+    if (isLeaving && keys.length > IMAGE_STEP_ROWS_MAX)
+      await this.#sweep(name, keys.slice(IMAGE_STEP_ROWS_MAX));
+  }
+
+  #count(keys: readonly SizedKey[], sign: 1 | -1): void {
+    this.#waitingSize.rows += sign * keys.length;
+    this.#waitingSize.bytes += sign * bytesOf(keys);
   }
 
   /** Null if the context has changed. */
@@ -191,19 +254,11 @@ export class Cooling {
     else storage.markDiverged(group, `rows of context ${JSON.stringify(context)} are missing`);
   }
 
-  /** Deletes the rows. `first`: the type of the first command. */
-  async #sweep(
-    name: ImageName,
-    keys: readonly SizedKey[],
-    first: 'cool' | 'cool_sweep',
-  ): Promise<void> {
+  /** Deletes further rows of a context that is leaving. */
+  async #sweep(name: ImageName, keys: readonly SizedKey[]): Promise<void> {
     for (let from = 0; from === 0 || from < keys.length; from += IMAGE_STEP_ROWS_MAX) {
-      const end = from + IMAGE_STEP_ROWS_MAX;
-      const rows = keys.slice(from, end);
-      const bytes = rows.reduce((sum, row) => sum + row.bytes, 0);
-      const step = { ...name, rows, bytes, isLast: end >= keys.length };
-      if ((await this.#propose({ type: from === 0 ? first : 'cool_sweep', ...step })) === 0) return;
-      this.#passBytes += bytes;
+      if ((await this.#propose({ type: 'cool_sweep', ...name, ...stepOf(keys, from) })) === 0)
+        return;
     }
   }
 
@@ -217,14 +272,15 @@ export class Cooling {
       const keys: SizedKey[] = [];
       const rows = this.#options.storage.allRows(groupOf(context), context, IMAGE_TABLES);
       for await (const row of rows) keys.push(sizedKey(row));
-      await this.#sweep({ context, ...cold }, keys, 'cool_sweep');
+      await this.#sweep({ context, ...cold }, keys);
     }
   }
 
   async #deleteOutdated(): Promise<void> {
-    if (performance.now() < this.#outdatedDueAt) return;
+    const { images } = this.#options;
+    if (performance.now() < this.#outdatedDueAt || images.writableGroups().size === 0) return;
     this.#outdatedDueAt = performance.now() + OUTDATED_PASS_MS;
-    await this.#options.images.deleteOutdated();
+    await images.deleteOutdated();
   }
 
   /** The context's image after the command; 0 if the command is outdated, or its fate unknown. */
@@ -239,6 +295,17 @@ export class Cooling {
     const group = groupOf(context);
     return { get: (table, id, key) => this.#options.storage.get(group, table, id, key) };
   }
+}
+
+/** The rows that one command deletes. */
+function stepOf(keys: readonly SizedKey[], from: number) {
+  const end = from + IMAGE_STEP_ROWS_MAX;
+  const rows = keys.slice(from, end);
+  return { rows, bytes: bytesOf(rows), isLast: end >= keys.length };
+}
+
+function bytesOf(keys: readonly SizedKey[]): number {
+  return keys.reduce((sum, { bytes }) => sum + bytes, 0);
 }
 
 function sizedKey({ table, key, value }: ImageRow): SizedKey {

@@ -4,21 +4,20 @@
  * proposes `purge_done` or `erase_done`. The contexts are listed in replicated state, so a new leader continues. Groups take turns.
  */
 import { Job, reasonOf, type JobReport } from '../base/job.ts';
-import type { Archive } from '../../archiver/index.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { ERASED_TABLES, encodeCommand, incarnationOf, type Command, type ErasedRange, type Table } from '../contexts/index.ts';
+import { archiveErasure, ERASED_TABLES, encodeCommand, incarnationOf, type ArchiveErasure, type Command, type ErasedRange, type Table } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
+import type { ArchiveControl } from './archive-control.ts';
 import { commandFormat } from './command-format.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { eraseMessages, headerOf, type ErasedRows } from './message-erasure.ts';
 import { purgeSteps, type Purged } from './purged-rows.ts';
 import { ReplicaCleaner, type ErasureQuestion, type ReplicaCleanerOptions, type Trace } from './replica-cleaner.ts';
-import { renderMessage } from '../service/index.ts';
 
 /** Contexts whose traces the replicas remove together. */
 const ROUND_CONTEXTS_MAX = 64;
@@ -44,8 +43,7 @@ export interface ErasureOptions {
   readonly nodeOf: (group: GroupId, replica: ReplicaId) => NodeId | undefined;
   /** Nodes whose disks may have traces of former replicas. */
   readonly mayHaveHosted: (group: GroupId) => readonly NodeId[];
-  /** null where no archive is configured. */
-  readonly archive: Pick<Archive['reader'], 'erase' | 'eraseMessages' | 'eraseCalls' | 'eraseImages' | 'requestIndexCleaning'> | null;
+  readonly archive: Pick<ArchiveControl, 'isInUse' | 'erase' | 'cleanIndex'>;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
   /** For tests. */
   readonly retryMs?: number;
@@ -145,7 +143,7 @@ export class Erasure {
 
   /** Returns true when there is nothing left to do for the group here. */
   private async step(group: GroupId): Promise<boolean> {
-    const { host, logger } = this.options;
+    const { host, archive, logger } = this.options;
     const round = host.isLeader(group) ? (this.rounds.get(group) ?? (await this.begin(group))) : null;
     if (round === null) {
       this.rounds.delete(group);
@@ -157,10 +155,9 @@ export class Erasure {
     if (this.fresh.delete(group)) await this.takeLater(group, round);
     await this.eraseArchive(group, round.later);
     if (!round.isArchiveErased && (await this.eraseArchive(group, round.inArchive))) {
-      const request = await this.options.archive?.requestIndexCleaning();
-      round.isArchiveErased = request?.ok ?? true;
+      round.isArchiveErased = await archive.erase(group, [archiveErasure('words')]);
       // Not awaited, so that many groups share one rebuild.
-      if (request?.ok === true) void request.value.cleaning.then(() => (round.isIndexClean = true));
+      if (round.isArchiveErased) void archive.cleanIndex().then(() => (round.isIndexClean = true));
     }
     const { isClean, reasons } = await this.checkReplicas(round);
     this.setObstacle(group, round.isArchiveErased ? reasons : [...reasons, 'the archive']);
@@ -194,7 +191,7 @@ export class Erasure {
       erasures.set(context, erasure);
     }
     for (const context of listed.slice(ROUND_CONTEXTS_MAX)) await this.moveCosts(group, context);
-    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, inArchive: new Map(erasures), later: new Map(), seen, startedAt: performance.now(), isArchiveErased: false, isIndexClean: this.options.archive === null };
+    return { trace: { group, upTo: host.status(group)?.applied ?? 0, contexts }, erasures, inArchive: new Map(erasures), later: new Map(), seen, startedAt: performance.now(), isArchiveErased: false, isIndexClean: false };
   }
 
   /** A round may wait for nodes and disks for long. Further content must not stay readable until then. */
@@ -252,7 +249,7 @@ export class Erasure {
   /** Takes the contexts that are done out of `erasures`, and returns whether all are. */
   private async eraseArchive(group: GroupId, erasures: Erasures): Promise<boolean> {
     const { archive, storage } = this.options;
-    if (archive === null) return true;
+    if (erasures.size > 0 && !(await archive.isInUse())) erasures.clear();
     for (const [context, { incarnation, ranges }] of erasures) {
       const header = headerOf(storage, group, context);
       // An unfinished fork was never archived, and the archive must not reserve its id.
@@ -265,16 +262,17 @@ export class Erasure {
         erasures.delete(context);
         continue;
       }
-      if (ranges === undefined && !(await archive.erase(context, incarnation)).ok) return false;
+      const steps: ArchiveErasure[] = ranges === undefined ? [archiveErasure('context', { context, incarnation })] : [];
       // Images numbered up to `warmedAt` are obsolete. Newer images have higher numbers.
-      if (header.erasing && !(await archive.eraseImages(context, header.warmedAt ?? 0)).ok) return false;
+      if (header.erasing) steps.push(archiveErasure('images', { context, upto: header.warmedAt ?? 0 }));
       let isDone = true;
       for (const { fromSeq, endSeq, version, sinceVersion } of ranges ?? []) {
-        if (sinceVersion === 0 && header.costKeys !== undefined && !(await archive.eraseCalls(context, version, incarnation)).ok) return false;
-        if (fromSeq < endSeq && !(await archive.eraseMessages(context, { from: fromSeq, to: endSeq - 1, incarnation }, renderMessage)).ok) return false;
+        if (sinceVersion === 0 && header.costKeys !== undefined) steps.push(archiveErasure('calls', { context, incarnation, upto: version }));
+        if (fromSeq < endSeq) steps.push(archiveErasure('messages', { context, incarnation, from: fromSeq, upto: endSeq - 1 }));
         // A flush under way may still write what it has read before.
         if (header.archivedSeq < endSeq - 1 || header.archivedVersion < version) isDone = false;
       }
+      if (!(await archive.erase(group, steps))) return false;
       if (isDone) erasures.delete(context);
     }
     return erasures.size === 0;

@@ -2,14 +2,20 @@
  * Deletes the rows of expired contexts, on the replicas and in the archive, in the groups this node
  * leads. It is apart from erasure.ts, so that no number of expiries holds up a requested erasure.
  */
-import type { Archive } from '../../archiver/index.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { Job, reasonOf, type JobLog } from '../base/job.ts';
-import { encodeCommand, ERASED_TABLES, RETENTION_FORMAT, type Command } from '../contexts/index.ts';
+import {
+  archiveErasure,
+  encodeCommand,
+  ERASED_TABLES,
+  RETENTION_FORMAT,
+  type Command,
+} from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
+import type { ArchiveControl } from './archive-control.ts';
 import { listPurged, purgeSteps, type Purged } from './purged-rows.ts';
 
 const GROUPS_AT_ONCE = 4;
@@ -21,8 +27,7 @@ export interface ExpiredRowsOptions {
   readonly leads: (group: GroupId) => boolean;
   readonly storage: Pick<Storage, 'listed' | 'get' | 'keys'>;
   readonly router: Pick<Router, 'propose'>;
-  /** null where no archive is configured. */
-  readonly archive: Pick<Archive['reader'], 'erase'> | null;
+  readonly archive: Pick<ArchiveControl, 'erase'>;
   readonly logger: JobLog;
 }
 
@@ -76,10 +81,8 @@ export class ExpiredRows {
       if (!this.#leads(group) || waiting.size === WAITING_PER_GROUP_MAX) break;
       const { context, incarnation } = purged;
       if (before?.get(context) !== incarnation) await this.#deleteRows(group, purged);
-      if (archive !== null && refusal === null) {
-        const erased = await archive.erase(context, incarnation);
-        if (!erased.ok) refusal = erased.code;
-      }
+      if (refusal === null && !(await archive.erase(group, [archiveErasure('context', purged)])))
+        refusal = 'archive_unavailable';
       if (refusal === null) await this.#propose(group, { type: 'purge_defer', ...purged });
       else waiting.set(context, incarnation);
     }

@@ -6,14 +6,19 @@ import type { Storage } from '../storage/index.ts';
 import { headerOf } from './message-erasure.ts';
 
 /** Contexts of these groups that have rows on the nodes and are idle since `before`, the longest idle first. */
-export type IdleContexts = (groups: readonly number[], before: number) => AsyncIterable<string>;
+export type IdleContexts = (
+  groups: readonly number[],
+  before: number,
+  isSkipped: (context: string) => boolean,
+) => AsyncIterable<string>;
 
 /** A group has none until its indexes are built. */
 export function indexedIdle(storage: Pick<Storage, 'get'>, indexes: Indexes): IdleContexts {
-  return async function* (groups, before) {
+  return async function* (groups, before, isSkipped) {
     // A write since `before` makes no context idle, so most passes need no update.
     await indexes.update(groups.filter((group) => (indexes.of(group)?.currentAt ?? 0) <= before));
     for await (const context of indexes.due('idle', groups, before)) {
+      if (isSkipped(context)) continue;
       const group = groupOf(context);
       const header = indexes.of(group) && headerOf(storage, group, context);
       if (header && header.cold?.phase !== 'cold' && idleSince(header) <= before) yield context;

@@ -1,7 +1,9 @@
 /**
  * Background work of group leaders: archive flush, cooling, expiry, erasure and the webhook. Does not import http or streams.
  */
-export { openNodeArchive } from './archive.ts';
+export { openNodeArchive, type NodeArchive } from './archive.ts';
+export type { ArchiveControl, ArchiveStatus } from './archive-control.ts';
+export type { ArchiveState } from './archive-peers.ts';
 export { coolingTrigger } from './cooling-trigger.ts';
 export { Cooling } from './cooling.ts';
 export { indexedIdle } from './idle-contexts.ts';

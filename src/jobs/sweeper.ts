@@ -4,15 +4,21 @@
  * cluster time, because groups share files. The work follows from replicated rows and that time, so
  * neither a restart nor a new leader postpones it.
  */
-import type { Archive } from '../../archiver/index.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { Job, reasonOf } from '../base/job.ts';
-import { encodeCommand, hasReservationEnded, RETENTION_FORMAT } from '../contexts/index.ts';
+import {
+  archiveErasure,
+  encodeCommand,
+  hasReservationEnded,
+  RETENTION_FORMAT,
+} from '../contexts/index.ts';
+import type { ArchiveErasure } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
+import type { ArchiveControl } from './archive-control.ts';
 import type { Erasure } from './erasure.ts';
 import { listPurged, type Purged } from './purged-rows.ts';
 import type { Trace } from './replica-cleaner.ts';
@@ -37,8 +43,7 @@ export interface SweeperOptions {
   readonly storage: Pick<Storage, 'listed' | 'get'>;
   readonly router: Pick<Router, 'propose'>;
   readonly erasure: Pick<Erasure, 'checkReplicas'>;
-  /** null where no archive is configured. */
-  readonly archive: Pick<Archive['reader'], 'requestIndexCleaning' | 'forget'> | null;
+  readonly archive: Pick<ArchiveControl, 'erase' | 'cleanIndex'>;
   readonly logger: Pick<Logger, 'info' | 'warn'>;
   readonly now: () => number;
 }
@@ -96,8 +101,8 @@ export class Sweeper {
     const { isClean, reasons } = await erasure.checkReplicas(batch);
     if (isClean) {
       // First, because after `purge_done` nothing else tells that the index has their words.
-      const requested = await archive?.requestIndexCleaning();
-      if (requested?.ok === false) throw new Error(requested.code);
+      await this.#eraseInArchive(group, [archiveErasure('words')]);
+      void archive.cleanIndex();
       await this.#proposeEach(group, 'purge_done', batch.contexts);
       this.#batches.delete(group);
       const fields = { type: 'swept', group, contexts: batch.contexts.length };
@@ -121,16 +126,23 @@ export class Sweeper {
 
   /** True if these were the last. */
   async #forgetIds(group: GroupId, endedBy: number): Promise<boolean> {
-    const { storage, archive } = this.#options;
+    const { storage } = this.#options;
     const contexts = await this.#find(group, 'reserved', ({ context }) =>
       hasReservationEnded(storage.get(group, 'reserved', context, ''), endedBy),
     );
     if (contexts.length === 0) return true;
     // The archive first: it would refuse a new context with an id that only the nodes have freed.
-    const forgotten = await archive?.forget(contexts);
-    if (forgotten?.ok === false) throw new Error(forgotten.code);
+    await this.#eraseInArchive(
+      group,
+      contexts.map((purged) => archiveErasure('id', purged)),
+    );
     await this.#proposeEach(group, 'forget', contexts);
     return contexts.length < BATCH_CONTEXTS_MAX;
+  }
+
+  async #eraseInArchive(group: GroupId, erasures: readonly ArchiveErasure[]): Promise<void> {
+    if (!(await this.#options.archive.erase(group, erasures)))
+      throw new Error('archive_unavailable');
   }
 
   async #find(

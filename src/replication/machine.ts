@@ -245,5 +245,5 @@ export class Machine implements StateMachine {
 
 /** Contexts of other groups must not be touched: what this replica has cached of them would decide the outcome. */
 function staysWithin(group: GroupId, command: Command): boolean {
-  return command.type !== 'ack_archived' || command.acks.every(({ context }) => groupOf(context) === group);
+  return !('acks' in command) || command.acks.every(({ context }) => groupOf(context) === group);
 }

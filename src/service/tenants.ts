@@ -114,8 +114,8 @@ export class Tenants {
     }
     // At the start of the wait and at its end, not with each poll.
     if (census.count === 0 && (purged > 0 || !census.isPurging)) census = await this.#hasten(query);
-    if (census.count === 0 && census.isPurging && this.#options.isArchiveUnusable?.() === true) {
-      const message = `The contexts are purged, but not erased from the archive. ${ARCHIVE_UNUSABLE}`;
+    if (census.count === 0 && this.#options.isArchiveUnusable?.() === true) {
+      const message = `The nodes have purged their copies, but the archive may still have content. ${ARCHIVE_UNUSABLE}`;
       throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
     }
     return { complete: census.count === 0 && !census.isPurging, contexts: census.count, purged };

@@ -200,6 +200,7 @@ function createArchiveMetrics(registry: Registry) {
     bytesAttempted: counter('fastpaca_archive_bytes_attempted_total', 'Bytes sent to the archive.'),
     bytesInserted: counter('fastpaca_archive_bytes_inserted_total', 'Bytes that were new to the archive.'),
     jsonRefused: counter('fastpaca_archive_json_refused_total', 'Messages archived as bytes only, because Postgres refuses them as jsonb.'),
+    rollbacks: counter('fastpaca_archive_rollbacks_total', 'Groups whose recent writes Postgres had lost, and the nodes repeated.'),
     trimmed: counter('fastpaca_archive_trimmed_total', 'Archived messages removed from the nodes.'),
     /** The archive resets these three and bounds the number of contexts. */
     lag: byContext('fastpaca_archive_lag', 'Messages that are not archived yet, for the contexts with most lag.'),

@@ -29,6 +29,8 @@ export const RequestKind = {
   marks: 12,
   /** The tenants or applications in some groups, with their sums. */
   accounts: 13,
+  /** What a node's database has of the archive. */
+  archive: 20,
 } as const;
 export type RequestKind = (typeof RequestKind)[keyof typeof RequestKind];
 

@@ -128,7 +128,7 @@ test('the archive needs a database and two connections, and only then are its sh
   const on = { FASTPACA_ARCHIVER_ENABLED: 'true' };
   assert.equal(loadConfig({ DATABASE_URL: 'mysql://elsewhere', DB_POOL_SIZE: '1' }).archiver, null);
   const archiver = loadConfig({ ...on, DATABASE_URL: url }).archiver;
-  assert.deepEqual(archiver, { postgresUrl: url, postgresEnv: {}, poolSize: 10, flushIntervalMs: 5000, batchSize: 5000, migrateOnBoot: true });
+  assert.deepEqual(archiver, { postgresUrl: url, postgresEnv: {}, poolSize: 10, flushIntervalMs: 5000, graceMs: 60_000, batchSize: 5000, migrateOnBoot: true });
   assert.ok(Object.isFrozen(archiver));
   const tuned = { DB_POOL_SIZE: '2', FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '30', FASTPACA_ARCHIVER_BATCH_SIZE: '4', MIGRATE_ON_BOOT: 'false' };
   assert.deepEqual(loadConfig({ ...on, DATABASE_URL: url, ...tuned }).archiver, { ...archiver, poolSize: 2, flushIntervalMs: 30, batchSize: 4, migrateOnBoot: false });

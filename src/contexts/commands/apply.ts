@@ -4,6 +4,7 @@
  */
 import { append, edit, patchMessage } from './append.ts';
 import { ackArchived, isPending } from '../records/archive-marks.ts';
+import { applyArchiving, isArchiveCommand, type ArchiveCommand } from './archiving.ts';
 import { attach, referenceWrites } from '../records/attachments.ts';
 import { beginCall, endCall } from './calls.ts';
 import { applyCooling, endingCopy, isCoolingCommand, refusalOfCold, type CoolingCommand } from './cooling.ts';
@@ -45,6 +46,7 @@ const CONTEXT_UNITS_MAX = 256;
  * never runs backwards. `format`: that of the encoded command.
  */
 export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
+  if (isArchiveCommand(command)) return applyArchiving(stored, validStamp(stampMs), command);
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
   if (isCoolingCommand(command)) return applyCooling(stored, validStamp(stampMs), command);
@@ -56,7 +58,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   return endingCopy(outcome, context, { before, stampMs: validStamp(stampMs) });
 }
 
-function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand>, format: number): Outcome {
+function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand | ArchiveCommand>, format: number): Outcome {
   const { context } = command;
   const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, CALL_FORMAT) });
   if (command.type === 'call_begin') return beginCall(begin(), command, format);
@@ -146,7 +148,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
     case 'erase_rows':
       return isVisible(header) ? eraseRows(rows, header, command) : refuse('invalid_command');
     case 'erase_done':
-      return isVisible(header) ? eraseDone(rows, header, command) : refuse('invalid_command');
+      return isVisible(header) ? eraseDone(rows, header, command, format) : refuse('invalid_command');
     case 'purge_step':
       return isPurged ? purgeStep(command) : refuse('invalid_command');
     case 'purge_done':

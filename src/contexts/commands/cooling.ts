@@ -3,6 +3,7 @@
  * other commands pass. None of them changes a version, a time or anything else that readers see.
  */
 import { indexedMarkWrites, unmarkWrites } from '../records/answer-marks.ts';
+import { releaseWrite } from '../records/archive-journal.ts';
 import {
   hasLeft,
   idleSince,
@@ -101,12 +102,13 @@ function begin(
 }
 
 function cool(rows: Rows, before: ColdHeader, command: CommandOf<'cool'>): Outcome {
-  const { context, image, digest } = command;
+  const { context, image, digest, position } = command;
   const header: ColdHeader = { ...before, cold: { ...before.cold, phase: 'leaving', digest } };
   return sweep(header, command, [
     ...(hasLeft(header, 'cost') ? packedCallsWrites(rows, context) : []),
     ...unmarkWrites(rows, context),
     newestImageWrite(Math.max(image, newestImage(rows))),
+    ...(position === undefined ? [] : [releaseWrite(rows, position)]),
   ]);
 }
 

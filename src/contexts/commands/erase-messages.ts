@@ -3,11 +3,12 @@
  * replaces their rows, through the log, by rows without content: positions, times and counts stay, so that the log has no holes and
  * the history of the window keeps its sums. A listing ends when no replica's files hold the content.
  */
+import { POSITION_FORMAT } from '../records/archive-journal.ts';
 import { isTrimmed } from '../records/archive-marks.ts';
 import { readAttachment, withoutErased } from '../records/attachments.ts';
 import { withoutBranches } from '../records/branches.ts';
 import { needsCompaction } from '../records/budget.ts';
-import { decodeErasures, encodeErasures, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
+import { decodeErasures, encodeErasures, erasedSeqs, erasedWrite, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
 import type { CommandOf } from '../records/commands.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { discardDrafts, isChunkLeft } from '../records/draft-rows.ts';
@@ -151,10 +152,11 @@ function attachmentRow(row: Uint8Array, { header, value: erased, isRemoved }: Ro
 }
 
 /** No replica's files hold the content of the erasures up to `version`. */
-export function eraseDone(rows: Rows, header: ContextHeader, { context, version }: CommandOf<'erase_done'>): Outcome {
+export function eraseDone(rows: Rows, header: ContextHeader, { context, version }: CommandOf<'erase_done'>, format: number): Outcome {
   const left = erasuresOf(rows, context).filter((erasure) => erasure.version > version);
   const write: Write = left.length === 0 ? listing('purging', context, false) : { table: 'purging', context, key: '', value: encodeErasures(left) };
-  return { ...answer({ ok: true, type: 'erase_done' }), writes: [write], header: { ...header, erasing: left.length > 0 } };
+  const writes = format >= POSITION_FORMAT ? [write, erasedWrite(context, erasedSeqs(rows, context))] : [write];
+  return { ...answer({ ok: true, type: 'erase_done' }), writes, header: { ...header, erasing: left.length > 0 } };
 }
 
 /** Ids of a message's calls and results. */

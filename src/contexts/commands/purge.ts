@@ -8,6 +8,7 @@ import type { CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT, decodeConfig, LIFE_FORMAT, newHeader, writtenAt } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
+import { erasedWrite } from '../records/erasures.ts';
 import { appLedgerOf } from '../records/ledger.ts';
 import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
 import { answer, refuse } from '../records/outcome.ts';
@@ -29,9 +30,7 @@ export function purge(rows: Rows, context: string, header: ContextHeader, propos
   if (header.status !== 'purged') return erase(rows, context, header, proposal, { ok: true, type: 'purge', complete: false });
   const hastened = hasten(rows, context);
   const complete = hastened === null && rows.get('purging', context, '') === undefined;
-  // A rollback of the archive may have undone a complete purge, so the leader checks it.
-  const events = complete ? [{ type: 'hastened', context } as const] : [];
-  return { ...answer({ ok: true, type: 'purge', complete }), events, ...hastened };
+  return { ...answer({ ok: true, type: 'purge', complete }), ...hastened };
 }
 
 export function purgeIdle(rows: Rows, { context, updatedBefore }: CommandOf<'purge_idle'>, header: ContextHeader, proposal: Proposal): Outcome {
@@ -96,6 +95,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       listing('expiring', context, false),
       format >= FINGERPRINT_FORMAT ? { table: stage, context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
       ...indexWrites(rows, context, metadata, null),
+      ...(before.erasedVersion > 0 && rows.get('erased', context, '') !== undefined ? [erasedWrite(context, null)] : []),
     ],
     header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...ownId, ...age, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
     config: null,

@@ -7,14 +7,14 @@ import type { CommandOf } from '../records/commands.ts';
 import { incarnationOf, withRules } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { erasedRow } from '../records/message.ts';
-import { erasuresOf } from '../records/erasures.ts';
+import { erasedSeqs } from '../records/erasures.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
 import { decodeMessageRow } from '../records/message.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import { isNewest } from '../records/past-messages.ts';
 import { ARCHIVE_RETRY_MS } from '../window/refill.ts';
-import { minus, rangesOf, withRange } from '../../base/seq-ranges.ts';
+import { holds, minus, rangesOf, withRange } from '../../base/seq-ranges.ts';
 import { listing } from '../records/tables.ts';
 import type { IdIndex, RowKey, Rows, Table, Write } from '../records/tables.ts';
 import { logRanges } from '../records/window-state.ts';
@@ -68,14 +68,14 @@ export function restoreMessages({ rows, context, header, stampMs }: Target, { me
   // The archive was read before these messages may have been erased: the change is refused again, and reads it again.
   if (erasedVersion !== header.erasedVersion) return answer({ ok: true, type: 'restore_messages' });
   const writes: Write[] = [];
-  const erasures = header.erasing ? erasuresOf(rows, context) : [];
+  const erased = erasedSeqs(rows, context);
   let { untrimmed } = header;
   for (const { seq, row: value } of messages) {
     const row = decodeMessageRow(value);
     if (row === null || seq < 1 || row.version > header.version) return refuse('invalid_command');
     if (!isTrimmed({ ...header, untrimmed }, seq) || !isNewest(rows, context, seq, row)) continue;
-    // It may have been read from the archive before it was erased there.
-    const isErased = erasures.some(({ fromSeq, endSeq }) => fromSeq <= seq && seq < endSeq);
+    // It may have been read from the archive before it was erased there, or after a rollback.
+    const isErased = holds(erased, seq);
     writes.push({ table: 'message', context, key: seq, value: isErased ? erasedRow(row) : value });
     untrimmed = withRange(untrimmed, seq, seq + 1);
   }

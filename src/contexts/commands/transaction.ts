@@ -12,12 +12,13 @@ import {
 } from '../records/context-record.ts';
 import type { ContextEvent, Outcome, Reply, Target } from '../records/outcome.ts';
 import type { RowKey, Rows, Table, Write } from '../records/tables.ts';
+import type { ArchiveCommand } from './archiving.ts';
 import type { CoolingCommand } from './cooling.ts';
 
 /** A command that is not made of others. */
 export type StepCommand = Exclude<
   Command,
-  { type: 'call_begin' | 'call_end' | 'ledger_add' } | CoolingCommand
+  { type: 'call_begin' | 'call_end' | 'ledger_add' } | CoolingCommand | ArchiveCommand
 >;
 
 interface Scope {

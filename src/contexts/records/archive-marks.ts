@@ -2,10 +2,10 @@
  * Marks of the archive, and trimming. The table `unarchived` lists contexts that the archive lacks something of, so the backlog
  * is part of the state and no crash loses it; it exists without an archive too. Archived messages are trimmed from hot storage,
  * oldest first, except the window and the newest `tailKeep`: the present window never needs the archive. Messages that leave the
- * window later, and those that restore_messages brought back, are trimmed by a later ack.
+ * window later, and those that restore_messages brought back, are trimmed later. commands/archiving.ts applies the marks.
  */
 import type { ArchiveAck, CommandOf } from './commands.ts';
-import { isVisible } from './context-record.ts';
+import { incarnationOf, isVisible } from './context-record.ts';
 import type { ContextHeader } from './context-record.ts';
 import { answer, refuse } from './outcome.ts';
 import { indexedSeq } from './message-ids.ts';
@@ -56,33 +56,74 @@ function trimmableTo(header: ContextHeader, tailKeep: number): number {
 }
 
 /** Messages up to trimmedSeq that hot storage has and the window no longer holds. */
-function leftOver({ archivedVersion, editedVersion, trimmedSeq, untrimmed, window, hasIds, lastSeq }: ContextHeader): SeqRanges {
+function leftOver({ archivedSeq, archivedVersion, editedVersion, trimmedSeq, untrimmed, window, hasIds, lastSeq }: ContextHeader): SeqRanges {
   if (archivedVersion < editedVersion || untrimmed.length === 0) return [];
   const left = minus(untrimmed, logRanges(window, trimmedSeq));
-  return hasIds ? within(left, 1, indexedSeq(lastSeq) + 1) : left;
+  return within(left, 1, Math.min(archivedSeq, hasIds ? indexedSeq(lastSeq) : lastSeq) + 1);
+}
+
+/** The headers that a command about several contexts changes, and its other writes. */
+export class MarkChanges {
+  readonly headers = new Map<string, ContextHeader>();
+  readonly writes: Write[] = [];
+  readonly #rows: Rows;
+  /** Messages that the command may still trim. */
+  #left = TRIM_ROWS_MAX;
+
+  constructor(rows: Rows) {
+    this.#rows = rows;
+  }
+
+  /** Undefined unless readers find this life of the context. */
+  headerOf({ context, incarnation = 0 }: Pick<ArchiveAck, 'context' | 'incarnation'>): ContextHeader | undefined {
+    const header = this.headers.get(context) ?? this.#rows.header(context);
+    return isVisible(header) && incarnationOf(header) === incarnation ? header : undefined;
+  }
+
+  /** Deletes the messages that `marked` allows to trim, and returns `header` without them. */
+  trim(context: string, header: ContextHeader, { marked, tailKeep, stampMs }: { marked: ContextHeader; tailKeep: number; stampMs: number }): ContextHeader {
+    const { header: { trimmedSeq, untrimmed }, trimmed } = trim(marked, { tailKeep, left: this.#left, stampMs });
+    this.#left -= countOf(trimmed);
+    forEachSeq(trimmed, (key) => void this.writes.push({ table: 'message', context, key, value: null }));
+    return trimmedSeq === header.trimmedSeq && trimmed.length === 0 ? header : { ...header, trimmedSeq, untrimmed };
+  }
+
+  /** Lists the context in `unarchived` while it has something to flush or to trim. */
+  set(context: string, header: ContextHeader, tailKeep: number): void {
+    const listed = isPending(header) || hasTrimmable(header, tailKeep);
+    if (listed !== (this.#rows.get('unarchived', context, '') !== undefined)) this.writes.push(listing('unarchived', context, listed));
+    if (header !== (this.headers.get(context) ?? this.#rows.header(context))) this.headers.set(context, header);
+  }
+}
+
+/** Whether the nodes have archived messages that they need not keep. */
+export function hasTrimmable(header: ContextHeader, tailKeep: number): boolean {
+  if (header.cold !== undefined) return false;
+  return trimmableTo(header, tailKeep) > header.trimmedSeq || leftOver(header).length > 0;
+}
+
+/** The same header where no mark moves. */
+export function acknowledged(header: ContextHeader, ack: ArchiveAck, stampMs: number): ContextHeader {
+  return withCallMark(withMarks(header, ack), ack, stampMs);
+}
+
+/** The header as if the archive had only what `ack` names. */
+export function markedUpto(header: ContextHeader, { upto, version }: ArchiveAck): ContextHeader {
+  return { ...header, archivedSeq: Math.min(header.archivedSeq, upto), archivedVersion: version };
 }
 
 /** Raises marks and trims. The conversation does not change: version and updatedAt stay. Unknown contexts are skipped. */
 export function ackArchived(rows: Rows, { acks, tailKeep }: CommandOf<'ack_archived'>, stampMs: number): Outcome {
   if (acks.length === 0 || acks.length > ACKS_MAX) return refuse('invalid_command');
-  const headers = new Map<string, ContextHeader>();
-  const writes: Write[] = [];
-  let left = TRIM_ROWS_MAX;
+  const changes = new MarkChanges(rows);
   for (const ack of acks) {
-    const { context } = ack;
-    const before = headers.get(context) ?? rows.header(context);
-    if (!isVisible(before) || before.restored?.incarnation !== ack.incarnation) continue;
-    // A late ack, which must not trim what an image has.
-    if (before.cold !== undefined) continue;
-    const marked = withCallMark(withMarks(before, ack), ack, stampMs);
-    const { header, trimmed } = trim(marked, { tailKeep, left, stampMs });
-    left -= countOf(trimmed);
-    forEachSeq(trimmed, (key) => void writes.push({ table: 'message', context, key, value: null }));
-    const listed = isPending(header) || trimmableTo(header, tailKeep) > header.trimmedSeq || leftOver(header).length > 0;
-    if (listed !== (rows.get('unarchived', context, '') !== undefined)) writes.push(listing('unarchived', context, listed));
-    if (header !== before) headers.set(context, header);
+    const before = changes.headerOf(ack);
+    // A late ack must not trim what an image has.
+    if (before === undefined || before.cold !== undefined) continue;
+    const marked = acknowledged(before, ack, stampMs);
+    changes.set(ack.context, changes.trim(ack.context, marked, { marked, tailKeep, stampMs }), tailKeep);
   }
-  return { ...answer({ ok: true, type: 'ack_archived' }), writes, headers };
+  return { ...answer({ ok: true, type: 'ack_archived' }), writes: changes.writes, headers: changes.headers };
 }
 
 interface TrimInput {
@@ -104,13 +145,13 @@ function trim(header: ContextHeader, { tailKeep, left, stampMs }: TrimInput): { 
   return { header: { ...header, trimmedSeq, untrimmed }, trimmed: join(again, gaps(kept, from + 1, trimmedSeq + 1)) };
 }
 
-/** About how many messages a command with `acks` trims. */
+/** About how many messages an `archive_trim` with `acks` trims. */
 export function trimmedBy(headerOf: (context: string) => ContextHeader | undefined, acks: readonly ArchiveAck[], tailKeep: number): number {
   let rows = 0;
   for (const ack of acks) {
     const header = headerOf(ack.context);
     if (!isVisible(header)) continue;
-    rows += Math.max(0, trimmableTo(withMarks(header, ack), tailKeep) - header.trimmedSeq);
+    rows += Math.max(0, trimmableTo(markedUpto(header, ack), tailKeep) - header.trimmedSeq);
   }
   return Math.min(rows, TRIM_ROWS_MAX);
 }

@@ -7,6 +7,7 @@
  *   bytes 2-9   stamp, milliseconds since the epoch, big-endian double
  *   the rest    the context's id, then the fields of the command, then its incarnation if it names one
  */
+import { ARCHIVE_ERASURE, GROUP_POSITION } from './archive-journal.ts';
 import { USAGE } from './budget.ts';
 import { CLAIM_COMMAND } from './claims.ts';
 import { BOOL, BYTES, list, nullable, oneOf, Reader, record, STRING, UINT, UINT_OR_NONE, withOptional, Writer } from '../../base/codec.ts';
@@ -161,7 +162,7 @@ const COMMANDS = {
   claim: CLAIM_COMMAND,
   /** Report of a provider's token counts. */
   usage: USAGE,
-  /** Marks what the archive has durably, for contexts of one group; `context` is that of the first ack. */
+  /** Marks what the archive has durably and trims it, for contexts of one group; `context` is that of the first ack. `archive_ack` and `archive_trim` replace it. */
   ack_archived: record({
     acks: list(ARCHIVE_ACK),
     /** The newest messages that stay in hot storage even if they are archived. */
@@ -257,8 +258,8 @@ const COMMANDS = {
   ledger_add: withOptional(record({ report: USAGE, atMs: UINT, tag: UINT }), 'app', STRING, 1),
   /** Marks a context whose image is about to be made, unless it was written after `idleBefore`. These four need COLD_FORMAT (cold.ts). */
   cool_begin: record({ idleBefore: UINT }),
-  /** The archive has committed the image. Also deletes the first rows. */
-  cool: record({ digest: STRING, ...SWEEP }),
+  /** The archive has committed the image. Also deletes the first rows. `position`: of the image; needs POSITION_FORMAT. */
+  cool: withOptional(record({ digest: STRING, ...SWEEP }), 'position', GROUP_POSITION),
   cool_sweep: record(SWEEP),
   /** Brings one page of the image back. */
   thaw: record({ image: UINT, page: UINT, rows: IMAGE_ROWS, isLast: BOOL }),
@@ -270,6 +271,15 @@ const COMMANDS = {
   own_id: record({}),
   /** Deletes the header of a purged context whose reservation has ended. */
   forget: record({}),
+  /**
+   * The archive has committed these flushes and erasures, at `position` or before. Also drops entries of the journal from before
+   * `dropBefore`. These three are about a whole group, have the context '', and need POSITION_FORMAT (archive-journal.ts).
+   */
+  archive_ack: record({ position: GROUP_POSITION, acks: list(ARCHIVE_ACK), erasures: list(ARCHIVE_ERASURE), tailKeep: UINT, dropBefore: UINT }),
+  /** Trims messages that the archive has had for the grace, at `position` or before. */
+  archive_trim: record({ position: GROUP_POSITION, acks: list(ARCHIVE_ACK), tailKeep: UINT }),
+  /** The archive has lost the flush in this entry of the journal. */
+  archive_rewind: record({ key: UINT }),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

@@ -1,6 +1,7 @@
-/** The row of the table `purging` that lists a context's pending erasures of messages. */
-import { list, record, row, UINT, type ValueOf } from '../../base/codec.ts';
-import type { Rows } from './tables.ts';
+/** A context's erasures of messages: pending ones in the table `purging`, and complete ones in `erased`. */
+import { ASCENDING, list, record, row, UINT, type ValueOf } from '../../base/codec.ts';
+import { withRange, type SeqRanges } from '../../base/seq-ranges.ts';
+import type { Rows, Write } from './tables.ts';
 
 const ERASURE = record({
   /** Of the context after the command that asked for it. */
@@ -20,4 +21,25 @@ export const ERASURES_MAX = 1000;
 /** The context's erasures that are under way. */
 export function erasuresOf(rows: Rows, context: string): readonly ErasedRange[] {
   return decodeErasures(rows.get('purging', context, '')) ?? [];
+}
+
+const ERASED = row(ASCENDING);
+
+/**
+ * The messages that are erased, or being erased. The nodes have no row of a trimmed one, and need
+ * this to erase it again in an archive that went back.
+ */
+export function erasedSeqs(rows: Rows, context: string): SeqRanges {
+  const header = rows.header(context);
+  if (header === undefined || header.erasedVersion === 0) return [];
+  let seqs: SeqRanges = ERASED.decode(rows.get('erased', context, '')) ?? [];
+  for (const { fromSeq, endSeq } of header.erasing ? erasuresOf(rows, context) : []) {
+    if (fromSeq < endSeq) seqs = withRange(seqs, fromSeq, endSeq);
+  }
+  return seqs;
+}
+
+/** Needs POSITION_FORMAT. */
+export function erasedWrite(context: string, seqs: SeqRanges | null): Write {
+  return { table: 'erased', context, key: '', value: seqs && ERASED.encode(seqs) };
 }

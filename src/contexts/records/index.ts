@@ -2,14 +2,18 @@
 export { findMarks, markedAnswers, type MarkHit } from './answer-marks.ts';
 export * from './app-link.ts';
 export { MessageHeads } from './apply-caches.ts';
+export * from './archive-journal.ts';
 export {
   ACKS_MAX,
+  hasTrimmable,
+  isPending,
   isTrimmed,
   trimmedBy,
   trimmedRanges,
   unarchivedHeader,
 } from './archive-marks.ts';
 export * from './attachments.ts';
+export { erasedSeqs } from './erasures.ts';
 export * from './embedded-files.ts';
 export * from './large-texts.ts';
 export * from './ledger.ts';

@@ -73,7 +73,7 @@ export type ContextEvent =
   | { readonly type: 'draft'; readonly context: string; readonly draft: string }
   /** A model call has expired, or has given way to its retry. For metrics: its own node may be dead. */
   | { readonly type: 'call_lost'; readonly context: string; readonly model: string }
-  /** Somebody now waits for the erasure of an expired context, or has repeated a complete purge. */
+  /** Somebody now waits for the erasure of an expired context. */
   | { readonly type: 'hastened'; readonly context: string }
   /** The context no longer exists: caches drop it. */
   | { readonly type: 'purged'; readonly context: string; readonly version: number };

@@ -40,6 +40,9 @@ export type Table =
   | 'ledger' // the context names a tenant or its application, the key is a day. Sums of calls without a context (ledger.ts)
   | 'packedCalls' // key ''. The calls of a cold context (packed-calls.ts)
   | 'newestImage' // context and key are ''. The number of the group's newest image (cold.ts)
+  | 'archiveState' // context and key are ''. The group's positions in the archive (archive-journal.ts)
+  | 'archiveJournal' // the context is '', the key a number. A recent flush or erasure (archive-journal.ts)
+  | 'erased' // key ''. The messages whose erasure is complete (erasures.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)
 export type RowKey = number | string;
 

@@ -1,0 +1,171 @@
+/** An open archive: connects its parts, and offers erasures and the operator's calls. */
+import type { ArchiveErasure } from '../src/contexts/records/index.ts';
+import { Job } from '../src/base/job.ts';
+import { randomUUID } from 'node:crypto';
+import { withoutErased } from './archived-rows.ts';
+import type { ArchiveNode } from './backlog.ts';
+import { FlushLoop } from './flush-loop.ts';
+import { ImageStore } from './images/store.ts';
+import { IndexCleaner } from './index-cleaner.ts';
+import type { ArchiveOptions } from './options.ts';
+import { openPools, searchesOver, type Pools } from './pool.ts';
+import { Keeper } from './positions/keeper.ts';
+import { StaleProof, type ArchiveCluster } from './positions/ports.ts';
+import { PostgresStore } from './positions/store.ts';
+import { FAULTS } from './positions/verdict.ts';
+import { Watch } from './positions/watch.ts';
+import { Writers } from './positions/writers.ts';
+import { ArchiveSetupError, Breaker, errorText, type Queryable } from './postgres.ts';
+import { provedClient, type PostgresWriters } from './proved-client.ts';
+import { ArchiveReader } from './reader.ts';
+import { Repair } from './repair/repair.ts';
+import { ArchiveSearch } from './search.ts';
+import { stillMsOf, tickMsOf, WatchLoop } from './watch-loop.ts';
+
+/** Erasures in one transaction. */
+const ERASURES_AT_ONCE = 64;
+
+export class Archive {
+  readonly reader: ArchiveReader;
+  readonly search: ArchiveSearch;
+  readonly flushes: FlushLoop;
+  readonly images: ImageStore;
+  readonly watch: Watch;
+  readonly watchLoop: WatchLoop;
+  readonly store: PostgresStore;
+  readonly #options: ArchiveOptions;
+  readonly #pools: Pools;
+  readonly #writers: PostgresWriters;
+  readonly #indexCleaner: IndexCleaner;
+  readonly #trimming: Job;
+  readonly #erasureBreaker: Breaker;
+
+  constructor(options: ArchiveOptions, node: ArchiveNode, cluster: ArchiveCluster) {
+    const { config, backlog, log, random } = options;
+    const now = (): number => performance.now();
+    const pools = openPools(config);
+    const store = new PostgresStore({ config, log, pools, renderMessage: node.renderMessage });
+    const watch = new Watch({ store, cluster, node, graceMs: config.graceMs });
+    const onRollback = (groups: number): void => this.#noteRollback(groups);
+    const writers = new Writers({ store, cluster, node, watch, onRollback });
+    const indexCleaner = new IndexCleaner({ pool: pools.writes, log });
+    const onRepaired = (): void => indexCleaner.resumeSoon();
+    const tickMs = tickMsOf(config);
+    const stillMs = stillMsOf(tickMs);
+    this.#options = options;
+    this.#pools = pools;
+    this.#writers = writers;
+    this.#indexCleaner = indexCleaner;
+    this.#trimming = new Job('archive', log);
+    this.#erasureBreaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now });
+    this.store = store;
+    this.watch = watch;
+    this.images = new ImageStore({ reads: pools.reads, writers, backlog });
+    this.reader = new ArchiveReader({
+      ...options,
+      pool: pools.reads,
+      owner: () => watch.owner,
+      isRefused: () => watch.fault !== null,
+      withoutErased: (context, messages) => withoutErased(node, context, messages),
+    });
+    this.search = new ArchiveSearch({
+      ...options,
+      pool: searchesOver(pools.reads),
+      indexer: provedClient(writers),
+      isUpToDate: () => this.#isUpToDate(),
+    });
+    this.flushes = new FlushLoop(options, {
+      pool: pools.writes,
+      watch,
+      writers,
+      repair: new Repair({ ...options, node, writers, onRepaired }),
+      indexCleaner,
+      onFlushed: () => this.search.index(),
+    });
+    this.watchLoop = new WatchLoop({
+      watch,
+      keeper: new Keeper({ store, cluster, watch, stillMs, now, randomId: randomUUID }),
+      tickMs,
+      log,
+      onTick: () => this.#onTick(),
+    });
+  }
+
+  /** For statements that change nothing. */
+  get reads(): Queryable {
+    return this.#pools.reads;
+  }
+
+  /** Postgres may be down. */
+  start(clusterId: string): void {
+    this.watch.owner = clusterId;
+    this.watchLoop.start();
+    this.flushes.start();
+  }
+
+  /** Throws unless Postgres answers, and has this cluster's archive. Needs no quorum. */
+  async check(): Promise<void> {
+    const { owner } = await this.store.readClaim();
+    const fault = owner === this.watch.owner ? this.watch.fault : 'foreign';
+    if (fault !== null) throw new ArchiveSetupError(FAULTS[fault]);
+  }
+
+  /** Erases in a group led here. False if that is not certain: it must then be repeated. */
+  async erase(group: number, erasures: readonly ArchiveErasure[]): Promise<boolean> {
+    const breaker = this.#erasureBreaker;
+    if (!breaker.enter()) return false;
+    try {
+      let isDone = true;
+      for (let at = 0; isDone && at < erasures.length; at += ERASURES_AT_ONCE) {
+        isDone = await this.#writers.erase(group, erasures.slice(at, at + ERASURES_AT_ONCE));
+      }
+      breaker.succeeded();
+      return isDone;
+    } catch (error) {
+      breaker.failed();
+      const fields = { type: 'archive_failed', reason: errorText(error) };
+      if (!(error instanceof StaleProof))
+        this.#options.log.warn(fields, 'erasure in the archive failed, will retry');
+      return false;
+    }
+  }
+
+  /** Call it after an erasure of the kind `words`. Ends within seconds, and never rejects. */
+  cleanIndex(): Promise<void> {
+    return this.#indexCleaner.clean();
+  }
+
+  /** Lets a flush finish for a moment, then cancels all statements. */
+  async close(): Promise<void> {
+    const others = [this.watchLoop.job, this.#trimming, this.search, this.#indexCleaner];
+    const closed = Promise.all(others.map((part) => part.close()));
+    const cancel = () => Promise.all([this.#pools.writes.close(), this.#pools.reads.close()]);
+    await this.flushes.close(cancel);
+    await Promise.all([cancel(), closed]);
+  }
+
+  #onTick(): void {
+    if (!this.watch.mayWrite) return;
+    if (this.#writers.isIncomplete) this.flushes.wake();
+    this.#trimming.start(async () => {
+      await this.#options.backlog.trim(() => this.#trimming.isClosed);
+      await this.#writers.dropIdleJournals();
+    });
+  }
+
+  #noteRollback(groups: number): void {
+    const { metrics, log } = this.#options;
+    metrics.rollbacks.inc(groups);
+    log.warn(
+      { type: 'archive_rolled_back', groups },
+      'Postgres has lost recent writes, which the nodes repeat',
+    );
+    this.#indexCleaner.resumeSoon();
+  }
+
+  async #isUpToDate(): Promise<boolean> {
+    const { fault } = this.watch;
+    if (fault !== null) throw new ArchiveSetupError(FAULTS[fault]);
+    return this.watch.isUpToDate();
+  }
+}

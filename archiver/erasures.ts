@@ -1,0 +1,117 @@
+/** The statements of erasures. Each may be repeated, and one that arrives late spares what was restored since. */
+import {
+  decodeMessageHead,
+  erasedRow,
+  type ArchiveErasure,
+  type MessageRow,
+} from '../src/contexts/records/index.ts';
+import { splitRow } from './archived-rows.ts';
+import { eraseImagesUpto, erasePurgedImages } from './images/queries.ts';
+import { requestRebuild } from './index-cleaner.ts';
+import { eraseCallsBefore } from './model-calls.ts';
+import { columnsOf } from './parameters.ts';
+import type { Queryable } from './postgres.ts';
+
+/** Rows of one statement, so that each stays far below its time limit. */
+const DELETE_ROWS = 5000;
+const ERASE_ROWS = 1000;
+
+/** A message as the API returns it. */
+export type RenderMessage = (seq: number, row: MessageRow) => Uint8Array;
+
+const MARK_PURGED = `
+INSERT INTO contexts AS c (id, status, version, config_revision, last_seq, incarnation) VALUES ($1, 'purged', 0, 0, 0, $2)
+ON CONFLICT (id) DO UPDATE SET status = 'purged', token_budget = NULL, trigger_ratio = NULL, policy = NULL, model = NULL, metadata = NULL, window_tokens = NULL, incarnation = $2
+WHERE c.incarnation <= $2`;
+export const IS_PURGED = `SELECT FROM contexts WHERE id = $1 AND status = 'purged'`;
+const FORGET = `DELETE FROM contexts WHERE id = $1 AND status = 'purged' AND incarnation <= $2`;
+/** Each step starts after the last one, so that none scans deleted rows. */
+const NEXT_DELETE = `SELECT max(seq)::float8 AS upto FROM (SELECT seq FROM messages WHERE context_id = $1 AND seq > $2 ORDER BY seq LIMIT ${DELETE_ROWS}) AS step`;
+const DELETE_MESSAGES = `DELETE FROM messages WHERE context_id = $1 AND seq > $2 AND seq <= $3 AND EXISTS (${IS_PURGED})`;
+
+const isNotRestoredAfter = (incarnation: string): string =>
+  `NOT EXISTS (SELECT FROM contexts WHERE id = $1 AND incarnation > ${incarnation})`;
+
+/** Only messages without content have an empty role. A flush writes them with empty parts; only NULL deletes their words. */
+const NEXT_CONTENT = `
+SELECT seq::float8 AS seq, row_head AS "rowHead" FROM messages
+WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND (role IS DISTINCT FROM '' OR parts IS NOT NULL) AND ${isNotRestoredAfter('$4')}
+ORDER BY seq LIMIT ${ERASE_ROWS}`;
+const ERASE_MESSAGES = `
+UPDATE messages m SET role = '', id = NULL, parts = NULL, metadata = NULL, body = e.body, row_head = e.row_head
+FROM unnest($2::int8[], $3::bytea[], $4::bytea[]) AS e(seq, body, row_head)
+WHERE m.context_id = $1 AND m.seq = e.seq AND ${isNotRestoredAfter('$5')}`;
+
+/** In their order. */
+export async function eraseAll(
+  client: Queryable,
+  erasures: readonly ArchiveErasure[],
+  render: RenderMessage,
+): Promise<void> {
+  for (const erasure of erasures) await erase(client, erasure, render);
+}
+
+function erase(
+  client: Queryable,
+  erasure: ArchiveErasure,
+  render: RenderMessage,
+): Promise<unknown> {
+  const { context, incarnation, upto } = erasure;
+  switch (erasure.kind) {
+    case 'context':
+      return eraseContext(client, context, incarnation);
+    case 'messages':
+      return eraseMessages(client, erasure, render);
+    case 'calls':
+      return eraseCallsBefore(client, { context, version: upto, incarnation });
+    case 'images':
+      return eraseImagesUpto(client, context, upto);
+    case 'id':
+      return client.query(FORGET, [context, incarnation]);
+    case 'words':
+      return requestRebuild(client);
+  }
+}
+
+/** Keeps the id reserved, so that a late flush restores nothing. */
+async function eraseContext(client: Queryable, context: string, purgedAt: number): Promise<void> {
+  await client.query(MARK_PURGED, [context, purgedAt]);
+  await erasePurgedImages(client, context, purgedAt);
+  for (let from = 0; ;) {
+    const { rows } = await client.query<{ upto: number | null }>(NEXT_DELETE, [context, from]);
+    const upto = rows[0]?.upto ?? null;
+    if (upto === null) break;
+    await client.query(DELETE_MESSAGES, [context, from, upto]);
+    from = upto;
+  }
+  for (const table of ['compactions', 'model_calls']) {
+    const rest = `DELETE FROM ${table} WHERE context_id = $1 AND EXISTS (${IS_PURGED})`;
+    await client.query(rest, [context]);
+  }
+}
+
+/** Replaces the messages by rows without content. */
+async function eraseMessages(
+  client: Queryable,
+  { context, from, upto, incarnation }: ArchiveErasure,
+  render: RenderMessage,
+): Promise<void> {
+  for (;;) {
+    const range = [context, from, upto, incarnation];
+    const { rows } = await client.query<{ seq: number; rowHead: Uint8Array }>(NEXT_CONTENT, range);
+    if (rows.length === 0) return;
+    const messages = rows.map(({ seq, rowHead }) => {
+      const head = decodeMessageHead(rowHead);
+      if (head === null) throw new Error(`archived message ${seq} has an invalid row head`);
+      return splitRow(seq, erasedRow(head), render);
+    });
+    const columns = columnsOf(messages);
+    await client.query(ERASE_MESSAGES, [
+      context,
+      columns.integers(({ seq }) => seq),
+      columns.bytes(({ body }) => body),
+      columns.bytes(({ rowHead }) => rowHead),
+      incarnation,
+    ]);
+  }
+}

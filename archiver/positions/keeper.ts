@@ -1,0 +1,150 @@
+/**
+ * Moves the cluster's position in the archive, also while nothing is written (record.ts). Every node
+ * calls `round` each tick. The node that began the newest run is the keeper:
+ *
+ *   1. writes the next position to its database
+ *   2. asks all members what their databases have
+ *   3. confirms the position in Raft once a majority has seen it
+ *
+ * Another node takes over when the position has stood still, and a majority sees it as that node does.
+ */
+import type { ArchiveCluster, PositionStore, Report } from './ports.ts';
+import { isSamePosition, nextPosition, type ClusterPosition } from './record.ts';
+import { isFault } from './verdict.ts';
+import type { Observation, Watch } from './watch.ts';
+
+export interface KeeperOptions {
+  readonly store: Pick<PositionStore<unknown>, 'claim' | 'move'>;
+  readonly cluster: ArchiveCluster;
+  readonly watch: Watch;
+  /** A live keeper moves the position within this time. */
+  readonly stillMs: number;
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
+  readonly randomId: () => string;
+}
+
+export class Keeper {
+  readonly #options: KeeperOptions;
+  /** This node's run. Any failure ends it, so that no position reaches two databases. */
+  #run: string | null = null;
+  /** The database's position and the newest run, and since when this node has seen no others. */
+  #still = { state: '', since: 0 };
+
+  constructor(options: KeeperOptions) {
+    this.#options = options;
+  }
+
+  get isKeeping(): boolean {
+    return this.#run !== null;
+  }
+
+  /** Throws errors of Postgres. */
+  async round(): Promise<void> {
+    const { store, cluster, watch } = this.#options;
+    const run = this.#run;
+    this.#run = null;
+    const seen = await watch.observe();
+    if (seen === null || watch.owner === null) return;
+    if (seen.verdict === 'unclaimed') return store.claim(watch.owner);
+    if (!cluster.hasPositions()) return;
+    const record = cluster.record();
+    const next = nextPosition(record);
+    const isStill = this.#noteState(seen, next);
+    const isKeeper = next !== null && next.run === run;
+    const isUnchanged = isSamePosition(seen.positions.cluster, record?.confirmed ?? null);
+    if (isKeeper && isUnchanged && seen.verdict === 'current') return this.#advance(seen, next);
+    // The cluster has an archive from its first run on, even if most nodes have it off.
+    if (next === null && seen.verdict === 'current') return this.#beginRun(seen, null);
+    const isDue = isStill || isKeeper || seen.verdict === 'accepted';
+    if ((isDue || isFault(seen.verdict)) && (await this.#hasConsent(seen)))
+      await this.#beginRun(seen, next);
+  }
+
+  /** True if nothing has moved for so long that no keeper is at work, here or in another copy of the cluster. */
+  #noteState({ positions }: Observation, next: ClusterPosition | null): boolean {
+    const { now, stillMs, watch } = this.#options;
+    const state = JSON.stringify([positions.cluster, next?.run]);
+    if (state === this.#still.state) return now() - this.#still.since >= stillMs;
+    this.#still = { state, since: now() };
+    if (watch.latest?.verdict === 'current') watch.peerFault = null;
+    return false;
+  }
+
+  /** Whether a majority sees this database, and no node misses anything in it. Sets the fault if not. */
+  async #hasConsent(seen: Observation): Promise<boolean> {
+    const { cluster, watch } = this.#options;
+    const position = seen.positions.cluster;
+    const answers = await Promise.all(cluster.askMembers());
+    const reports = answers.filter(hasDatabase);
+    // Reports that differ prove nothing if the position has moved meanwhile.
+    const again = await watch.observe();
+    if (again?.verdict !== seen.verdict || !isSamePosition(again.positions.cluster, position))
+      return false;
+    if (isFault(seen.verdict)) {
+      const isElsewhere = (report: Report): boolean =>
+        report.verdict === 'current' && !isSamePosition(report.position, position);
+      watch.peerFault = reports.some(isElsewhere) ? 'differs' : null;
+      return false;
+    }
+    const same = reports.filter((report) => agrees(report, position));
+    const isMissed = (report: Report): boolean =>
+      report.verdict === 'behind' && isSamePosition(report.position, position);
+    if (reports.some(isMissed)) watch.peerFault = 'behind';
+    else if (isMajority(same.length, answers.length)) watch.peerFault = null;
+    else if (same.length < reports.length) watch.peerFault = 'differs';
+    return watch.peerFault === null && isMajority(same.length, answers.length);
+  }
+
+  async #beginRun(seen: Observation, newest: ClusterPosition | null): Promise<void> {
+    const { cluster, randomId } = this.#options;
+    const run = randomId();
+    const ifNewest = newest?.run ?? null;
+    const seenRun = seen.positions.cluster?.run ?? null;
+    if (!(await cluster.propose({ type: 'archive_begin', run, ifNewest, seen: seenRun }))) return;
+    const next = (await cluster.catchUp()) ? nextPosition(cluster.record()) : null;
+    if (next?.run === run) await this.#advance(seen, next);
+  }
+
+  async #advance(seen: Observation, next: ClusterPosition): Promise<void> {
+    const { store, cluster, watch } = this.#options;
+    const at = Math.floor(cluster.now());
+    if (!(await store.move(seen.positions, next))) return;
+    const [own, isSeen] = await Promise.all([watch.observe(), this.#majoritySees(next)]);
+    if (!isSeen || own?.verdict !== 'current' || !isSamePosition(own.positions.cluster, next))
+      return;
+    if (!(await cluster.propose({ type: 'archive_confirm', ...next, at }))) return;
+    this.#run = next.run;
+    watch.peerFault = null;
+  }
+
+  /** Does not wait for more members than it needs. */
+  async #majoritySees(position: ClusterPosition): Promise<boolean> {
+    const answers = this.#options.cluster.askMembers();
+    if (answers.length === 0) return true;
+    let count = 0;
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    const counted = answers.map(async (answer) => {
+      const report = await answer;
+      if (report !== null && agrees(report, position)) count++;
+      if (isMajority(count, answers.length)) resolve(true);
+    });
+    void Promise.all(counted).then(() => resolve(false));
+    return promise;
+  }
+}
+
+/** A node that cannot reach its database says nothing about which one it is. */
+function hasDatabase(report: Report | null): report is Report {
+  return report !== null && report.verdict !== 'unreachable';
+}
+
+function agrees({ verdict, position }: Report, own: ClusterPosition | null): boolean {
+  const isUsable = verdict === 'current' || verdict === 'rolled_back' || verdict === 'accepted';
+  return isUsable && isSamePosition(position, own);
+}
+
+/** Both counts leave out this node, which agrees. */
+function isMajority(agreeing: number, others: number): boolean {
+  return 2 * (agreeing + 1) > others + 1;
+}

@@ -1,0 +1,199 @@
+/** The positions in Postgres, and the transactions that prove them. */
+import pg from 'pg';
+import type { ArchiveErasure } from '../../src/contexts/records/index.ts';
+import { eraseAll, type RenderMessage } from '../erasures.ts';
+import { prepareArchive } from '../migrations.ts';
+import type { ArchiveOptions } from '../options.ts';
+import type { Pools } from '../pool.ts';
+import { isStatementError, type Queryable } from '../postgres.ts';
+import { checkDurability, checkSearchPath } from '../setup-checks.ts';
+import { GROUP_COUNT } from '../../src/base/constants.ts';
+import {
+  StaleProof,
+  type GroupMove,
+  type Positions,
+  type PositionStore,
+  type Proof,
+  type RepairKind,
+} from './ports.ts';
+import type { ClusterPosition } from './record.ts';
+
+const { escapeLiteral } = pg;
+
+/** A node that freezes inside a transaction holds its locks for so long. */
+const IDLE_IN_TRANSACTION = '10s';
+
+const HAS_TABLES = `SELECT WHERE to_regclass('fastpaca_archive') IS NOT NULL`;
+/** For any version of the schema. */
+const CLAIM = `
+SELECT cluster_id AS owner, to_jsonb(a)->>'run' AS run, to_jsonb(a)->'step' AS step FROM fastpaca_archive a`;
+
+const ACCEPTANCE = `CASE WHEN is_adopted THEN 'adoption' WHEN moved_by <> cluster_id THEN 'assignment'
+  WHEN loss_accepted_at IS DISTINCT FROM loss_handled_at AND loss_accepted_at IS NOT NULL THEN 'loss' END`;
+
+/** One statement, so that all of it is of one moment. The number of an image is a time. */
+const READ = `
+SELECT cluster_id AS owner, run, to_json(step) AS step, ${ACCEPTANCE} AS acceptance,
+  (SELECT json_agg(json_build_array(term, count, repair) ORDER BY raft_group) FROM fastpaca_positions) AS groups,
+  CASE WHEN run IS NULL THEN (
+    SELECT json_agg(greatest(image, extract(epoch FROM loss_accepted_at) * 1000, 0) ORDER BY raft_group)
+    FROM fastpaca_positions LEFT JOIN fastpaca_newest_images USING (raft_group)) END AS images
+FROM fastpaca_archive`;
+
+interface ClaimRow {
+  readonly owner: string;
+  readonly run: string | null;
+  readonly step: number | null;
+}
+
+interface PositionsRow extends ClaimRow, Pick<Positions, 'acceptance'> {
+  readonly groups: readonly (readonly [number, number, RepairKind | null])[] | null;
+  readonly images: readonly number[] | null;
+}
+
+/** With `off` or `local`, a commit would not wait for the disk, or for a synchronous standby. */
+const DURABLE = `CASE WHEN current_setting('synchronous_commit') IN ('off', 'local')
+  THEN set_config('synchronous_commit', 'on', true) END`;
+
+/** A repair that is due already stays at least as thorough. */
+const MOVE = `
+WITH moved AS (
+  UPDATE fastpaca_archive SET run = $5, step = $6, moved_by = cluster_id, is_adopted = false, loss_handled_at = loss_accepted_at
+  WHERE cluster_id = $1 AND (run, step, ${ACCEPTANCE}) IS NOT DISTINCT FROM ($2::text, $3::int8, $4::text) RETURNING 1
+), accepted AS (
+  UPDATE fastpaca_positions SET term = 0, count = 0, repair = CASE WHEN 'adoption' IN ($4, repair) THEN 'adoption' ELSE 'rewrite' END
+  WHERE $4 IS NOT NULL AND EXISTS (SELECT FROM moved)
+)
+SELECT ${DURABLE} FROM moved`;
+
+const ADOPT = `UPDATE fastpaca_archive SET cluster_id = $1, is_adopted = true RETURNING ${DURABLE}`;
+
+const NO_ARCHIVE = { owner: null, cluster: null, acceptance: null, groups: [], newestImages: [] };
+
+export interface StoreOptions extends Pick<ArchiveOptions, 'log'> {
+  readonly config: Pick<ArchiveOptions['config'], 'migrateOnBoot'>;
+  readonly pools: Pools;
+  readonly renderMessage: RenderMessage;
+}
+
+export class PostgresStore implements PositionStore<Queryable> {
+  readonly #options: StoreOptions;
+  /** Repeated after each failure, because Postgres may have been set up again. */
+  #isPrepared = false;
+
+  constructor(options: StoreOptions) {
+    this.#options = options;
+  }
+
+  async read(owner: string): Promise<Positions> {
+    if (!this.#isPrepared) {
+      const claim = await this.readClaim();
+      if (claim.owner !== owner) return { ...NO_ARCHIVE, ...claim };
+      await this.claim(owner);
+    }
+    try {
+      const [row] = (await this.#options.pools.reads.query<PositionsRow>(READ)).rows;
+      return row === undefined ? NO_ARCHIVE : positionsOf(row);
+    } catch (error) {
+      this.#isPrepared = false;
+      throw error;
+    }
+  }
+
+  /** Changes nothing, and needs no tables. */
+  async readClaim(): Promise<Pick<Positions, 'owner' | 'cluster'>> {
+    const { reads } = this.#options.pools;
+    if ((await reads.query(HAS_TABLES)).rows.length === 0) return NO_ARCHIVE;
+    const [row] = (await reads.query<ClaimRow>(CLAIM)).rows;
+    return row === undefined ? NO_ARCHIVE : { owner: row.owner, cluster: clusterPositionOf(row) };
+  }
+
+  async claim(owner: string): Promise<void> {
+    const { pools, config, log } = this.#options;
+    const { searchPath } = pools.writes.connector.settings;
+    await pools.writes.use(async (client) => {
+      if (searchPath !== undefined) await checkSearchPath(client, searchPath, log);
+      await prepareArchive(client, { migrate: config.migrateOnBoot, clusterId: owner });
+      await checkDurability(client, log);
+    });
+    this.#isPrepared = true;
+  }
+
+  /** Makes this database the archive of `owner`, whatever it has. The keeper takes that up. */
+  async adopt(owner: string): Promise<void> {
+    await this.claim((await this.readClaim()).owner ?? owner);
+    await this.#options.pools.writes.query(ADOPT, [owner]);
+  }
+
+  async move({ owner, cluster, acceptance }: Positions, to: ClusterPosition): Promise<boolean> {
+    const from = [owner, cluster?.run ?? null, cluster?.step ?? null, acceptance];
+    const moved = await this.#options.pools.writes.query(MOVE, [...from, to.run, to.step]);
+    return moved.rows.length > 0;
+  }
+
+  async transact<T>(proof: Proof, work: (client: Queryable) => Promise<T>): Promise<T> {
+    const { writes } = this.#options.pools;
+    const done = await writes.use(async (client) => {
+      try {
+        const isProved = await begin(client, proof, writes.connector.statementMs);
+        const outcome = isProved ? { result: await work(client) } : null;
+        await client.query(isProved ? 'COMMIT' : 'ROLLBACK');
+        return outcome;
+      } catch (error) {
+        // After any other error the pool closes the connection.
+        if (isStatementError(error)) await client.query('ROLLBACK');
+        throw error;
+      }
+    });
+    if (done === null) throw new StaleProof('the archive is not at the expected position');
+    return done.result;
+  }
+
+  erase(client: Queryable, erasures: readonly ArchiveErasure[]): Promise<void> {
+    return eraseAll(client, erasures, this.#options.renderMessage);
+  }
+}
+
+/**
+ * Begins the transaction and proves it in one round trip, which allows no parameters. The time
+ * limit is set here too, because a pooler drops that of the connection.
+ */
+async function begin(client: pg.Client, proof: Proof, statementMs: number): Promise<boolean> {
+  const { owner, cluster, moves } = proof;
+  const runs = cluster?.runs.map(escapeLiteral).join(', ');
+  const position =
+    cluster === null ? 'run IS NULL' : `run IN (${runs}) AND step >= ${cluster.step}`;
+  const results = await client.query(`
+BEGIN ISOLATION LEVEL READ COMMITTED;
+SET LOCAL idle_in_transaction_session_timeout = '${IDLE_IN_TRANSACTION}';
+SET LOCAL statement_timeout = ${statementMs};
+WITH archive AS (SELECT FROM fastpaca_archive WHERE cluster_id = ${escapeLiteral(owner)} AND ${position}),
+  moved AS (${moves.length === 0 ? 'SELECT LIMIT 0' : moveGroups(moves)})
+SELECT ${DURABLE} FROM archive WHERE (SELECT count(*) FROM moved) = ${moves.length}`);
+  // Several statements have a result each.
+  return [results].flat().at(-1)?.rowCount === 1;
+}
+
+function moveGroups(moves: readonly GroupMove[]): string {
+  const rows = moves.map(({ group, from, to, repair }) => {
+    return [group, from.term, from.count, to.term, to.count, repair.from, repair.to];
+  });
+  return `
+UPDATE fastpaca_positions p SET term = (m->>3)::int8, count = (m->>4)::int8, repair = m->>6
+FROM jsonb_array_elements(${escapeLiteral(JSON.stringify(rows))}) AS m
+WHERE raft_group = (m->>0)::int AND p.repair IS NOT DISTINCT FROM m->>5 AND EXISTS (SELECT FROM archive)
+  AND (p.term, p.count) >= ((m->>1)::int8, (m->>2)::int8) AND (p.term, p.count) < ((m->>3)::int8, (m->>4)::int8)
+RETURNING 1`;
+}
+
+function clusterPositionOf({ run, step }: ClaimRow): ClusterPosition | null {
+  return run === null || step === null ? null : { run, step };
+}
+
+function positionsOf(row: PositionsRow): Positions {
+  const groups = (row.groups ?? []).map(([term, count, repair]) => ({ term, count, repair }));
+  if (groups.length !== GROUP_COUNT)
+    throw new Error(`fastpaca_positions has ${groups.length} rows instead of ${GROUP_COUNT}`);
+  const { owner, acceptance, images } = row;
+  return { owner, cluster: clusterPositionOf(row), acceptance, groups, newestImages: images ?? [] };
+}

@@ -1,0 +1,180 @@
+/**
+ * This node's view of the archive: compares the positions in its database with those in Raft, and
+ * tells from that whether it may write, search, and delete its own copies.
+ */
+import {
+  archiveState,
+  precedes,
+  newestImage,
+  type GroupPosition,
+} from '../../src/contexts/records/index.ts';
+import type {
+  ArchiveCluster,
+  ArchiveGroups,
+  Positions,
+  PositionStore,
+  Proof,
+  Verdict,
+} from './ports.ts';
+import { isSamePosition, type ClusterPosition } from './record.ts';
+import { isFault, judge, type Fault } from './verdict.ts';
+
+export interface Observation {
+  readonly positions: Positions;
+  readonly verdict: Verdict;
+}
+
+interface WatchListener {
+  /** Called before the positions are read. The result is called with them. */
+  readonly reading?: () => (positions: Positions) => void;
+  /** After each observation. */
+  readonly observed?: () => void;
+}
+
+export interface WatchOptions {
+  readonly store: Pick<PositionStore<unknown>, 'read'>;
+  readonly cluster: ArchiveCluster;
+  readonly node: ArchiveGroups;
+  readonly graceMs: number;
+}
+
+export class Watch {
+  /** The id of the cluster; null until this node has joined it. */
+  owner: string | null = null;
+  /** A fault that only a comparison with the other nodes shows. The keeper sets it. */
+  peerFault: Fault | null = null;
+  readonly #options: WatchOptions;
+  readonly #listeners: WatchListener[] = [];
+  #latest: Observation | null = null;
+  /** Observations overlap, and only the one that began last counts. */
+  #begun = 0;
+  #latestNumber = 0;
+  /** The confirmed position when this node started. */
+  #atStart: { readonly position: ClusterPosition | null } | null = null;
+  #hasArchivedContexts: Promise<boolean> | null = null;
+
+  constructor(options: WatchOptions) {
+    this.#options = options;
+  }
+
+  subscribe(listener: WatchListener): void {
+    this.#listeners.push(listener);
+  }
+
+  get latest(): Observation | null {
+    return this.#latest;
+  }
+
+  get fault(): Fault | null {
+    const verdict = this.#latest?.verdict ?? 'unclaimed';
+    return this.peerFault ?? (isFault(verdict) ? verdict : null);
+  }
+
+  /**
+   * A copy of a volume finds its archive current until the original moves it on. So a node writes
+   * only after its own cluster has confirmed a position since its start.
+   */
+  get mayWrite(): boolean {
+    const { cluster } = this.#options;
+    if (this.#latest?.verdict !== 'current' || this.peerFault !== null) return false;
+    if (!cluster.hasPositions()) return true;
+    const confirmed = cluster.record()?.confirmed ?? null;
+    return confirmed !== null && !isSamePosition(confirmed, this.#atStart?.position ?? null);
+  }
+
+  /** Writes from before this time of the cluster have outlasted the grace, if the database has them. */
+  get settledBefore(): number {
+    const { cluster, graceMs } = this.#options;
+    const confirmed = cluster.record()?.confirmed ?? null;
+    const seenStep = this.#latest?.positions.cluster?.step ?? 0;
+    // Only the same position shows that this node's database is that of the majority.
+    if (!this.mayWrite || confirmed === null || seenStep < confirmed.step) return 0;
+    return Math.max(0, confirmed.at - graceMs);
+  }
+
+  /** Whether the database had this position of the group at the last observation. */
+  hasSeen(group: number, position: GroupPosition): boolean {
+    const stored = this.#latest?.positions.groups[group];
+    return stored !== undefined && !precedes(stored, position);
+  }
+
+  /** Whether the last observation showed that a group must be written again. */
+  get isRepairing(): boolean {
+    const { verdict, positions } = this.#latest ?? {};
+    if (verdict === 'rolled_back' || verdict === 'accepted') return true;
+    return positions?.groups.some(({ repair }) => repair !== null) ?? false;
+  }
+
+  /** The part of a transaction's proof that names the database. Null while this node may not write. */
+  proof(): Omit<Proof, 'moves'> | null {
+    const { owner } = this;
+    if (owner === null || !this.mayWrite) return null;
+    const { runs = [], confirmed = null } = this.#options.cluster.record() ?? {};
+    if (confirmed === null) return { owner, cluster: null };
+    const since = runs.filter(({ lastStep }) => lastStep >= confirmed.step);
+    return { owner, cluster: { runs: since.map(({ id }) => id), step: confirmed.step } };
+  }
+
+  /** Null if this node does not know the cluster's record now. Throws errors of Postgres. */
+  async observe(): Promise<Observation | null> {
+    const { store, cluster } = this.#options;
+    const { owner } = this;
+    if (owner === null || !(await cluster.catchUp())) return null;
+    const number = ++this.#begun;
+    const confirmed = cluster.record()?.confirmed ?? null;
+    this.#atStart ??= { position: confirmed };
+    const before = { owner, confirmedStep: confirmed?.step ?? 0, groups: this.#hostedGroups() };
+    const readers = this.#listeners.map((listener) => listener.reading?.());
+    const positions = await store.read(owner);
+    const hasHadArchive = confirmed !== null || (await this.#hadEarlierArchive(positions));
+    const judged = () => judge(positions, { ...before, hasHadArchive, record: cluster.record() });
+    // A keeper may have chosen that position since this node caught up.
+    if (judged() === 'ahead' && !(await cluster.catchUp())) return null;
+    const observation = { positions, verdict: judged() };
+    for (const reader of readers) reader?.(positions);
+    if (number < this.#latestNumber) return observation;
+    this.#latestNumber = number;
+    this.#latest = observation;
+    for (const listener of this.#listeners) listener.observed?.();
+    return observation;
+  }
+
+  /**
+   * Whether the database has all acknowledged writes of this node's groups just now. Until a repair
+   * has ended, it may have erased text. Needs no quorum. Throws errors of Postgres.
+   */
+  async isUpToDate(): Promise<boolean> {
+    const { store, cluster } = this.#options;
+    if (this.owner === null) return false;
+    const step = cluster.record()?.confirmed?.step ?? 0;
+    const groups = this.#hostedGroups();
+    const found = await store.read(this.owner);
+    if (found.owner !== this.owner || (found.cluster?.step ?? 0) < step) return false;
+    return groups.every(({ group, acked }) => {
+      const stored = found.groups[group];
+      return stored !== undefined && stored.repair === null && !precedes(stored, acked);
+    });
+  }
+
+  /** Earlier releases kept no record, and a detached archive has none. */
+  async #hadEarlierArchive({ owner }: Positions): Promise<boolean> {
+    if (owner !== null) return false;
+    this.#hasArchivedContexts ??= this.#options.cluster.hasArchivedContexts();
+    return this.#hasArchivedContexts.catch((error: unknown) => {
+      this.#hasArchivedContexts = null;
+      throw error;
+    });
+  }
+
+  #hostedGroups() {
+    const { groups, hosts, groupRows } = this.#options.node;
+    const hasPosition = (this.#options.cluster.record()?.confirmed ?? null) !== null;
+    return groups()
+      .filter(hosts)
+      .map((group) => {
+        const rows = groupRows(group);
+        const { acked, released } = archiveState(rows);
+        return { group, acked, released, newestImage: hasPosition ? 0 : newestImage(rows) };
+      });
+  }
+}

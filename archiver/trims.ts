@@ -1,0 +1,184 @@
+/**
+ * Queue of the messages that leave the nodes once their flush has outlasted the grace. It is only
+ * in memory: a context stays in the table `unarchived` until it is trimmed, so the next writer of
+ * its group flushes and queues it again.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import {
+  ACKS_MAX,
+  Cuts,
+  hasTrimmable,
+  isVisible,
+  trimmedBy,
+  type ArchiveAck,
+  type ContextHeader,
+  type Rows,
+} from '../src/contexts/records/index.ts';
+import type { GroupWriter, Written } from './positions/group-writer.ts';
+
+/** Messages being trimmed by all commands of this node; more at once delay appends. */
+export const TRIM_ROWS_AT_ONCE = 1024;
+/** LevelDB soon slows down all writes at this many level-0 files. */
+const LEVEL0_FILES_MAX = 6;
+const DISK_POLL_MS = 20;
+/** Then a trim goes ahead, so that steady writes cannot put it off for ever. */
+const DISK_WAIT_MS = 1000;
+/** Flushes that wait in one group. A context beyond that is queued by a later flush. */
+const QUEUED_MAX = 2000;
+/** Cuts that are searched for edits. A context with more since its flush waits for the next one. */
+const CUTS_MAX = 1000;
+
+export interface TrimNode {
+  readonly storage: { stats(): { readonly level0Files: number } };
+  readonly rowsOf: (context: string) => Rows;
+  /** Newest messages of a context that stay in hot storage. */
+  readonly tailKeep: number;
+  readonly trimmed: { inc(count: number): void };
+}
+
+/** The marks of a context after a flush. */
+interface Flushed {
+  readonly ack: ArchiveAck;
+  readonly written: Written;
+}
+
+interface GroupQueue {
+  /** The oldest first. */
+  readonly flushes: Flushed[];
+  /** By context. */
+  readonly newest: Map<string, Flushed>;
+}
+
+interface Trim {
+  readonly written: Written;
+  readonly acks: readonly ArchiveAck[];
+  /** Messages that its next command trims. */
+  rows: number;
+}
+
+export class Trims {
+  readonly #node: TrimNode;
+  readonly #queues = new Map<GroupWriter, GroupQueue>();
+
+  constructor(node: TrimNode) {
+    this.#node = node;
+  }
+
+  /** Call it once the writer's acknowledgement of the context is applied. */
+  add(writer: GroupWriter, context: string): void {
+    const header = this.#header(context);
+    if (!isVisible(header) || !hasTrimmable(header, this.#node.tailKeep)) return;
+    const queue: GroupQueue = this.#queues.get(writer) ?? { flushes: [], newest: new Map() };
+    this.#queues.set(writer, queue);
+    if (queue.flushes.length >= QUEUED_MAX) return;
+    const flushed = { ack: marksOf(context, header), written: writer.written() };
+    queue.flushes.push(flushed);
+    queue.newest.set(context, flushed);
+  }
+
+  has(writer: GroupWriter, context: string): boolean {
+    return this.#queues.get(writer)?.newest.has(context) ?? false;
+  }
+
+  /** Trims all that has outlasted the grace. One command trims a bounded number of messages. */
+  async run(isClosed: () => boolean): Promise<void> {
+    let trims = [...this.#queues].flatMap(([writer, queue]) => this.#takeSettled(writer, queue));
+    while (trims.length > 0 && !isClosed()) {
+      const isLeft = await this.#proposeAll(trims, isClosed);
+      trims = trims.filter((trim) => isLeft.has(trim));
+    }
+  }
+
+  #takeSettled(writer: GroupWriter, { flushes, newest }: GroupQueue): Trim[] {
+    const waitingAt = flushes.findIndex(({ written }) => !writer.isSettled(written));
+    const settled = flushes.splice(0, waitingAt === -1 ? flushes.length : waitingAt);
+    if (!writer.isLive || flushes.length === 0) this.#queues.delete(writer);
+    const written = settled.at(-1)?.written;
+    if (written === undefined) return [];
+    const latest = new Map(settled.map((flushed) => [flushed.ack.context, flushed]));
+    for (const [context, flushed] of latest) {
+      if (newest.get(context) === flushed) newest.delete(context);
+    }
+    const acks = [...latest.values()].map(({ ack }) => this.#beforeEdits(ack));
+    const trims: Trim[] = [];
+    for (let at = 0; at < acks.length; at += ACKS_MAX) {
+      const some = acks.slice(at, at + ACKS_MAX);
+      trims.push({ written, acks: some, rows: this.#trimmable(some) });
+    }
+    return trims;
+  }
+
+  /**
+   * An edit since the flush keeps only its own message and later ones on the nodes. Else a context
+   * that is edited more often than the grace would never be trimmed.
+   */
+  #beforeEdits(ack: ArchiveAck): ArchiveAck {
+    const header = this.#header(ack.context);
+    if (header === undefined || header.editedVersion <= ack.version) return ack;
+    if (header.cold !== undefined) return ack;
+    const cuts = new Cuts(this.#node.rowsOf(ack.context), ack.context);
+    const first = cuts.first(({ version }) => version > ack.version);
+    if (header.cutCount - first >= CUTS_MAX) return ack;
+    let { upto } = ack;
+    for (let number = first; number <= header.cutCount; number++) {
+      const cut = cuts.at(number);
+      if (cut?.kind === 'replaced') upto = Math.min(upto, cut.fromSeq - 1);
+    }
+    return { ...ack, upto, version: header.version };
+  }
+
+  /** Returns the trims that have messages left. */
+  async #proposeAll(trims: readonly Trim[], isClosed: () => boolean): Promise<Set<Trim>> {
+    const isLeft = new Set<Trim>();
+    // Small ones do not wait for large ones.
+    const waiting = trims.toSorted((a, b) => a.rows - b.rows);
+    while (waiting.length > 0 && !isClosed()) {
+      let rows = 0;
+      const end = waiting.findIndex((trim) => (rows += trim.rows) > TRIM_ROWS_AT_ONCE);
+      await this.#waitForDisk();
+      const proposed = waiting.splice(0, end === -1 ? waiting.length : end).map(async (trim) => {
+        if (await this.#propose(trim)) isLeft.add(trim);
+      });
+      await Promise.all(proposed);
+    }
+    return isLeft;
+  }
+
+  /** True if it has trimmed some messages, and has more. */
+  async #propose(trim: Trim): Promise<boolean> {
+    const { tailKeep, trimmed } = this.#node;
+    const { acks, written } = trim;
+    const { writer, position } = written;
+    const before = this.#trimmedSeqs(acks);
+    await writer.propose({ type: 'archive_trim', context: '', position, acks, tailKeep });
+    const count = Math.max(0, this.#trimmedSeqs(acks) - before);
+    trimmed.inc(count);
+    trim.rows = this.#trimmable(acks);
+    return count > 0 && trim.rows > 0;
+  }
+
+  async #waitForDisk(): Promise<void> {
+    const isBusy = (): boolean => this.#node.storage.stats().level0Files >= LEVEL0_FILES_MAX;
+    for (let waited = 0; isBusy() && waited < DISK_WAIT_MS; waited += DISK_POLL_MS) {
+      await sleep(DISK_POLL_MS);
+    }
+  }
+
+  #trimmable(acks: readonly ArchiveAck[]): number {
+    return trimmedBy((context) => this.#header(context), acks, this.#node.tailKeep);
+  }
+
+  #trimmedSeqs(acks: readonly ArchiveAck[]): number {
+    return acks.reduce((sum, { context }) => sum + (this.#header(context)?.trimmedSeq ?? 0), 0);
+  }
+
+  #header(context: string): ContextHeader | undefined {
+    return this.#node.rowsOf(context).header(context);
+  }
+}
+
+function marksOf(context: string, header: ContextHeader): ArchiveAck {
+  const { archivedSeq: upto, archivedVersion: version, restored } = header;
+  const life = restored && { incarnation: restored.incarnation };
+  return { context, upto, version, configRevision: 0, ...life };
+}

@@ -1,0 +1,78 @@
+/** Background job of the positions: each tick it observes the archive and keeps the cluster's position. */
+import { Job } from '../src/base/job.ts';
+import type { ArchiveOptions } from './options.ts';
+import type { Keeper } from './positions/keeper.ts';
+import { FAULTS } from './positions/verdict.ts';
+import type { Watch } from './positions/watch.ts';
+import { errorText, publicText } from './postgres.ts';
+
+/** The pause while this node waits for its first confirmation, or for the end of a rollback. */
+const EAGER_MS = 100;
+
+const TICK_MS_MIN = 250;
+const TICK_MS_MAX = 2000;
+
+/** The pause between two moves of the cluster's position. A short grace needs short ticks. */
+export function tickMsOf({ flushIntervalMs, graceMs }: ArchiveOptions['config']): number {
+  return Math.max(TICK_MS_MIN, Math.min(TICK_MS_MAX, flushIntervalMs, graceMs / 2));
+}
+
+/** A position that stands still for so long has no keeper. */
+export function stillMsOf(tickMs: number): number {
+  return 2 * tickMs + 500;
+}
+
+export const STILL_MS_MAX = stillMsOf(TICK_MS_MAX);
+
+export interface WatchLoopOptions extends Pick<ArchiveOptions, 'log'> {
+  readonly watch: Watch;
+  readonly keeper: Keeper;
+  readonly tickMs: number;
+  readonly onTick: () => void;
+}
+
+export class WatchLoop {
+  readonly job: Job;
+  readonly #options: WatchLoopOptions;
+  #observedAt = 0;
+
+  constructor(options: WatchLoopOptions) {
+    this.#options = options;
+    this.job = new Job('archive', options.log);
+    options.watch.subscribe({ observed: () => (this.#observedAt = performance.now()) });
+  }
+
+  start(): void {
+    this.job.start(() => this.#run());
+  }
+
+  async #run(): Promise<void> {
+    const { watch, keeper, tickMs, onTick } = this.#options;
+    for (let pauseMs = 0; await this.job.pause(pauseMs);) {
+      // Each question of the keeper makes this node observe too.
+      const isFresh = performance.now() - this.#observedAt < tickMs;
+      const isDone = (isFresh && watch.mayWrite && !keeper.isKeeping) || (await this.#round());
+      const isWaiting = isDone && !watch.mayWrite && watch.fault === null;
+      pauseMs = isWaiting ? Math.min(EAGER_MS, tickMs) : tickMs;
+      if (!isDone) continue;
+      if (watch.fault === null) this.job.succeeded();
+      else this.job.failed(FAULTS[watch.fault]);
+      onTick();
+    }
+  }
+
+  /** False if Postgres has failed. */
+  async #round(): Promise<boolean> {
+    const { keeper, log } = this.#options;
+    try {
+      await keeper.round();
+      return true;
+    } catch (error) {
+      const fields = { type: 'archive_failed', reason: errorText(error) };
+      if (!this.job.isClosed && this.job.report().state !== 'failing')
+        log.warn(fields, 'position of the archive cannot be checked, nothing leaves the nodes');
+      this.job.failed(publicText(error));
+      return false;
+    }
+  }
+}

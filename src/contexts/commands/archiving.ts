@@ -1,0 +1,140 @@
+/**
+ * The commands by which a group's leader records its writes to the archive. None of them changes a
+ * conversation: versions and times stay. Contexts that are gone, or in another life, are skipped.
+ */
+import {
+  archiveState,
+  archiveStateWrite,
+  journalEntry,
+  journalWrite,
+  laterOf,
+  releaseWrite,
+  type ArchiveState,
+  type FormerMarks,
+} from '../records/archive-journal.ts';
+import { acknowledged, ACKS_MAX, MarkChanges, markedUpto } from '../records/archive-marks.ts';
+import type { Command, CommandOf } from '../records/commands.ts';
+import { encodeHeader, incarnationOf, type ContextHeader } from '../records/context-record.ts';
+import { answer, refuse, type Outcome } from '../records/outcome.ts';
+import type { Rows, Write } from '../records/tables.ts';
+
+export type ArchiveCommand = Extract<
+  Command,
+  { type: 'archive_ack' | 'archive_trim' | 'archive_rewind' }
+>;
+
+/** Entries of the journal that one command drops. */
+const DROPPED_MAX = 32;
+/** A rewind lists a context for its flush, whatever it has to trim. */
+const KEEP_ALL = Number.MAX_SAFE_INTEGER;
+
+export function isArchiveCommand(command: Command): command is ArchiveCommand {
+  const { type } = command;
+  return type === 'archive_ack' || type === 'archive_trim' || type === 'archive_rewind';
+}
+
+export function applyArchiving(rows: Rows, stampMs: number, command: ArchiveCommand): Outcome {
+  if (command.type === 'archive_rewind') return rewind(rows, command.key);
+  if (command.acks.length > ACKS_MAX) return refuse('invalid_command');
+  if (command.type === 'archive_trim') return trim(rows, stampMs, command);
+  return acknowledge(rows, stampMs, command);
+}
+
+function acknowledge(rows: Rows, stampMs: number, command: CommandOf<'archive_ack'>): Outcome {
+  const { position, erasures, tailKeep } = command;
+  const changes = new MarkChanges(rows);
+  const marks: FormerMarks[] = [];
+  for (const ack of command.acks) {
+    const before = changes.headerOf(ack);
+    if (before === undefined) continue;
+    const header = acknowledged(before, ack, stampMs);
+    if (header !== before) marks.push(marksOf(ack.context, before));
+    changes.set(ack.context, header, tailKeep);
+  }
+  const { state, writes } = dropEntries(rows, command.dropBefore);
+  const next = { ...state, acked: laterOf(state.acked, position) };
+  if (marks.length > 0 || erasures.length > 0) {
+    writes.push(journalWrite(state.endKey, { position: next.acked, stampMs, marks, erasures }));
+    if (state.firstKey === state.endKey) next.oldestAt = stampMs;
+    next.endKey++;
+  }
+  return outcomeOf(changes, [...writes, archiveStateWrite(next)]);
+}
+
+function dropEntries(rows: Rows, before: number): { state: ArchiveState; writes: Write[] } {
+  const state = { ...archiveState(rows) };
+  const writes: Write[] = [];
+  while (state.firstKey < state.endKey && state.oldestAt < before && writes.length < DROPPED_MAX) {
+    // Without its entry, no rollback can be undone.
+    const { position = state.acked, erasures = [] } = journalEntry(rows, state.firstKey) ?? {};
+    state.journaled = laterOf(state.journaled, position);
+    // The nodes keep no header of a forgotten id, so only this entry could repeat its erasure.
+    if (erasures.some(({ kind }) => kind === 'id'))
+      state.released = laterOf(state.released, position);
+    writes.push(journalWrite(state.firstKey++, null));
+    if (state.firstKey < state.endKey)
+      state.oldestAt = journalEntry(rows, state.firstKey)?.stampMs ?? 0;
+  }
+  return { state, writes };
+}
+
+function trim(rows: Rows, stampMs: number, command: CommandOf<'archive_trim'>): Outcome {
+  const { position, tailKeep } = command;
+  const changes = new MarkChanges(rows);
+  for (const ack of command.acks) {
+    const before = changes.headerOf(ack);
+    if (before === undefined) continue;
+    const bounds = { marked: markedUpto(before, ack), tailKeep, stampMs };
+    // An image has exactly the rows of its context.
+    const header = before.cold === undefined ? changes.trim(ack.context, before, bounds) : before;
+    changes.set(ack.context, header, tailKeep);
+  }
+  return outcomeOf(changes, changes.headers.size > 0 ? [releaseWrite(rows, position)] : []);
+}
+
+/** The entry keeps its erasures, which Postgres may lose again. */
+function rewind(rows: Rows, key: number): Outcome {
+  const entry = journalEntry(rows, key);
+  if (entry === null) return refuse('invalid_command');
+  const changes = new MarkChanges(rows);
+  for (const former of entry.marks) {
+    const header = changes.headerOf(former);
+    if (header !== undefined) changes.set(former.context, rewound(header, former), KEEP_ALL);
+  }
+  return outcomeOf(changes, [journalWrite(key, { ...entry, marks: [] })]);
+}
+
+function marksOf(context: string, header: ContextHeader): FormerMarks {
+  return {
+    context,
+    incarnation: incarnationOf(header),
+    seq: header.archivedSeq,
+    version: header.archivedVersion,
+    revision: header.archivedRevision,
+    callKey: header.callMarks?.archivedKey ?? 0,
+  };
+}
+
+function rewound(header: ContextHeader, former: FormerMarks): ContextHeader {
+  const { callMarks } = header;
+  return {
+    ...header,
+    archivedSeq: Math.max(header.trimmedSeq, Math.min(header.archivedSeq, former.seq)),
+    archivedVersion: Math.min(header.archivedVersion, former.version),
+    archivedRevision: Math.min(header.archivedRevision, former.revision),
+    ...(callMarks && {
+      callMarks: { ...callMarks, archivedKey: Math.min(callMarks.archivedKey, former.callKey) },
+    }),
+  };
+}
+
+function outcomeOf({ headers, writes }: MarkChanges, groupWrites: readonly Write[]): Outcome {
+  const headerWrites = [...headers].map(([context, header]): Write => {
+    return { table: 'header', context, key: '', value: encodeHeader(header) };
+  });
+  return {
+    ...answer({ ok: true, type: 'ack_archived' }),
+    writes: [...writes, ...headerWrites, ...groupWrites],
+    headers,
+  };
+}

@@ -1,0 +1,129 @@
+/**
+ * A group's position in the archive, and the journal of its recent writes there. Each transaction
+ * of the group's leader moves the position in Postgres (archiver/positions/group-writer.ts), so the
+ * position that Postgres has tells what it has lost:
+ *
+ *   Postgres is at            it lacks                        remedy
+ *   `acked` or later          nothing
+ *   `journaled` or later      entries of the journal          rewind their marks, repeat their erasures
+ *   `released` or later       only what the nodes still have  write the whole group again
+ *   less than `released`      something that left the nodes   an operator decides
+ */
+import { list, oneOf, record, row, STRING, UINT, UINT_OR_NONE } from '../../base/codec.ts';
+import type { ValueOf } from '../../base/codec.ts';
+import type { Rows, Write } from './tables.ts';
+
+/** The command format that brings positions, the journal and the grace. */
+export const POSITION_FORMAT = 9;
+
+/** The Raft term of the leader that wrote, and the number of its transaction. */
+export const GROUP_POSITION = record({ term: UINT, count: UINT });
+export interface GroupPosition extends ValueOf<typeof GROUP_POSITION> {}
+export const NO_POSITION: GroupPosition = { term: 0, count: 0 };
+
+export function precedes(a: GroupPosition, b: GroupPosition): boolean {
+  return a.term < b.term || (a.term === b.term && a.count < b.count);
+}
+
+export function laterOf(a: GroupPosition, b: GroupPosition): GroupPosition {
+  return precedes(a, b) ? b : a;
+}
+
+/**
+ * A deletion in the archive, which may be repeated. It spares a later life than `incarnation`.
+ *
+ *   context    all content of a purged context
+ *   messages   the content of the messages `from` to `upto`
+ *   calls      the model calls before the version `upto`
+ *   images     the images up to the number `upto`
+ *   id         the row that reserves the id of a purged context
+ *   words      requests a rebuild of the search index, which keeps deleted words
+ */
+export const ARCHIVE_ERASURE = record({
+  kind: oneOf('context', 'messages', 'calls', 'images', 'id', 'words'),
+  context: STRING,
+  incarnation: UINT,
+  from: UINT,
+  upto: UINT,
+});
+export interface ArchiveErasure extends ValueOf<typeof ARCHIVE_ERASURE> {}
+
+export function archiveErasure(
+  kind: ArchiveErasure['kind'],
+  fields: Partial<Omit<ArchiveErasure, 'kind'>> = {},
+): ArchiveErasure {
+  return { kind, context: '', incarnation: 0, from: 0, upto: 0, ...fields };
+}
+
+/** The archived marks that a context had before a flush. */
+const FORMER_MARKS = record({
+  context: STRING,
+  incarnation: UINT,
+  seq: UINT,
+  version: UINT,
+  revision: UINT_OR_NONE,
+  callKey: UINT,
+});
+export interface FormerMarks extends ValueOf<typeof FORMER_MARKS> {}
+
+const ENTRY = record({
+  position: GROUP_POSITION,
+  stampMs: UINT,
+  marks: list(FORMER_MARKS),
+  erasures: list(ARCHIVE_ERASURE),
+});
+export interface JournalEntry extends ValueOf<typeof ENTRY> {}
+const ENTRY_ROW = row(ENTRY);
+
+const STATE = record({
+  /** The newest position that Postgres has committed. */
+  acked: GROUP_POSITION,
+  /** The journal has every flush and erasure after this position. */
+  journaled: GROUP_POSITION,
+  /** Rows have left the nodes because Postgres had this position. */
+  released: GROUP_POSITION,
+  /** The keys of the entries are `firstKey` up to, not including, `endKey`. Their positions ascend. */
+  firstKey: UINT,
+  endKey: UINT,
+  /** The time of the oldest entry, if there is one. */
+  oldestAt: UINT,
+});
+export interface ArchiveState extends ValueOf<typeof STATE> {}
+const STATE_ROW = row(STATE);
+
+const NEVER_ARCHIVED: ArchiveState = {
+  acked: NO_POSITION,
+  journaled: NO_POSITION,
+  released: NO_POSITION,
+  firstKey: 0,
+  endKey: 0,
+  oldestAt: 0,
+};
+
+type GroupRows = Pick<Rows, 'get'>;
+
+export function archiveState(rows: GroupRows): ArchiveState {
+  return STATE_ROW.decode(rows.get('archiveState', '', '')) ?? NEVER_ARCHIVED;
+}
+
+export function archiveStateWrite(state: ArchiveState | null): Write {
+  return { table: 'archiveState', context: '', key: '', value: state && STATE_ROW.encode(state) };
+}
+
+/** Notes that rows leave the nodes because Postgres has this position. */
+export function releaseWrite(rows: GroupRows, position: GroupPosition): Write {
+  const state = archiveState(rows);
+  return archiveStateWrite({
+    ...state,
+    acked: laterOf(state.acked, position),
+    released: laterOf(state.released, position),
+  });
+}
+
+export function journalEntry(rows: GroupRows, key: number): JournalEntry | null {
+  return ENTRY_ROW.decode(rows.get('archiveJournal', '', key));
+}
+
+export function journalWrite(key: number, entry: JournalEntry | null): Write {
+  return { table: 'archiveJournal', context: '', key, value: entry && ENTRY_ROW.encode(entry) };
+}

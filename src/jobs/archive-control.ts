@@ -1,0 +1,192 @@
+/**
+ * The archive as the whole cluster sees it: its state, and the operator's decisions. It exists on
+ * every node, because one whose archive is off must still know that the cluster has one.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import {
+  FAULTS,
+  isFault,
+  isSamePosition,
+  publicText,
+  STILL_MS_MAX,
+  type Archive,
+  type ArchiveCluster,
+  type Report,
+} from '../../archiver/index.ts';
+import { ApiError } from '../base/errors.ts';
+import { jobOff, type Job, type JobReport } from '../base/job.ts';
+import type { ArchiveErasure } from '../contexts/index.ts';
+import type { ArchivePeers, ArchiveState, NodeReport } from './archive-peers.ts';
+
+export interface ArchiveStatus {
+  /** The worst of the nodes that have answered. */
+  readonly state: ArchiveState;
+  readonly message: string;
+  readonly nodes: readonly { readonly node: string; readonly state: ArchiveState | 'unknown' }[];
+}
+
+/** The worst first. */
+const MESSAGES: Record<ArchiveState, string> = {
+  ...FAULTS,
+  unreachable: 'Postgres does not answer',
+  repairing: 'the nodes are writing again what the archive lacks. Nobody has to act',
+  starting: 'a node waits until most nodes have seen its database',
+  ok: 'the archive has all that has left the nodes',
+  none: 'the cluster has no archive',
+};
+const POLL_MS = 100;
+const TAKE_UP_MS = 15_000;
+
+interface ArchiveControlOptions {
+  readonly self: string;
+  /** Null if it is off on this node. */
+  readonly archive: Archive | null;
+  readonly cluster: ArchiveCluster;
+  readonly peers: ArchivePeers;
+}
+
+export class ArchiveControl {
+  readonly #options: ArchiveControlOptions;
+
+  constructor(options: ArchiveControlOptions) {
+    this.#options = options;
+    options.peers.answerWith(() => this.#report());
+  }
+
+  /** True while no erasure can complete until an operator acts. */
+  get isUnusable(): boolean {
+    const { archive, cluster } = this.#options;
+    if (archive === null) return cluster.record() !== null;
+    return archive.watch.fault !== null || archive.flushes.isUnusable;
+  }
+
+  /** The job `archive`. `parts`: further jobs that belong to it. */
+  jobReport(...parts: (Job | undefined)[]): JobReport {
+    const { archive } = this.#options;
+    if (archive !== null) return archive.flushes.job.reportWith(archive.watchLoop.job, ...parts);
+    const off = jobOff('archive');
+    const error = { at: Date.now(), reason: FAULTS.off };
+    return this.isUnusable ? { ...off, state: 'failing', error } : off;
+  }
+
+  /** False only if the cluster is known to have no archive. */
+  async isInUse(): Promise<boolean> {
+    const { archive, cluster } = this.#options;
+    return archive !== null || !(await cluster.catchUp()) || cluster.record() !== null;
+  }
+
+  /** Erases in a group led here. False if the cluster's archive may still have the content. */
+  async erase(group: number, erasures: readonly ArchiveErasure[]): Promise<boolean> {
+    const { archive } = this.#options;
+    return archive === null ? !(await this.isInUse()) : archive.erase(group, erasures);
+  }
+
+  /** Call it after an erasure of the kind `words`. Ends within seconds, and never rejects. */
+  async cleanIndex(): Promise<void> {
+    await this.#options.archive?.cleanIndex();
+  }
+
+  async status(): Promise<ArchiveStatus> {
+    const { self, peers } = this.#options;
+    const asked = [[self, this.#report()] as const, ...peers.ask()];
+    const answers = await Promise.all(asked.map(async ([node, own]) => ({ node, own: await own })));
+    const nodes = answers
+      .map(({ node, own }) => ({ node, state: own?.state ?? ('unknown' as const) }))
+      .sort((a, b) => a.node.localeCompare(b.node));
+    const order = Object.keys(MESSAGES) as ArchiveState[];
+    const state = order.find((each) => nodes.some((node) => node.state === each)) ?? 'none';
+    const reason = answers.find(({ own }) => own?.state === state)?.own?.reason;
+    return { state, message: reason ? `${MESSAGES[state]}: ${reason}` : MESSAGES[state], nodes };
+  }
+
+  /** Makes this node's database the archive. Resolves once its repair has begun. Throws ApiError. */
+  async adopt(): Promise<void> {
+    const { archive } = this.#options;
+    if (archive === null)
+      throw conflict('The archive is off on this node. Start every node with its variables first.');
+    this.#assertUpgraded();
+    const { state, verdict, reason } = await this.#report();
+    const { owner } = archive.watch;
+    if (verdict === 'unreachable' || owner === null) throw unavailable(reason ?? 'no quorum');
+    if (state === 'differs') throw conflict(`This database cannot be adopted: ${FAULTS.differs}.`);
+    try {
+      if (verdict === 'ahead' || verdict === 'foreign') await assertUnused(archive);
+      await archive.store.adopt(owner);
+      await untilTakenUp(archive);
+    } catch (error) {
+      throw error instanceof ApiError ? error : unavailable(publicText(error));
+    }
+  }
+
+  /** Records that the cluster has no archive any more. Throws ApiError. */
+  async detach(): Promise<void> {
+    const { cluster } = this.#options;
+    this.#assertUpgraded();
+    const { nodes } = await this.status();
+    const others = nodes.filter(({ state }) => state !== 'off' && state !== 'none');
+    if (others.length > 0) {
+      const names = others.map(({ node }) => node).join(', ');
+      throw conflict(
+        `The archive may be on at ${names}. Start every node without FASTPACA_ARCHIVER_ENABLED first.`,
+      );
+    }
+    await cluster.propose({ type: 'archive_detach' });
+    if (!(await cluster.catchUp()) || cluster.record() !== null)
+      throw new ApiError('raft_unavailable', 'The cluster has no quorum now. Retry.');
+  }
+
+  #assertUpgraded(): void {
+    if (!this.#options.cluster.hasPositions())
+      throw conflict('Some nodes run the previous release. Finish the upgrade first.');
+  }
+
+  /** From a new look at this node's database. */
+  async #report(): Promise<NodeReport> {
+    const { archive, cluster } = this.#options;
+    if (archive === null) {
+      await cluster.catchUp();
+      return { verdict: 'off', position: null, state: this.isUnusable ? 'off' : 'none' };
+    }
+    const { watch } = archive;
+    const unknown: Report = { verdict: 'unreachable', position: null };
+    try {
+      const seen = await watch.observe();
+      if (seen === null) return { ...unknown, state: 'starting' };
+      const { verdict, positions } = seen;
+      const working = watch.mayWrite ? 'ok' : 'starting';
+      const fault = watch.peerFault ?? (isFault(verdict) ? verdict : null);
+      const state = fault ?? (watch.isRepairing ? 'repairing' : working);
+      return { verdict, position: positions.cluster, state };
+    } catch (error) {
+      return { ...unknown, state: 'unreachable', reason: publicText(error) };
+    }
+  }
+}
+
+/** A cluster that is running moves its position. */
+async function assertUnused({ store }: Archive): Promise<void> {
+  const first = (await store.readClaim()).cluster;
+  for (let waited = 0; first !== null && waited < STILL_MS_MAX; waited += POLL_MS) {
+    await sleep(POLL_MS);
+    if (isSamePosition((await store.readClaim()).cluster, first)) continue;
+    throw conflict(
+      'Another cluster, or another copy of this one, is using this database. Give this one its own copy, or stop the other one.',
+    );
+  }
+}
+
+async function untilTakenUp({ watch }: Archive): Promise<void> {
+  const deadline = performance.now() + TAKE_UP_MS;
+  while ((await watch.observe())?.verdict !== 'current') {
+    if (performance.now() > deadline) throw unavailable(FAULTS.differs);
+    await sleep(POLL_MS);
+  }
+}
+
+function conflict(message: string): ApiError {
+  return new ApiError('conflict', `${message} Nothing was changed.`);
+}
+
+function unavailable(reason: string): ApiError {
+  return new ApiError('archive_unavailable', `The database is not adopted yet: ${reason}.`);
+}
