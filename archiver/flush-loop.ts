@@ -28,7 +28,7 @@ const BATCH_ROWS_STEP = 100;
 const RETRY_MS = 200;
 const RETRY_MS_MAX = 10_000;
 /** A proof fails now and then, when a leader or the keeper changes. So many in a row are a failure. */
-const STALE_PROOFS_MAX = 5;
+const STALE_PROOFS_MAX = 25;
 /** Pause before a context that Postgres rejected is tried again. */
 const REJECTED_MS = 60_000;
 /** Not below the largest batch: see `rejected`. */

@@ -31,6 +31,11 @@ export function isDataError(error: unknown): boolean {
   return /^(22|54)/.test(sqlState(error));
 }
 
+/** A table or a column does not exist. */
+export function isUndefinedName(error: unknown): boolean {
+  return ['42P01', '42703'].includes(sqlState(error));
+}
+
 export function isTimeout(error: unknown): boolean {
   return sqlState(error) === '57014' || (error instanceof Error && error.message === 'Query read timeout');
 }

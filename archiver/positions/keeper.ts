@@ -57,7 +57,7 @@ export class Keeper {
     // The cluster has an archive from its first run on, even if most nodes have it off.
     if (next === null && seen.verdict === 'current') return this.#beginRun(seen, null);
     const isDue = isStill || isKeeper || seen.verdict === 'accepted';
-    if ((isDue || isFault(seen.verdict)) && (await this.#hasConsent(seen)))
+    if ((isDue || isFault(seen.verdict)) && (await this.#hasConsent(seen, next)))
       await this.#beginRun(seen, next);
   }
 
@@ -72,13 +72,14 @@ export class Keeper {
   }
 
   /** Whether a majority sees this database, and no node misses anything in it. Sets the fault if not. */
-  async #hasConsent(seen: Observation): Promise<boolean> {
+  async #hasConsent(seen: Observation, next: ClusterPosition | null): Promise<boolean> {
     const { cluster, watch } = this.#options;
     const position = seen.positions.cluster;
     const answers = await Promise.all(cluster.askMembers());
     const reports = answers.filter(hasDatabase);
     // Reports that differ prove nothing if the position has moved meanwhile.
     const again = await watch.observe();
+    if (!isSamePosition(nextPosition(cluster.record()), next)) return false;
     if (again?.verdict !== seen.verdict || !isSamePosition(again.positions.cluster, position))
       return false;
     if (isFault(seen.verdict)) {

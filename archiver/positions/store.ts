@@ -1,13 +1,13 @@
 /** The positions in Postgres, and the transactions that prove them. */
 import pg from 'pg';
+import { GROUP_COUNT } from '../../src/base/constants.ts';
 import type { ArchiveErasure } from '../../src/contexts/records/index.ts';
 import { eraseAll, type RenderMessage } from '../erasures.ts';
 import { prepareArchive } from '../migrations.ts';
 import type { ArchiveOptions } from '../options.ts';
 import type { Pools } from '../pool.ts';
-import { isStatementError, type Queryable } from '../postgres.ts';
+import { isStatementError, isUndefinedName, type Queryable } from '../postgres.ts';
 import { checkDurability, checkSearchPath } from '../setup-checks.ts';
-import { GROUP_COUNT } from '../../src/base/constants.ts';
 import {
   StaleProof,
   type GroupMove,
@@ -78,7 +78,7 @@ export interface StoreOptions extends Pick<ArchiveOptions, 'log'> {
 
 export class PostgresStore implements PositionStore<Queryable> {
   readonly #options: StoreOptions;
-  /** Repeated after each failure, because Postgres may have been set up again. */
+  /** Whether the tables were last found to be those of this program. */
   #isPrepared = false;
 
   constructor(options: StoreOptions) {
@@ -86,18 +86,24 @@ export class PostgresStore implements PositionStore<Queryable> {
   }
 
   async read(owner: string): Promise<Positions> {
-    if (!this.#isPrepared) {
-      const claim = await this.readClaim();
-      if (claim.owner !== owner) return { ...NO_ARCHIVE, ...claim };
-      await this.claim(owner);
+    if (this.#isPrepared) {
+      try {
+        return await this.#readPrepared();
+      } catch (error) {
+        // Another database has taken its place, or an older copy.
+        if (!isUndefinedName(error)) throw error;
+        this.#isPrepared = false;
+      }
     }
-    try {
-      const [row] = (await this.#options.pools.reads.query<PositionsRow>(READ)).rows;
-      return row === undefined ? NO_ARCHIVE : positionsOf(row);
-    } catch (error) {
-      this.#isPrepared = false;
-      throw error;
-    }
+    const claim = await this.readClaim();
+    if (claim.owner !== owner) return { ...NO_ARCHIVE, ...claim };
+    await this.claim(owner);
+    return this.#readPrepared();
+  }
+
+  async #readPrepared(): Promise<Positions> {
+    const [row] = (await this.#options.pools.reads.query<PositionsRow>(READ)).rows;
+    return row === undefined ? NO_ARCHIVE : positionsOf(row);
   }
 
   /** Changes nothing, and needs no tables. */
