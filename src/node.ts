@@ -288,7 +288,7 @@ async function openAccess({ config, logger, metrics, identity }: Base, { keys, v
 }
 
 /** Step 3: the service room, streams and background jobs. */
-function buildServices({ config, logger, metrics, storage, identity, prices, indexes }: Base, cluster: ClusterNode, { archive, archiveControl }: NodeArchive, openModels: OpenModels | null) {
+function buildServices({ config, logger, metrics, storage, identity, prices, indexes }: Base, cluster: ClusterNode, { archive, archiveControl, recovery }: NodeArchive, openModels: OpenModels | null) {
   const { host, router, links: network, machine, clock, view } = cluster;
   const leads = (group: number): boolean => host.isLeader(group) && cluster.formats.isOpen;
   const now = (): number => clock.now();
@@ -402,7 +402,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
       connections.announceClose();
     },
   });
-  return { connections, ingest, longReads, archive, archiveControl, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
+  return { connections, ingest, longReads, archive, archiveControl, recovery, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
 }
 
 type OpenModels = (parts: Omit<Models.Parts, 'unbilled'> & Pick<Base, 'metrics'>) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway; readonly unbilled: Models.UnbilledCalls };

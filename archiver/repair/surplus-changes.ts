@@ -18,7 +18,7 @@ import {
 } from '../../src/contexts/records/index.ts';
 import { WRITES_FACTS } from '../facts/schema.ts';
 import { deleteImage } from '../images/queries.ts';
-import type { Queryable } from '../images/writer.ts';
+import type { Queryable } from '../postgres.ts';
 import { isOtherLife, messageChanges } from './surplus-messages.ts';
 import {
   readOwn,
@@ -80,20 +80,25 @@ export async function summariesOf(
   return (await db.query<Summary>(SUMMARIES, [contexts, withRemovals])).rows;
 }
 
-/** In the order in which they must be applied. Reads nothing more if the summary shows no surplus. */
-export async function* changesFor(
+/** Null if the nodes do not know the context, or have purged the life that the archive has. */
+export async function compare(
   db: Queryable,
   summary: Summary,
   node: SurplusNode,
-): AsyncGenerator<Change> {
+): Promise<Compared | null> {
   const { context } = summary;
   const header = node.rowsOf(context).header(context);
-  if (header === undefined || isErasedAnyway(summary, header)) return;
+  if (header === undefined || isErasedAnyway(summary, header)) return null;
   const own = { db, node, context, header, ...archivedMarks(header) };
-  const isForeign = !isVisible(header) || (await isOtherLife(own, summary.createdAt));
-  const compared = { ...own, isForeign };
+  return { ...own, isForeign: !isVisible(header) || (await isOtherLife(own, summary.createdAt)) };
+}
+
+/** In the order in which they must be applied. Reads nothing more if the summary shows no surplus. */
+export async function* changesFor(summary: Summary, compared: Compared): AsyncGenerator<Change> {
+  const { header, isForeign } = compared;
   const isSame = !isForeign && isSameState(summary, header);
-  if (!isSame || summary.hasErased || summary.lastSeq > own.seq) yield* messageChanges(compared);
+  if (!isSame || summary.hasErased || summary.lastSeq > compared.seq)
+    yield* messageChanges(compared);
   if (!isSame) yield* compactionChanges(compared);
   if (summary.calls > 0 && (!isSame || mayHaveOtherCalls(summary, compared)))
     yield* callChanges(compared);

@@ -16,8 +16,7 @@ import {
   type Rows,
 } from '../../src/contexts/records/index.ts';
 import { joinRow, splitRow, type ArchivedMessage } from '../archived-rows.ts';
-import type { Queryable } from '../images/writer.ts';
-import { BY_INDEX } from '../postgres.ts';
+import { BY_INDEX, type Queryable } from '../postgres.ts';
 import { readOwn, statement, type Change, type Compared } from './surplus-rows.ts';
 
 const PAGE = 256;

@@ -3,7 +3,7 @@ import type { ContextHeader, Rows } from '../../src/contexts/records/index.ts';
 import type { ArchiveNode } from '../backlog.ts';
 import { ColdMiss, ColdPages } from '../cold-reads.ts';
 import { readImage } from '../images/queries.ts';
-import type { Queryable } from '../images/writer.ts';
+import type { Queryable } from '../postgres.ts';
 
 export type SurplusNode = Pick<ArchiveNode, 'groupOf' | 'rowsOf' | 'renderMessage'>;
 

@@ -3,17 +3,14 @@
  * archive was another cluster's. The group's flushes are paused meanwhile. The row of `contexts`
  * changes last, so that a run after a crash finds what is left.
  */
-import type { Queryable } from '../images/writer.ts';
-import { BY_INDEX } from '../postgres.ts';
-import { changesFor, summariesOf, type SurplusNode } from './surplus-changes.ts';
+import { BY_INDEX, type Queryable } from '../postgres.ts';
+import { changesFor, compare, summariesOf, type SurplusNode } from './surplus-changes.ts';
 
 /** Ids of all groups, so that each group has some dozens. */
 const PAGE = 10_000;
 /** Rows that one statement deletes from a table. A page of an image has about 256 KiB. */
 const DELETED_ROWS = 2000;
 const DELETED_PAGES = 64;
-
-const IDS = `SELECT id FROM contexts WHERE id > $1 ORDER BY id LIMIT ${PAGE}`;
 
 const deleteSome = (table: string, key: string, limit = DELETED_ROWS): string => `
   DELETE FROM ${table} WHERE (context_id, ${key}) IN (
@@ -47,8 +44,7 @@ export async function* deleteUnknown(
   node: SurplusNode,
 ): AsyncGenerator<void> {
   for (let after: string | undefined = ''; after !== undefined;) {
-    const { rows } = await db.query<{ id: string }>(IDS, [after]);
-    const ids: string[] = rows.map(({ id }) => id);
+    const ids: string[] = await archivedIds(db, after, PAGE);
     for (const [group, own] of Map.groupBy(ids, (id) => node.groupOf(id))) {
       const client = groups.get(group);
       if (client === undefined) continue;
@@ -58,6 +54,11 @@ export async function* deleteUnknown(
     after = ids[PAGE - 1];
     yield;
   }
+}
+
+export async function archivedIds(db: Queryable, after: string, limit: number): Promise<string[]> {
+  const sql = 'SELECT id FROM contexts WHERE id > $1 ORDER BY id LIMIT $2';
+  return (await db.query<{ id: string }>(sql, [after, limit])).rows.map(({ id }) => id);
 }
 
 async function deleteContexts(client: Queryable, ids: readonly string[]): Promise<void> {
@@ -78,7 +79,9 @@ export async function deleteSurplus(
   context: string,
   node: SurplusNode,
 ): Promise<void> {
-  for (const summary of await summariesOf(client, [context], node)) {
-    for await (const change of changesFor(client, summary, node)) await change.apply(client);
-  }
+  const [summary] = await summariesOf(client, [context], node);
+  if (summary === undefined) return;
+  const compared = await compare(client, summary, node);
+  if (compared === null) return;
+  for await (const change of changesFor(summary, compared)) await change.apply(client);
 }

@@ -6,6 +6,7 @@ import { addConnectionOptions, tenantOf } from './connection.ts';
 import { CliError, ExitCode, failureOf } from './errors.ts';
 import { warn } from './terminal.ts';
 import { append } from './commands/append.ts';
+import { archive } from './commands/archive.ts';
 import { audit } from './commands/audit.ts';
 import { backupCommand } from './commands/backup.ts';
 import { cluster } from './commands/cluster.ts';
@@ -37,11 +38,11 @@ const COMMANDS: Readonly<Record<string, readonly ((program: Command) => void)[]>
   'Change conversations:': [append, compact, rm, undelete, erase, doctor],
   'Move conversations:': [exportCommand, importCommand],
   'Keys and tenants:': [whoami, key, token, tenants, eraseTenant],
-  'Operate:': [start, cluster, backupCommand, restore, audit, addCompletion],
+  'Operate:': [start, cluster, archive, backupCommand, restore, audit, addCompletion],
 };
 
 /** They refuse --tenant: a backup with it would seem to hold one tenant. */
-const OF_ALL_TENANTS = ['start', 'cluster', 'backup', 'audit', 'tenants'];
+const OF_ALL_TENANTS = ['start', 'cluster', 'archive', 'backup', 'audit', 'tenants'];
 
 const EXAMPLES = `
 Examples:

@@ -16,7 +16,7 @@ export function report(restored: Restored): string {
     '',
     ...missing(kept),
     '',
-    ...next(restored, ['If you use the archive and it has the same conversations, assign it to the new cluster:', assignment(restored)]),
+    ...next(restored, ["If you use the archive, run 'fastpaca archive adopt'. It shows which newer rows it will delete, and asks."]),
     '',
   ].join('\n');
 }
@@ -59,12 +59,8 @@ function archiveStep(restored: RestoredBackup): string[] {
     case 'disk':
       return ['To use an archive, give all nodes a new, empty database or schema. They fill it.'];
     case 'former':
-      return ['If you use the archive, load the dump that was made with this backup into a new database, and assign it:', assignment(restored)];
+      return ['If you use the archive, load the dump that was made with this backup into a new database.', "Give all nodes its DATABASE_URL, and run 'fastpaca archive adopt'."];
   }
-}
-
-function assignment({ clusterId, former }: Restored): string {
-  return `UPDATE fastpaca_archive SET cluster_id = '${clusterId}' WHERE cluster_id = '${former.clusterId}';`;
 }
 
 function keptOf({ groups }: Restored): Kept[] {

@@ -11,6 +11,7 @@ import type { OtlpTraces, RequestSpan } from '../telemetry/tracing.ts';
 import { mountAccessRoutes } from './routes/access-routes.ts';
 import { checking, checkToken, PageGuard, requireCertificates } from './hooks/guards.ts';
 import { limitRate, MinuteCounter } from './hooks/rate-limit.ts';
+import { mountArchiveRoutes } from './routes/archive-routes.ts';
 import { mountAttachmentRoutes } from './routes/attachment-routes.ts';
 import { auditCalls } from './hooks/audit-hook.ts';
 import { authorizeCallers, clientOf, identifyCallers } from './hooks/callers.ts';
@@ -124,7 +125,7 @@ function mountApi(api: FastifyInstance, deps: AppDeps, pages: PageGuard): void {
   mountMcpRoutes(api.withTypeProvider<SchemaTypes>(), routeDeps);
   api.register(async (v1) => {
     const typed = v1.withTypeProvider<SchemaTypes>();
-    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountAccountRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
+    for (const mount of [mountContextRoutes, mountForkRoutes, mountMessageRoutes, mountFindRoutes, mountRecallRoutes, mountAttachmentRoutes, mountDraftRoutes, mountWindowRoutes, mountCostRoutes, mountAccountRoutes, mountConversationRoutes, mountGatewayRoutes, mountAccessRoutes, mountClusterRoutes, mountArchiveRoutes, mountUpstreamRoutes]) mount(typed, routeDeps);
     streams?.mount(v1, record);
   }, { prefix: '/v1' });
 }

@@ -22,6 +22,7 @@ import { JSON_TYPE } from './error-answers.ts';
 import type { Recorder } from './hooks/audit-hook.ts';
 import { limitStalls, type LargeAnswers } from './hooks/memory-limits.ts';
 import type { DeclaredCall } from './hooks/rights.ts';
+import type { ARCHIVE_STATES } from './routes/schemas.ts';
 
 const MEANING: Readonly<Record<string, string>> = { 200: 'Done.', 201: 'Created.', 202: 'Accepted.', 204: 'Done; no body.', 304: 'Not modified.', 503: 'Not ready.' };
 
@@ -177,6 +178,7 @@ export interface RouteDeps {
   readonly shares: Shares;
   readonly cluster: ClusterApi;
   readonly backups: BackupApi;
+  readonly recovery: ArchiveApi;
   readonly health: HealthApi;
   readonly metrics: Metrics;
   readonly config: Config;
@@ -221,6 +223,27 @@ interface ClusterApi {
   transfer(group: number, to: string): Promise<void>;
   /** `error`: null for a backup that finished. Resolves to the time of the record, in milliseconds. */
   recordBackup(error: string | null): Promise<number>;
+}
+
+export interface ArchiveCursor {
+  readonly group: number;
+  readonly after: string;
+}
+
+export interface ArchivePage {
+  readonly lost: readonly { readonly context: string; readonly messages: number; readonly isRecoverable: boolean }[];
+  readonly surplus: object;
+  readonly next: ArchiveCursor | null;
+}
+
+/** Failures are thrown as ApiError. */
+interface ArchiveApi {
+  /** The answer of GET /v1/cluster/archive. */
+  status(): Promise<{ readonly state: (typeof ARCHIVE_STATES)[number] }>;
+  losses(from: ArchiveCursor): Promise<ArchivePage>;
+  surplus(from: ArchiveCursor): Promise<ArchivePage>;
+  adopt(): Promise<void>;
+  detach(from: ArchiveCursor): Promise<ArchivePage>;
 }
 
 interface BackupApi {

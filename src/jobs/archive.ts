@@ -1,5 +1,5 @@
 /** Connects the archive to this node: its groups, rows and proposals. */
-import { Backlog, openArchive, type Archive, type ArchiveCluster, type ArchiveNode } from '../../archiver/index.ts';
+import { Backlog, openArchive, settleLosses, type Archive, type ArchiveCluster, type ArchiveNode } from '../../archiver/index.ts';
 import type { ClusterNode, NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
@@ -9,6 +9,7 @@ import type { Storage } from '../storage/index.ts';
 import { encodeDocument } from '../transport/index.ts';
 import { ArchiveControl } from './archive-control.ts';
 import { ArchivePeers } from './archive-peers.ts';
+import { ArchiveRecovery } from './archive-recovery.ts';
 
 const PAGE = 1000;
 
@@ -16,6 +17,7 @@ export interface NodeArchive {
   /** null where no archive is configured; nothing of Postgres is loaded then. */
   readonly archive: Archive | null;
   readonly archiveControl: ArchiveControl;
+  readonly recovery: ArchiveRecovery;
 }
 
 export async function openNodeArchive({ config, storage, metrics, logger, identity, prices, indexes }: NodeParts & { readonly prices: OwnPrices; readonly indexes: Indexes }, { host, machine, router, links, view, clock, topologyMachine }: ClusterNode): Promise<NodeArchive> {
@@ -49,7 +51,10 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
     now: () => clock.now(),
   };
   const archive = config.archiver && (await openArchive({ config: config.archiver, backlog: new Backlog(node), metrics: metrics.archive, log: logger, random: Math.random }, node, cluster));
-  return { archive, archiveControl: new ArchiveControl({ self: identity.name, archive, cluster, peers }) };
+  const archiveControl = new ArchiveControl({ self: identity.name, archive, cluster, peers });
+  const settle = (contexts: readonly string[]) => settleLosses(null, contexts, node);
+  const recovery = new ArchiveRecovery({ control: archiveControl, node, storage, settle, db: archive?.reads ?? null, router, network: links, timeoutMs: config.requestTimeoutMs });
+  return { archive, archiveControl, recovery };
 }
 
 async function hasArchivedContexts(storage: Pick<Storage, 'contexts'>, groups: readonly number[]): Promise<boolean> {

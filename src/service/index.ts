@@ -19,6 +19,7 @@ export type RecallApi = Pick<Recall, 'recall' | 'read'>;
 export type SearchApi = Pick<Search, 'page'>;
 export type TenantApi = Pick<Tenants, 'count' | 'erase'>;
 export type ExportApi = ReturnType<typeof messageExporter>;
+export { readGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
 export { withTextsAndLinks } from './attachments.ts';
 export { emptyAccount, type Account } from './bill/accounts.ts';
 export { Bill, renderSum } from './bill/bill.ts';

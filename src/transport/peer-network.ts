@@ -31,6 +31,8 @@ export const RequestKind = {
   accounts: 13,
   /** What a node's database has of the archive. */
   archive: 20,
+  /** A step of a comparison with the archive, or of its detachment. */
+  survey: 21,
 } as const;
 export type RequestKind = (typeof RequestKind)[keyof typeof RequestKind];
 

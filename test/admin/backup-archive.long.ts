@@ -323,7 +323,10 @@ test('a released program refuses a backup with archived messages; its own one ne
 
   const { out } = await restoreCommand(join(cluster.dir, 'old'), node.env);
   const [owner] = await postgres.query<{ cluster_id: string }>('SELECT * FROM fastpaca_archive');
-  await postgres.query(/UPDATE .*/.exec(out)?.[0] ?? '');
+  assert.match(out, /fastpaca archive adopt/);
+  // The statement that earlier releases print.
+  const [, restoredId] = /new cluster (\S+)\./.exec(out) ?? [];
+  await postgres.query('UPDATE fastpaca_archive SET cluster_id = $1', [restoredId]);
   await node.startReady();
   assert.deepEqual(await answers(node, quiet), await answers(source, quiet));
   await node.kill('SIGKILL');

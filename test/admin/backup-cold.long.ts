@@ -302,7 +302,9 @@ test('with a later state of the archive, erasures reach its newer images, and co
   const node = await cluster.add('dumped');
   const { out } = await restoreCommand(path, node.env);
   assert.match(out, /except archived ones/);
-  await postgres.query(/UPDATE .*/.exec(out)?.[0] ?? '');
+  // The statement that earlier releases print. Unlike an adoption, it leaves the newer images.
+  const [, restoredId] = /new cluster (\S+)\./.exec(out) ?? [];
+  await postgres.query('UPDATE fastpaca_archive SET cluster_id = $1', [restoredId]);
   await node.startReady();
   assert.deepEqual(await answers(node, ['hot', 'cold']), former);
   // The message is removed already, so its erasure makes no version.

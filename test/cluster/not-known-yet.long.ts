@@ -17,6 +17,10 @@ const LOCAL = new Set([
   'getClusterHistory',
   'getClusterJobs',
   'getUpstream',
+  'getArchive',
+  'countArchiveSurplus',
+  'adoptArchive',
+  'detachArchive',
   ...GATEWAY_CALLS.map(({ name }) => name),
 ]);
 

@@ -10,7 +10,13 @@ import { StreamClient, streamUrl } from '../support/stream-client.ts';
 
 const CALLERS_PER_NODE = 12;
 /** The table's status for these depends on its single node and its tenant. */
-const CHANGES_OF_THE_CLUSTER = ['drainNode', 'transferGroup', 'eraseTenant'];
+const CHANGES_OF_THE_CLUSTER = [
+  'adoptArchive',
+  'detachArchive',
+  'drainNode',
+  'transferGroup',
+  'eraseTenant',
+];
 
 const cluster = await ClusterProcesses.create(4, {
   FASTPACA_API_KEY: OPERATOR,

@@ -29,6 +29,7 @@ const CHECKS = [
 ];
 /** They need further nodes, an archive, or an upstream. */
 const NEVER_SUCCEED = [
+  'adoptArchive',
   'drainNode',
   'getUpstream',
   'removeNode',

@@ -41,7 +41,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
   assert.deepEqual([...ids].sort(), [
     'addToDraft', 'addToDrafts', 'appendMessages', 'backupGroup', 'claimCompaction', 'compact', 'createConversation', 'createItems', 'createToken', 'deleteContext',
     'deleteConversation', 'deleteDraft', 'deleteItem', 'drainNode', 'eraseContexts', 'eraseTenant', 'findMessages', 'finishDraft', 'forkContext', 'getAccess', 'getAttachment', 'getCluster',
-    'getClusterEvents',
+    'getClusterEvents', 'getArchive', 'listArchiveLosses', 'countArchiveSurplus', 'adoptArchive', 'detachArchive',
     'getClusterHistory', 'getClusterJobs', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getUpstream', 'getWindow', 'listCompactions',
     'listApps', 'listTenants', 'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMessage', 'patchMessageById', 'patchMetadata', 'ping', 'putContext', 'readRecalled', 'ready', 'recall', 'recordBackup',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'restoreContext', 'rewindMessages',
@@ -60,8 +60,8 @@ test('every operation is described: summary, tag, path parameters, responses, er
     const declared = (operation.parameters ?? []).filter((parameter) => parameter.in === 'path');
     assert.deepEqual(declared.map((parameter) => parameter.name), inPath, name);
     assert.ok(declared.every((parameter) => parameter.required), name);
-    // A request to drain, to stop or to undelete has nothing to add.
-    assert.equal(operation.requestBody !== undefined, ['put', 'post', 'patch'].includes(method) && !['drainNode', 'stopDraft', 'undeleteContext'].includes(operation.operationId), name);
+    // A request to adopt, to detach, to drain, to stop or to undelete has nothing to add.
+    assert.equal(operation.requestBody !== undefined, ['put', 'post', 'patch'].includes(method) && !['adoptArchive', 'detachArchive', 'drainNode', 'stopDraft', 'undeleteContext'].includes(operation.operationId), name);
     for (const [status, response] of Object.entries(operation.responses)) {
       assert.match(status, /^[2345]\d\d$/, name);
       assert.ok(response.description !== '', `${name} ${status}`);

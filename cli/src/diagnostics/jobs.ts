@@ -26,7 +26,7 @@ const WORDS: Readonly<Record<Job['name'], { readonly unit: string; readonly reme
   archive: {
     unit: 'message',
     remedy:
-      'Check Postgres. New messages stay on the nodes, whose disks fill; older ones may be unreadable.',
+      'Run fastpaca archive status. New messages stay on the nodes, whose disks fill; older ones may be unreadable.',
   },
   expiry: {
     unit: 'group',

@@ -454,6 +454,32 @@ export interface components {
                 archive_lag: (number | null)[];
             }[];
         };
+        ArchiveStatus: {
+            state: "none" | "ok" | "starting" | "unreachable" | "repairing" | "behind" | "ahead" | "empty" | "foreign" | "differs" | "off";
+            /** The cause and the remedy. */
+            message: string;
+            nodes: {
+                node: string;
+                state: "none" | "ok" | "starting" | "unreachable" | "repairing" | "behind" | "ahead" | "empty" | "foreign" | "differs" | "off" | "unknown";
+            }[];
+        };
+        ArchiveSurvey: {
+            lost: {
+                id: string;
+                tenant: string | null;
+                lost_messages: number;
+                /** An adoption rebuilds it from the tables, without the lost messages. */
+                recoverable: boolean;
+            }[];
+            next_cursor: string | null;
+            surplus?: {
+                contexts: number;
+                messages: number;
+                compactions: number;
+                calls: number;
+                images: number;
+            };
+        };
         Queries: {
             listContexts: {
                 /** Only contexts whose id starts with it. */

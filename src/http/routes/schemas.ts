@@ -21,6 +21,8 @@ const countOrNull = { type: ['integer', 'null'], minimum: 0 } as const;
 export const anyObject = { type: 'object', additionalProperties: true } as const;
 export const instant = { type: 'string', format: 'date-time', description: 'RFC 3339, UTC, milliseconds.' } as const;
 
+export const ARCHIVE_STATES = ['none', 'ok', 'starting', 'unreachable', 'repairing', 'behind', 'ahead', 'empty', 'foreign', 'differs', 'off'] as const;
+
 export function ref(name: string): { readonly $ref: string } {
   return { $ref: `${name}#` };
 }
@@ -394,6 +396,21 @@ export const COMPONENTS: readonly Component[] = [
       })),
       missing: { ...listOf(closed({ node: text, reason: { type: 'string', enum: ['unreachable', 'older_version'] } })), description: 'Members whose jobs are not known.' },
     }),
+  },
+  {
+    $id: 'ArchiveStatus',
+    ...closed({
+      state: { type: 'string', enum: ARCHIVE_STATES },
+      message: { ...text, description: 'The cause and the remedy.' },
+      nodes: listOf(closed({ node: text, state: { type: 'string', enum: [...ARCHIVE_STATES, 'unknown'] } })),
+    }),
+  },
+  {
+    $id: 'ArchiveSurvey',
+    ...withOptional({
+      lost: listOf(closed({ id: text, tenant: textOrNull, lost_messages: count, recoverable: { ...flag, description: 'An adoption rebuilds it from the tables, without the lost messages.' } })),
+      next_cursor: textOrNull,
+    }, { surplus: closed({ contexts: count, messages: count, compactions: count, calls: count, images: count }) }),
   },
   { $id: 'ClusterHistory', ...closed({ interval_seconds: count, from: instant, nodes: listOf(NODE_HISTORY) }) },
   {

@@ -1,0 +1,74 @@
+/** Collects the pages of a comparison of the nodes with their archive, and puts it into words. */
+import type { components } from '../../sdk/src/client/api.ts';
+import type { Client } from '../../sdk/src/index.ts';
+import { counted, table, type Column } from './terminal.ts';
+
+export type ArchiveStatus = components['schemas']['ArchiveStatus'];
+type Page = components['schemas']['ArchiveSurvey'];
+type Lost = Page['lost'][number];
+type Surplus = NonNullable<Page['surplus']>;
+
+export interface Survey {
+  readonly lost: readonly Lost[];
+  readonly surplus: Surplus;
+}
+
+/** --json has all. */
+const LOST_SHOWN = 100;
+const LIST = new Intl.ListFormat('en');
+
+const UNITS: Readonly<Record<keyof Surplus, string>> = {
+  contexts: 'conversation',
+  messages: 'message',
+  compactions: 'compaction',
+  calls: 'model call',
+  images: 'image',
+};
+const KINDS = Object.keys(UNITS) as (keyof Surplus)[];
+
+/** A later pass overrides what an earlier one has said of a conversation. */
+export async function survey(client: Client, ...passes: ('losses' | 'surplus')[]): Promise<Survey> {
+  const lost = new Map<string, Lost>();
+  const surplus = { contexts: 0, messages: 0, compactions: 0, calls: 0, images: 0 };
+  for (const pass of passes) {
+    let cursor: string | undefined;
+    do {
+      const path = `/cluster/archive/${pass}`;
+      const page: Page = await client.request<Page>({ path, query: { cursor } });
+      for (const one of page.lost) lost.set(JSON.stringify([one.tenant ?? '', one.id]), one);
+      for (const kind of KINDS) surplus[kind] += page.surplus?.[kind] ?? 0;
+      cursor = page.next_cursor ?? undefined;
+    } while (cursor !== undefined);
+  }
+  return { lost: [...lost.keys()].toSorted().flatMap((key) => lost.get(key) ?? []), surplus };
+}
+
+export function statusLines({ state, message, nodes }: ArchiveStatus): string[] {
+  const listed = nodes.every((node) => node.state === state) ? [] : nodes;
+  const sentence = `${message.charAt(0).toUpperCase()}${message.slice(1)}.`;
+  return [`Archive: ${state}. ${sentence}`, ...listed.map((one) => `  ${one.node}: ${one.state}`)];
+}
+
+export function lostLines(lost: readonly Lost[]): string[] {
+  if (lost.length === 0) return ['No conversation is lost.'];
+  const tenant: Column<Lost> = { title: 'TENANT', cell: (one) => one.tenant ?? '-' };
+  const columns: Column<Lost>[] = [
+    { title: 'ID', cell: ({ id }) => id, style: () => 'bold' },
+    ...(lost.some((one) => one.tenant !== null) ? [tenant] : []),
+    { title: 'LOST MESSAGES', cell: (one) => String(one.lost_messages), align: 'right' },
+    { title: 'OUTCOME', cell: (one) => (one.recoverable ? 'rebuilt from the tables' : 'lost') },
+  ];
+  const more = lost.length - LOST_SHOWN;
+  return [
+    `The archive lacks the only copy of ${counted(lost.length, 'conversation')}:`,
+    table(columns, lost.slice(0, LOST_SHOWN)),
+    ...(more > 0 ? [`and ${more} more: 'fastpaca archive status --json' lists all`] : []),
+  ];
+}
+
+export function surplusLine(surplus: Surplus): string {
+  const found = KINDS.filter((kind) => surplus[kind] > 0);
+  if (found.length === 0) return 'No row will be deleted from Postgres.';
+  const counts = LIST.format(found.map((kind) => counted(surplus[kind], UNITS[kind])));
+  return `Postgres has rows that the nodes do not know. These will be deleted: ${counts}.`;
+}

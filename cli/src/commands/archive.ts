@@ -1,0 +1,162 @@
+/** `fastpaca archive`: says whether the archive matches the nodes, and adopts or detaches it. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Command } from 'commander';
+import type { Client } from '../../../sdk/src/index.ts';
+import {
+  lostLines,
+  statusLines,
+  surplusLine,
+  survey,
+  type ArchiveStatus,
+  type Survey,
+} from '../archive-survey.ts';
+import { authorize, isJson, printResult } from '../connection.ts';
+import { CliError, ExitCode } from '../errors.ts';
+import { note, print, warn } from '../terminal.ts';
+import { assertConfirmed } from './rm.ts';
+
+const POLL_MS = 250;
+/** Polls for which a node may be starting, or a repair interrupted. */
+const SETTLING_POLLS = 120;
+/** Polls after which the command says what it waits for. */
+const QUIET_POLLS = 40;
+const PATH = '/cluster/archive';
+
+/** Nodes that agree in this are compared with the same thing. Null: with nothing for now. */
+const DATABASES: Readonly<Record<ArchiveStatus['state'], string | null>> = {
+  ok: 'own',
+  repairing: 'own',
+  behind: 'own',
+  ahead: 'own',
+  empty: 'empty',
+  foreign: 'foreign',
+  off: 'none',
+  none: 'none',
+  starting: null,
+  unreachable: null,
+  differs: null,
+};
+
+export function archive(program: Command): void {
+  const group = program
+    .command('archive')
+    .description('check the archive, or change to another one')
+    .helpCommand(false);
+
+  const status = group
+    .command('status')
+    .description('whether the archive matches the nodes, and which conversations are lost');
+  status.action(() => showStatus(status));
+
+  const adopt = group
+    .command('adopt')
+    .description('make the database of DATABASE_URL the archive, as it is')
+    .option('-y, --yes', 'do not ask');
+  adopt.action(() => adoptArchive(adopt));
+
+  const detach = group
+    .command('detach')
+    .description('go on without an archive, once it is off on all nodes')
+    .option('-y, --yes', 'do not ask');
+  detach.action(() => detachArchive(detach));
+}
+
+async function showStatus(command: Command): Promise<void> {
+  const { client } = await authorize(command);
+  const status = await settledStatus(client);
+  const lost = databaseOf(status) === null ? null : (await survey(client, 'losses')).lost;
+  const lines = [...statusLines(status), ...(lost === null ? [] : lostLines(lost))];
+  printResult(command, { ...status, lost }, lines.join('\n'));
+  const isWell = ['ok', 'none'].includes(status.state) && lost?.length === 0;
+  if (!isWell) process.exitCode = ExitCode.refused;
+}
+
+async function adoptArchive(command: Command): Promise<void> {
+  const { client } = await authorize(command, { patient: true });
+  const status = await settledStatus(client);
+  const database = databaseOf(status);
+  if (database === null) {
+    throw refusal(
+      `all nodes must reach the same database first.\n${statusLines(status).join('\n')}`,
+    );
+  }
+  if (database === 'none') {
+    throw refusal(
+      'there is no database to adopt: start all nodes with FASTPACA_ARCHIVER_ENABLED=true and DATABASE_URL',
+    );
+  }
+  const found = await survey(client, 'losses', 'surplus');
+  const lines = [...statusLines(status), ...lostLines(found.lost), surplusLine(found.surplus)];
+  await ask(command, lines, 'Make this database the archive, for good?');
+  await client.request({ method: 'POST', path: `${PATH}/adopt`, repeat: 'guarded' });
+  const adopted = await untilRepaired(client);
+  const text = ['The archive is adopted, and matches the nodes.', ...nextSteps(found)];
+  printResult(command, { ...adopted, ...found }, text.join('\n'));
+}
+
+async function detachArchive(command: Command): Promise<void> {
+  const { client } = await authorize(command, { patient: true });
+  const status = await settledStatus(client);
+  if (databaseOf(status) !== 'none') {
+    throw refusal(
+      'a node has its archive on: start all nodes with FASTPACA_ARCHIVER_ENABLED=false first',
+    );
+  }
+  const found = await survey(client, 'losses');
+  const lines = [...lostLines(found.lost), 'Erasures will no longer reach the former database.'];
+  await ask(command, lines, 'Go on without the archive, for good?');
+  let cursor: string | undefined;
+  do {
+    const call = { method: 'POST', path: `${PATH}/detach`, query: { cursor } } as const;
+    cursor = (await client.request<{ next_cursor: string | null }>(call)).next_cursor ?? undefined;
+  } while (cursor !== undefined);
+  const detached = await client.request<ArchiveStatus>({ path: PATH });
+  const text = ['The cluster has no archive any more.', ...nextSteps(found)];
+  printResult(command, { ...detached, lost: found.lost }, text.join('\n'));
+}
+
+/** Null unless all nodes that have answered agree. */
+function databaseOf({ nodes }: ArchiveStatus): string | null {
+  const [first = null, ...others] = new Set(
+    nodes.flatMap(({ state }) => (state === 'unknown' ? [] : [DATABASES[state]])),
+  );
+  return others.length === 0 ? first : null;
+}
+
+function refusal(message: string): CliError {
+  return new CliError(ExitCode.refused, message);
+}
+
+/** With --json, standard output has only the result. */
+async function ask(command: Command, lines: readonly string[], question: string): Promise<void> {
+  if (isJson(command)) warn(lines.join('\n'));
+  else print(lines.join('\n'));
+  if (command.opts<{ yes?: true }>().yes !== true) await assertConfirmed(command, question);
+}
+
+function nextSteps({ lost }: Survey): string[] {
+  if (lost.every(({ recoverable }) => recoverable)) return [];
+  return ["Purge the lost conversations, or restore them: 'fastpaca archive status' lists them."];
+}
+
+/** Nodes that have just started watch their archive before they judge it. */
+async function settledStatus(client: Client): Promise<ArchiveStatus> {
+  for (let polls = 1; ; polls++) {
+    const status = await client.request<ArchiveStatus>({ path: PATH });
+    if (status.state !== 'starting' || polls === SETTLING_POLLS) return status;
+    await sleep(POLL_MS);
+  }
+}
+
+/** A repair has no time limit, because it reads every conversation. */
+async function untilRepaired(client: Client): Promise<ArchiveStatus> {
+  for (let polls = 1, otherPolls = 0; ; polls++) {
+    const status = await client.request<ArchiveStatus>({ path: PATH });
+    if (status.state === 'ok') return status;
+    otherPolls = status.state === 'repairing' ? 0 : otherPolls + 1;
+    if (otherPolls === SETTLING_POLLS) throw refusal(`the repair has stopped: ${status.message}`);
+    if (polls === QUIET_POLLS)
+      note('waiting for the repair; the nodes go on with it if you interrupt this command');
+    await sleep(POLL_MS);
+  }
+}
