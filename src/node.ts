@@ -303,7 +303,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const bill = new Bill({ rows: storage, indexes, router, network, prices, timeoutMs });
   const listing = new Listing({ rows: storage, indexes, bill, cold, router, network, timeoutMs });
-  const tenants = new Tenants({ rows: storage, indexes, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), isArchiveUnusable: () => archiveControl.isUnusable, timeoutMs });
+  const tenants = new Tenants({ rows: storage, indexes, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), archive: archiveControl, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const recall = new Recall({ scanner: store.scanner, listing, ingest });
   const shares = new Shares(config.tenantLimits);

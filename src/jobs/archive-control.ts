@@ -60,6 +60,11 @@ export class ArchiveControl {
     return archive.watch.fault !== null || archive.flushes.isUnusable;
   }
 
+  /** True until this node has first compared the archive with its own data. */
+  get isUnchecked(): boolean {
+    return this.#options.archive?.watch.latest === null;
+  }
+
   /** The job `archive`. `parts`: further jobs that belong to it. */
   jobReport(...parts: (Job | undefined)[]): JobReport {
     const { archive } = this.#options;

@@ -36,8 +36,12 @@ interface TenantsOptions {
   readonly rows: Rows;
   readonly indexes?: IndexReader;
   readonly router: GroupRouter;
-  /** True while no erasure can complete until an operator acts. */
-  readonly isArchiveUnusable?: () => boolean;
+  readonly archive?: {
+    /** No erasure can complete until an operator acts. */
+    readonly isUnusable: boolean;
+    /** It may have conversations that the nodes do not know. */
+    readonly isUnchecked: boolean;
+  };
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly purge: (id: string) => Promise<unknown>;
   readonly purgeIdle: (id: string, updatedBefore: number) => Promise<boolean>;
@@ -114,11 +118,13 @@ export class Tenants {
     }
     // At the start of the wait and at its end, not with each poll.
     if (census.count === 0 && (purged > 0 || !census.isPurging)) census = await this.#hasten(query);
-    if (census.count === 0 && this.#options.isArchiveUnusable?.() === true) {
+    const { isUnusable = false, isUnchecked = false } = this.#options.archive ?? {};
+    if (census.count === 0 && isUnusable) {
       const message = `The nodes have purged their copies, but the archive may still have content. ${ARCHIVE_UNUSABLE}`;
       throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
     }
-    return { complete: census.count === 0 && !census.isPurging, contexts: census.count, purged };
+    const complete = census.count === 0 && !census.isPurging && !isUnchecked;
+    return { complete, contexts: census.count, purged };
   }
 
   /** False if a write has saved the context. */
