@@ -11,6 +11,7 @@ import { callsFrom, unarchivedCalls, withPrices, type CallPrices, type CallSlice
 import type { GroupWriter } from './positions/group-writer.ts';
 import type { ArchiveGroups } from './positions/ports.ts';
 import { Trims } from './trims.ts';
+import type { LossKeeper } from './repair/loss-keeper.ts';
 
 const PAGE = 500;
 /** Message rows read in one turn of the event loop. */
@@ -40,6 +41,8 @@ export interface ArchiveNode extends ArchiveGroups {
   /** Newest messages of a context that stay in hot storage. */
   readonly tailKeep: number;
   readonly trimmed: { inc(count: number): void };
+  /** Without it, no loss is settled. */
+  readonly losses?: LossKeeper;
 }
 
 export interface PendingContext {
@@ -53,7 +56,7 @@ export interface PendingContext {
 }
 
 /** Columns of the table `contexts`, and what the facts depend on. */
-export interface ArchiveContext extends ForkOrigin, Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'clearedVersion' | 'branches' | 'cold' | 'updatedAt' | 'restored'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText'> {
+export interface ArchiveContext extends ForkOrigin, Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'clearedVersion' | 'branches' | 'cold' | 'updatedAt' | 'restored' | 'salvagedVersion'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText'> {
   readonly status: ContextStatus;
   readonly policyText: string;
   readonly windowTokens: number;

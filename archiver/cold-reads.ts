@@ -4,7 +4,8 @@
  */
 import { ApiError, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { within } from '../src/base/pause.ts';
-import { decodeMessageHead, hasLeft, isNewest, isTrimmed, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/records/index.ts';
+import { gaps, holds, startOf, within as rangesWithin } from '../src/base/seq-ranges.ts';
+import { decodeMessageHead, hasLeft, isNewest, isTrimmed, quotedId, type ContextHeader, type RowKey, type Rows, type Table } from '../src/contexts/records/index.ts';
 import { joinRow, type ArchivedMessage } from './archived-rows.ts';
 import { FetchedImage } from './images/fetched.ts';
 import type { ImageName } from './images/image.ts';
@@ -40,8 +41,8 @@ export type IsValid = (message: ArchivedMessage) => boolean;
 export interface ColdSource {
   /** For ascending reads up to `to`; null where the page reached `bytesMax` before this message. */
   message(seq: number, range: { readonly to: number; readonly bytesMax: number }, isValid: IsValid): ArchivedMessage | null;
-  /** For reads in any order: fetches messages around `seq`. */
-  nearby(seq: number, to: number, isValid: IsValid): ArchivedMessage;
+  /** For reads in any order: fetches messages around `seq`, from `first` up to `to`. */
+  nearby(seq: number, to: number, isValid: IsValid, first?: number): ArchivedMessage;
   /** The smallest seq with a version above `version`, which must be below the version of message to + 1. */
   seqAfter(version: number, to: number): number;
 }
@@ -85,13 +86,13 @@ export class ColdPages implements ColdSource {
     throw new ColdMiss({ what: 'messages', from: seq, to, bytesMax: Math.max(1, bytesMax) });
   }
 
-  nearby(seq: number, to: number, isValid: IsValid): ArchivedMessage {
+  nearby(seq: number, to: number, isValid: IsValid, first = 1): ArchivedMessage {
     const message = this.messages.get(seq);
     if (message !== undefined && isValid(message)) return message;
     const half = this.blockMessages / 2;
     this.blockMessages = Math.min(BLOCK_MESSAGES_MAX, this.blockMessages * 2);
     // The last block reached its byte limit before `seq`: start with it.
-    const from = this.lastMiss === seq ? seq : Math.max(1, seq - half);
+    const from = this.lastMiss === seq ? seq : Math.max(first, seq - half);
     this.lastMiss = seq;
     throw new ColdMiss({ what: 'messages', from, to: Math.min(to, seq + half), bytesMax: BLOCK_BYTES });
   }
@@ -141,17 +142,36 @@ export class TieredRows implements Rows {
     if (header === undefined || key < 1 || !isTrimmed(header, key)) return undefined;
     // Former contents of an edit that this replica has not applied yet are not here either.
     const isValid = this.isNewest(context);
-    return joinRow(this.cold.nearby(key, header.trimmedSeq, (message) => isValid(message) && editVersion(message) <= header.version));
+    const { first, to } = aroundLoss(header, key, header.trimmedSeq);
+    return joinRow(this.cold.nearby(key, to, (message) => isValid(message) && editVersion(message) <= header.version, first));
   }
 
   /** A trimmed message as the API returns it, for ascending reads; null where a page ends before it. */
   archived(context: string, seq: number, range: { readonly to: number; readonly bytesMax: number }, isValid = this.isNewest(context)): ArchivedMessage | null {
-    return this.cold.message(seq, range, isValid);
+    return this.cold.message(seq, { ...range, to: aroundLoss(this.hot.header(context), seq, range.to).to }, isValid);
   }
 
   private isNewest(context: string): IsValid {
     return ({ seq, rowHead }) => isNewest(this.hot, context, seq, decodeMessageHead(rowHead) ?? {});
   }
+}
+
+/** Bounds of a fetch around `seq` that is either all lost or not at all. */
+function aroundLoss(header: ContextHeader | undefined, seq: number, to: number): { first: number; to: number } {
+  const lost = header?.lost?.seqs;
+  if (lost === undefined) return { first: 1, to };
+  if (holds(lost, seq)) return { first: seq, to: seq };
+  return { first: startOf(gaps(lost, 1, seq + 1), seq), to: (rangesWithin(lost, seq, to + 1)[0] ?? to + 1) - 1 };
+}
+
+export function contextLost(context: string): ApiError {
+  return new ApiError('context_lost', `The archive has lost the conversation ${quotedId(context)}, or the messages of it that this request needs. A retry does not help. Purge it, and then restore it from a backup.`);
+}
+
+/** Throws ApiError context_lost if an operator has accepted the loss of what a read misses. */
+export function assertNotLost(rows: Rows, context: string, need: ColdNeed): void {
+  const lost = rows.header(context)?.lost;
+  if (lost?.isImage === true || (lost !== undefined && need.what === 'messages' && holds(lost.seqs, need.from))) throw contextLost(context);
 }
 
 function editVersion({ rowHead }: ArchivedMessage): number {
@@ -212,6 +232,7 @@ export class ColdReads {
       } catch (error) {
         if (!(error instanceof ColdMiss) || error.need.what !== 'image') throw error;
         const { context } = error.need;
+        assertNotLost(stored, context, error.need);
         const failure = await this.fetch(context, error.need, fetched, deadline - performance.now());
         if (failure !== null && isStillNeeded(stored, context, error.need)) throw new ApiError(failure.code, failure.message, {}, failure.retryAfterSeconds);
       }

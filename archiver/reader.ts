@@ -19,6 +19,8 @@ export interface ArchiveUnavailable {
   readonly code: 'archive_unavailable';
   readonly message: string;
   readonly retryAfterSeconds: number;
+  /** This cluster's archive has answered, and lacks the messages. */
+  readonly isMissing?: boolean;
 }
 
 export type ArchiveRead<T> = { readonly ok: true; readonly value: T } | ArchiveUnavailable;
@@ -144,7 +146,8 @@ export class ArchiveReader {
       }
       if (error instanceof MissingRowsError) {
         this.breaker.succeeded();
-        return unavailable(await this.explain(error), PERMANENT_SECONDS);
+        const message = await this.explain(error);
+        return { ...unavailable(message, PERMANENT_SECONDS), isMissing: message !== ARCHIVE_UNUSABLE };
       }
       this.breaker.failed();
       this.log.warn({ type: 'archive_read_failed', reason: errorText(error) }, 'archive read failed');

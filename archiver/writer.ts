@@ -14,6 +14,7 @@ import { WRITES_FACTS } from './facts/schema.ts';
 import { callRow, insertCalls } from './model-calls.ts';
 import { bytesArray, columnsOf, int8Array, isJsonbPrintable, isJsonbText, textOfLiteral } from './parameters.ts';
 import { BY_INDEX, errorText, isDataError, type Queryable } from './postgres.ts';
+import { deleteFormerRows } from './repair/remains.ts';
 import { LIST_UNINDEXED } from './search.ts';
 
 export interface BatchResult {
@@ -97,6 +98,7 @@ const PURGED = `SELECT id FROM contexts WHERE id = ANY($1::text[]) AND status = 
 export async function writeBatch(client: Queryable, batch: readonly ContextSlice[]): Promise<BatchResult> {
   const result: BatchResult = { rowsInserted: 0, bytesInserted: 0, jsonRefused: 0, rejected: new Map() };
   const slices = [...batch].sort((a, b) => Buffer.compare(Buffer.from(a.context), Buffer.from(b.context)));
+  await deleteFormerRows(client, slices);
   await write(client, slices, result);
   await remove(client, slices.filter(({ context }) => !result.rejected.has(context)));
   return result;

@@ -349,6 +349,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   const reportArchive = () => archiveControl.jobReport(cooling?.job);
   const jobs = () => [reportArchive(), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth(indexes.job)];
   metrics.jobsFrom(jobs);
+  const countLost = (groups: readonly number[]): number => groups.reduce((sum, group) => sum + indexes.counts(group).lost, 0);
   const reportCooling = () => coolingReport({
     counts: host.groups().map((group) => indexes.counts(group)),
     followsDisk: config.coldAfterMs === null && router.hasFormat(POSITION_FORMAT),
@@ -381,7 +382,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   });
   cluster.subscribe({
     jobs,
-    coolingReport: reportCooling,
+    coolingReport: () => ({ ...reportCooling(), lostLed: countLost(host.groups().filter((group) => host.isLeader(group))) }),
     led: (group) => {
       webhook?.takeOver(group);
       summaries?.takeOver(group);
@@ -402,7 +403,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
       connections.announceClose();
     },
   });
-  return { connections, ingest, longReads, archive, archiveControl, recovery, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling };
+  return { connections, ingest, longReads, archive, archiveControl, recovery, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling, countLost };
 }
 
 type OpenModels = (parts: Omit<Models.Parts, 'unbilled'> & Pick<Base, 'metrics'>) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway; readonly unbilled: Models.UnbilledCalls };
@@ -464,7 +465,7 @@ async function serve({ config, logger, metrics, tls, traces, identity, apps, lis
 }
 
 /** Values for a scrape of the metrics. */
-function sample({ config, storage, tls, apps }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, unbilled, authenticator, reportCooling }: Services): NodeSample {
+function sample({ config, storage, tls, apps }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, unbilled, authenticator, reportCooling, countLost }: Services): NodeSample {
   const groups = host.groups();
   const statuses = groups.map((group) => host.status(group));
   const { stats } = host;
@@ -498,6 +499,7 @@ function sample({ config, storage, tls, apps }: Base, { host, sender, links, mem
     diskGuarded: Number(isDiskGuarded),
     contextsHot: contexts.hot,
     contextsCold: contexts.cold,
+    contextsLost: countLost(groups),
     backupFinishedAt: (finished?.at ?? 0) / 1000,
     backupFailedAt: (failed?.at ?? 0) / 1000,
   };

@@ -9,6 +9,7 @@ import {
   frame,
   FrameReader,
   WITH_ARCHIVED,
+  type LostContext,
   type RoundEnd,
 } from '../../src/base/backup-stream.ts';
 
@@ -22,27 +23,27 @@ export interface GroupPaths {
   readonly archived: string;
 }
 
-/** False if the node sends no archived messages, whether or not it has some. */
+/** The conversations that it lacks. Null if the node sends no archived messages, whether or not it has some. */
 export async function saveGroup(
   body: AsyncIterable<Uint8Array>,
   paths: GroupPaths,
-): Promise<boolean> {
+): Promise<readonly LostContext[] | null> {
   const frames = new FrameReader(body);
   try {
     await rm(paths.archived, { force: true });
     const first = await frames.frame();
     const hasArchived = Buffer.from(WITH_ARCHIVED).equals(first);
-    if (hasArchived) await saveRounds(frames, paths);
-    else await saveSnapshot(frames, paths.snapshot, first);
+    const lost = hasArchived ? await saveRounds(frames, paths) : null;
+    if (!hasArchived) await saveSnapshot(frames, paths.snapshot, first);
     // Reading to the end keeps the connection open.
     await frames.hasMore();
-    return hasArchived;
+    return lost;
   } finally {
     await frames.close();
   }
 }
 
-async function saveRounds(frames: FrameReader, paths: GroupPaths): Promise<void> {
+async function saveRounds(frames: FrameReader, paths: GroupPaths): Promise<readonly LostContext[]> {
   for (;;) {
     await saveSnapshot(frames, paths.snapshot);
     // A gzip member for each block, so that a change leaves the bytes of other blocks as they are.
@@ -53,7 +54,7 @@ async function saveRounds(frames: FrameReader, paths: GroupPaths): Promise<void>
     await appendFile(paths.archived, '', FILE);
     const end = JSON.parse(Buffer.from(await frames.frame()).toString()) as RoundEnd;
     if (end.next === 'failure') throw new (end.isPermanent ? PermanentError : Error)(end.message);
-    if (end.next === 'end') return;
+    if (end.next === 'end') return end.lost ?? [];
   }
 }
 

@@ -7,10 +7,12 @@ import { messageOf } from '../../src/base/errors.ts';
 import { connect, isJson } from './connection.ts';
 import { CliError, ExitCode, failureOf } from './errors.ts';
 import { EXIT_CODES } from './progress.ts';
-import { note } from './terminal.ts';
+import { counted, note } from './terminal.ts';
 
 /** Not FASTPACA_…: a node that the command starts would refuse an unknown setting. */
 const FOLDER_VARIABLE = 'BACKUP_FOLDER';
+/** The number of conversations that the backup lacks. Only older backups have them. */
+const LOST_VARIABLE = 'BACKUP_LOST';
 /** Time for the record after a signal. */
 const EXIT_MS = 5000;
 const SIGNALS = ['SIGINT', 'SIGTERM'] as const;
@@ -27,11 +29,15 @@ export function thenOption(): Option {
   });
 }
 
-/** The action of the command. Reasons are fixed texts, because a command may hold a password. */
-export function reported(copy: (folder: string) => Promise<void>) {
+/**
+ * The action of the command. `copy` returns the number of lost conversations. Reasons are fixed
+ * texts, because a command may hold a password.
+ */
+export function reported(copy: (folder: string) => Promise<number>) {
   return async (folder: string, options: { readonly then?: string }, command: Command) => {
+    let lostCount: number;
     try {
-      await copy(folder);
+      lostCount = await copy(folder);
     } catch (error) {
       // A mistyped command line began no backup.
       if (failureOf(error)?.exitCode !== ExitCode.usage) {
@@ -40,17 +46,29 @@ export function reported(copy: (folder: string) => Promise<void>) {
       throw error;
     }
     if (isInterrupted) return;
-    const ending = options.then === undefined ? null : await run(options.then, folder, command);
+    const env = { [FOLDER_VARIABLE]: resolve(folder), [LOST_VARIABLE]: String(lostCount) };
+    const ending = options.then === undefined ? null : await run(options.then, env, command);
     const reason = ending === null ? null : `the command of --then ${ending}`;
     await record(command, reason).catch((error: unknown) => {
       note(`the cluster has no record of this backup: ${failureOf(error)?.message ?? error}`);
     });
+    if (reason === null && lostCount > 0) throw await lossError(command, lostCount);
     if (reason === null) return;
     throw new CliError(
       ExitCode.refused,
       `the backup failed: ${reason}. The copy before it was complete.`,
     );
   };
+}
+
+/** The backup has a record as finished, and gets one as failed: it is usable, but somebody must act. */
+async function lossError(command: Command, count: number): Promise<CliError> {
+  const lack = `lacks ${counted(count, 'lost conversation')}`;
+  await record(command, `it ${lack}, and has all others`).catch(() => undefined);
+  return new CliError(
+    ExitCode.refused,
+    `the backup ${lack}. It has all others, and can be restored. Keep older backups until that is repaired: 'fastpaca archive status' says how`,
+  );
 }
 
 /** Never rejects. */
@@ -71,10 +89,10 @@ async function record(
 }
 
 /** Null if the shell exited with 0, else how it ended. */
-async function run(line: string, folder: string, command: Command): Promise<string | null> {
+async function run(line: string, env: object, command: Command): Promise<string | null> {
   const child = spawn(line, {
     shell: true,
-    env: { ...process.env, [FOLDER_VARIABLE]: resolve(folder) },
+    env: { ...process.env, ...env },
     stdio: ['inherit', isJson(command) ? process.stderr : 'inherit', 'inherit'],
   });
   const forward = (signal: NodeJS.Signals): void => void child.kill(signal);

@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../sdk/src/index.ts';
-import { CHOICE_HEADERS, MANIFEST, UNFINISHED } from '../../src/base/backup-stream.ts';
+import { CHOICE_HEADERS, MANIFEST, UNFINISHED, type LostContext } from '../../src/base/backup-stream.ts';
 import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { PermanentError, saveGroup, type GroupPaths } from './backup-group.ts';
@@ -29,7 +29,7 @@ const SILENCE_MS = 10_000;
 const DISK_ERRORS: readonly unknown[] = ['ENOSPC', 'EDQUOT', 'EROFS', 'EACCES', 'EFBIG', 'ENOENT'];
 /** A backup that was idle for longer begins again, so that old data does not count as a new backup. */
 const IDLE_MS_MAX = 3_600_000;
-const OWN_FILE = /^(group|archived)-\d+\.gz/;
+const OWN_FILE = /^((group|archived)-\d+\.gz|lost-\d+\.json)/;
 /** Ends the name of a file that a group has while it is copied. */
 const PART = '.part';
 
@@ -48,8 +48,8 @@ interface Begun {
 
 /** Content of manifest.json. */
 interface Manifest extends Begun {
-  /** 2 only with files of archived messages, so that earlier programs refuse just those backups. */
-  readonly format: 1 | 2;
+  /** 2 only with files of archived messages, and 3 only with `lost`, so that earlier programs refuse just those backups. */
+  readonly format: 1 | 2 | 3;
   readonly completed_at: string;
   /** Versions of the formats that the cluster uses. */
   readonly formats: unknown;
@@ -57,6 +57,8 @@ interface Manifest extends Begun {
   readonly files: readonly File[];
   /** For the groups that have archived messages. Absent if the backup may lack some. */
   readonly archived?: readonly (File & { readonly group: number })[];
+  /** Absent if it lacks none. */
+  readonly lost?: readonly LostContext[];
 }
 
 interface BackupOptions extends Connection {
@@ -81,7 +83,9 @@ export async function backup(options: BackupOptions): Promise<Manifest> {
   const hasArchived = groups.every(({ archived }) => names.has(archived));
   const files: File[] = [];
   const archived: (File & { group: number })[] = [];
-  for (const { group, snapshot, archived: name } of groups) {
+  let lost: LostContext[] = [];
+  for (const { group, snapshot, archived: name, lost: lostName } of groups) {
+    if (hasArchived && names.has(lostName)) lost = lost.concat(JSON.parse(await readFile(join(folder, lostName), 'utf8')) as LostContext[]);
     files.push(await summed(folder, snapshot));
     const file = hasArchived ? await summed(folder, name) : null;
     if (file !== null && file.bytes > 0) archived.push({ group, ...file });
@@ -89,17 +93,17 @@ export async function backup(options: BackupOptions): Promise<Manifest> {
   // Read last: formats are never lowered, so these are at least those of every group.
   const { cluster_id: now, formats } = await clusterOf(options);
   if (now !== cluster_id) throw new CliError(ExitCode.refused, `the nodes changed from cluster ${cluster_id} to ${now} during the backup`);
-  const manifest: Manifest = { format: archived.length > 0 ? 2 : 1, cluster_id, started_at, completed_at: new Date().toISOString(), formats, files, ...(hasArchived && { archived }) };
+  const manifest: Manifest = { format: archived.length > 0 ? 2 : 1, cluster_id, started_at, completed_at: new Date().toISOString(), formats, files, ...(hasArchived && { archived }), ...(lost.length > 0 && { format: 3, lost }) };
   await writeDurably(join(folder, MANIFEST), manifest);
   const unused = groups.filter(({ group }) => !archived.some((file) => file.group === group)).map((group) => group.archived);
-  for (const name of [...unused, UNFINISHED]) await rm(join(folder, name), { force: true });
+  for (const name of [...unused, ...groups.map((group) => group.lost).filter((each) => names.has(each)), UNFINISHED]) await rm(join(folder, name), { force: true });
   return manifest;
 }
 
-/** While a backup is unfinished, an empty file of archived messages means that the group has none. */
-function namesOf(group: number): GroupPaths {
+/** While a backup is unfinished, an empty file of archived messages means that the group has none, and `lost` lists what a group lacks. */
+function namesOf(group: number): GroupPaths & { readonly lost: string } {
   const number = String(group).padStart(3, '0');
-  return { snapshot: `group-${number}.gz`, archived: `archived-${number}.gz` };
+  return { snapshot: `group-${number}.gz`, archived: `archived-${number}.gz`, lost: `lost-${number}.json` };
 }
 
 /** Returns how the unfinished backup in the folder began, or begins one with `fresh`. */
@@ -184,8 +188,11 @@ class GroupCopier {
   async #save(group: number, body: AsyncIterable<Uint8Array>): Promise<void> {
     const names = namesOf(group);
     const [snapshot, archived] = [join(this.#options.folder, names.snapshot), join(this.#options.folder, names.archived)];
-    await rm(archived, { force: true });
-    if (await saveGroup(body, { snapshot: snapshot + PART, archived: archived + PART })) await rename(archived + PART, archived);
+    const lostPath = join(this.#options.folder, names.lost);
+    for (const path of [archived, lostPath]) await rm(path, { force: true });
+    const lost = await saveGroup(body, { snapshot: snapshot + PART, archived: archived + PART });
+    if (lost !== null) await rename(archived + PART, archived);
+    if (lost !== null && lost.length > 0) await writeDurably(lostPath, lost);
     await rename(snapshot + PART, snapshot);
   }
 
@@ -193,7 +200,7 @@ class GroupCopier {
   async *#read(group: number, turn: number): AsyncGenerator<Uint8Array> {
     const { urls, apiKey, fetch = globalThis.fetch, withoutArchive = false } = this.#options;
     const { signal } = this.#failed;
-    const headers = { ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }), ...CHOICE_HEADERS[withoutArchive ? 'without' : 'with'] };
+    const headers = { ...(apiKey !== '' && { authorization: `Bearer ${apiKey}` }), ...CHOICE_HEADERS[withoutArchive ? 'without' : 'withOrLost'] };
     for (;;) {
       const response = await fetch(new URL(`/v1/cluster/groups/${group}/backup`, urls[turn % urls.length]).href, { headers, signal });
       const { status, body } = response;

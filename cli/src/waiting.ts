@@ -1,6 +1,6 @@
 /** Reports retries and slow calls on standard error, and stops retries of permanent errors. */
 import { subscribe } from 'node:diagnostics_channel';
-import type { ClientOptions } from '../../sdk/src/index.ts';
+import { FastpacaError, type ClientOptions } from '../../sdk/src/index.ts';
 import { failureOf } from './errors.ts';
 import { note } from './terminal.ts';
 
@@ -14,6 +14,14 @@ const PERMANENT_MS = 55_000;
 
 interface Traced {
   readonly request: { readonly origin: unknown };
+}
+
+/** Whether the archive cannot give a conversation until an operator acts. */
+export function isLost(error: unknown): boolean {
+  if (!(error instanceof FastpacaError)) return false;
+  if (error.code === 'context_lost') return true;
+  // The client does not pass Retry-After on.
+  return error.code === 'archive_unavailable' && error.message.includes('A retry does not help');
 }
 
 export class Waiting {

@@ -278,6 +278,12 @@ groups:
         annotations:
           summary: "{{ $value }} messages wait for the archive"
           description: Postgres accepts fewer messages than arrive. Watch the disks of the nodes.
+      - alert: FastpacaContextsLost
+        expr: max by (job, cluster, namespace, service) (fastpaca_contexts_lost{job="fastpaca"}) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The archive has lost conversations
+          description: "'fastpaca archive status' lists them. Purge each, and restore it from a backup."
 
       # Background jobs.
       - alert: FastpacaJobFailing

@@ -10,28 +10,30 @@ import { pipeline as connect } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
 import type { GroupId } from '../../raft/types.ts';
-import { FrameReader, MANIFEST, UNFINISHED } from '../base/backup-stream.ts';
+import { FrameReader, MANIFEST, UNFINISHED, type LostContext } from '../base/backup-stream.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { tooOldFor } from '../cluster/index.ts';
-import type { StoredRow } from '../contexts/index.ts';
+import { storedId, type StoredRow } from '../contexts/index.ts';
 import { archivedRecords, TrimmedContexts, type SavedPage } from '../replication/index.ts';
 import { rowsOfChunk } from '../storage/index.ts';
 import {
   asCount,
   asList,
   asObject,
+  asString,
   asText,
   decodeDocument,
   DocumentError,
 } from '../transport/index.ts';
 
-/** Format 2 has files with archived messages. */
-const MANIFEST_FORMAT = 2;
+/** Format 2 has files with archived messages, and format 3 lost conversations. */
+const MANIFEST_FORMAT = 3;
 const READ_BYTES = 256 * 1024;
 
 const FILE = { name: asText, bytes: asCount, sha256: asText };
 const asArchived = asList(asObject({ group: asCount, ...FILE }));
+const asLost = asList(asObject({ tenant: asString, id: asText, lacks: asText }));
 const asManifest = asObject({
   format: asCount,
   cluster_id: asText,
@@ -40,6 +42,7 @@ const asManifest = asObject({
   files: asList(asObject(FILE)),
   archived: (...given: Parameters<typeof asArchived>) =>
     given[0] === undefined ? null : asArchived(...given),
+  lost: (...given: Parameters<typeof asLost>) => (given[0] === undefined ? [] : asLost(...given)),
 });
 type Manifest = ReturnType<typeof asManifest>;
 type File = Manifest['files'][number];
@@ -53,10 +56,18 @@ export function isBackup(folder: string): boolean {
 export class BackupFolder {
   readonly path: string;
   readonly manifest: Manifest;
+  /** What the backup lacks of lost contexts, by their stored ids. */
+  readonly lost: ReadonlyMap<string, LostContext['lacks']>;
 
   private constructor(path: string, manifest: Manifest) {
     this.path = path;
     this.manifest = manifest;
+    this.lost = new Map(
+      manifest.lost.map(({ tenant, id, lacks }) => [
+        storedId(tenant, id),
+        lacks === 'image' || lacks === 'messages' ? lacks : 'marked',
+      ]),
+    );
   }
 
   /** Reads only the manifest. */
@@ -129,7 +140,7 @@ export class BackupFolder {
   /** Context by context: the pages of its image if it is cold, then its trimmed messages. */
   async *archived(group: GroupId): AsyncGenerator<SavedPage | StoredRow> {
     if (!this.hasArchivedMessages) return;
-    const trimmed = new TrimmedContexts();
+    const trimmed = new TrimmedContexts(this.lost);
     for await (const rows of this.#snapshotRows(group)) {
       trimmed.add(rows);
       if (trimmed.isComplete) break;

@@ -45,10 +45,11 @@ function contents(restored: RestoredBackup, places: Record<'disk' | 'archive', s
   const { former, startedAt, archivedIn, archivedCount } = restored;
   const place = { ...places, former: 'are not in the backup' }[archivedIn];
   return [
-    `The backup is of cluster ${former.clusterId}. It has every message that was acknowledged before ${startedAt}${isComplete(restored) ? '' : ', except archived ones'}.`,
+    `The backup is of cluster ${former.clusterId}. It has every message that was acknowledged before ${startedAt}${isComplete(restored) ? '' : ', except archived ones'}${restored.lostCount === 0 ? '' : ', except lost ones'}.`,
     '',
     ...totals(keptOf(restored), 0),
     ...(archivedCount === 0 ? [] : [`archived  ${archivedCount} of these messages were only in the archive, and ${place}`]),
+    ...(restored.lostCount === 0 ? [] : [`lost      ${restored.lostCount} of the conversations were lost before this backup, in whole or in part. Its manifest.json names them`]),
   ];
 }
 

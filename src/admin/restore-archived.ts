@@ -119,6 +119,7 @@ export class ArchivedRestore {
     for (let key = firstKey; key < endKey; key++) await this.#put([journalWrite(key, null)]);
     if (acked.term > 0) await this.#put([archiveStateWrite(null)]);
     for await (const { context, header } of visibleContexts(this.#storage, this.#group)) {
+      if (header.lost?.isImage === true) continue;
       if (isCold(header)) throw new Error(`${quotedId(context)} has not returned from its image`);
       const value = encodeHeader(unarchivedHeader(header));
       await this.#put([

@@ -13,7 +13,7 @@ import { readPricesFile } from '../config/prices-file.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
-import { encodeHeader, isCold, LIFE_FORMAT, trimmedRanges, withUsedVersions } from '../contexts/index.ts';
+import { archivedRanges, encodeHeader, isCold, LIFE_FORMAT, trimmedRanges, withLoss, withUsedVersions, type ContextHeader } from '../contexts/index.ts';
 import { Prices } from '../service/index.ts';
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
@@ -43,6 +43,8 @@ export interface RestoredBackup extends Restored {
   readonly archivedCount: number;
   /** Their place now. `former`: the backup lacks them, and the cluster needs its former archive. */
   readonly archivedIn: 'disk' | 'archive' | 'former';
+  /** Conversations that the backup lacks, in whole or in part. They are marked as lost. */
+  readonly lostCount: number;
 }
 
 type Filler = Pick<ArchiveFiller, keyof ArchiveFiller>;
@@ -69,7 +71,7 @@ export async function restoreBackup(folder: string, config: Config, openArchive:
     await rename(join(building, 'db'), join(dataDir, 'db'));
     await syncDirectory(dataDir);
     const place = archive === null ? 'disk' : 'archive';
-    return { ...restored, directory: dataDir, folder, startedAt: backup.manifest.started_at, archivedCount, archivedIn: backup.hasArchivedMessages ? place : 'former' };
+    return { ...restored, directory: dataDir, folder, startedAt: backup.manifest.started_at, archivedCount, lostCount: backup.lost.size, archivedIn: backup.hasArchivedMessages ? place : 'former' };
   } catch (error) {
     throw new RestoreError(`${folder} cannot be restored to ${dataDir}, which stays empty: ${errorText(error)}`);
   } finally {
@@ -123,8 +125,9 @@ async function build(directory: string, { backup, config, batch }: { backup: Bac
     let archived = 0;
     for (let group = 0; group < GROUP_COUNT; group++) {
       await load(storage, group, backup);
+      await markLost(storage, group, backup);
       if (manifest.formats.command >= LIFE_FORMAT) await skipLostVersions(storage, group, lostVersions);
-      for await (const { header } of visibleContexts(storage, group)) archived += isCold(header) ? header.lastSeq : countOf(trimmedRanges(header));
+      for await (const { header } of visibleContexts(storage, group)) archived += archivedCountOf(header);
       const restore = new ArchivedRestore(storage, group, backup);
       if (batch !== null) await restore.toArchive(batch);
       else if (backup.hasArchivedMessages) await restore.toDisk();
@@ -134,6 +137,22 @@ async function build(directory: string, { backup, config, batch }: { backup: Bac
   } finally {
     await storage.close();
   }
+}
+
+function archivedCountOf(header: ContextHeader): number {
+  return isCold(header) && header.lost === undefined ? header.lastSeq : countOf(archivedRanges(header));
+}
+
+/** What the backup has left out is lost for the restored cluster. */
+async function markLost(storage: Storage, group: GroupId, { lost }: BackupFolder): Promise<void> {
+  if (lost.size === 0) return;
+  for await (const { context, header } of visibleContexts(storage, group)) {
+    const lacks = lost.get(context);
+    if (lacks === undefined || lacks === 'marked') continue;
+    const value = encodeHeader(withLoss(header, { isImage: lacks === 'image', seqs: trimmedRanges(header) }));
+    storage.put(group, { table: 'header', context, key: '', value });
+  }
+  await flushRows(storage);
 }
 
 async function skipLostVersions(storage: Storage, group: GroupId, count: number): Promise<void> {

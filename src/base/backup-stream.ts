@@ -13,6 +13,8 @@
 
 /** Request header that asks for the archived messages too. */
 const ARCHIVED_HEADER = 'fastpaca-archived';
+/** Its value from a client that reads `lost`. Earlier clients would take such a backup for complete. */
+const NAMING_LOSSES = 'naming-losses';
 /** Request header of a client that knows that its backup will lack them, and cold contexts. */
 const WITHOUT_ARCHIVE_HEADER = 'fastpaca-without-archive';
 export const WITH_ARCHIVED = 'with archived messages';
@@ -25,21 +27,32 @@ const LENGTH_BYTES = 4;
 /** No row comes near this. */
 const FRAME_BYTES_MAX = 128 * 1024 * 1024;
 
+/** A conversation that a backup lacks, in whole or in part. */
+export interface LostContext {
+  /** '': none. */
+  readonly tenant: string;
+  readonly id: string;
+  /** `messages`: all that are trimmed. `marked`: only what its header has as lost. */
+  readonly lacks: 'image' | 'messages' | 'marked';
+}
+
 export type RoundEnd =
-  | { readonly next: 'end' | 'round' }
+  | { readonly next: 'end' | 'round'; readonly lost?: readonly LostContext[] }
   | { readonly next: 'failure'; readonly message: string; readonly isPermanent: boolean };
 
 /** Whether a client wants what only the archive has. */
-export type ArchiveChoice = 'with' | 'without' | 'unstated';
+export type ArchiveChoice = 'with' | 'withOrLost' | 'without' | 'unstated';
 
 export const CHOICE_HEADERS: Record<ArchiveChoice, Record<string, string>> = {
   with: { [ARCHIVED_HEADER]: 'true' },
+  withOrLost: { [ARCHIVED_HEADER]: NAMING_LOSSES },
   without: { [WITHOUT_ARCHIVE_HEADER]: 'true' },
   unstated: {},
 };
 
 export function archiveChoiceOf(headers: object): ArchiveChoice {
-  if (ARCHIVED_HEADER in headers) return 'with';
+  if (ARCHIVED_HEADER in headers)
+    return headers[ARCHIVED_HEADER] === NAMING_LOSSES ? 'withOrLost' : 'with';
   return WITHOUT_ARCHIVE_HEADER in headers ? 'without' : 'unstated';
 }
 

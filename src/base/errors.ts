@@ -20,6 +20,7 @@ export const ERROR_STATUS = {
   draft_ended: 409,
   archive_off: 409,
   would_lose_quorum: 409,
+  context_lost: 410,
   payload_too_large: 413,
   unsupported_media_type: 415,
   upgrade_required: 426,
@@ -87,6 +88,9 @@ export function nullOn(...codes: ErrorCode[]): (error: unknown) => null {
   };
 }
 
+/** For `catch`: null if the archive is down, or has lost what was asked for. */
+export const nullIfUnreadable = nullOn('archive_unavailable', 'context_lost');
+
 /** For `catch`: null for an error that blames the request. */
 export function nullIfRefused(error: unknown): null {
   if (error instanceof ApiError && error.status < 429) return null;
@@ -102,6 +106,12 @@ export class StartError extends Error {}
 
 /** A restore is refused or has failed. The message is one line, written for people. */
 export class RestoreError extends Error {}
+
+/** Whether the archive cannot give a context until an operator acts. Work on many contexts goes on without it. */
+export function isLoss(error: unknown): boolean {
+  if (!(error instanceof ApiError)) return false;
+  return error.code === 'context_lost' || (error.code === 'archive_unavailable' && (error.retryAfterSeconds ?? 0) >= PERMANENT_SECONDS);
+}
 
 /** Whether an erasure has ended the call that got this error. */
 export function isErasure(error: unknown): boolean {

@@ -58,7 +58,7 @@ export class ClusterApi {
   state() {
     const { self, view, host, membership, statuses } = this.options;
     const topology = view.table;
-    if (topology === null) return { cluster_id: null, coordinator: null, formats: null, nodes: [], groups: [], moves: [], damaged: [], waiting: [] };
+    if (topology === null) return { cluster_id: null, coordinator: null, formats: null, nodes: [], groups: [], moves: [], damaged: [], waiting: [], lost_contexts: 0 };
     const own = this.options.status();
     const peers = statuses.linked();
     const all = new Map([...peers, [self, own]]);
@@ -92,6 +92,7 @@ export class ClusterApi {
       ),
       damaged: [...all].flatMap(([node, { damaged }]) => damaged.map(({ group, replica, reason }) => ({ node, group, replica, reason }))),
       waiting: [...membership.planner.waiting(topology), ...this.absences(topology), ...membership.comparison.undecided()],
+      lost_contexts: [...all.values()].reduce((sum, { cooling }) => sum + (cooling?.lostLed ?? 0), 0),
     };
   }
 

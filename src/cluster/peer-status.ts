@@ -38,6 +38,8 @@ export interface CoolingReport {
   readonly contexts: { readonly hot: number; readonly cold: number };
   /** Contexts leave the disk when it is short, so its trend forecasts nothing. */
   readonly isDiskGuarded: boolean;
+  /** Lost contexts in the groups that it leads. Older versions send none. */
+  readonly lostLed?: number;
 }
 
 /** The optional parts of a status. */

@@ -30,3 +30,4 @@ export type { ShrunkResult } from './window/window-items.ts';
 export { RESTORE_ROWS_MAX, RESTORED_TABLES } from './commands/restore.ts';
 export { withUsedVersions } from './commands/skip-versions.ts';
 export { USAGE_TOKENS_MAX } from './commands/usage-reports.ts';
+export { rebuild, type Rebuilt } from './commands/salvage/rebuild.ts';

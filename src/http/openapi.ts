@@ -198,6 +198,8 @@ function complete(call: Call): object {
   const { method, path, 'x-errors': own, 'x-optional-body': isOptional, ...operation } = call;
   const { parameters = [], requestBody, responses } = operation;
   const codes = [...(isApi(call) ? API_ERRORS : []), ...(method === 'get' ? [] : BODY_ERRORS)];
+  // Any call about one context may need what the archive has lost.
+  if (path.startsWith('/v1/contexts/{id}')) codes.push('context_lost');
   const answers = { ...responses, ...errorResponses([...codes, ...own], path) };
   const isInTenant = isApi(call) && !path.startsWith('/v1/cluster');
   return {

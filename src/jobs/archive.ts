@@ -10,6 +10,7 @@ import { encodeDocument } from '../transport/index.ts';
 import { ArchiveControl } from './archive-control.ts';
 import { ArchivePeers } from './archive-peers.ts';
 import { ArchiveRecovery } from './archive-recovery.ts';
+import { Losses } from './losses.ts';
 
 const PAGE = 1000;
 
@@ -39,6 +40,7 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
     renderPolicy: policyText,
     tailKeep: config.tailKeep,
     trimmed: metrics.archive.trimmed,
+    losses: new Losses({ storage, router, indexes, logger, rowsOf: (context) => machine.rowsOf(context), lostMessages: metrics.archive.lostMessages }),
   };
   const peers = new ArchivePeers(links, () => [...view.members().keys()].filter((name) => name !== identity.name));
   const cluster: ArchiveCluster = {

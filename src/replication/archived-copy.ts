@@ -13,6 +13,9 @@
  * snapshot, and adds runs for the contexts that changed. A run is named after its context's state,
  * so a reader skips the runs of earlier snapshots. An image never changes, and stays for a day after
  * its context has got another, so only a purge or erasure takes it away too.
+ *
+ * A run that the archive cannot fill ends early. The backup's manifest names its context, and a
+ * reader skips what is incomplete.
  */
 import { crc32 } from 'node:zlib';
 import {
@@ -23,20 +26,23 @@ import {
   type ImageName,
   type StoredPage,
 } from '../../archiver/index.ts';
-import { frame, type FrameReader } from '../base/backup-stream.ts';
+import { frame, type FrameReader, type LostContext } from '../base/backup-stream.ts';
 import { PERMANENT_SECONDS } from '../base/errors.ts';
 import { countOf, holds, type SeqRanges } from '../base/seq-ranges.ts';
 import {
+  archivedRanges,
   decodeHeader,
   decodeMessageHead,
   isCold,
+  isLost,
   isNewest,
   isTrimmed,
   isVisible,
   messageAt,
+  plainId,
   quotedId,
   Removals,
-  trimmedRanges,
+  tenantOf,
   type ContextHeader,
   type RowKey,
   type Rows,
@@ -73,6 +79,14 @@ export class TrimmedContexts {
   readonly runs = new Map<string, Run>();
   /** The remaining rows of the snapshot have no header. */
   isComplete = false;
+  /** The contexts whose headers are marked as lost. */
+  readonly marked: string[] = [];
+  readonly #lacking: ReadonlyMap<string, LostContext['lacks']>;
+
+  /** `lacking`: by context, for the reader of a backup. */
+  constructor(lacking: ReadonlyMap<string, LostContext['lacks']> = new Map()) {
+    this.#lacking = lacking;
+  }
 
   /** Takes the rows of the snapshot, in order. */
   add(rows: readonly { table: Table; context: string; value: Uint8Array }[]): void {
@@ -86,14 +100,19 @@ export class TrimmedContexts {
     if (header === null) throw new Error(`the header of ${quotedId(context)} does not decode`);
     const { version, editedVersion, erasedVersion } = header;
     const incarnation = header.restored?.incarnation;
-    const ranges = trimmedRanges(header);
+    const lacks = this.#lacking.get(context);
+    if (isLost(header)) this.marked.push(context);
+    if (header.lost?.isImage === true || lacks === 'image') return;
+    const ranges = archivedRanges(header);
     const image = isCold(header)
       ? { context, image: header.cold.image, digest: header.cold.digest }
       : null;
     if (!isVisible(header) || (ranges.length === 0 && image === null)) return;
     const state = [context, incarnation, editedVersion, erasedVersion, ranges];
     const name = JSON.stringify(image === null ? state : [...state, image.image]);
-    this.runs.set(name, { context, version, incarnation, ranges, image });
+    const run = { context, version, incarnation, ranges, image };
+    if (lacks !== 'messages') this.runs.set(name, run);
+    else if (image !== null) this.runs.set(name, { ...run, ranges: [] });
   }
 }
 
@@ -103,6 +122,16 @@ export class CopyError extends Error {
   constructor(message: string, isPermanent: boolean) {
     super(message);
     this.isPermanent = isPermanent;
+  }
+}
+
+/** The archive answers, and lacks something of one context. */
+class LossError extends Error {
+  readonly lacks: 'image' | 'messages';
+
+  constructor(lacks: 'image' | 'messages') {
+    super(`the archive lacks the ${lacks} of a context`);
+    this.lacks = lacks;
   }
 }
 
@@ -118,7 +147,7 @@ export interface CopySource {
 export class ArchivedCopy {
   readonly #source: CopySource;
   /** By name. */
-  readonly #runs = new Map<string, 'complete' | 'partial'>();
+  readonly #runs = new Map<string, 'complete' | 'partial' | LossError>();
   #block: Uint8Array[] = [];
   #blockBytes = 0;
 
@@ -128,12 +157,22 @@ export class ArchivedCopy {
 
   /** False if a context was purged or erased before it was copied. */
   covers({ runs }: TrimmedContexts): boolean {
-    return [...runs.keys()].every((name) => this.#runs.get(name) === 'complete');
+    return [...runs.keys()].every((name) => this.#isDone(name));
+  }
+
+  /** The contexts that the copy lacks, in whole or in part. */
+  lost({ runs, marked }: TrimmedContexts): LostContext[] {
+    const lacking = new Map(marked.map((context) => [context, 'marked' as LostContext['lacks']]));
+    for (const [name, { context }] of runs) {
+      const state = this.#runs.get(name);
+      if (state instanceof LossError) lacking.set(context, state.lacks);
+    }
+    return [...lacking].map(([id, lacks]) => ({ tenant: tenantOf(id), id: plainId(id), lacks }));
   }
 
   /** Blocks with the runs that are not copied yet. Throws CopyError. */
   async *blocks({ runs }: TrimmedContexts): AsyncGenerator<Uint8Array> {
-    const missing = [...runs].filter(([name]) => this.#runs.get(name) !== 'complete');
+    const missing = [...runs].filter(([name]) => !this.#isDone(name));
     const names = missing.flatMap(([, { image }]) => image ?? []);
     const images = new ImageReadAhead(names, (some, from) => this.#readPages(some, from));
     for (const [name, run] of missing) {
@@ -141,10 +180,19 @@ export class ArchivedCopy {
       if (this.#runs.has(name)) throw new CopyError(`${quotedId(run.context)} changed`, false);
       this.#runs.set(name, 'partial');
       this.#add(Buffer.concat([Uint8Array.of(RUN), Buffer.from(name)]));
-      const hasImage = run.image === null || (yield* this.#imageBlocks(run.image, images));
-      if (hasImage && (yield* this.#messageBlocks(run))) this.#runs.set(name, 'complete');
+      try {
+        const hasImage = run.image === null || (yield* this.#imageBlocks(run.image, images));
+        if (hasImage && (yield* this.#messageBlocks(run))) this.#runs.set(name, 'complete');
+      } catch (error) {
+        if (!(error instanceof LossError)) throw error;
+        this.#runs.set(name, error);
+      }
     }
     if (this.#blockBytes > 0) yield this.#takeBlock();
+  }
+
+  #isDone(name: string): boolean {
+    return (this.#runs.get(name) ?? 'partial') !== 'partial';
   }
 
   /** Returns false if the image was deleted after the snapshot. */
@@ -209,6 +257,7 @@ export class ArchivedCopy {
         const page = await this.#source.cold.page(context, range, PAGE_MS);
         if (!page.ok) {
           if (isGone(run, await this.#source.currentRows(context))) return;
+          if (page.isMissing === true) throw new LossError('messages');
           const what = `messages ${from} to ${range.to} of ${quotedId(context)} cannot be read`;
           throw new CopyError(
             `${what}. ${page.message}`,
@@ -244,11 +293,7 @@ function snapshotRows(run: Run, page: readonly ArchivedMessage[], rows: Rows) {
 
 /** For an image that the archive lacks. */
 function assertOutdated({ context, image }: ImageName, rows: Rows): void {
-  if (rows.header(context)?.cold?.image !== image) return;
-  throw new CopyError(
-    `the archive lacks the cold conversation ${quotedId(context)}, or has other bytes. Recover Postgres, or purge the conversation; see "A wrong archive" in docs/cold.md`,
-    true,
-  );
+  if (rows.header(context)?.cold?.image === image) throw new LossError('image');
 }
 
 function isGone({ context, incarnation }: Run, rows: Rows): boolean {
@@ -262,7 +307,7 @@ function assertNewest(context: string, { seq, rowHead }: ArchivedMessage, rows: 
   if (header === undefined || header.editedVersion === 0 || !isTrimmed(header, seq)) return;
   const head = decodeMessageHead(rowHead) ?? {};
   if (isNewest(rows, context, seq, head)) return;
-  throw new CopyError(`the archive lacks an edit of message ${seq} of ${quotedId(context)}`, true);
+  throw new LossError('messages');
 }
 
 function mayHaveChanged({ version }: Run, { rowHead }: ArchivedMessage): boolean {
@@ -304,7 +349,7 @@ export async function* archivedRecords(
       if (run?.image && unread.delete(run.image)) yield* savedPages(blocks, run.image);
       continue;
     }
-    if (run === undefined) continue;
+    if (run === undefined || run.ranges.length === 0) continue;
     const { context } = run;
     const key = record.readUIntBE(1, SEQ_BYTES);
     const value = record.subarray(ROW_AT);

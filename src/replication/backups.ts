@@ -90,7 +90,7 @@ export class GroupBackups {
         await sender.end(first.headers['x-session'] ?? '');
         throw new ApiError('conflict', 'This backup would lack the cold conversations. Upgrade the fastpaca command to the version of the nodes.');
       }
-      const body = Readable.from(choice === 'with' ? this.#rounds(group, first) : this.#snapshot(group, first, null), { objectMode: false });
+      const body = Readable.from(choice === 'with' || choice === 'withOrLost' ? this.#rounds(group, first, choice) : this.#snapshot(group, first, null), { objectMode: false });
       // Also if nothing was ever read.
       body.once('close', () => {
         leave();
@@ -141,7 +141,7 @@ export class GroupBackups {
     yield Buffer.from(END);
   }
 
-  async *#rounds(group: GroupId, first: Chunk): AsyncGenerator<Uint8Array> {
+  async *#rounds(group: GroupId, first: Chunk, choice: ArchiveChoice): AsyncGenerator<Uint8Array> {
     const { sender, router, cold, images, rowsOf } = this.#options;
     const currentRows = async (context: string): Promise<Rows> => {
       if (!router.hosts(group) || !(await router.barrier(group))) throw gone();
@@ -158,6 +158,9 @@ export class GroupBackups {
           await sender.pace(block.length);
           yield frame(block);
         }
+        const lost = copy.lost(trimmed);
+        if (lost[0] !== undefined && choice === 'with') throw new CopyError(`the archive lacks the conversation ${JSON.stringify(lost[0].id)}. Upgrade the fastpaca command to the version of the nodes, which leaves it out`, true);
+        if (lost.length > 0) end = { next: 'end', lost };
         if (!copy.covers(trimmed)) end = { next: 'round' };
         if (end.next === 'round' && round === ROUNDS_MAX) throw new CopyError('its archived messages are erased faster than they are copied', false);
       } catch (error) {

@@ -35,6 +35,7 @@ const WITH_CONTENT = new Set<string | undefined>([
   'cool',
   'cool_sweep',
   'thaw',
+  'salvage',
 ] satisfies Command['type'][]);
 
 /** The reply to a command that may have erased content and would write nothing; else null. */

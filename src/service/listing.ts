@@ -5,7 +5,7 @@
 import { ColdReads } from '../../archiver/index.ts';
 import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextHeader, type Rows } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
-import { nullOn } from '../base/errors.ts';
+import { nullIfUnreadable } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/constants.ts';
@@ -137,7 +137,7 @@ export class Listing {
     const calls = query.preview ? await this.options.bill?.ofContext(id) : undefined;
     const deadline = performance.now() + this.options.timeoutMs;
     const stored = this.rowsOf(id);
-    const whole = await this.cold.withImage(stored, (rows) => this.render(rows, id, query, calls), deadline).catch(nullOn('archive_unavailable'));
+    const whole = await this.cold.withImage(stored, (rows) => this.render(rows, id, query, calls), deadline).catch(nullIfUnreadable);
     // One cold context must not fail the page. Its field is absent, since null would say that it has no message.
     return whole ?? this.render(stored, id, { ...query, lastMessage: false, preview: false }, undefined);
   }

@@ -3,7 +3,7 @@
  * long reads on a worker thread. What a read answers is in replica-reads.ts.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { ColdMiss, ColdPages, isStillNeeded, type ColdReads } from '../../archiver/index.ts';
+import { assertNotLost, ColdMiss, ColdPages, isStillNeeded, type ColdReads } from '../../archiver/index.ts';
 import { isVisible, type Rows } from '../contexts/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { Ingest } from '../ingest/index.ts';
@@ -180,6 +180,7 @@ export async function readThrough(stored: Rows, id: string, verb: ReadVerb, { ca
       if (isLong && !isHere()) return null;
       if (isLong && rows.config(id) === undefined) throw contextNotFound(id);
       if (!(error instanceof ColdMiss)) throw error;
+      assertNotLost(stored, id, error.need);
       // Throws if the client has disconnected.
       long?.client();
       const need = JSON.stringify(error.need);

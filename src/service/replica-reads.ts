@@ -1,7 +1,7 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
 import { TieredRows, type ColdSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
-import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
@@ -285,9 +285,11 @@ export function decodeSlice(body: Buffer): { lastSeq: number; nextSeq: number | 
 /** Smallest seq of a message with a higher version, by binary search: versions ascend with seqs. Throws ColdMiss. */
 function firstSeqAfter({ rows, id, header, fetched }: Log, version: number): number {
   if (version > header.version ? version < (header.skipTo ?? 0) : !hadVersion(rows, id, version)) {
-    throw new ApiError('conflict', `after_version is ${version}, which this context lost when it was restored from a backup. Read its messages from the beginning.`, { expected: version, found: header.version });
+    throw new ApiError('conflict', `after_version is ${version}, which this context lost when it was restored from a backup or salvaged. Read its messages from the beginning.`, { expected: version, found: header.version });
   }
   if (version >= header.version) return header.lastSeq + 1;
+  // The archive cannot search a log with holes.
+  if (header.lost !== undefined) return firstWhere(1, header.lastSeq + 1, (seq) => versionOfSeq(rows, id, seq) > version);
   const hot = header.trimmedSeq + 1;
   const hotVersion = hot > header.lastSeq ? header.version + 1 : messageRow(storedRow(rows, id, 'message', hot)).version;
   if (hot > 1 && version < hotVersion - 1) {

@@ -1,4 +1,5 @@
 /** Refusals of the state machine as the documented API errors. */
+import { contextLost } from '../../archiver/index.ts';
 import { ERASURES_MAX, KEPT_MAX, quotedId, type DraftEnd, type Reply } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { timestamp } from './render.ts';
@@ -44,6 +45,8 @@ export function replyError(id: string, reply: Extract<Reply, { readonly ok: fals
       return new ApiError('context_tombstoned', `Context ${quotedId(id)} was deleted. It can be read but not changed. POST /v1/contexts/:id/undelete makes it active again.`);
     case 'context_purged':
       return new ApiError('context_purged', `Context ${quotedId(id)} was erased. Only an operator can bring it back, from a backup. Use another id.`);
+    case 'context_lost':
+      return contextLost(id);
     case 'erasures_pending':
       return new ApiError('overloaded', `${ERASURES_MAX} erasures in this context are under way. Nothing was applied; retry when they are complete.`, { outcome: 'not_applied' }, ERASURES_RETRY_SECONDS);
     case 'idempotency_conflict':

@@ -2,7 +2,7 @@
  * Changes of messages that only the archive has. The state machine refuses such a change and names the messages that it lacks; they
  * are read from the archive, restored in hot storage, and the change is proposed again.
  */
-import { joinRow, type ColdReads } from '../../archiver/index.ts';
+import { contextLost, joinRow, type ColdReads } from '../../archiver/index.ts';
 import { countOf } from '../base/seq-ranges.ts';
 import type { CommandOf, Reply } from '../contexts/index.ts';
 import { ApiError, PERMANENT_SECONDS } from '../base/errors.ts';
@@ -61,7 +61,8 @@ async function restoreOrPostpone(id: string, needed: Needed, options: RestoreOpt
   }
 }
 
-async function restoreAll(id: string, { ranges, erasedVersion, incarnation }: Needed, { cold, restore, deadline }: RestoreOptions): Promise<void> {
+async function restoreAll(id: string, { ranges, erasedVersion, incarnation, isLost }: Needed, { cold, restore, deadline }: RestoreOptions): Promise<void> {
+  if (isLost === true) throw contextLost(id);
   const count = countOf(ranges);
   if (count > MESSAGES_MAX) {
     throw new ApiError('payload_too_large', `This change needs ${count} archived messages in hot storage again, and at most ${MESSAGES_MAX} are restored. Nothing was applied. Choose a later message, or use a new context.`, { outcome: 'not_applied' });

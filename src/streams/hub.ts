@@ -380,7 +380,7 @@ export class StreamHub {
       const header = rows.header(context);
       // The stream has missed a purge and a restore. The next connection judges its cursor.
       if (header?.status !== 'purged' && header?.restored?.incarnation !== stream.incarnation) return { frames: [], state: 'gone' };
-      stream.replay ??= new LogReplay(rows, { context, cursor: stream.cursor, withMessages: stream.withMessages, hasArchive: this.source.archive.available });
+      stream.replay ??= new LogReplay(rows, { context, cursor: stream.cursor, withMessages: stream.withMessages, hasArchive: this.source.archive.available && header?.lost === undefined });
       return stream.replay.next(CHUNK);
     });
     // Storage has taken a damaged replica out of service, so the client finds another.

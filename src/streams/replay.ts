@@ -84,6 +84,11 @@ export class LogReplay {
       return 'ended';
     }
     if (header === undefined || config === undefined) return 'gone';
+    if (header.lost?.isImage === true) {
+      if (this.version < header.version) frames.push(gapFrame(this.version + 1, header.version + 1));
+      this.version = header.version;
+      this.nextSeq = header.lastSeq + 1;
+    }
     if (this.nextSeq === 0 && !hadVersion(this.rows, this.context, this.version)) {
       frames.push(versionFrame('reset', header.version));
       this.version = header.version;

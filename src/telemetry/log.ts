@@ -11,8 +11,8 @@ import type { Config } from '../config/config.ts';
 
 export type LogFields = Readonly<{ type: string } & Record<string, unknown>>;
 
-/** An operator needs the id of each context with this event. */
-const LOST = 'context_lost';
+/** An operator needs the id of each context with one of these events. */
+const LOSSES: ReadonlySet<string> = new Set(['context_lost', 'context_salvaged']);
 const REPEAT_MS = 10_000;
 /** Types and peers whose last line is remembered; lines of others are always written. */
 const RECENT_MAX = 1000;
@@ -75,7 +75,7 @@ export function createLogger(options: { level: Config['logLevel']; node: string 
   const write = (line: Line): void => {
     const { level, fields, message } = line;
     if (!logger.isLevelEnabled(level)) return;
-    const subject = JSON.stringify([fields.type, fields['peer'], fields.type === LOST && fields['context_id']]);
+    const subject = JSON.stringify([fields.type, fields['peer'], LOSSES.has(fields.type) && fields['context_id']]);
     const last = recent.get(subject);
     if (last !== undefined && isSame(last, line)) {
       recent.set(subject, { ...line, repeated: last.repeated + 1 });

@@ -165,6 +165,7 @@ const SAMPLED = {
   diskFreeBytes: { name: 'fastpaca_disk_free_bytes', help: 'Free bytes on the disk of the data directory.' },
   contextsHot: { name: 'fastpaca_contexts_hot', help: 'Contexts whose content is on this node.' },
   contextsCold: { name: 'fastpaca_contexts_cold', help: 'Contexts of this node whose content is only in the archive.' },
+  contextsLost: { name: 'fastpaca_contexts_lost', help: 'Contexts of this node that the archive has lost for good, in whole or in part.' },
   diskGuarded: { name: 'fastpaca_disk_guarded', help: '1 while contexts become cold as the disk needs it, the archive works, and at least a fifth of the disk is free.' },
   backupFinishedAt: { name: 'fastpaca_backup_finished_seconds', help: 'Time of the last finished backup of the cluster, in seconds since 1970; 0 without one.' },
   backupFailedAt: { name: 'fastpaca_backup_failed_seconds', help: 'Time of the last failed backup among the last 30, in seconds since 1970; 0 without one.' },
@@ -202,6 +203,7 @@ function createArchiveMetrics(registry: Registry) {
     jsonRefused: counter('fastpaca_archive_json_refused_total', 'Messages archived as bytes only, because Postgres refuses them as jsonb.'),
     rollbacks: counter('fastpaca_archive_rollbacks_total', 'Groups whose recent writes Postgres had lost, and the nodes repeated.'),
     trimmed: counter('fastpaca_archive_trimmed_total', 'Archived messages removed from the nodes.'),
+    lostMessages: counter('fastpaca_archive_lost_messages_total', 'Messages that salvaged contexts did not get back.'),
     /** The archive resets these three and bounds the number of contexts. */
     lag: byContext('fastpaca_archive_lag', 'Messages that are not archived yet, for the contexts with most lag.'),
     tailSize: byContext('fastpaca_archive_tail_size', 'Messages stored on the nodes, for the contexts with most lag.'),

@@ -358,36 +358,31 @@ test('a backup says that it waits for a stopped Postgres, and goes on when it is
   assert.equal((await running).format, 2);
 });
 
-test('a backup fails if the archive has lost an edit', async (t) => {
+test('a backup names a conversation of which the archive has lost an edit', async (t) => {
   const swap = () =>
     postgres.query(`UPDATE messages m SET row_head = o.row_head FROM messages o
       WHERE (m.context_id, o.context_id) = ('long', 'long') AND m.seq IN (6, 7) AND o.seq = 13 - m.seq`);
   await swap();
   t.after(swap);
   const options = { urls: [source.url], apiKey: '', folder: join(cluster.dir, 'rolled-back') };
-  const fails = () =>
-    backup(options).then(
-      () => rm(options.folder, { recursive: true }).then(() => false),
-      (error) => {
-        assert.match(String(error), /the archive lacks an edit of message 7 of "long"/);
-        return true;
-      },
-    );
+  const fails = async () => {
+    const { lost } = await backup(options);
+    await rm(options.folder, { recursive: true });
+    if (lost === undefined) return false;
+    assert.deepEqual(lost, [{ tenant: '', id: 'long', lacks: 'messages' }]);
+    return true;
+  };
   await until('the edit to be trimmed, and missed', fails, 2 * RESTORED_MS);
 });
 
-test('a backup fails at once if the archive lacks a message, unless it leaves the archive out', async () => {
+test('a backup exits with an error if the archive lacks a message, unless it leaves the archive out', async () => {
   await postgres.query(`DELETE FROM messages WHERE context_id = 'long' AND seq = 2100`);
   const failed = await fastpaca(['backup', 'lacking', '--url', source.url]);
-  assert.deepEqual([failed.code, failed.out], [1, '']);
-  assert.match(
-    failed.err,
-    /^fastpaca: group \d+ cannot be copied: .* of "long" .* lacks message 2100[^\n]*\n$/,
-  );
-  assert.ok(!(await readdir(join(cluster.dir, 'lacking'))).includes('manifest.json'));
+  assert.equal(failed.code, 1);
+  assert.match(failed.err, /"long"[^]*the backup lacks 1 lost conversation/);
   const { code, out } = await fastpaca([
     'backup',
-    'lacking',
+    'bare-lacking',
     '--without-archive',
     '--url',
     source.url,

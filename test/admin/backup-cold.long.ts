@@ -280,12 +280,13 @@ test('single conversations are restored from every phase', async () => {
   assert.deepEqual(await messagesOf('copy'), await messagesOf('cold'));
 });
 
-test('a backup fails if an image has other bytes, or is missing', async () => {
-  const failure = /the archive lacks the cold conversation "last"/;
+test('a backup names a conversation whose image has other bytes, or is missing', async () => {
+  const lost = [{ tenant: '', id: 'last', lacks: 'image' }];
+  const lostIn = async (name: string) => (await save(name)).manifest.lost;
   await postgres.query(`UPDATE fastpaca_image_pages SET bytes = 'other' WHERE context_id = 'last'`);
-  await assert.rejects(save('lacking'), failure);
+  assert.deepEqual(await lostIn('damaged'), lost);
   await postgres.query(`DELETE FROM fastpaca_images WHERE context_id = 'last'`);
-  await assert.rejects(save('lacking'), failure);
+  assert.deepEqual(await lostIn('lacking'), lost);
 });
 
 test('with a later state of the archive, erasures reach its newer images, and cooling goes on', async () => {

@@ -128,7 +128,7 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
   }
   assert.equal(await has(`contexts WHERE id = 'unknown' AND status = 'active'`), true);
   const complaints = (await node.log()).match(
-    /(context_lost|archive_(rejected|incomplete|repair_failed)).*/g,
+    /(context_(lost|salvaged)|archive_(rejected|incomplete|repair_failed)).*/g,
   );
-  assert.match(complaints?.join('\n') ?? '', /^context_lost.*"lost".*$/);
+  assert.match(complaints?.join('\n') ?? '', /^context_salvaged.*"lost".*$/);
 });

@@ -130,6 +130,7 @@ tests:
       - {series: 'fastpaca_trace_spans_dropped_total{job="fastpaca",instance="a:4000"}', values: '0+9x80'}
       - {series: 'fastpaca_webhook_dropped_total{job="fastpaca",instance="a:4000"}', values: '0x80'}
       - {series: 'fastpaca_archive_pending_rows{job="fastpaca",instance="a:4000"}', values: '200000x80'}
+      - {series: 'fastpaca_contexts_lost{job="fastpaca",instance="a:4000"}', values: '1x80'}
       - {series: 'fastpaca_archive_attempted_total{job="fastpaca",instance="a:4000"}', values: '5x80'}
       - {series: 'fastpaca_job_failing{job="fastpaca",instance="a:4000",name="archive"}', values: '1x80'}
       - {series: 'fastpaca_job_failing{job="fastpaca",instance="a:4000",name="expiry"}', values: '0x66 1x13'}
@@ -158,6 +159,7 @@ tests:
           - {labels: '{alertname="FastpacaCertificateEnds"}', value: 1}
           - {labels: '{alertname="FastpacaArchiveStuck"}', value: 1}
           - {labels: '{alertname="FastpacaArchiveBehind"}', value: 1}
+          - {labels: '{alertname="FastpacaContextsLost"}', value: 1}
           - {labels: '{alertname="FastpacaJobFailing"}', value: 1}
           - {labels: '{alertname="FastpacaJobBehind"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertname=~"FastpacaRestarts",alertstate="firing"})

@@ -201,7 +201,7 @@ async function assertQueues(replica: Replica, until: number): Promise<void> {
   const expired = due(({ header, config }) => contexts.expiresAt(header, config));
   assert.deepEqual(await Array.fromAsync(indexes.due('expiry', GROUPS, until)), expired);
   const own = all.filter(({ id }) => groupOf(id) === 0);
-  assert.deepEqual(indexes.counts(0), { hot: own.length, cold: 0 });
+  assert.deepEqual(indexes.counts(0), { hot: own.length, cold: 0, lost: 0 });
   const withWork = (await indexes.withWork(0, { limit: 1000 })).map(({ context }) => context);
   for (const { id, header, config } of own) {
     const isDue =

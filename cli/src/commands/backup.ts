@@ -1,5 +1,6 @@
 /** `fastpaca backup`: copies a running cluster to a folder. */
 import type { Command } from 'commander';
+import { MANIFEST } from '../../../src/base/backup-stream.ts';
 import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import { forbidden } from '../access.ts';
 import { backup } from '../backup.ts';
@@ -10,6 +11,7 @@ import { Progress } from '../progress.ts';
 import { note } from '../terminal.ts';
 
 const MB = 1_000_000;
+const NAMED_MAX = 100;
 const OLD_NODES = 'a node of an earlier version, or an earlier run, sent no archived messages';
 
 export function backupCommand(program: Command): void {
@@ -27,9 +29,12 @@ export function backupCommand(program: Command): void {
       const connection = await connectionOf(command);
       const progress = new Progress('Copying', GROUP_COUNT, () => recordInterruption(command));
       const { withoutArchive = false } = command.opts<{ readonly withoutArchive?: boolean }>();
-      const { started_at, files, archived } = await backup({ ...connection, folder, withoutArchive, onNote: note, onCopied: () => progress.add(1) }).finally(() => progress.clear());
+      const { started_at, files, archived, lost = [] } = await backup({ ...connection, folder, withoutArchive, onNote: note, onCopied: () => progress.add(1) }).finally(() => progress.clear());
       const bytes = [...files, ...(archived ?? [])].reduce((sum, file) => sum + file.bytes, 0);
-      printResult(command, { folder, started_at, bytes, has_archived_messages: archived !== undefined }, `Saved the cluster to ${folder} (${(bytes / MB).toFixed(1)} MB), with every message acknowledged before ${started_at}${archived === undefined ? ', except those that only an archive has' : ''}.`);
+      printResult(command, { folder, started_at, bytes, has_archived_messages: archived !== undefined, ...(lost.length > 0 && { lost }) }, `Saved the cluster to ${folder} (${(bytes / MB).toFixed(1)} MB), with every message acknowledged before ${started_at}${archived === undefined ? ', except those that only an archive has' : ''}${lost.length > 0 ? ', except those that are lost' : ''}.`);
       if (archived === undefined && !withoutArchive) note(`${OLD_NODES}. If the cluster has an archive, dump Postgres now: docs/backup.md#backups-without-the-archive`);
+      for (const { id, tenant } of lost.slice(0, NAMED_MAX)) note(`the archive lacks all or part of ${JSON.stringify(id)}${tenant === '' ? '' : ` in the tenant ${tenant}`}, and so does the backup`);
+      if (lost.length > NAMED_MAX) note(`${MANIFEST} names ${lost.length - NAMED_MAX} more`);
+      return lost.length;
     }));
 }

@@ -89,6 +89,7 @@ function renderStatus(status: Status, jobs: Jobs): string {
     `Cluster ${id}, coordinator ${coordinator ?? '-'}`,
     `${counted(nodes.length, 'node')}, ${counted(groups.length, 'group')}, ${leaderless.length === 0 ? withoutLeader : style('red', withoutLeader)}, ${counted(moves.length, 'move')} under way`,
     healthLine(status, jobs),
+    ...(status.lost_contexts > 0 ? [style('red', `Lost: ${counted(status.lost_contexts, 'conversation')}. 'fastpaca archive status' lists them.`)] : []),
     '',
     table(
       [

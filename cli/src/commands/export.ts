@@ -18,6 +18,7 @@ import { localPath } from '../local-path.ts';
 import { Progress } from '../progress.ts';
 import { noteOtherTenants } from '../other-tenants.ts';
 import { counted, note } from '../terminal.ts';
+import { isLost } from '../waiting.ts';
 import { addMetadataOption } from './ls.ts';
 import { ifExists } from '../../../sdk/src/adapters/history.ts';
 
@@ -61,7 +62,14 @@ export function exportCommand(program: Command): void {
       const file = output === undefined ? null : await PartialFile.open(output, kind, wanted);
       const progress = new Progress('Exporting', wanted.reduce((sum, { message_count: count }) => sum + count, 0));
       let messages = 0;
-      for await (const conversation of inOrder(wanted.filter(({ id }) => file?.written.has(id) !== true), (each) => read(client, each.id))) {
+      const losses: unknown[] = [];
+      const readUnlessLost = ({ id }: Listed): Promise<Exported | null> => read(client, id).catch((error: unknown) => {
+        if (ids.length === 1 || !isLost(error)) throw error;
+        losses.push(error);
+        note(`${JSON.stringify(id)} is left out`);
+        return null;
+      });
+      for await (const conversation of inOrder(wanted.filter(({ id }) => file?.written.has(id) !== true), readUnlessLost)) {
         if (conversation === null) continue;
         messages += conversation.messages.length;
         const line = `${lineOf(conversation, format, FORMATS[format])}\n`;
@@ -70,8 +78,9 @@ export function exportCommand(program: Command): void {
         progress.add(conversation.info.message_count);
       }
       progress.clear();
+      await file?.finish();
+      if (losses.length > 0) throw new CliError(ExitCode.refused, `the export lacks ${counted(losses.length, 'conversation')}, and has all others. ${messageOf(losses[0])}`);
       if (file === null || output === undefined) return;
-      await file.finish();
       printResult(command, { conversations: wanted.length, output }, `Saved ${counted(wanted.length, 'conversation')} to ${output}${file.written.size > 0 ? `, ${file.written.size.toLocaleString('en')} of them before the interruption` : ` with ${counted(messages, 'message')}`}.`);
     });
 }

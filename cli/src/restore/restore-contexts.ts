@@ -22,14 +22,15 @@ const UPLOADS_AT_ONCE = 8;
 const WAITING_BYTES_MAX = 8 * 1024 * 1024;
 const NOTE_MS = 15_000;
 
-/** `incomplete`: the backup lacks its archived messages. */
-type Outcome = Result | 'incomplete';
+/** `incomplete`: the backup lacks its archived messages. `lost`: so did the archive. */
+type Outcome = Result | 'incomplete' | 'lost';
 
 const PROBLEMS: Readonly<Record<Exclude<Outcome, 'restored'>, string>> = {
   exists: 'exists, and stays as it is. --context with --as restores it under an unused id',
   deleted:
     "is only deleted, and stays as it is. 'fastpaca undelete' brings it back, or --context with --as restores it under a new id",
   interrupted: 'was purged or taken during the restore. Run the command again if you still want it',
+  lost: 'was lost before this backup, in whole or in part. Restore it from an earlier one',
   incomplete:
     'has messages that this backup left in Postgres. Restore the backup and its dump of Postgres as a separate cluster, take a new backup of that, and restore from the new one (docs/undo.md)',
 };
@@ -113,7 +114,8 @@ export class ContextsRestore {
     const uploads = new Map<string, Upload>();
     for (const [context, saved] of page) {
       const needsArchive = isCold(saved.header) || trimmedRanges(saved.header).length > 0;
-      if (folder.hasArchivedMessages || !needsArchive)
+      if (folder.lost.has(context) || saved.header.lost !== undefined) this.#report(saved, 'lost');
+      else if (folder.hasArchivedMessages || !needsArchive)
         uploads.set(context, this.#uploadOf(context, saved));
       else this.#report(saved, 'incomplete');
     }
@@ -163,7 +165,7 @@ export class ContextsRestore {
     this.#progress.clear();
     if (isJson) printJson({ id, status: outcome, message_count: messages });
     if (outcome !== 'restored') {
-      const problem = `${quotedId(outcome === 'incomplete' ? savedId : id)} ${PROBLEMS[outcome]}`;
+      const problem = `${quotedId(outcome === 'incomplete' || outcome === 'lost' ? savedId : id)} ${PROBLEMS[outcome]}`;
       if (isAlone) throw new CliError(ExitCode.refused, problem);
       return note(problem);
     }

@@ -26,6 +26,8 @@ export interface Folder {
     readonly formats: { readonly command: number };
   };
   readonly hasArchivedMessages: boolean;
+  /** By stored id. */
+  readonly lost: ReadonlyMap<string, unknown>;
   verify(group: number): Promise<void>;
   rows(group: number): AsyncIterable<StoredRow>;
 }

@@ -9,6 +9,7 @@ import { attach, referenceWrites } from '../records/attachments.ts';
 import { beginCall, endCall } from './calls.ts';
 import { applyCooling, endingCopy, isCoolingCommand, refusalOfCold, type CoolingCommand } from './cooling.ts';
 import { mayHaveEffects, withEffects } from './effects.ts';
+import { applyLoss, isLossCommand, namingLoss, withoutImage, type LossCommand } from './losses.ts';
 import { addToLedger } from '../records/ledger.ts';
 import { Transaction, type StepCommand } from './transaction.ts';
 import { listAside } from '../records/draft-rows.ts';
@@ -50,15 +51,23 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
   if (isCoolingCommand(command)) return applyCooling(stored, validStamp(stampMs), command);
+  if (isLossCommand(command)) return applyLoss(stored, validStamp(stampMs), command);
   const before = stored.header(context);
-  if (before?.cold === undefined) return applyToRows(stored, stampMs, command, format);
+  if (before === undefined || (before.cold ?? before.lost) === undefined) return applyToRows(stored, stampMs, command, format);
+  const emptied = withoutImage(stored, command, validStamp(stampMs));
+  if (emptied !== null) {
+    const tx = new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format) });
+    tx.addWithHeader(emptied);
+    const reply = tx.run({ ...command, type: 'clear' });
+    return reply.ok ? tx.outcome(reply) : answer(reply);
+  }
   const refusal = refusalOfCold(before, command);
   if (refusal) return refusal;
-  const outcome = applyToRows(stored, stampMs, command, format);
+  const outcome = namingLoss(applyToRows(stored, stampMs, command, format), before);
   return endingCopy(outcome, context, { before, stampMs: validStamp(stampMs) });
 }
 
-function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand | ArchiveCommand>, format: number): Outcome {
+function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand>, format: number): Outcome {
   const { context } = command;
   const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, CALL_FORMAT) });
   if (command.type === 'call_begin') return beginCall(begin(), command, format);

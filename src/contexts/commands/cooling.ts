@@ -16,7 +16,7 @@ import {
 } from '../records/cold.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { encodeHeader, type ContextHeader } from '../records/context-record.ts';
-import { answer, type Outcome } from '../records/outcome.ts';
+import { answer, refuse, type Outcome } from '../records/outcome.ts';
 import { packedCallsWrites } from '../records/packed-calls.ts';
 import type { Rows, Write } from '../records/tables.ts';
 import { withWrites } from '../window/window-items.ts';
@@ -51,6 +51,7 @@ export function refusalOfCold(
   { type }: Command,
 ): Outcome | null {
   if (!isCold(header) || WITHOUT_IMAGE.has(type)) return null;
+  if (header.lost?.isImage === true) return refuse('context_lost');
   const { image, digest, pagesBack } = header.cold;
   return answer({ ok: false, code: 'image_needed', image, digest, pagesBack });
 }
@@ -80,6 +81,7 @@ export function applyCooling(rows: Rows, stampMs: number, command: CoolingComman
     case 'cool_sweep':
       return cold.phase === 'leaving' ? sweep({ ...header, cold }, command, []) : OUTDATED;
     case 'thaw':
+      if (header.lost?.isImage === true) return OUTDATED;
       return isCold(header) ? thaw(rows, header, command, stampMs) : OUTDATED;
   }
 }

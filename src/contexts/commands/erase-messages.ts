@@ -74,7 +74,8 @@ export function clear(target: Target): Outcome {
   const taken = rewind(target, 0);
   const { header: after, writes, events } = eraseRange(afterStep(target, taken), { fromSeq: 1, endSeq: before.lastSeq + 1 }, { sinceVersion: 0 });
   const costs = from === end ? {} : { costKeys: { from: end, end } };
-  const header = { ...after, ...costs, keyedOldest: before.keyedNewest + 1, clearedVersion: after.version, forkedFrom: null };
+  const lost = before.lost && { lost: { ...before.lost, clearedSeq: before.lastSeq } };
+  const header = { ...after, ...costs, ...lost, keyedOldest: before.keyedNewest + 1, clearedVersion: after.version, forkedFrom: null };
   return {
     reply: { ok: true, type: 'purge', complete: false },
     events: [...taken.events, ...events, windowEvent(context, header, config, needsCompaction(config, before.window.tokens, before))],

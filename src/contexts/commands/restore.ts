@@ -21,6 +21,7 @@ import {
   validConfig,
 } from '../records/context-record.ts';
 import type { ContextHeader, Restoring } from '../records/context-record.ts';
+import { LOSS_FORMAT } from '../records/losses.ts';
 import { decodeMessageRow, replacementKey } from '../records/message.ts';
 import { validIdBlock } from '../records/message-ids.ts';
 import { indexWrites } from '../records/metadata-index.ts';
@@ -206,6 +207,8 @@ function validHeader(header: ContextHeader, format: number): boolean {
     format < FACTS_FORMAT
   )
     return false;
+  if (header.lost !== undefined) return false;
+  if (header.salvagedVersion !== undefined && format < LOSS_FORMAT) return false;
   const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;
   if (!isVisible(header) || header.restoring !== undefined || header.cold !== undefined)
     return false;

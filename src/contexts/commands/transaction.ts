@@ -18,7 +18,9 @@ import type { CoolingCommand } from './cooling.ts';
 /** A command that is not made of others. */
 export type StepCommand = Exclude<
   Command,
-  { type: 'call_begin' | 'call_end' | 'ledger_add' } | CoolingCommand | ArchiveCommand
+  | { type: 'call_begin' | 'call_end' | 'ledger_add' | 'mark_lost' | 'salvage' }
+  | CoolingCommand
+  | ArchiveCommand
 >;
 
 interface Scope {

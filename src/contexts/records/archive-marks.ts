@@ -45,7 +45,10 @@ export function trimmedRanges({ trimmedSeq, untrimmed }: Pick<ContextHeader, 'tr
 export function unarchivedHeader({ cold: _, ...header }: ContextHeader): ContextHeader {
   const { callMarks } = header;
   const marks = { archivedSeq: 0, archivedVersion: 0, archivedRevision: -1, trimmedSeq: 0, untrimmed: [], restoredAt: 0 };
-  return { ...header, ...marks, ...(callMarks && { callMarks: { ...callMarks, archivedKey: 0 } }) };
+  // Lost messages stay trimmed. No flush can pass them, so `leftOver` spares those in between.
+  const trimmedSeq = (header.lost?.seqs.at(-1) ?? 1) - 1;
+  const aroundLost = header.lost && { archivedSeq: trimmedSeq, trimmedSeq, untrimmed: gaps(header.lost.seqs, 1, trimmedSeq + 1) };
+  return { ...header, ...marks, ...aroundLost, ...(callMarks && { callMarks: { ...callMarks, archivedKey: 0 } }) };
 }
 
 /** The newest message that may be trimmed; at most trimmedSeq when there is nothing to trim. */
@@ -56,8 +59,8 @@ function trimmableTo(header: ContextHeader, tailKeep: number): number {
 }
 
 /** Messages up to trimmedSeq that hot storage has and the window no longer holds. */
-function leftOver({ archivedSeq, archivedVersion, editedVersion, trimmedSeq, untrimmed, window, hasIds, lastSeq }: ContextHeader): SeqRanges {
-  if (archivedVersion < editedVersion || untrimmed.length === 0) return [];
+function leftOver({ archivedSeq, archivedVersion, editedVersion, trimmedSeq, untrimmed, window, hasIds, lastSeq, lost }: ContextHeader): SeqRanges {
+  if (archivedVersion < editedVersion || untrimmed.length === 0 || lost !== undefined) return [];
   const left = minus(untrimmed, logRanges(window, trimmedSeq));
   return within(left, 1, Math.min(archivedSeq, hasIds ? indexedSeq(lastSeq) : lastSeq) + 1);
 }

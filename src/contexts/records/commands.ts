@@ -12,7 +12,7 @@ import { USAGE } from './budget.ts';
 import { CLAIM_COMMAND } from './claims.ts';
 import { BOOL, BYTES, list, nullable, oneOf, Reader, record, STRING, UINT, UINT_OR_NONE, withOptional, Writer } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
-import { CONFIG, FORKED_FROM, LIFE_FORMAT, RULES, SETTINGS } from './context-record.ts';
+import { CONFIG, FORKED_FROM, LIFE_FORMAT, LOST_PART, RULES, SETTINGS } from './context-record.ts';
 import { NEW_MESSAGE, NEW_MESSAGES } from './message.ts';
 import type { NewMessage } from './message.ts';
 import { POSITION, SUMMARISE_COMMAND } from './summary.ts';
@@ -280,6 +280,10 @@ const COMMANDS = {
   archive_trim: record({ position: GROUP_POSITION, acks: list(ARCHIVE_ACK), tailKeep: UINT }),
   /** The archive has lost the flush in this entry of the journal. */
   archive_rewind: record({ key: UINT }),
+  /** Says what the archive has lost of the context, which may be nothing any more. These two need LOSS_FORMAT (losses.ts). */
+  mark_lost: record({ image: UINT, lost: LOST_PART }),
+  /** Deletes and writes rows of a context whose `cold` has the first three fields. `attempt`: random. `header`: with the last step. */
+  salvage: record({ image: UINT, digest: STRING, pagesBack: UINT, attempt: STRING, gone: list(IMAGE_KEY), rows: IMAGE_ROWS, header: nullable(BYTES) }),
 } as const;
 
 type CommandType = keyof typeof COMMANDS;

@@ -189,7 +189,14 @@ const IMPORTED = record({ seq: UINT, stampMs: UINT });
 /** See cold.ts. `image`: its number, which is the time at which it was begun. `pagesBack`: its pages that have returned. */
 const COLD = record({ phase: oneOf('copying', 'leaving', 'cold', 'returning'), image: UINT, digest: STRING, pagesBack: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly checksumKey?: string }> {
+/** See losses.ts. `seqs`: ranges of trimmed messages; none with `isImage`. */
+const LOST_FIELDS = { isImage: BOOL, seqs: ASCENDING };
+export const LOST_PART = record(LOST_FIELDS);
+export interface LostPart extends ValueOf<typeof LOST_PART> {}
+/** `clearedSeq`: a `clear` has since erased the messages up to here, so nobody misses them. */
+const LOST = record({ ...LOST_FIELDS, clearedSeq: UINT });
+
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
@@ -207,8 +214,10 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   const withTasks = withOptional(withBranches, 'tasksSince', UINT, 17);
   // See base/parts/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it.
   const withKey = withOptional(withTasks, 'checksumKey', STRING, 18);
+  // `salvagedVersion`: all messages got a version above it (salvage/rebuild.ts). Both need LOSS_FORMAT.
+  const withLosses = withOptional(withOptional(withKey, 'lost', LOST, 19), 'salvagedVersion', UINT, 20);
   // `warmedAt`: when `cold` was removed last. Both need COLD_FORMAT.
-  return withOptional(withOptional(withKey, 'warmedAt', UINT, 10), 'cold', COLD, 11);
+  return withOptional(withOptional(withLosses, 'warmedAt', UINT, 10), 'cold', COLD, 11);
 }
 
 const BASE_CALL_MARKS = record({

@@ -17,6 +17,7 @@ export { erasedSeqs } from './erasures.ts';
 export * from './embedded-files.ts';
 export * from './large-texts.ts';
 export * from './ledger.ts';
+export * from './losses.ts';
 export { BRANCH_FORMAT } from './branches.ts';
 export * from './budget.ts';
 export { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX } from './claims.ts';

@@ -428,7 +428,7 @@ export function readPlace(reader: Reader): [part: number, place: Place] {
 }
 
 /** JSON texts `""`, `[]` and `{}`. */
-const NO_CONTENT = { roleText: new Uint8Array([0x22, 0x22]), partsText: new Uint8Array([0x5b, 0x5d]), metadataText: new Uint8Array([0x7b, 0x7d]), idText: new Uint8Array(), parts: [] };
+export const NO_CONTENT = { roleText: new Uint8Array([0x22, 0x22]), partsText: new Uint8Array([0x5b, 0x5d]), metadataText: new Uint8Array([0x7b, 0x7d]), idText: new Uint8Array(), parts: [] };
 
 /** The row without content. */
 export function erasedRow(message: MessageRow): Uint8Array {

@@ -54,7 +54,7 @@ export interface CostSum extends ValueOf<typeof SUM> {}
 /** The sum of all calls, then one for each of MISS_CAUSES, then that of unmeasured calls if any. */
 export const SUMS_ROW = row(list(SUM));
 export const NO_CALLS: CostSum = { calls: 0, input: 0, cached: 0, output: 0, extra: 0 };
-const NO_SUMS = [NO_CALLS, ...MISS_CAUSES.map(() => NO_CALLS)];
+export const NO_SUMS = [NO_CALLS, ...MISS_CAUSES.map(() => NO_CALLS)];
 
 /** `key`: no row of the call is below it, so the id ends with a `clear`. */
 export const CALL_ID_ROW = row(record({ tokens: UINT, key: UINT }));

@@ -7,7 +7,7 @@ import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
 /** Refusals without further fields. */
-type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'retry_erased' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased';
+type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'retry_erased' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased' | 'context_lost';
 
 /** Why a draft ended. `stopped`: without messages, after somebody asked for the end. */
 export type DraftEnd = 'finished' | 'deleted' | 'expired' | 'stopped';
@@ -19,7 +19,7 @@ export type Reply =
   | { readonly ok: true; readonly type: 'edit'; readonly seq: number; readonly version: number; readonly tokens: number }
   | { readonly ok: true; readonly type: 'copy'; readonly forkedFrom: ForkedFrom; /** Messages copied so far. */ readonly lastSeq: number; /** Readers see the fork. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'compact'; readonly version: number }
-  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'retention' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'ledger_add' }
+  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'retention' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'loss' | 'ledger_add' }
   | { readonly ok: true; readonly type: 'call_end'; /** The call had expired, or had given way to its retry. */ readonly wasLost: boolean }
   | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'restore'; /** `purging`: nothing was written; repeat the command. */ readonly status: 'copying' | 'purging' | 'restored' }
@@ -44,7 +44,7 @@ export type Reply =
   | { readonly ok: false; readonly code: 'message_exists'; readonly seq: number; readonly id: string }
   | { readonly ok: false; readonly code: 'message_not_found'; readonly lastSeq: number }
   /** The change needs messages that only the archive has: restore them with `restore_messages` and repeat it. */
-  | { readonly ok: false; readonly code: 'rows_needed'; readonly ranges: SeqRanges; /** For `restore_messages`. */ readonly erasedVersion: number; readonly incarnation: number; /** Only a refill needs them: `restore_messages` without messages postpones it. */ readonly isOptional?: boolean }
+  | { readonly ok: false; readonly code: 'rows_needed'; readonly ranges: SeqRanges; /** For `restore_messages`. */ readonly erasedVersion: number; readonly incarnation: number; /** Only a refill needs them: `restore_messages` without messages postpones it. */ readonly isOptional?: boolean; /** The archive has lost some of them. */ readonly isLost?: boolean }
   /** The write is valid: store its files with these fields of the header, and repeat it. */
   | { readonly ok: false; readonly code: 'attachment_missing'; readonly incarnation: number; readonly erasedVersion: number }
   /** The claim was used, given back, or followed by another. */

@@ -185,7 +185,11 @@ function corrected(call: ModelCall, usage: Usage): ModelCall {
   return { ...call, usage: { ...usage, version: call.usage.version, details: merged } };
 }
 
-function addToSums(sums: readonly CostSum[], { call, miss }: CallCost, sign: 1 | -1): CostSum[] {
+export function addToSums(
+  sums: readonly CostSum[],
+  { call, miss }: CallCost,
+  sign: 1 | -1,
+): CostSum[] {
   if (isRefused(call.usage)) return [...sums];
   const add = (sum: number, value: number): number =>
     Math.max(0, Math.min(sum + sign * value, Number.MAX_SAFE_INTEGER));

@@ -21,6 +21,7 @@ const nullIfGone = nullOn(
   'context_purged',
   'context_tombstoned',
   'archive_unavailable',
+  'context_lost',
 );
 
 /** Throws ApiError invalid_request. */

@@ -9,7 +9,7 @@
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { groupOf, GROUP_COUNT } from '../../base/constants.ts';
-import { ApiError, nullIfRefused, nullOn } from '../../base/errors.ts';
+import { nullIfRefused, nullIfUnreadable, nullOn } from '../../base/errors.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { Consistency, MarkHit, StoredMessage } from '../../service/index.ts';
@@ -68,7 +68,7 @@ export class AppSearch {
       yield* this.#call.isAside ? this.#findBilled() : this.#findStored();
     } catch (error) {
       // The request has its history, so it can do without a conversation that only the archive has.
-      if (!(error instanceof ApiError) || error.code !== 'archive_unavailable') throw error;
+      nullIfUnreadable(error);
     }
     if (!this.#call.isAside) return yield this.#openingInFamily();
     const conversation = this.#conversation(this.#newContext('aside'));

@@ -1,5 +1,5 @@
 /** Reads the conversation of a call: the end of its log, its window, and the answers in it. */
-import { ApiError, nullOn } from '../../base/errors.ts';
+import { ApiError, nullIfUnreadable, nullOn } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../base/message-limits.ts';
@@ -85,7 +85,7 @@ export class StoredConversation {
   async removedMessages(lastSeq: number): Promise<StoredMessage[]> {
     const fromSeq = Math.max(1, lastSeq + 1 - MESSAGES_MAX);
     const page = this.#page({ fromSeq, limit: MESSAGES_MAX, files: 'links', all: true });
-    const messages = (await page.catch(nullOn('archive_unavailable')))?.messages ?? [];
+    const messages = (await page.catch(nullIfUnreadable))?.messages ?? [];
     return lastContents(messages).filter(
       ({ replaced_at_version }) => replaced_at_version !== undefined,
     );
@@ -136,7 +136,7 @@ export class StoredConversation {
   /** The first content of a message, even if it was removed. */
   async #first(fromSeq: number): Promise<StoredMessage | undefined> {
     const page = this.#page({ fromSeq, limit: 1, files: 'inline', all: true });
-    return (await page.catch(nullOn('archive_unavailable')))?.messages[0];
+    return (await page.catch(nullIfUnreadable))?.messages[0];
   }
 
   /** The last message of a response, and the seqs of its input and its output. Throws ApiError not_found. */

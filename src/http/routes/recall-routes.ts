@@ -143,11 +143,14 @@ export function mountRecallRoutes(api: Api, deps: ApiRouteDeps): void {
         used_tokens: count,
         searched: closed({
           contexts: count,
-          complete: { type: 'boolean', description: 'False if a bound has left something out.' },
+          complete: {
+            type: 'boolean',
+            description: 'False if a bound has left something out, or a context is lost.',
+          },
         }),
       }),
     },
-    errors: [...READ_ERRORS, 'context_tombstoned', 'archive_unavailable'],
+    errors: [...READ_ERRORS, 'context_tombstoned', 'context_lost', 'archive_unavailable'],
   });
   api.get('/recall', { schema: recall }, async (request, reply) =>
     deps.sender.sendRead(reply, await calls.recall(request, reply, request.query)),
@@ -165,7 +168,7 @@ export function mountRecallRoutes(api: Api, deps: ApiRouteDeps): void {
         next: { ...closed({ from_seq: count, offset: count }), type: ['object', 'null'] },
       }),
     },
-    errors: [...READ_ERRORS, 'conflict', 'archive_unavailable'],
+    errors: [...READ_ERRORS, 'conflict', 'context_lost', 'archive_unavailable'],
   });
   api.get('/recall/read', { schema: readRecalled }, async (request, reply) =>
     deps.sender.sendRead(reply, await calls.read(request, reply, request.query)),

@@ -89,7 +89,7 @@ export const RECENT_PAGE = closed({
   })),
   searched: closed({
     contexts: count,
-    partly: { ...count, description: 'Contexts so long that only their newest messages were searched.' },
+    partly: { ...count, description: 'Contexts so long that only their newest messages were searched, or lost.' },
     back_to: { type: ['string', 'null'], description: 'updated_at of the last context searched.' },
     complete: { type: 'boolean', description: 'No older context can match.' },
   }),
@@ -366,6 +366,7 @@ export const COMPONENTS: readonly Component[] = [
       moves: { ...listOf(closed({ group: count, node: text, replica: count, phase: { type: 'string', enum: ['joining', 'leaving'] }, waits_for: textOrNull })), description: 'Replicas that are joining or leaving a group.' },
       damaged: { ...listOf(closed({ node: text, group: count, replica: count, reason: text })), description: 'Damaged replicas that will be replaced.' },
       waiting: { ...listOf(text), description: 'Changes that are due but blocked.' },
+      lost_contexts: { ...count, description: 'Contexts that the archive has lost for good, in whole or in part.' },
       events: { ...listOf(closed({ at: instant, text })), description: 'The last 50 events that this node saw, latest first. GET /v1/cluster/events has more.' },
     }),
   },

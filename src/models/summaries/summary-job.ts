@@ -169,7 +169,7 @@ export class SummaryJob {
       hasWorked = isOurs && (await writer.step(entry.context, entry.model));
     } catch (error) {
       // The context was erased or deleted, or has another policy now.
-      const isOver = error instanceof ApiError && [400, 404, 409].includes(error.status);
+      const isOver = error instanceof ApiError && [400, 404, 409, 410].includes(error.status);
       if (!isOver && !this.job.isClosed) return this.#retry(entry, error);
     }
     if (entry.failures > 0) this.#failing--;

@@ -9,6 +9,7 @@ import {
   idleSince,
   incarnationOf,
   indexedFields,
+  isLost,
   isVisible,
   lacksCalls,
   lastMessageAt,
@@ -75,6 +76,7 @@ export function describe({ id, header, rows }: StoredContext): { entry: Entry; a
     expiry: Number.isFinite(endsAt) ? endsAt : -1,
     work: config !== null && hasWork(config, header) ? 0 : -1,
     calls: NO_CALLS,
+    ...(isLost(header) && { isLost: true }),
   };
   return { entry, app: app ?? '' };
 }

@@ -25,7 +25,7 @@ export interface IndexParts {
 
 export class GroupIndex {
   readonly rows: DerivedRows;
-  counts: ContextCounts = { hot: 0, cold: 0 };
+  counts: ContextCounts = { hot: 0, cold: 0, lost: 0 };
   /** Every change before this time, in milliseconds since the epoch, is indexed. */
   currentAt = 0;
   readonly #group: number;
@@ -46,7 +46,7 @@ export class GroupIndex {
   load(): boolean {
     const summary = SUMMARY_ROW.decode(this.rows.get(SUMMARY_KEY));
     if (summary?.basis !== this.#parts.basis) return false;
-    this.counts = { hot: summary.hot, cold: summary.cold };
+    this.counts = { hot: summary.hot, cold: summary.cold, lost: summary.lost ?? 0 };
     return true;
   }
 
@@ -134,7 +134,9 @@ export class GroupIndex {
       await this.#derive(context, batch, isNew);
     }
     const rows = batch.rows();
-    if (isComplete) rows.set(SUMMARY_KEY, SUMMARY_ROW.encode({ basis, ...batch.counts }));
+    const { lost, ...counts } = batch.counts;
+    const summary = { basis, ...counts, ...(lost > 0 && { lost }) };
+    if (isComplete) rows.set(SUMMARY_KEY, SUMMARY_ROW.encode(summary));
     await this.rows.write(rows);
     this.counts = batch.counts;
     this.#earliest.clear();

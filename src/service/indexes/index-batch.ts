@@ -13,6 +13,8 @@ const RUN_AMOUNT_MAX = 2 ** 46;
 export interface ContextCounts {
   hot: number;
   cold: number;
+  /** Among the others. */
+  lost: number;
 }
 
 interface Change {
@@ -78,6 +80,7 @@ export class IndexBatch {
   #count(entry: Entry | null, sign: 1 | -1): void {
     if (entry === null || entry.status === 'copying') return;
     this.counts[entry.idle >= 0 ? 'hot' : 'cold'] += sign;
+    if (entry.isLost === true) this.counts.lost += sign;
   }
 
   #sumsAt(key: string, app: string): SpanSums {

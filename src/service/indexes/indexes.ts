@@ -94,7 +94,7 @@ export class Indexes {
 
   /** Visible contexts as of the last update; none while the group has no indexes. */
   counts(group: number): Readonly<ContextCounts> {
-    return this.of(group)?.counts ?? { hot: 0, cold: 0 };
+    return this.of(group)?.counts ?? { hot: 0, cold: 0, lost: 0 };
   }
 
   /** Returns the indexes that now have all earlier changes, by group. */
@@ -156,6 +156,14 @@ export class Indexes {
     }
     const lists = groups.flatMap((group) => this.of(group) ?? []).map(listOf);
     for await (const { id } of mergeLists(lists, { descending: false })) yield id;
+  }
+
+  /** The first ids of a group's lost contexts; none while it has no indexes. `counts` has their number. */
+  async lost(group: number, limit: number): Promise<string[]> {
+    const index = (await this.update([group])).get(group);
+    if (index === undefined || index.counts.lost === 0) return [];
+    const rows = await index.rows.scan({ prefix: QUEUES.lost + timeKey(0), limit });
+    return rows.map(({ key }) => key);
   }
 
   /** Headers in id order, among them those of all contexts with work for a new leader. */

@@ -10,13 +10,24 @@
  *   i  time id                 list of contexts with rows on the nodes, by `idleSince`
  *   t  time id                 list by expiry
  *   w  time id                 list of contexts with work for a new leader; the time is 0
+ *   l  time id                 list of lost contexts; the time is 0
  *   s  tenant span app         sums of an application's calls in SPAN_DAYS days
  *
  * Every cold context leaves an entry and about four rows of lists, so each byte counts. No erasure
  * compacts these rows: they must have no content, and no metadata but the application's name.
  */
 import { hash } from 'node:crypto';
-import { BOOL, list, oneOf, record, row, STRING, UINT, UINT_OR_NONE } from '../../base/codec.ts';
+import {
+  BOOL,
+  list,
+  oneOf,
+  record,
+  row,
+  STRING,
+  UINT,
+  UINT_OR_NONE,
+  withTrailing,
+} from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
 import { metadataTerm, plainId, storedId, tenantOf } from '../../contexts/index.ts';
@@ -28,7 +39,7 @@ export const LAYOUT_VERSION = 3;
 export const APP_FIELD = 'app';
 export const SUMMARY_KEY = 'M';
 export const ENTRIES = 'e';
-export const QUEUES = { idle: 'i', expiry: 't', work: 'w' } as const;
+export const QUEUES = { idle: 'i', expiry: 't', work: 'w', lost: 'l' } as const;
 /** Further scopes are the results of `appScope`. No scope begins with another. */
 export const SCOPES = { all: '*', deleted: '!' } as const;
 export const ORDER_BITS = { created_at: 0, updated_at: 1, last_message_at: 2 } as const;
@@ -82,7 +93,7 @@ const CALLS = record({
 });
 export interface IndexedCalls extends ValueOf<typeof CALLS> {}
 
-const ENTRY = record({
+const BASE_ENTRY = record({
   status: oneOf('active', 'tombstoned', 'copying'),
   /** The scope of its application, or ''. */
   app: STRING,
@@ -96,12 +107,16 @@ const ENTRY = record({
   work: UINT_OR_NONE,
   calls: CALLS,
 });
+/** Only lost contexts have `isLost`, so that all other rows are those of earlier releases. */
+const ENTRY = withTrailing(BASE_ENTRY, 'isLost', BOOL);
 export interface Entry extends ValueOf<typeof ENTRY> {}
 export const ENTRY_ROW = row(ENTRY);
 
 /** `app`: its name, if the key has a scope. `hasOverflowed`: the runs are not exact. */
 export const SUMS_ROW = row(record({ app: STRING, hasOverflowed: BOOL, runs: list(RUN) }));
-export const SUMMARY_ROW = row(record({ basis: UINT, hot: UINT, cold: UINT }));
+export const SUMMARY_ROW = row(
+  withTrailing(record({ basis: UINT, hot: UINT, cold: UINT }), 'lost', UINT),
+);
 
 export function appScope(name: string): string {
   return scopeOfTerm(metadataTerm(APP_FIELD, name) ?? '') ?? '';
@@ -159,6 +174,7 @@ export function listRows(context: string, entry: Entry | null): Map<string, numb
   for (const queue of ['idle', 'expiry', 'work'] as const) {
     if (entry[queue] >= 0) rows.set(QUEUES[queue] + timeKey(entry[queue]) + context, 0);
   }
+  if (entry.isLost === true) rows.set(QUEUES.lost + timeKey(0) + context, 0);
   if (entry.status === 'copying') return rows;
   const { updatedAt, creationAge, messageAge } = entry;
   const tenant = tenantOf(context);

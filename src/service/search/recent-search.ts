@@ -5,7 +5,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { storedId, tenantOf } from '../../contexts/index.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
-import { ApiError, nullOn } from '../../base/errors.ts';
+import { ApiError, isLoss, nullOn } from '../../base/errors.ts';
 import { parseExactly } from '../../base/parts/message-texts.ts';
 import { hasPhrase } from '../../base/phrases.ts';
 import type { ContextService } from '../contexts.ts';
@@ -138,7 +138,11 @@ export class RecentSearch {
     const isOfMessages = this.query.target === 'messages';
     const matches = isOfMessages ? this.searchMessages(context) : this.searchMetadata(context);
     // It was purged after the listing, and perhaps created again.
-    return matches.catch(nullOn('context_not_found', 'conflict'));
+    return matches.catch(nullOn('context_not_found', 'conflict')).catch((error: unknown) => {
+      if (!isLoss(error)) throw error;
+      this.searched.partly++;
+      return null;
+    });
   }
 
   private async searchMessages(context: Listed): Promise<Matches | null> {

@@ -22,7 +22,7 @@ const CACHED_BYTES_MAX = 32 * 1024 * 1024;
 /** Of a read's time, for reading the log and for searching it each. */
 const TIME_SHARE = 1 / 4;
 /** A window without passages is better than none. */
-const TOLERATED = ['archive_unavailable', 'overloaded'];
+const TOLERATED = ['archive_unavailable', 'context_lost', 'overloaded'];
 export const NO_PASSAGES: Passages = { text: '', tokens: 0, seqs: [], isComplete: false };
 
 /** One context on one replica. */

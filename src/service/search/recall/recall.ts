@@ -1,6 +1,6 @@
 /** GET /v1/recall and /v1/recall/read: finds the contexts of a scope, and scans them. */
 import { availableParallelism } from 'node:os';
-import { ApiError, nullOn } from '../../../base/errors.ts';
+import { ApiError, isLoss, nullOn } from '../../../base/errors.ts';
 import { inTurns } from '../../../base/in-turns.ts';
 import { plainId, quotedId, storedId, storedTerms, tenantOf } from '../../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../../base/fair-queue.ts';
@@ -134,9 +134,17 @@ export class Recall {
     // A context that last changed before the range has no message in it.
     members = members.filter((one) => Date.parse(one.updated_at) >= (range.since ?? 0));
     members.sort((a, b) => Date.parse(b.updated_at) - Date.parse(a.updated_at));
+    const skipLost = (error: unknown): null => {
+      if (!isLoss(error) || call.scope.context !== null) throw error;
+      isAll = false;
+      return null;
+    };
     const ids = caller === null ? [] : members.map(({ id }) => id);
     const { windows, isCertain } = await windowsOf(ids, caller?.current ?? null, (id, verb) =>
-      scanner.reads.read(id, verb, freshness, client).then(({ body }) => `${body}`, skipWindow),
+      scanner.reads
+        .read(id, verb, freshness, client)
+        .then(({ body }) => `${body}`, skipWindow)
+        .catch(skipLost),
     );
     const scanned = new Map<string, Uint8Array[]>();
     let [bytes, hasFailed] = [0, false];
@@ -156,7 +164,7 @@ export class Recall {
       if (scan.toSeq === 0 || slices.length > 0) scanned.set(member.id, slices);
     };
     await inTurns(members, CONTEXTS_AT_ONCE, async (member) => {
-      await read(member).catch(skipGone);
+      await read(member).catch(skipGone).catch(skipLost);
     }).finally(() => (hasFailed = true));
     const logs = members.flatMap(({ id }) => {
       const slices = scanned.get(id);

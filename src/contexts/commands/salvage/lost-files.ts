@@ -1,0 +1,52 @@
+/** Puts notes in place of the files and large texts of a salvaged message: only the image had them. */
+import { encodeUtf8 } from '../../../base/codec.ts';
+import { findReferences } from '../../records/attachments.ts';
+import { spliced, splicedParts, type Splice } from '../../records/large-texts.ts';
+import { PartRole, type NewMessage } from '../../records/message.ts';
+
+const NOTE = '"[A file or a very long text was lost here.]"';
+const NOTE_STRING = encodeUtf8(NOTE);
+const NOTE_PART = encodeUtf8(`{"type":"text","text":${NOTE}}`);
+const NO_METADATA = encodeUtf8('{}');
+const QUOTE = 0x22;
+const BYTES_PER_TOKEN = 3;
+
+/** The same message if it has none. */
+export function withoutFiles(message: NewMessage): NewMessage {
+  const { partsText, metadataText } = message;
+  const inParts = stringNotes(partsText);
+  const inMetadata = stringNotes(metadataText);
+  if (inParts.length + inMetadata.length === 0) return message;
+  const notesOfParts = message.parts.map(({ start, end, role }): Splice[] => {
+    const own = inParts.filter((note) => note.start >= start && note.end <= end);
+    // A call or a result keeps its place, since the other half of its pair needs it.
+    return own.length > 0 && role === PartRole.none ? [{ start, end, json: NOTE_PART }] : own;
+  });
+  const noted = splicedParts(message, notesOfParts.flat());
+  const parts = noted.parts.map((part, i) => {
+    if (notesOfParts[i]?.length === 0) return part;
+    const tokens = Math.min(part.tokens, Math.ceil((part.end - part.start) / BYTES_PER_TOKEN));
+    return { ...part, tokens, kind: part.role === PartRole.none ? 'text' : part.kind };
+  });
+  const saved = message.parts.reduce(
+    (sum, { tokens }, i) => sum + tokens - (parts[i]?.tokens ?? 0),
+    0,
+  );
+  return {
+    ...noted,
+    parts,
+    tokens: message.tokensGiven ? message.tokens : Math.max(0, message.tokens - saved),
+    metadataText: metadataText[0] === QUOTE ? NO_METADATA : spliced(metadataText, inMetadata),
+  };
+}
+
+/** A note for each string with a reference. Such a string has no escaped quote. */
+function stringNotes(json: Uint8Array): Splice[] {
+  const notes: Splice[] = [];
+  for (const { start, end } of findReferences(json)) {
+    if (start < (notes.at(-1)?.end ?? 0)) continue;
+    const span = { start: json.lastIndexOf(QUOTE, start), end: json.indexOf(QUOTE, end) + 1 };
+    notes.push({ ...span, json: NOTE_STRING });
+  }
+  return notes;
+}

@@ -1,0 +1,238 @@
+/**
+ * Rebuilds a cold context whose image is lost, from the messages in the archive's tables. It appends
+ * them to an empty context in memory, so `apply` itself makes all rows. Messages keep their seqs: one
+ * that is removed or missing is appended too, without content if need be, and then taken back.
+ *
+ * If that gives the same messages and window as before, the versions stay. Else the new history
+ * begins after all former versions (skip-versions.ts), which clients can then no longer use.
+ */
+import { equalBytes } from '../../../base/codec.ts';
+import { MESSAGES_MAX } from '../../../base/message-limits.ts';
+import { apply } from '../apply.ts';
+import { skipVersions } from '../skip-versions.ts';
+import { hasLeft } from '../../records/cold.ts';
+import type { Command } from '../../records/commands.ts';
+import { lastMessageAt } from '../../records/context-record.ts';
+import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
+import { withoutLog, type Remains } from '../../records/losses.ts';
+import {
+  decodeMessageRow,
+  encodeMessageRow,
+  erasedRow,
+  messageOf,
+  NO_CONTENT,
+  RoleKind,
+  rowLinks,
+  type MessageRow,
+  type NewMessage,
+} from '../../records/message.ts';
+import { MessageIds } from '../../records/message-ids.ts';
+import { IMAGE_TABLES, type Rows, type StoredRow, type Write } from '../../records/tables.ts';
+import { revisionWrite } from '../../records/window-history.ts';
+import { sameSelection } from '../../records/window-state.ts';
+import { withoutFiles } from './lost-files.ts';
+import { unpackedCalls } from './unpacked-calls.ts';
+
+export interface Rebuilt {
+  readonly header: ContextHeader;
+  readonly rows: readonly StoredRow[];
+}
+
+interface Source {
+  readonly context: string;
+  readonly header: ContextHeader;
+  readonly config: ContextConfig;
+}
+
+/** One message to append. */
+interface Entry {
+  readonly message: NewMessage;
+  readonly writtenMs: number;
+  readonly isRemoved: boolean;
+  /** Null if the message gets no content. */
+  readonly row: MessageRow | null;
+}
+
+const NO_MESSAGE: NewMessage = {
+  ...NO_CONTENT,
+  roleKind: RoleKind.other,
+  tokens: 0,
+  tokensGiven: false,
+};
+
+/** Yields after each command. `stored` is read only before the first. Throws Error if `apply` refuses one. */
+export function* rebuild(
+  stored: Rows,
+  context: string,
+  remains: Remains,
+): Generator<void, Rebuilt> {
+  const [header, config] = [stored.header(context), stored.config(context)];
+  if (header === undefined || config === undefined) throw new Error('the context is not visible');
+  const source = { context, header, config };
+  const calls = unpackedCalls(stored, context, remains.calls);
+  const entries = entriesOf(header, remains);
+  const appendedVersion = header.lastSeq + Number(header.status === 'tombstoned');
+  if (header.version === appendedVersion && remains.version <= header.version) {
+    const replay = new Replay(source, 0);
+    yield* replay.run(entries);
+    if (replay.isOriginal(entries)) return replay.result(calls);
+  }
+  const usedVersion = Math.max(header.version, header.skipTo ?? 0, remains.version);
+  const replay = new Replay(source, usedVersion + 1);
+  yield* replay.run(entries);
+  return replay.result(calls);
+}
+
+function entriesOf(header: ContextHeader, { messages }: Remains): Entry[] {
+  const entries: Entry[] = [];
+  let writtenMs = header.createdAt;
+  for (let seq = 1; seq <= header.lastSeq; seq++) {
+    const found = messages.get(seq);
+    writtenMs = found?.row.writtenMs ?? writtenMs;
+    const isRemoved = found === undefined || found.isRemoved || found.row.isErased === true;
+    // The erasure of a removed message makes no version, so the tables may lack it unnoticed.
+    if (found === undefined || (isRemoved && (header.erasedVersion > 0 || found.row.isErased))) {
+      const message = { ...NO_MESSAGE, givenMs: found?.row.stampMs };
+      entries.push({ message, writtenMs, isRemoved, row: null });
+      continue;
+    }
+    const message = { ...withoutFiles(messageOf(found.row)), givenMs: found.row.stampMs };
+    // A current message may have its id by now.
+    const idText = isRemoved ? NO_CONTENT.idText : message.idText;
+    entries.push({ message: { ...message, idText }, writtenMs, isRemoved, row: found.row });
+  }
+  return entries;
+}
+
+/** The entries of each append, as far as they tell. */
+function* batchesOf(entries: readonly Entry[]): Generator<readonly Entry[]> {
+  const batch: Entry[] = [];
+  for (const entry of entries) {
+    const [first = entry] = batch;
+    const isSameWrite = first.isRemoved === entry.isRemoved && first.writtenMs === entry.writtenMs;
+    if (!isSameWrite || batch.length === MESSAGES_MAX) yield batch.splice(0);
+    batch.push(entry);
+  }
+  if (batch.length > 0) yield batch;
+}
+
+/** One context in memory. */
+class Replay {
+  readonly #source: Source;
+  readonly #firstVersion: number;
+  readonly #written = new Map<string, StoredRow>();
+  readonly #ids = new MessageIds();
+  readonly #rows: Rows;
+  #header: ContextHeader;
+
+  /** `firstVersion`: of the empty context. */
+  constructor(source: Source, firstVersion: number) {
+    this.#source = source;
+    this.#firstVersion = firstVersion;
+    // The times of the header would become those of all messages.
+    const { imported: _imported, ...empty } = withoutLog(source.header);
+    this.#header = { ...empty, status: 'active', updatedAt: 0 };
+    this.#rows = {
+      header: () => this.#header,
+      config: () => source.config,
+      get: (table, _, key) => this.#written.get(`${table} ${key}`)?.value,
+      ids: () => this.#ids,
+    };
+  }
+
+  *run(entries: readonly Entry[]): Generator<void> {
+    const { context, header, config } = this.#source;
+    const tombstone = { type: 'tombstone', context } as const;
+    this.#write([revisionWrite(context, this.#header, config)]);
+    if (this.#firstVersion > 0) {
+      const skipping = { ...this.#header, skipTo: this.#firstVersion };
+      const skipped = skipVersions(skipping, tombstone, header.createdAt);
+      this.#header = skipped.header;
+      this.#write([skipped.write]);
+    }
+    for (const batch of batchesOf(entries)) {
+      this.#add(batch);
+      yield;
+    }
+    if (header.status === 'tombstoned') this.#apply(header.updatedAt, tombstone);
+  }
+
+  /** Whether each message and the window are as they were. */
+  isOriginal(entries: readonly Entry[]): boolean {
+    const [before, after] = [this.#source.header.window, this.#header.window];
+    if (!sameSelection(before, after) || before.tokens !== after.tokens) return false;
+    if (this.#header.version !== this.#source.header.version) return false;
+    return entries.every(({ row }, i) => row && equalBytes(row.bytes, this.#message(i + 1).bytes));
+  }
+
+  result(calls: readonly StoredRow[]): Rebuilt {
+    const original = this.#source.header;
+    const { updatedAt, imported, skipTo } = original;
+    const isRenumbered = this.#firstVersion > 0;
+    const header: ContextHeader = {
+      ...this.#header,
+      updatedAt,
+      lastMessageAt: lastMessageAt(original),
+      ...(imported !== undefined && { imported }),
+      ...(isRenumbered && { salvagedVersion: this.#firstVersion }),
+      ...(!isRenumbered && skipTo !== undefined && { skipTo }),
+    };
+    // Revisions that have stayed on the nodes tell the models of early calls.
+    const rows = [...this.#written.values()].filter(({ table }) => hasLeft(original, table));
+    return { header, rows: [...rows, ...calls] };
+  }
+
+  #add(batch: readonly Entry[]): void {
+    const { context, config } = this.#source;
+    const { lastSeq } = this.#header;
+    const { writtenMs = 0, isRemoved = false } = batch[0] ?? {};
+    const append = {
+      type: 'append',
+      context,
+      ifVersion: -1,
+      idempotency: null,
+      model: config.model,
+      erase: false,
+      upsert: false,
+      create: null,
+    } as const;
+    const messages = batch.map(({ message }) => message);
+    this.#apply(writtenMs, { ...append, messages, rewindTo: -1 });
+    if (isRemoved) this.#apply(writtenMs, { ...append, messages: [], rewindTo: lastSeq });
+    for (const [i, { row }] of batch.entries()) {
+      const key = lastSeq + 1 + i;
+      if (row !== null && row.edit === undefined) continue;
+      const added = this.#message(key);
+      const value = row === null ? erasedRow(added) : asEdited(added, row.edit?.stampMs ?? 0);
+      this.#write([{ table: 'message', context, key, value }]);
+    }
+  }
+
+  #apply(stampMs: number, command: Command): void {
+    const { reply, header, writes } = apply(this.#rows, stampMs, command);
+    if (!reply.ok) throw new Error(`a command was refused with ${reply.code}`);
+    this.#header = header ?? this.#header;
+    this.#write(writes);
+    this.#ids.applied(writes, this.#header.lastSeq);
+  }
+
+  #write(writes: readonly Write[]): void {
+    for (const { table, context, key, value } of writes) {
+      if (value === null) this.#written.delete(`${table} ${key}`);
+      else if (IMAGE_TABLES.includes(table))
+        this.#written.set(`${table} ${key}`, { table, context, key, value });
+    }
+  }
+
+  #message(seq: number): MessageRow {
+    const row = decodeMessageRow(this.#rows.get('message', this.#source.context, seq));
+    if (row === null) throw new Error(`message ${seq} was not stored`);
+    return row;
+  }
+}
+
+/** As in a fork, the message keeps the time of its edit, and has no former contents. */
+function asEdited(row: MessageRow, stampMs: number): Uint8Array {
+  const edit = { version: row.version, stampMs, count: 0 };
+  return encodeMessageRow(messageOf(row), { ...row, links: rowLinks(row), edit });
+}

@@ -1,0 +1,36 @@
+/** Rows of the table `cost` for a context that has lost its image, from its packed calls. */
+import { hasLeft } from '../../records/cold.ts';
+import type { CallPlace } from '../../records/losses.ts';
+import { CALL_ROW, NO_SUMS, SUMS_ROW } from '../../records/model-calls.ts';
+import { billedCalls } from '../../records/packed-calls.ts';
+import type { Rows, StoredRow } from '../../records/tables.ts';
+import { addToSums } from '../../window/costs.ts';
+
+/**
+ * None if the calls have stayed on the nodes. `places`: of the first calls, as the archive has
+ * them. With other versions, the archive would count these calls twice.
+ */
+export function unpackedCalls(
+  rows: Rows,
+  context: string,
+  places: readonly CallPlace[],
+): StoredRow[] {
+  const header = rows.header(context);
+  if (!hasLeft(header, 'cost')) return [];
+  const packed = billedCalls(rows, context);
+  const written: StoredRow[] = [];
+  let sums = NO_SUMS;
+  for (let key = packed.first; key < packed.end; key++) {
+    const billed = packed.at(key)?.call;
+    if (billed === undefined) throw new Error('a packed call is missing');
+    const { version, lastSeq } = places[key - packed.first] ?? header;
+    const { calibration } = header;
+    const call = { ...billed, lastSeq, calibration, usage: { ...billed.usage, version } };
+    const cost = { call, miss: { cause: null, extraTokens: 0 } };
+    sums = addToSums(sums, cost, 1);
+    written.push({ table: 'cost', context, key, value: CALL_ROW.encode(cost) });
+  }
+  if (written.length === 0) return [];
+  const value = SUMS_ROW.encode(sums);
+  return [{ table: 'cost', context, key: packed.first - 1, value }, ...written];
+}
