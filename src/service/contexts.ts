@@ -27,7 +27,7 @@ import type { CompactionsQuery, Consistency, ExplainQuery, Freshness, MessagesQu
 import { accepted, contextNotFound, notApplied, replyError } from './reply-errors.ts';
 import { proposeRestoring } from './restored-messages.ts';
 import { Summaries } from './summaries.ts';
-import { Thaws } from './thaws.ts';
+import { Thaws, thawUrgency } from './thaws.ts';
 import { TypedReads } from './typed-reads.ts';
 import { cacheTtlOf, windowRequest, type WindowRequest, type Written } from './write-window.ts';
 
@@ -460,7 +460,7 @@ export class ContextService {
   }
 
   private async propose(command: Command, urgency: Urgency = 'normal', deadline = this.newDeadline()): Promise<Reply> {
-    return this.proposeEncoded(command.context, await this.encode(command, deadline), urgency, deadline);
+    return this.proposeEncoded(command.context, await this.encode(command, deadline), { urgency, deadline, thawing: thawUrgency(command) });
   }
 
   private async encode(command: Command, deadline: number): Promise<Uint8Array> {
@@ -494,18 +494,18 @@ export class ContextService {
     }
     const propose = (): Promise<Reply> => {
       if (performance.now() > deadline) throw new ApiError('overloaded', `Too many writes to Raft group ${group}: this one timed out in the queue. Retry later.`, { outcome: 'not_applied' });
-      return this.proposeEncoded(id, command, 'normal', deadline);
+      return this.proposeEncoded(id, command, { urgency: 'normal', deadline, thawing: 'normal' });
     };
     return queue.run(client, propose, Math.max(command.length, COMMAND_BYTES_MIN));
   }
 
   /** The router carries replies of any state machine; data groups answer with Reply. */
-  private proposeEncoded(id: string, command: Uint8Array, urgency: Urgency, deadline: number): Promise<Reply> {
+  private proposeEncoded(id: string, command: Uint8Array, { urgency, deadline, thawing }: { urgency: Urgency; deadline: number; thawing: Urgency }): Promise<Reply> {
     const { router, cold } = this.options;
     const propose = (bytes: Uint8Array): Promise<Reply> => router.propose(groupOf(id), bytes, urgency, deadline) as Promise<Reply>;
     const restore = async (messages: Omit<CommandOf<'restore_messages'>, 'type' | 'context'>): Promise<Reply> =>
       propose(await this.encode({ type: 'restore_messages', context: id, ...messages }, deadline));
-    return proposeRestoring(id, () => propose(command), { cold, deadline, restore, thaw: (needed) => this.thaws.thaw(id, needed, { urgency, deadline }) });
+    return proposeRestoring(id, () => propose(command), { cold, deadline, restore, thaw: (needed) => this.thaws.thaw(id, needed, { urgency: thawing, deadline }) });
   }
 }
 

@@ -4,7 +4,7 @@ import { groupOf } from '../base/constants.ts';
 import { ApiError } from '../base/errors.ts';
 import { within } from '../base/pause.ts';
 import { repeatIfUnknown } from '../base/repeat-write.ts';
-import { COLD_FORMAT, encodeCommand, type Reply } from '../contexts/index.ts';
+import { COLD_FORMAT, encodeCommand, type Command, type Reply } from '../contexts/index.ts';
 import { packCommand } from '../ingest/index.ts';
 import type { Router, Urgency } from '../replication/index.ts';
 import { accepted, notApplied } from './reply-errors.ts';
@@ -15,6 +15,12 @@ interface ThawOptions {
   readonly cold: Pick<ColdReads, 'image'>;
   readonly router: Pick<Router, 'propose'>;
   readonly timeoutMs: number;
+}
+
+/** Only a delete or an erasure may put the rows of a cold context on a full disk. */
+export function thawUrgency(command: Command): Urgency {
+  const isErasure = command.type === 'clear' || (command.type === 'edit' && command.erase === true);
+  return isErasure || command.type === 'tombstone' ? 'essential' : 'normal';
 }
 
 export class Thaws {

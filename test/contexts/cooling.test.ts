@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   billedCalls,
+  COLD_FORMAT,
   IMAGE_TABLES,
   isCold,
   type Command,
@@ -134,6 +135,37 @@ test('commands that are late, early or repeated change nothing', () => {
   ignores(cool, sweep, firstPage);
   rows.run(lastPage);
   ignores(cool, sweep, firstPage, lastPage);
+});
+
+test('a delete changes a cold context as it does a hot one, and brings no row back', () => {
+  const [hot, rows] = [archived(), archived()];
+  const { cool, sweep, firstPage, lastPage } = begin(rows);
+  for (const step of [cool, sweep]) rows.run(step);
+  const commands: Command[] = [
+    { type: 'undelete', context },
+    { type: 'draft_stop', context, draft: 'd' },
+    { type: 'draft_end', context, draft: 'd', reason: 'deleted' },
+    { type: 'tombstone', context },
+    { type: 'tombstone', context },
+  ];
+  for (const command of commands) {
+    const [expected, found] = [hot.run(command, LATER), rows.run(command, LATER)];
+    assert.deepEqual([found.reply, found.events], [expected.reply, expected.events]);
+  }
+  assert.deepEqual([rows.head.cold?.phase, rowsOf(rows)], ['cold', []]);
+  assert.ok(rows.get('unarchived', context, ''));
+
+  assert.equal(codeOf(rows.run({ type: 'undelete', context }).reply), 'image_needed');
+  for (const step of [firstPage, lastPage]) rows.run(step);
+  for (const each of [hot, rows]) each.run({ type: 'undelete', context }, LATER);
+  assert.deepEqual([rows.head, rowsOf(rows)], [{ ...hot.head, warmedAt: LATER }, rowsOf(hot)]);
+});
+
+test('a delete needs the image in an older format', () => {
+  const rows = archived();
+  rows.run(begin(rows).cool);
+  rows.format = COLD_FORMAT;
+  assert.equal(codeOf(rows.run({ type: 'tombstone', context }).reply), 'image_needed');
 });
 
 for (const calls of [2, 999, 1000]) {

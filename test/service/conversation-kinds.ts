@@ -6,10 +6,10 @@ const text = (words: string): object => ({ role: 'user', parts: [{ type: 'text',
 const FILE = `data:image/png;base64,${Buffer.concat([Buffer.from('89504e470d0a1a0a', 'hex'), Buffer.alloc(80_000, 'pixels')]).toString('base64')}`;
 const KEYED = { message: text('sent once') };
 
-/** Creates the conversations; returns their ids. */
-export async function createKinds(url: string): Promise<string[]> {
+/** Creates the conversations; returns their ids. `tenant`: the header that names one. */
+export async function createKinds(url: string, tenant: Record<string, string> = {}): Promise<string[]> {
   const send = async (method: string, path: string, body?: unknown, headers: Record<string, string> = {}): Promise<void> => {
-    const answer = await call(`${url}/v1/contexts/${path}`, method, body, headers);
+    const answer = await call(`${url}/v1/contexts/${path}`, method, body, { ...tenant, ...headers });
     assert.ok(answer.status < 300, `${method} ${path}: ${answer.text}`);
   };
   const talk = (id: string, count: number): Promise<void> => send('POST', `${id}/messages`, { messages: Array.from({ length: count }, (_, i) => ({ ...text(`${id} says ${i}`), id: `m-${i}`, metadata: { i } })), create: true });
@@ -36,11 +36,11 @@ export async function createKinds(url: string): Promise<string[]> {
 }
 
 /** Every answer about the contexts, by path. */
-export async function answersAbout(url: string, ids: readonly string[]): Promise<Record<string, string>> {
+export async function answersAbout(url: string, ids: readonly string[], tenant: Record<string, string> = {}): Promise<Record<string, string>> {
   const paths = ids.flatMap((id) => ['', '/context', '/context?for=openai', '/context?explain=true', '/messages?include=all&limit=1000', '/compactions', '/drafts'].map((path) => `/${id}${path}`));
   const answers: Record<string, string> = {};
   for (const path of ['?metadata.user=u-1', ...paths]) {
-    const { status, headers, text: body } = await call(`${url}/v1/contexts${path}`);
+    const { status, headers, text: body } = await call(`${url}/v1/contexts${path}`, 'GET', undefined, tenant);
     answers[path] = `${status} ${headers.get('etag') ?? ''} ${body}`;
   }
   return answers;

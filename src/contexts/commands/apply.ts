@@ -61,7 +61,7 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
     const reply = tx.run({ ...command, type: 'clear' });
     return reply.ok ? tx.outcome(reply) : answer(reply);
   }
-  const refusal = refusalOfCold(before, command);
+  const refusal = refusalOfCold(before, command, format);
   if (refusal) return refusal;
   const outcome = namingLoss(applyToRows(stored, stampMs, command, format), before);
   return endingCopy(outcome, context, { before, stampMs: validStamp(stampMs) });

@@ -5,6 +5,7 @@
 import { indexedMarkWrites, unmarkWrites } from '../records/answer-marks.ts';
 import { releaseWrite } from '../records/archive-journal.ts';
 import {
+  COLD_DELETE_FORMAT,
   hasLeft,
   idleSince,
   IMAGE_STEP_ROWS_MAX,
@@ -49,11 +50,23 @@ export function isCoolingCommand(command: Command): command is CoolingCommand {
 export function refusalOfCold(
   header: ContextHeader | undefined,
   { type }: Command,
+  format: number,
 ): Outcome | null {
   if (!isCold(header) || WITHOUT_IMAGE.has(type)) return null;
   if (header.lost?.isImage === true) return refuse('context_lost');
+  if (format >= COLD_DELETE_FORMAT && needsOnlyHeader(header, type)) return null;
   const { image, digest, pagesBack } = header.cold;
   return answer({ ok: false, code: 'image_needed', image, digest, pagesBack });
+}
+
+/** A full disk accepts these commands, so they must not bring rows back without need. */
+function needsOnlyHeader(header: ColdHeader, type: Command['type']): boolean {
+  // A cold context has no draft.
+  if (type === 'draft_stop' || type === 'draft_end') return true;
+  if (type === 'undelete') return header.status === 'active';
+  if (type !== 'tombstone') return false;
+  // The first change after a restore writes a cut (skip-versions.ts).
+  return header.status !== 'active' || (header.skipTo ?? 0) <= header.version;
 }
 
 /** Ends the phase `copying` if the command has written a row of the context (C1). */

@@ -111,6 +111,7 @@ export const READS: Calls = {
   explain: (chat) => chat.send(`GET /context?explain=true&fold=${chat.dice.chance(0.5)}`),
   compactions: (chat) => chat.send('GET /compactions'),
   drafts: (chat) => chat.send('GET /drafts'),
+  'end of a draft that is gone': (chat) => chat.send('DELETE /drafts/gone'),
   costs: (chat) => chat.send('GET /costs?include=usd'),
   find: (chat) => chat.twins.find(`/v1/contexts/${chat.id}/find?q=${chat.dice.pick(WORDS)}`),
   recall: ({ twins, id, dice }) => twins.send(`GET /v1/recall?context=${id}&q=${dice.pick(WORDS)}`),
