@@ -1,7 +1,7 @@
 /**
  * One node with a year of cold conversations, and a real Postgres. Linux only.
  *
- * `--from CHECKOUT` instead upgrades a node of the previous release, whose conversations are hot.
+ * `--from CHECKOUT` instead upgrades a node of 0.1.0, whose conversations are hot.
  * Either way the first start builds the indexes while it serves.
  */
 import assert from 'node:assert/strict';
@@ -47,7 +47,7 @@ const {
   turns: flag(whole, '3000', 'measured turns'),
   starts: flag(whole, '5', 'starts after which the first listing is timed'),
   warmup: WARMUP,
-  from: optional(checkout, 'checkout of the previous release, whose node is upgraded'),
+  from: optional(checkout, 'checkout of 0.1.0 (e20d908), whose node is upgraded'),
 });
 
 function idsOf(prefix: string, length = SAMPLES): string[] {

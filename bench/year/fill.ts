@@ -15,7 +15,7 @@ const CONVERSATIONS_PER_USER = 50;
 /** No image has it: these conversations can be listed and billed, but not read. */
 const COLD = { phase: 'cold', image: 1, digest: 'x'.repeat(43), pagesBack: 0 } as const;
 
-/** `released`: hot conversations as the previous release wrote them. */
+/** `released`: hot conversations as 0.1.0 wrote them. */
 type Kind = 'cold' | 'released';
 
 function conversationAt(ms: number, kind: Kind): { header: ContextHeader; rows: Write[] } {

@@ -6,7 +6,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { isTenantName } from '../base/tenant-names.ts';
 import type { AppSettings } from '../config/apps-file.ts';
 import {
-  APP_LINK_FORMAT,
   type ContextConfig,
   DEFAULT_POLICY,
   POLICY_LIMIT_MAX,
@@ -89,15 +88,6 @@ export function withOwnTtl(change: PutSettings, merged: ContextConfig): PutSetti
   if (name === undefined || !isTenantName(name)) return change;
   const followsPolicy = change.policy === undefined && isPlain(merged.policy);
   return { ...change, app: { name, followsTtl: false, followsPolicy, hasUpstream: false } };
-}
-
-/** Without the link while nodes of the previous release may read the command. */
-export function inFormat(
-  settings: Partial<ContextConfig>,
-  cluster: { hasFormat(format: number): boolean },
-): Partial<ContextConfig> {
-  const { app, ...others } = settings;
-  return app === undefined || cluster.hasFormat(APP_LINK_FORMAT) ? settings : others;
 }
 
 /** Null if the call's headers choose a policy of their own. */

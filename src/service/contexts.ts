@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { APP_LEDGER_FORMAT, encodeCommand, encodeConfig, withSettings, quotedId, RETENTION_FORMAT, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
+import { encodeCommand, encodeConfig, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
@@ -11,7 +11,7 @@ import { groupOf } from '../base/constants.ts';
 import { ApiError, nullOn } from '../base/errors.ts';
 import { RIGHTS, type Right } from '../base/rights.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
-import { inFormat, withOwnTtl } from './app-settings.ts';
+import { withOwnTtl } from './app-settings.ts';
 import { Attachments } from './attachments.ts';
 import { AtomicCalls } from './calls/atomic-calls.ts';
 import { Attention } from './calls/attention.ts';
@@ -103,7 +103,6 @@ export class ContextService {
     this.thaws = new Thaws(options);
     this.marks = new Marks(options);
     this.calls = new AtomicCalls({
-      hasFormat: (format) => options.router.hasFormat(format),
       draftBytesMax: options.drafts.bytesMax,
       metrics: options.metrics,
       attachments: this.attachments,
@@ -111,7 +110,7 @@ export class ContextService {
       prepare: (id, body, request, client) => this.prepare(id, body, request, client),
       putOf: async (id, settings) => {
         const current = await this.settings(id);
-        const changed = inFormat(changedSettings(settings, mergeSettings(current?.config ?? null, settings)), options.router);
+        const changed = changedSettings(settings, mergeSettings(current?.config ?? null, settings));
         return { type: 'put', context: id, settings: changed, ifConfigRevision: current?.revision ?? -1, mustExist: true };
       },
     });
@@ -184,9 +183,7 @@ export class ContextService {
   async addToLedger(tenant: string, call: Pick<CommandOf<'ledger_add'>, 'report' | 'atMs' | 'tag'>, app?: string): Promise<void> {
     // The name only chooses a group.
     const context = storedId(tenant, String(call.tag % LEDGER_GROUPS));
-    const deadline = this.newDeadline();
-    const isNamed = app !== undefined && (await this.options.commandFormat(deadline)) >= APP_LEDGER_FORMAT;
-    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call, ...(isNamed && { app }) }, 'essential', deadline));
+    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call, ...(app !== undefined && { app }) }, 'essential'));
   }
 
   /** One step of restoring a context from a backup. */
@@ -207,15 +204,12 @@ export class ContextService {
 
   /** Purges the context unless it was updated at or after this time, and returns whether it did. Hastens an expiry. */
   async purgeIdle(id: string, updatedBefore: number): Promise<boolean> {
-    if ((await this.options.commandFormat(this.newDeadline())) < RETENTION_FORMAT) {
-      throw new ApiError('conflict', 'An erasure by age needs this release on all nodes. Nothing was erased. Finish the upgrade, and try again.');
-    }
     return accepted(id, 'expire', await this.propose({ type: 'purge_idle', context: id, updatedBefore }, 'essential')).purged;
   }
 
   /** Notes that the store chose this id. A failure only leaves it reserved after a purge, so none is thrown. */
   async noteOwnId(id: string): Promise<void> {
-    if (this.options.router.hasFormat(RETENTION_FORMAT)) await this.propose({ type: 'own_id', context: id }).catch(() => null);
+    await this.propose({ type: 'own_id', context: id }).catch(() => null);
   }
 
   /** Copies the context into a new one. `body`: the new context. */
@@ -363,7 +357,7 @@ export class ContextService {
   private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>, createsAlone = false): Promise<{ created: boolean; body: Buffer }> {
     for (let attempt = 0; attempt < SETTINGS_ATTEMPTS; attempt++) {
       const current = await this.settings(id);
-      const settings = inFormat(await change(current?.config ?? null), this.options.router);
+      const settings = await change(current?.config ?? null);
       const reply = await this.propose({ type: 'put', context: id, settings, ifConfigRevision: current?.revision ?? (createsAlone ? 0 : -1), mustExist: current !== null });
       if (!reply.ok && reply.code === 'revision_conflict') continue;
       const { created } = accepted(id, 'put', reply);

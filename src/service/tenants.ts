@@ -49,7 +49,7 @@ interface TenantsOptions {
 }
 
 interface Filter extends Pick<ListSelection, 'prefix' | 'terms'> {
-  /** A node of the previous release ignores it in a census. Only apply decides by it. */
+  /** Only apply decides by it. */
   readonly updatedBefore?: number;
 }
 
@@ -71,7 +71,7 @@ interface Census {
   readonly ids: readonly string[];
   /** A replica or the archive may still have rows of a purged one. */
   readonly isPurging: boolean;
-  /** Some that may have matched, and whose bytes wait for a sweep. The previous release has none. */
+  /** Some that may have matched, and whose bytes wait for a sweep. */
   readonly expired?: readonly string[];
 }
 

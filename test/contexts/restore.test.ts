@@ -178,7 +178,7 @@ test('an erasure that was under way at the backup goes on', () => {
   assert.deepEqual(rows.get('purging', 'c', ''), saved.get('purging', 'c', ''));
 });
 
-test('a header that the previous release cannot read is refused until all nodes are upgraded', () => {
+test('a header that an earlier release cannot read is refused until all nodes are upgraded', () => {
   const saved = lively();
   const step = stepOf(saved, {}, { ...saved.head, copiedSeq: 2 });
   const rows = new MemoryRows();

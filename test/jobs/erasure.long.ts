@@ -127,13 +127,6 @@ describe('erasure', () => {
     assert.equal(sweeper.job.report().state, 'ok');
   });
 
-  it('refuses to erase by age while a node has the previous release', async () => {
-    const { store } = await start();
-    await store.put('c', {});
-    mesh.topology = { ...mesh.topology, formats: { ...mesh.topology.formats, command: CALL_FORMAT } };
-    await assert.rejects(store.purgeIdle('c', Date.now() + 1), { code: 'conflict' });
-  });
-
   it('takes single messages and their summaries from every disk, and all else stays', async () => {
     const ranges: unknown[] = [];
     const archive = { eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED, eraseCalls: async () => outcome(true), erase: async () => assert.fail('the context goes on'), eraseMessages: async (...[context, range]: [string, object, unknown]) => outcome(ranges.push([context, range]) > 0) };

@@ -201,7 +201,7 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
 }
 
 function validHeader(header: ContextHeader, format: number): boolean {
-  // Replicas of the previous release cannot decode such a header, and refuse it.
+  // Replicas of earlier releases cannot decode such a header, and refuse it.
   if (
     (header.hasOwnId ?? header.copiedSeq ?? header.warmedAt ?? header.tasksSince) !== undefined &&
     format < FACTS_FORMAT

@@ -4,11 +4,9 @@ import { ApiError, nullIfRefused } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import {
-  BRANCH_FORMAT,
   CALL_FORMAT,
   decodeCommand,
   encodeCommand,
-  FACTS_FORMAT,
   removalOf,
   RETENTION_FORMAT,
   type Command,
@@ -25,7 +23,6 @@ import {
   type MadeCommand,
   type PutSettings,
 } from '../../ingest/index.ts';
-import { inFormat } from '../app-settings.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
 import type { Attachments } from '../attachments.ts';
@@ -45,7 +42,6 @@ const CALL_TTL_SECONDS = 10;
 const OVERTAKEN = new Set(['conflict', 'revision_conflict', 'model_mismatch', 'too_many_drafts']);
 
 export interface AtomicCallsOptions {
-  readonly hasFormat: (format: number) => boolean;
   readonly draftBytesMax: number;
   readonly metrics: Pick<Metrics, 'messageAppended'>;
   readonly attachments: Pick<Attachments, 'store'>;
@@ -108,11 +104,9 @@ export class AtomicCalls {
   }
 
   async #begin(beginning: Beginning): Promise<BeginOutcome> {
-    const { context, call, client, report, request, create, turn } = beginning;
+    const { context, call, client, report, request, create, turn, hasOwnId } = beginning;
     const planned = turn && (await this.#planOf(beginning, turn));
     if (planned === undefined) return { kind: 'overtaken' };
-    const isUpgraded = this.#options.hasFormat(RETENTION_FORMAT);
-    const hasOwnId = beginning.hasOwnId === true && isUpgraded;
     const command: CommandOf<'call_begin'> = {
       type: 'call_begin',
       context,
@@ -121,7 +115,7 @@ export class AtomicCalls {
       ttlSeconds: CALL_TTL_SECONDS,
       metadataText: jsonOf({ request }),
       bytesMax: this.#options.draftBytesMax,
-      create: create && inFormat(mergeSettings(null, create), this.#options),
+      create: create && mergeSettings(null, create),
       turn: planned && planned.changes,
       ...(hasOwnId && { hasOwnId }),
     };
@@ -130,8 +124,7 @@ export class AtomicCalls {
       proposals++;
       return this.#proposeWithFiles(command, planned?.steps ?? [], client);
     };
-    // Earlier releases do not recognise a repetition.
-    const reply = await (isUpgraded ? repeatIfUnknown(propose) : propose());
+    const reply = await repeatIfUnknown(propose);
     if (reply.ok || turn === null)
       return { ...accepted(context, 'call_begin', reply), kind: 'begun' };
     // A repetition may be refused because its own question was stored, and then erased.
@@ -176,8 +169,8 @@ export class AtomicCalls {
       edits,
       append: append && append.command,
       copies,
-      ...(keepsBranch && this.#options.hasFormat(BRANCH_FORMAT) && { keepsBranch }),
-      ...(checksumKey && this.#options.hasFormat(FACTS_FORMAT) && { checksumKey }),
+      ...(keepsBranch && { keepsBranch }),
+      ...(checksumKey && { checksumKey }),
     };
     return { changes, steps };
   }
@@ -271,10 +264,10 @@ export class AtomicCalls {
   }
 
   #propose(command: Command, client: ClientName): Promise<Reply> {
-    const isUpgraded = command.type === 'call_begin' && this.#options.hasFormat(RETENTION_FORMAT);
+    const format = command.type === 'call_begin' ? RETENTION_FORMAT : CALL_FORMAT;
     return this.#options.propose(
       command.context,
-      packCommand(encodeCommand(command, isUpgraded ? RETENTION_FORMAT : CALL_FORMAT)),
+      packCommand(encodeCommand(command, format)),
       client,
     );
   }
