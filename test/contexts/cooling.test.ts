@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import {
   billedCalls,
   COLD_FORMAT,
+  encodeHeader,
   IMAGE_TABLES,
   isCold,
   type Command,
@@ -159,6 +160,16 @@ test('a delete changes a cold context as it does a hot one, and brings no row ba
   for (const step of [firstPage, lastPage]) rows.run(step);
   for (const each of [hot, rows]) each.run({ type: 'undelete', context }, LATER);
   assert.deepEqual([rows.head, rowsOf(rows)], [{ ...hot.head, warmedAt: LATER }, rowsOf(hot)]);
+});
+
+test('a salvage that began before a delete does not undo it', () => {
+  const rows = archived();
+  const header = encodeHeader(rows.head);
+  rows.run(begin(rows).cool);
+  const { image, digest, pagesBack } = rows.head.cold ?? assert.fail();
+  rows.run({ type: 'tombstone', context });
+  const step = { image, digest, pagesBack, attempt: 'a', gone: [], rows: [], header };
+  assert.deepEqual(rows.run({ type: 'salvage', context, ...step }).writes, []);
 });
 
 test('a delete needs the image in an older format', () => {

@@ -49,6 +49,8 @@ function salvage(rows: Rows, stampMs: number, step: CommandOf<'salvage'>): Outco
   }
   const rebuilt = decodeHeader(step.header) ?? undefined;
   if (!isVisible(rebuilt) || rebuilt.cold !== undefined) return refuse('invalid_command');
+  // A delete needs no image, so it may have come after the header was rebuilt.
+  if (rebuilt.status !== before.status) return DONE;
   const header = { ...rebuilt, warmedAt: Math.max(stampMs, image) };
   writes.push({ table: 'packedCalls', context, key: '', value: null });
   writes.push(listing('unarchived', context, true));
