@@ -4,7 +4,7 @@ import type { ArchiveOptions } from './options.ts';
 import type { Keeper } from './positions/keeper.ts';
 import { FAULTS } from './positions/verdict.ts';
 import type { Watch } from './positions/watch.ts';
-import { errorText, publicText } from './postgres.ts';
+import { ArchiveSetupError, errorText, publicText } from './postgres.ts';
 
 /** The pause while this node waits for its first confirmation, or for the end of a rollback. */
 const EAGER_MS = 100;
@@ -33,6 +33,8 @@ export interface WatchLoopOptions extends Pick<ArchiveOptions, 'log'> {
 
 export class WatchLoop {
   readonly job: Job;
+  /** The last round failed for a reason that only an operator can remove. */
+  isUnusable = false;
   readonly #options: WatchLoopOptions;
   #observedAt = 0;
 
@@ -66,10 +68,15 @@ export class WatchLoop {
     const { keeper, log } = this.#options;
     try {
       await keeper.round();
+      this.isUnusable = false;
       return true;
     } catch (error) {
-      const fields = { type: 'archive_failed', reason: errorText(error) };
-      if (!this.job.isClosed && this.job.report().state !== 'failing')
+      const isUnusable = error instanceof ArchiveSetupError;
+      const isNew = this.job.report().state !== 'failing' || isUnusable !== this.isUnusable;
+      this.isUnusable = isUnusable;
+      const type = isUnusable ? 'archive_unusable' : 'archive_failed';
+      const fields = { type, reason: errorText(error) };
+      if (!this.job.isClosed && isNew)
         log.warn(fields, 'position of the archive cannot be checked, nothing leaves the nodes');
       this.job.failed(publicText(error));
       return false;

@@ -57,7 +57,8 @@ export class ArchiveControl {
   get isUnusable(): boolean {
     const { archive, cluster } = this.#options;
     if (archive === null) return cluster.record() !== null;
-    return archive.watch.fault !== null || archive.flushes.isUnusable;
+    const { watch, watchLoop, flushes } = archive;
+    return watch.fault !== null || watchLoop.isUnusable || flushes.isUnusable;
   }
 
   /** True until this node has first compared the archive with its own data. */
