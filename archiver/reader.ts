@@ -8,7 +8,7 @@ import type { ImageName } from './images/image.ts';
 import { findImageMarks, isImageErased, readImage, type ImageMark, type ImagePart, type PageRange } from './images/queries.ts';
 import type { ArchiveOptions } from './options.ts';
 import type { Pool } from './pool.ts';
-import { ArchiveSetupError, Breaker, errorText } from './postgres.ts';
+import { ArchiveSetupError, Breaker, errorText, isStatementError } from './postgres.ts';
 
 /** Calls waiting for a connection; more fail at once. */
 const WAITING_MAX = 64;
@@ -139,8 +139,8 @@ export class ArchiveReader {
       this.breaker.succeeded();
       return { ok: true, value };
     } catch (error) {
-      // The flush loop logs the cause.
-      if (error instanceof ArchiveSetupError) {
+      // The flush loop logs the cause. A refused database may lack the tables.
+      if (error instanceof ArchiveSetupError || (isStatementError(error) && this.options.isRefused())) {
         this.breaker.succeeded();
         return unavailable(ARCHIVE_UNUSABLE, PERMANENT_SECONDS);
       }
