@@ -22,7 +22,7 @@ const TEXT = 'The brakes squeal after rain, although I cleaned the rims and sand
 async function withCluster(work: (cluster: ClusterProcesses) => Promise<void>): Promise<void> {
   const postgres = await PostgresServer.start();
   try {
-    const archive = { FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: postgres.url, FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '1000', FASTPACA_TAIL_KEEP: String(TAIL_KEEP), FASTPACA_LOG_LEVEL: 'warn' };
+    const archive = { FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: postgres.url, FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '1000', FASTPACA_ARCHIVE_GRACE_MS: '0', FASTPACA_TAIL_KEEP: String(TAIL_KEEP), FASTPACA_LOG_LEVEL: 'warn' };
     const cluster = await ClusterProcesses.start(3, archive);
     try {
       await work(cluster);

@@ -9,7 +9,7 @@ import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { inTurns } from '../../src/base/in-turns.ts';
-import { PostgresServer, queryOnce } from '../../test/support/postgres.ts';
+import { PostgresServer } from '../../test/support/postgres.ts';
 import { until } from '../../test/support/processes.ts';
 import { turns } from '../applications/fastpaca.ts';
 import { atLeast, checkout, flag, listOf, optional, WARMUP, whole } from '../flags.ts';
@@ -157,10 +157,12 @@ async function measureYear(directory: string, count: number): Promise<Figures> {
   try {
     await withNode(coolingAfter(1000), async (node) => {
       await create(node, idsOf('cold'));
-      const images = () => queryOnce(postgres.url, 'SELECT FROM fastpaca_images').catch(() => []);
+      const coldCount = async (): Promise<number> => {
+        const metrics = await (await fetch(`${node.urls[0]}/metrics`)).text();
+        return Number(/^fastpaca_contexts_cold (\d+)$/m.exec(metrics)?.[1]);
+      };
       // The application has one more, for its probe.
-      await until('all are cold', async () => (await images()).length > SAMPLES, 60_000);
-      await sleep(2000);
+      await until('all are cold', async () => (await coldCount()) > SAMPLES, 60_000);
     });
     await fillYear(join(directory, 'node-1'), count, 'cold');
     progress(`${count} conversations are stored`);
