@@ -1,17 +1,17 @@
 /** Backlog of the archive over real storage, state machine and Raft host. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { Backlog, TRIM_ROWS_AT_ONCE, type ContextSlice, type PendingContext } from '../../archiver/backlog.ts';
+import { Backlog, type ArchiveNode, type ContextSlice, type PendingContext } from '../../archiver/backlog.ts';
 import { ColdReads } from '../../archiver/index.ts';
+import { GroupWriter } from '../../archiver/positions/group-writer.ts';
+import { TRIM_ROWS_AT_ONCE } from '../../archiver/trims.ts';
 import { proposeRestoring } from '../../src/service/restored-messages.ts';
 import { groupOf } from '../../src/base/constants.ts';
-import { encodeCommand, type ArchiveAck, type Reply } from '../../src/contexts/index.ts';
+import { encodeCommand, NO_POSITION, type ArchiveAck, type Reply } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { policyText } from '../../src/service/render.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
-import { UPGRADED_NODE } from '../support/memory-archive.ts';
+import { memoryCluster, meshNode } from '../support/memory-positions.ts';
 import { Mesh } from '../support/mesh.ts';
-import { renderMessage } from '../../src/service/index.ts';
 
 const ALL = { fromSeq: 1, afterVersion: 0, countMax: 10_000, bytesMax: 64 * 1024 * 1024 };
 const TAIL_KEEP = 5;
@@ -24,34 +24,40 @@ let onPropose: ((group: number, commit: () => Promise<boolean>) => Promise<boole
 /** Level-0 files of LevelDB; null: as they are. */
 let level0Files: (() => number) | null = null;
 
+const real = meshNode(() => node);
+const groups: ArchiveNode = {
+  ...real,
+  storage: { ...real.storage, stats: () => ({ level0Files: level0Files?.() ?? 0 }) },
+  leads: (group) => !elsewhere.has(group) && real.leads(group),
+  propose: (group, command) => {
+    proposed.push(group);
+    const commit = (): Promise<boolean> => real.propose(group, command);
+    return onPropose === null ? commit() : onPropose(group, commit);
+  },
+  tailKeep: TAIL_KEEP,
+  trimmed: { inc: (count) => void (trimmed += count) },
+};
+
 function source(): Backlog {
-  const leads = (group: number): boolean => !elsewhere.has(group) && node.host.isLeader(group);
-  return new Backlog({
-    storage: {
-      listed: (...args) => node.storage.listed(...args),
-      contexts: (...args) => node.storage.contexts(...args),
-      rows: (...args) => node.storage.rows(...args),
-      stats: () => ({ level0Files: level0Files?.() ?? 0 }),
-    },
-    ...UPGRADED_NODE,
-    groupOf,
-    rowsOf: (context) => node.machine.rowsOf(context),
-    groups: () => node.host.groups(),
-    leads,
-    propose: (group, command) => {
-      proposed.push(group);
-      const commit = (): Promise<boolean> => node.router.proposeLed(group, command);
-      return onPropose === null ? commit() : onPropose(group, commit);
-    },
-    renderMessage,
-    renderPolicy: policyText,
-    tailKeep: TAIL_KEEP,
-    trimmed: { inc: (count) => void (trimmed += count) },
-  });
+  return new Backlog(groups);
+}
+
+/** Marks the contexts as a flush does. Returns the trim that follows the grace. */
+async function mark(acks: readonly ArchiveAck[]): Promise<() => Promise<void>> {
+  const parts = { node: groups, cluster: memoryCluster(), watch: { settledBefore: Number.MAX_SAFE_INTEGER, hasSeen: () => true } };
+  const writerOf = (group: number): GroupWriter => new GroupWriter(parts, { group, term: groups.termLed(group) ?? 0, position: NO_POSITION, repair: null });
+  const backlog = source();
+  await backlog.ack(acks, new Map(groups.groups().map((group) => [group, writerOf(group)])));
+  return () => backlog.trim(() => false);
+}
+
+async function markAndTrim(acks: readonly ArchiveAck[]): Promise<void> {
+  const trim = await mark(acks);
+  await trim();
 }
 
 async function pending(): Promise<PendingContext[]> {
-  return Array.fromAsync(source().pending());
+  return Array.fromAsync(source().pending(new Map()));
 }
 
 async function pendingIds(): Promise<string[]> {
@@ -101,19 +107,19 @@ describe('the contexts of the groups led here', () => {
 
   it('are confirmed together, one entry a group, and are pending no more; what comes next makes them pending again', async () => {
     proposed.length = 0;
-    await source().ack(await acksOf(ids));
+    await markAndTrim(await acksOf(ids));
     assert.deepEqual([...proposed].sort(), [...new Set(ids.map(groupOf))].sort());
     assert.deepEqual(await pendingIds(), []);
     const [id = ''] = ids;
     await append(id, 20);
     assert.deepEqual(await pendingIds(), [id]);
     assert.equal((await slice(id)).messages[0]?.seq, 4);
-    await source().ack(await acksOf([id]));
+    await markAndTrim(await acksOf([id]));
     assert.equal(trimmed, 23 - TAIL_KEEP);
     assert.deepEqual(await pendingIds(), []);
   });
 
-  it('are trimmed by few commands at a time when there is much to trim; marks that trim little wait for none of it', async () => {
+  it('are trimmed by few commands at a time when there is much to trim; small trims wait for none of it', async () => {
     const big = Array.from({ length: 6 }, (_, i) => `big/${i}`);
     assert.equal(new Set([...big, 'small'].map(groupOf)).size, 7);
     for (const id of [...big, 'small']) {
@@ -121,6 +127,7 @@ describe('the contexts of the groups led here', () => {
       await append(id, id === 'small' ? 6 : 505);
     }
     const acks = await acksOf([...big, 'small']);
+    const trim = await mark(acks);
     const under: number[] = [];
     let most = 0;
     const order: number[] = [];
@@ -132,7 +139,7 @@ describe('the contexts of the groups led here', () => {
       under.splice(under.indexOf(group), 1);
       return done;
     };
-    await source().ack(acks);
+    await trim();
     onPropose = null;
     assert.equal(order[0], groupOf('small'));
     assert.deepEqual(order.toSorted(), acks.map(({ context }) => groupOf(context)).toSorted());
@@ -143,22 +150,22 @@ describe('the contexts of the groups led here', () => {
   it('are trimmed to the tail by as many commands as that takes', async () => {
     await node.store.put('long', small);
     for (let i = 0; i < 4; i++) await append('long', 400);
-    await source().ack(await acksOf(['long']));
+    await markAndTrim(await acksOf(['long']));
     assert.equal(trimmedSeq('long'), 1600 - TAIL_KEEP);
   });
 
-  it('are marked on a busy disk after a bounded wait, and stay pending with what is left to trim', async (t) => {
+  it('are marked at once on a busy disk, stay pending with what is left to trim, and are trimmed after a bounded wait', async (t) => {
     await node.store.put('busy', small);
     for (let i = 0; i < 2; i++) await append('busy', 400);
     let looks = 0;
     t.after(() => (level0Files = null));
     level0Files = () => (looks++, 6);
-    await source().ack(await acksOf(['busy']));
-    assert.ok(looks > 10);
-    assert.ok(trimmedSeq('busy') > 0 && trimmedSeq('busy') < 800 - TAIL_KEEP);
+    const trim = await mark(await acksOf(['busy']));
+    assert.deepEqual([looks, trimmedSeq('busy')], [0, 0]);
     assert.deepEqual((await pending()).map(({ context, lastSeq, archivedSeq }) => [context, lastSeq - archivedSeq]), [['busy', 0]]);
-    level0Files = null;
-    await source().ack(await acksOf(['busy']));
+    await trim();
+    assert.ok(looks > 10);
+    assert.equal(trimmedSeq('busy'), 800 - TAIL_KEEP);
     assert.deepEqual(await pendingIds(), []);
   });
 
@@ -168,7 +175,7 @@ describe('the contexts of the groups led here', () => {
     const acks = [{ context: id, upto: 24, version: 24, configRevision: 0 }];
     elsewhere.add(groupOf(id));
     node.router.close();
-    await source().ack(acks);
+    await markAndTrim(acks);
     elsewhere.clear();
     assert.deepEqual(await pendingIds(), [id]);
   });
@@ -233,7 +240,7 @@ describe('a slice', () => {
     assert.deepEqual(compactions.map(({ version, fromSeq, toSeq }) => [version, fromSeq, toSeq]), [[3, 1, 2], [6, 1, 4], [9, 1, 6]]);
     assert.deepEqual([state.status, state.version, Buffer.from(state.metadataText).toString()], ['active', 9, '{"a": 1.0}']);
     assert.match(state.policyText, /^\{"strategy":"last_n","config":\{"limit":400/);
-    await source().ack([{ context: id, upto: 0, version: 6, configRevision: 0 }]);
+    await markAndTrim([{ context: id, upto: 0, version: 6, configRevision: 0 }]);
     assert.deepEqual((await slice(id)).compactions.map(({ version }) => version), [9]);
     await node.store.remove(id);
     assert.equal((await slice(id)).state.status, 'tombstoned');
@@ -250,14 +257,14 @@ describe('a slice', () => {
     const flush = async (meanwhile = async () => {}) => {
       const { state, calls } = await slice(id);
       await meanwhile();
-      await source().ack([{ context: id, upto: 3, version: 3, configRevision: state.configRevision + 1, ...(calls && { calls: calls.ack }) }]);
+      await markAndTrim([{ context: id, upto: 3, version: 3, configRevision: state.configRevision + 1, ...(calls && { calls: calls.ack }) }]);
       return calls?.rows.map(({ usage, ordinal, model }) => [usage.version, ordinal, model].join());
     };
     await node.store.put(id, { model: 'm' });
     await append(id, 3);
     await report(3, 1, 4);
     mesh.topology = before;
-    await source().ack([{ context: id, upto: 3, version: 3, configRevision: 9 }]);
+    await markAndTrim([{ context: id, upto: 3, version: 3, configRevision: 9 }]);
     assert.equal(node.storage.get(groupOf(id), 'unarchived', id, ''), undefined);
     assert.ok((await pendingIds()).includes(id));
     assert.deepEqual(await flush(() => report(2, 1, 5)), ['3,1,m']);
@@ -272,7 +279,7 @@ describe('a slice', () => {
     const id = 'changed';
     await node.store.put(id, {});
     await append(id, 10);
-    await source().ack(await acksOf([id]));
+    await markAndTrim(await acksOf([id]));
     const said = (text: string): Buffer => Buffer.from(JSON.stringify({ message: { role: 'user', parts: [{ type: 'text', text }] } }));
     await node.store.replaceMessage(id, { seq: 7, id: '' }, said('seven'));
     await node.store.replaceMessage(id, { seq: 3, id: '' }, said('three'));
@@ -296,7 +303,7 @@ describe('a slice', () => {
     const id = 'trimmed';
     await node.store.put(id, small);
     await append(id, 30);
-    await source().ack(await acksOf([id]));
+    await markAndTrim(await acksOf([id]));
     assert.equal(trimmedSeq(id), 25);
     const isRefused = (error: unknown): boolean => error instanceof ApiError && error.code === 'archive_unavailable' && error.fields['outcome'] === 'not_applied';
     await assert.rejects(node.store.removeMessage(id, { seq: 3, id: '' }, { ifVersion: -1, erase: false }), isRefused);

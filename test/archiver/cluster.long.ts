@@ -208,8 +208,7 @@ describe('the archive of three nodes', () => {
     await until('the reader to be back', async () => (await call(`${url}${path(ids[0] ?? '', '/messages')}`)).status === 200);
     await Promise.all([assertGivesUp(url, ['show', lost], /lacks message \d+ .* Restore Postgres/), assertGivesUp(url, ['export', purged], /purged in the archive/)]);
     await postgres.query(`UPDATE fastpaca_archive SET cluster_id = 'another'`);
-    await postgres.query(`SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name = 'fastpaca-archive-writer'`);
-    await until('the job to name the owner', async () => /"node":"node-1","state":"failing"[^}]*belongs to cluster another/.test((await call(`${url}/v1/cluster/jobs`)).text));
+    await until('the job to refuse the archive', async () => /"node":"node-1","state":"failing"[^}]*belongs to another cluster/.test((await call(`${url}/v1/cluster/jobs`)).text));
     const commands = [['export', lost], ['search', 'ive'], ['erase', '--prefix', ids[9] ?? '', '--yes']];
     await Promise.all(commands.map((args) => assertGivesUp(url, args, /belongs to another cluster/)));
   });

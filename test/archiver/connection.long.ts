@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { Connector } from '../../archiver/connection.ts';
 import { connectionWarnings, parseDatabase } from '../../archiver/index.ts';
+import { Pool } from '../../archiver/pool.ts';
 import { PostgresTls } from '../../archiver/tls.ts';
 import { loadConfig } from '../../src/config/config.ts';
 import { PASSWORD, startTlsPostgres, transportOf } from '../support/postgres-tls.ts';
@@ -139,8 +140,8 @@ test('settings that ask for TLS without verifying the server give a warning', ()
 test('a pool reads a renewed CA file, also one saved on Windows, and keeps its connection', async (t) => {
   const file = join(postgres.dir, 'renewed.pem');
   copyFileSync(postgres.other.cert, file);
-  const pool = connector(`sslmode=verify-full&sslrootcert=${file}`).pool(1);
-  t.after(() => pool.end());
+  const pool = new Pool(connector(`sslmode=verify-full&sslrootcert=${file}`), { size: 1 });
+  t.after(() => pool.close());
   const backend = async (): Promise<unknown> => (await pool.query('SELECT pg_backend_pid()')).rows;
   await assert.rejects(backend(), /set sslrootcert/);
   writeFileSync(

@@ -7,11 +7,10 @@ import { Backlog, ColdReads, openArchive, type Archive } from '../../archiver/in
 import { groupOf } from '../../src/base/constants.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { policyText } from '../../src/service/render.ts';
-import { CountingMetrics, KeptLog, UPGRADED_NODE } from '../support/memory-archive.ts';
+import { CountingMetrics, KeptLog } from '../support/memory-archive.ts';
+import { memoryCluster, meshNode } from '../support/memory-positions.ts';
 import { openDatabase, type TestDatabase } from '../support/postgres.ts';
 import { Mesh, until, type MeshNode } from '../support/mesh.ts';
-import { renderMessage } from '../../src/service/index.ts';
 
 const GROUPS = 8;
 const SMALL = { tokenBudget: 1000, policy: { strategy: 'last_n', limit: 6, skipKinds: [], targetRatio: 0.5, pin: true } } as const;
@@ -26,23 +25,12 @@ const log = new KeptLog();
 
 before(async () => {
   database = await openDatabase();
-  const backlog = new Backlog({
-    storage: { listed: (...args) => node.storage.listed(...args), contexts: (...args) => node.storage.contexts(...args), rows: (...args) => node.storage.rows(...args), stats: () => ({ level0Files: 0 }) },
-    ...UPGRADED_NODE,
-    groupOf,
-    rowsOf: (context) => node.machine.rowsOf(context),
-    groups: () => node.host.groups(),
-    leads: (group) => node.host.isLeader(group),
-    propose: (group, command) => node.router.proposeLed(group, command),
-    renderMessage,
-    renderPolicy: policyText,
-    tailKeep: 2,
-    trimmed: { inc: () => undefined },
-  });
-  archive = await openArchive({ config: { postgresUrl: database.url, poolSize: 4, flushIntervalMs: 5, batchSize: 7, migrateOnBoot: true }, backlog, metrics: new CountingMetrics(), log, random: Math.random });
+  const groups = meshNode(() => node);
+  const config = { postgresUrl: database.url, poolSize: 4, flushIntervalMs: 5, graceMs: 0, batchSize: 7, migrateOnBoot: true };
+  archive = await openArchive({ config, backlog: new Backlog(groups), metrics: new CountingMetrics(), log, random: Math.random }, groups, memoryCluster());
   mesh = await Mesh.start(1, { groups: Array.from({ length: GROUPS }, (_, group) => group), cold: new ColdReads(archive.reader), now: () => clockMs });
   node = mesh.node('node-1');
-  archive.flushes.start('cluster');
+  archive.start('cluster');
 });
 after(async () => {
   await archive?.close();
@@ -121,6 +109,7 @@ describe('edits of archived conversations', () => {
         /** Seq of the message with an id. */
         let named = 0;
         const windows = new Map<number, string>();
+        const erased: number[] = [];
         for (const [i, step] of steps.entries()) {
           clockMs += 20_000;
           const before = headerOf(id);
@@ -136,6 +125,7 @@ describe('edits of archived conversations', () => {
             list = list.map((one) => (one.seq === seq ? { seq, text: `${i} instead` } : one));
           } else if (step.what === 'remove' || step.what === 'erase') {
             const erase = step.what === 'erase';
+            if (erase) erased.push(seq);
             await node.store.removeMessage(id, { seq, id: '' }, { ifVersion: -1, erase }).catch((error: unknown) => (erase && seq > 0 ? assert.fail(String(error)) : refused(error)));
             list = list.filter((one) => one.seq !== seq);
           } else if (step.what === 'rewind') {
@@ -150,6 +140,7 @@ describe('edits of archived conversations', () => {
             list = list.map(({ text }, n) => ({ seq: n + 1, text }));
             lastSeq = list.length;
             windows.clear();
+            erased.length = 0;
           } else if (step.what === 'upsert') {
             const place = named === 0 || !list.some((one) => one.seq === named) ? ++lastSeq : named;
             await node.store.append(id, bodyOf({ messages: [{ ...said(`${i} upserted`), id: 'named' }], upsert: true }), null);
@@ -175,7 +166,10 @@ describe('edits of archived conversations', () => {
         assert.deepEqual(await inPostgres(id), list);
         assert.deepEqual(await fromApi(id), list);
         for (const [atVersion, window] of windows) {
-          assert.equal((await node.store.window(id, { ...NOW, atVersion, revision: JSON.parse(window).config_revision }, 'linearizable')).body.toString(), window, `version ${atVersion}`);
+          const read = await node.store.window(id, { ...NOW, atVersion, revision: JSON.parse(window).config_revision }, 'linearizable').then(({ body }) => body.toString(), String);
+          // No erasure job runs here, but reads from the archive already leave out what is erased.
+          if (erased.some((seq) => window.includes(`"seq":${seq},`)) && /no longer available/.test(read)) continue;
+          assert.equal(read, window, `version ${atVersion}`);
         }
       }),
       { numRuns: 25, endOnFailure: true },

@@ -2,16 +2,20 @@
 import assert from 'node:assert/strict';
 import { after, afterEach, beforeEach, describe, test } from 'node:test';
 import pg from 'pg';
-import { openArchive, type Archive } from '../../archiver/index.ts';
+import { openArchive, type Archive, type ArchiveCluster, type ArchiveNode } from '../../archiver/index.ts';
 import type { ArchiveOptions } from '../../archiver/options.ts';
 import { Breaker } from '../../archiver/postgres.ts';
-import { storedId } from '../../src/contexts/index.ts';
+import { groupOf } from '../../src/base/constants.ts';
+import { archiveErasure, storedId } from '../../src/contexts/index.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
 import { CountingMetrics, KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
+import { memoryCluster, memoryNode } from '../support/memory-positions.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { until as untilOrLog } from '../support/processes.ts';
 
 let source: MemoryBacklog;
+let node: ArchiveNode;
+let cluster: ArchiveCluster;
 let metrics: CountingMetrics;
 let log: KeptLog;
 let archive: Archive | null = null;
@@ -21,27 +25,37 @@ after(() => server.remove());
 
 beforeEach(() => {
   source = new MemoryBacklog();
+  node = memoryNode();
+  cluster = memoryCluster();
   metrics = new CountingMetrics();
   log = new KeptLog();
 });
 afterEach(async () => {
   await archive?.close();
   archive = null;
-  await server.query(`DO $$ BEGIN IF to_regclass('messages') IS NOT NULL THEN TRUNCATE messages, contexts, compactions, fastpaca_unindexed CASCADE; END IF; END $$`);
+  await server.query(`DO $$ BEGIN IF to_regclass('messages') IS NOT NULL THEN
+    TRUNCATE messages, contexts, compactions, fastpaca_unindexed CASCADE;
+    UPDATE fastpaca_archive SET run = NULL, step = NULL;
+    UPDATE fastpaca_positions SET term = 0, count = 0;
+  END IF; END $$`);
 });
 
-function open(over: Partial<ArchiveOptions['config']> = {}, counted: ArchiveOptions['metrics'] = metrics): Promise<Archive> {
-  const config = { postgresUrl: server.url, poolSize: 3, flushIntervalMs: 50, batchSize: 200, migrateOnBoot: true, ...over };
-  return openArchive({ config, backlog: source, metrics: counted, log, random: Math.random });
+function open(over: Partial<ArchiveOptions['config']> = {}, counted: ArchiveOptions['metrics'] = metrics, term = 1): Promise<Archive> {
+  const config = { postgresUrl: server.url, poolSize: 3, flushIntervalMs: 50, graceMs: 0, batchSize: 200, migrateOnBoot: true, ...over };
+  return openArchive({ config, backlog: source, metrics: counted, log, random: Math.random }, { ...node, termLed: () => term }, cluster);
 }
 
 async function start(over: Partial<ArchiveOptions['config']> = {}, clusterId = 'c'): Promise<Archive> {
   archive = await open(over);
-  archive.flushes.start(clusterId);
+  archive.start(clusterId);
   return archive;
 }
 
 const until = (what: string, condition: () => boolean | Promise<boolean>): Promise<void> => untilOrLog(what, condition, 30_000, async () => JSON.stringify(log.lines.slice(-3)));
+
+function erase(opened: Archive, context: string): Promise<boolean> {
+  return opened.erase(groupOf(context), [archiveErasure('context', { context })]);
+}
 
 function fill(contexts: number, messages: number, prefix = 'c'): void {
   for (let c = 0; c < contexts; c++) {
@@ -101,15 +115,16 @@ describe('flushing', () => {
     assert.deepEqual(row, { status: 'tombstoned', plan: 'pro', dated: true, compactions: 1 });
   });
 
-  test('a flush has 30 s, a read and a search 4 s, and indexing 60 s', async (t) => {
-    const { mock } = t.mock.method(pg.Client.prototype, 'connect');
+  test('a write has 30 s, and a read or a search 4 s', async (t) => {
+    const { mock } = t.mock.method(pg.Client.prototype, 'query');
     fill(1, 1);
     const { reader, search } = await start({ postgresUrl: `${server.url}?sslmode=disable` });
-    await until('the index', () => source.done && mock.callCount() === 2);
+    const limitOf = (statement: string): unknown => Object(mock.calls.find((call) => String(call.arguments[0]).includes(statement))?.this).connectionParameters?.statement_timeout;
+    const [flush, indexing, read, find] = ['INSERT INTO fastpaca_unindexed (', 'DELETE FROM fastpaca_unindexed WHERE', 'sum(octet_length(body)) OVER', 'AS snippet'];
+    await until('the index', () => source.done && limitOf(indexing) !== undefined);
     await reader.readRange('c-0', { from: 1, to: 1, bytesMax: 1e6 });
     await search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 });
-    const limits = mock.calls.map((call) => Number(Object(call.this).connectionParameters.statement_timeout));
-    assert.deepEqual(limits, [30_000, 60_000, 4000, 4000]);
+    assert.deepEqual([flush, indexing, read, find].map(limitOf).map(Number), [30_000, 30_000, 4000, 4000]);
   });
 
   test('the metrics of contexts name the 20 that lag most, with their tenant', async () => {
@@ -120,7 +135,7 @@ describe('flushing', () => {
     source.stored(id).archivedSeq = 1;
     const { archive: counted, registry } = createMetrics();
     archive = await open({ flushIntervalMs: 3_600_000, batchSize: 1000 }, counted);
-    archive.flushes.start('c');
+    archive.start('c');
     await until('confirmed', () => source.done);
     const text = (await registry.metrics()).replaceAll('{tenant="acme",context_id="most"}', '');
     for (const line of ['lag 21', 'tail_size 22', 'llm_token_count 154', 'json_refused_total 1', 'flush_duration_ms_count 1']) assert.match(text, new RegExp(`^fastpaca_archive_${line}$`, 'm'));
@@ -130,8 +145,8 @@ describe('flushing', () => {
   test('a database in another encoding, or without tables and MIGRATE_ON_BOOT, is unusable', async () => {
     for (const [encoding, reason] of [['LATIN1', /encoding LATIN1/], ['UTF8', /MIGRATE_ON_BOOT=true/]] as const) {
       await server.query(`CREATE DATABASE "${encoding}" ENCODING '${encoding}' TEMPLATE template0`);
-      await start({ postgresUrl: server.url.replace(/postgres$/, encoding), migrateOnBoot: false });
-      await until(encoding, () => log.lines.some((line) => line['type'] === 'archive_unusable' && reason.test(String(line['reason']))));
+      const { watchLoop } = await start({ postgresUrl: server.url.replace(/postgres$/, encoding), migrateOnBoot: false });
+      await until(encoding, () => watchLoop.isUnusable && log.lines.some((line) => line['type'] === 'archive_unusable' && reason.test(String(line['reason']))));
       await archive?.close();
     }
     archive = null;
@@ -172,9 +187,9 @@ describe('flushing', () => {
 
   test('two nodes that both believe they lead write each message once', async () => {
     fill(40, 50);
-    const other = await open({}, new CountingMetrics());
+    const other = await open({}, new CountingMetrics(), 2);
     await start();
-    other.flushes.start('c');
+    other.start('c');
     await until('confirmed', () => source.done);
     await other.close();
     await assertArchived();
@@ -218,10 +233,10 @@ describe('flushing', () => {
     fill(3, 4);
     const opened = await start();
     await until('confirmed', () => source.done);
-    await opened.reader.erase('c-2');
+    assert.ok(await erase(opened, 'c-2'));
     // Erased everywhere between being read for a batch and being written.
     source.onRead = async () => {
-      if (source.contexts.delete('c-1')) await opened.reader.erase('c-1');
+      if (source.contexts.delete('c-1')) assert.ok(await erase(opened, 'c-1'));
     };
     source.append('c-1');
     await until('it is gone', () => !source.contexts.has('c-1'));
@@ -253,21 +268,14 @@ describe('flushing', () => {
 
   test('nor is it searched or erased, also before the node knows its cluster', async () => {
     await server.query(`INSERT INTO contexts (id, status, version, config_revision, last_seq) VALUES ('theirs', 'active', 0, 0, 0)`);
-    const { reader, search, flushes } = (archive = await open());
+    const opened = (archive = await open());
     for (const clusterId of [null, 'another']) {
-      if (clusterId !== null) flushes.start(clusterId);
-      // The breaker opens while the owner is not known.
-      await until('a refusal', async () => {
-        const answer = await reader.erase('theirs');
-        assert.ok(!answer.ok);
-        return answer.retryAfterSeconds > 60 === (clusterId !== null);
-      });
-      assert.equal((await reader.eraseMessages('theirs', { from: 1, to: 1 }, () => Buffer.from('{}'))).ok, false);
-      const expected = clusterId === null ? /did not answer/ : /cannot use the archive/;
-      await until(expected.source, () => search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 }).then(() => false, (error) => expected.test(String(error))));
+      if (clusterId !== null) opened.start(clusterId);
+      const expected = clusterId === null ? /Try again later/ : /cannot use the archive/;
+      await until(expected.source, () => opened.search.find({ phrases: ['a'], prefix: '', metadata: [], after: null, limit: 1 }).then(() => assert.fail('it was searched'), (error) => expected.test(String(error))));
+      for (const kind of ['context', 'messages'] as const) assert.equal(await opened.erase(groupOf('theirs'), [archiveErasure(kind, { context: 'theirs', from: 1, upto: 1 })]), false);
     }
     assert.deepEqual(await server.query('SELECT status FROM contexts'), [{ status: 'active' }]);
-    assert.ok(log.has('archive_search_failed'));
   });
 });
 
@@ -295,8 +303,7 @@ describe('Postgres trouble', () => {
     await server.stop('fast');
     fill(25, 4);
     await start();
-    archive?.search.index();
-    await until('the index to fail', () => log.has('archive_index_failed'));
+    await until('the failure', () => log.has('archive_failed'));
     await until('the backlog is known', () => metrics.of('pendingRows') === 100);
     assert.equal(metrics.of('pendingContexts'), 25);
     assert.equal(metrics.lags.size, 20, 'the worst contexts only');

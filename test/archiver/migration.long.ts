@@ -6,8 +6,9 @@ import { test } from 'node:test';
 import pg, { type Client } from 'pg';
 import { Backfill } from '../../archiver/facts/backfill.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
-import { ArchiveSearch } from '../../archiver/search.ts';
+import type { ArchiveSearch } from '../../archiver/search.ts';
 import { CALL_FORMAT } from '../../src/contexts/index.ts';
+import { openAccess } from '../support/archive-access.ts';
 import { until } from '../support/processes.ts';
 import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
@@ -15,8 +16,10 @@ import { type TestDatabase } from '../support/postgres.ts';
 import { openTables, sliceOf } from './tables.ts';
 
 type Archiver = typeof import('../../archiver/migrations.ts') &
-  typeof import('../../archiver/search.ts') &
-  typeof import('../../archiver/writer.ts');
+  typeof import('../../archiver/writer.ts') & {
+    /** A released search opens its own connections. */
+    ArchiveSearch: new (options: object) => ArchiveSearch;
+  };
 
 const OPTIONS = { migrate: true, clusterId: 'c' };
 /** The last release whose archive has no tables of calls, tools and labels. */
@@ -51,9 +54,10 @@ function sampleBatch(prefix: string): Parameters<Archiver['writeBatch']>[1] {
 }
 
 /** All rows of the tables and views, and the answer of a search. */
-async function resultsOf(database: TestDatabase, client: Client, Search: typeof ArchiveSearch) {
-  const config = { postgresUrl: database.url };
-  const search = new Search({ config, log: new KeptLog(), random: () => 0.5 });
+async function resultsOf(database: TestDatabase, client: Client, released?: Archiver) {
+  const access = openAccess(database.url);
+  const options = { config: { postgresUrl: database.url }, log: new KeptLog(), random: () => 0.5 };
+  const search = released === undefined ? access.search : new released.ArchiveSearch(options);
   try {
     search.index();
     const unindexed = () => database.query('SELECT FROM fastpaca_unindexed');
@@ -74,6 +78,7 @@ async function resultsOf(database: TestDatabase, client: Client, Search: typeof 
     return { found, rows };
   } finally {
     await search.close();
+    await access.close();
   }
 }
 
@@ -107,7 +112,7 @@ for (const [format, release] of Object.entries(RELEASES)) {
     // The released views take minutes to compile.
     await client.query('SET jit = off');
     await released.writeBatch(client, sampleBatch(''));
-    const before = await resultsOf(database, client, released.ArchiveSearch);
+    const before = await resultsOf(database, client, released);
     const [{ count }] = (await client.query('TABLE ours')).rows;
     assert.ok(before.rows.every((rows) => rows.length > 0));
     assert.match(JSON.stringify(before.found), /wobbling/);
@@ -115,11 +120,10 @@ for (const [format, release] of Object.entries(RELEASES)) {
     await prepareArchive(client, OPTIONS);
     const schema = await database.query('SELECT max(version) FROM fastpaca_migrations');
     assert.deepEqual(schema, [{ max: SCHEMA_VERSION }]);
-    if (Number(format) >= CALL_FORMAT)
-      assert.deepEqual(await resultsOf(database, client, ArchiveSearch), before);
+    if (Number(format) >= CALL_FORMAT) assert.deepEqual(await resultsOf(database, client), before);
     else await assert.rejects(client.query('TABLE ours'), INCOMPLETE);
     await fill(client);
-    assert.deepEqual(await resultsOf(database, client, ArchiveSearch), before);
+    assert.deepEqual(await resultsOf(database, client), before);
     assert.deepEqual(await database.query('SELECT * FROM model_call_messages'), []);
 
     await released.prepareArchive(client, OPTIONS);

@@ -4,12 +4,11 @@ import { after, describe, test, type TestContext } from 'node:test';
 import pg from 'pg';
 import { splitRow } from '../../archiver/archived-rows.ts';
 import { IndexCleaner } from '../../archiver/index-cleaner.ts';
-import { ArchiveReader, valueOf } from '../../archiver/reader.ts';
-import { ArchiveSearch } from '../../archiver/search.ts';
 import { stopSampling } from '../../archiver/statistics.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
 import { prepareArchive } from '../../archiver/migrations.ts';
+import { openAccess } from '../support/archive-access.ts';
 import { until } from '../support/processes.ts';
 import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
@@ -63,9 +62,15 @@ async function openArchive(t: TestContext, program = { prepareArchive, writeBatc
   };
   const [owner, superuser] = [await connect('owner'), await connect('postgres')];
   const log = new KeptLog();
-  const options = { config: { postgresUrl: urlOf('owner'), poolSize: 2 }, log, random: () => 0.5 };
-  const [reader, search] = [new ArchiveReader(options), new ArchiveSearch(options)];
-  t.after(() => Promise.all([reader.close(), search.close()]));
+  const { search, erase, pools, close } = openAccess(urlOf('owner'), { log });
+  t.after(close);
+  /** Each stands for a node. */
+  const openCleaner = (options: { waitMs?: number } = {}) => {
+    const cleaner = new IndexCleaner({ pool: pools.writes, log, ...options });
+    t.after(() => cleaner.close());
+    return cleaner;
+  };
+  const cleanIndex = () => erase('words').then(() => openCleaner().clean());
   const has = async (rows: string) =>
     (await superuser.query(`SELECT FROM ${rows}`)).rows.length > 0;
   const write = async (...slices: Parameters<typeof writeBatch>[1]) => {
@@ -82,7 +87,7 @@ async function openArchive(t: TestContext, program = { prepareArchive, writeBatc
   };
   await program.prepareArchive(owner, SETUP);
   await write(slice('gone', WORD, 50), slice('stays', 'other', 50));
-  const archive = { owner, superuser, reader, search, log, options };
+  const archive = { owner, superuser, pools, search, erase, log, openCleaner, cleanIndex };
   return { ...archive, connect, has, write, isSampled, isIndexed };
 }
 
@@ -141,29 +146,25 @@ describe('statistics of content', () => {
   });
 
   test('stay on, with a warning, if they cannot or may not be deleted', async (t) => {
-    const { owner, superuser, reader, log, isSampled } = await openArchive(t);
+    const { owner, superuser, erase, log, isSampled } = await openArchive(t);
     await superuser.query('ANALYZE; CREATE VIEW foreign_view AS SELECT parts FROM messages');
     for (const migrate of [false, true]) await stopSampling(owner, { migrate, log });
     assert.match(JSON.stringify(log.lines), /MIGRATE_ON_BOOT.*statistics_kept.*foreign_view/);
-    await reader.erase('gone');
+    await erase('context', { context: 'gone' });
     await superuser.query('ANALYZE');
     assert.equal(await isSampled(), false);
   });
 });
 
 describe('the index of words', () => {
-  const cleanIndex = async (reader: ArchiveReader) =>
-    valueOf(await reader.requestIndexCleaning()).cleaning;
-
   test('is rebuilt without erased words, also by two nodes at once', async (t) => {
-    const { reader, search, options, log, isIndexed, superuser } = await openArchive(t);
-    const other = new IndexCleaner(options);
-    t.after(() => other.close());
+    const { erase, search, openCleaner, cleanIndex, log, isIndexed, superuser } =
+      await openArchive(t);
     await superuser.query('VACUUM');
-    await reader.erase('gone');
+    await erase('context', { context: 'gone' });
     await superuser.query('VACUUM');
     assert.equal(await isIndexed(), true);
-    await Promise.all([cleanIndex(reader), other.clean()]);
+    await Promise.all([cleanIndex(), openCleaner().clean()]);
     await until('the rebuild', async () => !(await isIndexed()));
     const query = { phrases: ['other'], prefix: '', metadata: [], after: null, limit: 100 };
     assert.equal((await search.find(query)).length, 50);
@@ -171,12 +172,11 @@ describe('the index of words', () => {
   });
 
   test('is rebuilt after an older transaction, which does not hold up the erasure', async (t) => {
-    const { reader, options, connect, isIndexed } = await openArchive(t);
-    const cleaner = new IndexCleaner({ ...options, waitMs: 300 });
-    t.after(() => cleaner.close());
+    const { erase, openCleaner, connect, isIndexed } = await openArchive(t);
+    const cleaner = openCleaner({ waitMs: 300 });
     const dump = await connect('postgres');
     await dump.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
-    await reader.erase('gone');
+    await erase('context', { context: 'gone' });
     await cleaner.clean();
     assert.equal(await isIndexed(), true);
     await dump.query('COMMIT');
@@ -184,49 +184,50 @@ describe('the index of words', () => {
   });
 
   test('is rebuilt by another node if the one that erased stops first', async (t) => {
-    const { owner, reader, options, connect, isIndexed, has } = await openArchive(t);
+    const { erase, openCleaner, connect, isIndexed, has } = await openArchive(t);
     const dump = await connect('postgres');
     await dump.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1');
-    const stopping = new ArchiveReader(options);
-    await stopping.erase('gone');
-    await stopping.requestIndexCleaning();
+    const stopping = openCleaner({ waitMs: 0 });
+    await erase('context', { context: 'gone' });
+    await erase('words');
+    await stopping.clean();
     await stopping.close();
     await dump.query('COMMIT');
     assert.equal(await isIndexed(), true);
-    await reader.resumeIndexCleaning(owner);
+    await openCleaner().resume();
     await until('the rebuild', async () => !(await has('fastpaca_reindex')));
     assert.equal(await isIndexed(), false);
   });
 
   test('of a large archive is left to the maintenance', async (t) => {
-    const { owner, reader, isIndexed } = await openArchive(t);
+    const { owner, erase, cleanIndex, isIndexed } = await openArchive(t);
     await owner.query(`
       ALTER TABLE message_words ADD filler text, ALTER filler SET STORAGE EXTERNAL;
       UPDATE message_words SET filler = repeat('x', 200000)`);
-    await reader.erase('gone');
-    await cleanIndex(reader);
+    await erase('context', { context: 'gone' });
+    await cleanIndex();
     assert.equal(await isIndexed(), true);
   });
 
   test('that the role may not rebuild is reported', async (t) => {
-    const { superuser, reader, log } = await openArchive(t);
+    const { superuser, cleanIndex, log } = await openArchive(t);
     await superuser.query('ALTER TABLE message_words OWNER TO postgres');
     await superuser.query('ALTER SCHEMA public OWNER TO postgres');
-    await cleanIndex(reader);
+    await cleanIndex();
     assert.match(JSON.stringify(log.lines), /archive_reindex_failed.*message_words/);
   });
 });
 
 describe('the words of a message', () => {
   test('are deleted if a flush wrote its erased row first', async (t) => {
-    const { owner, reader, write, has } = await openArchive(t);
+    const { owner, erase, write, has } = await openArchive(t);
     const rows = created();
     rows.run(append([user()]));
     const row = decodeMessageRow(rows.get('message', 'c', 1) ?? assert.fail()) ?? assert.fail();
     await write(slice('c', WORD, 1));
     const messages = [splitRow(1, erasedRow(row), renderMessage, 2)];
     await writeBatch(owner, [{ ...slice('c', WORD, 1), messages }]);
-    await reader.eraseMessages('c', { from: 1, to: 1 }, renderMessage);
+    await erase('messages', { context: 'c', from: 1, upto: 1 });
     assert.equal(await has(`message_words WHERE context_id = 'c'`), false);
   });
 
@@ -241,7 +242,7 @@ describe('the words of a message', () => {
 });
 
 test('without statistics, a search starts with rare words, or else with its filter', async (t) => {
-  const { owner, superuser, options, log, has } = await openArchive(t);
+  const { owner, superuser, pools, search, log, has } = await openArchive(t);
   await stopSampling(owner, { migrate: true, log });
   await owner.query(`
     INSERT INTO contexts (id, status, version, config_revision, last_seq, metadata)
@@ -251,9 +252,7 @@ test('without statistics, a search starts with rare words, or else with its filt
     INSERT INTO message_words SELECT context_id, seq, to_tsvector('simple', format('common c%ss%sx', context_id, seq))
     FROM messages ON CONFLICT DO NOTHING`);
   await superuser.query('VACUUM ANALYZE');
-  const query = t.mock.method(pg.Pool.prototype, 'query');
-  const search = new ArchiveSearch(options);
-  t.after(() => search.close());
+  const query = t.mock.method(pools.reads, 'query');
   assert.equal(await has(`pg_stats WHERE attname = 'words'`), false);
   for (const [phrase, metadata, hits, byWords] of [
     ['c7s7x', [], 1, true],

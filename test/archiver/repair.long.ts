@@ -84,6 +84,8 @@ await node.kill('SIGTERM');
 await postgres.query('CREATE DATABASE earlier TEMPLATE postgres');
 await node.startReady({ FASTPACA_COLD_AFTER_MS: '0' });
 await writeAfterTheCopy();
+const RETURNED = `messages WHERE context_id IN ('purged', 'repeated')`;
+assert.equal(await has(RETURNED), true);
 await node.restart('SIGTERM', {
   DATABASE_URL,
   FASTPACA_COLD_AFTER_MS: '0',
@@ -92,21 +94,20 @@ await node.restart('SIGTERM', {
   FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '1000',
 });
 
-test('a repeated purge deletes what has returned', async () => {
-  const messages = `messages WHERE context_id = 'repeated'`;
-  assert.equal(await has(messages), true);
+test('what has returned is deleted again, although nobody asks', async () => {
+  await until('the deletion', async () => !(await has(RETURNED)));
   await purge('repeated');
-  await until('the deletion', async () => !(await has(messages)), 10_000);
 });
 
 test('an accepted loss is repaired, and rows that the nodes do not know stay', async () => {
-  // Its row in `contexts` is current again, and hides the gap.
   await say('continued', 'afterwards');
   await until('the flush', () => has(`messages WHERE context_id = 'continued' AND seq = 3`));
   await queryOnce(
     DATABASE_URL,
     `INSERT INTO contexts (id, status, version, config_revision, last_seq) VALUES ('unknown', 'active', 0, 0, 0);
     DELETE FROM messages WHERE context_id = 'kept';
+    -- Its row in contexts is current, and hides the gap.
+    DELETE FROM messages WHERE context_id = 'continued' AND seq = 2;
     DELETE FROM fastpaca_images WHERE context_id = 'lost';
     UPDATE fastpaca_archive SET loss_accepted_at = now()`,
   );

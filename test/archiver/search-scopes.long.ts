@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import pg from 'pg';
 import { prepareArchive } from '../../archiver/migrations.ts';
-import { ArchiveSearch, SCANNED_MAX } from '../../archiver/search.ts';
+import { SCANNED_MAX } from '../../archiver/search.ts';
 import { until } from '../support/processes.ts';
-import { KeptLog } from '../support/memory-archive.ts';
+import { openAccess } from '../support/archive-access.ts';
 import { PostgresServer } from '../support/postgres.ts';
 
 /** With the characters that LIKE treats specially. */
@@ -38,10 +38,9 @@ await client.query(`
 await client.end();
 
 async function contextsFound(prefix: string, phrases: readonly string[]): Promise<string[]> {
-  const config = { postgresUrl: database.url };
-  const search = new ArchiveSearch({ config, log: new KeptLog(), random: () => 0.5 });
+  const { search, close } = openAccess(database.url);
   const hits = await search.find({ phrases, prefix, metadata: [], after: null, limit: 1000 });
-  await search.close();
+  await close();
   assert.ok(typeof hits !== 'string', String(hits));
   return hits.map(({ context }) => context);
 }

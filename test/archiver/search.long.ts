@@ -1,20 +1,19 @@
 /** Searches over a real Postgres: what is found, in which order, and what a purge leaves. */
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
-import { ArchiveReader } from '../../archiver/reader.ts';
-import { ArchiveSearch, type SearchHit, type SearchQuery } from '../../archiver/search.ts';
+import type { ArchiveSearch, SearchHit, SearchQuery } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { Search } from '../../src/service/search/search.ts';
+import { openAccess } from '../support/archive-access.ts';
 import { until } from '../support/processes.ts';
-import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
+import { MemoryBacklog } from '../support/memory-archive.ts';
 import PYDANTIC from '../ingest/pydantic-parts.json' with { type: 'json' };
 import { openTables, sliceOf } from './tables.ts';
 
-const log = new KeptLog();
 const { database, client } = await openTables();
-const search = new ArchiveSearch({ config: { postgresUrl: database.url }, log, random: () => 0.5 });
-after(() => search.close());
+const { search, erase, close } = openAccess(database.url);
+after(close);
 
 const part = (text: string): object => ({ type: 'text', text });
 
@@ -71,11 +70,10 @@ describe('a search', () => {
   });
 
   test('that takes too long gets 503', async (t) => {
-    const config = { postgresUrl: `${database.url}${database.url.includes('?') ? '&' : '?'}statement_timeout=50` };
-    const impatient = new ArchiveSearch({ config, log, random: () => 0.5 });
+    const impatient = openAccess(`${database.url}${database.url.includes('?') ? '&' : '?'}statement_timeout=50`);
     t.after(() => client.query('ROLLBACK').then(() => impatient.close()));
     await client.query('BEGIN; LOCK TABLE message_words');
-    await assert.rejects(new Search(impatient).page({ text: 'a', prefix: '', metadata: [], limit: 1, cursor: null }), { status: 503, message: /word/ });
+    await assert.rejects(new Search(impatient.search).page({ text: 'a', prefix: '', metadata: [], limit: 1, cursor: null }), { status: 503, message: /word/ });
   });
 
   test('finds the texts of Pydantic AI, also in lists', async () => {
@@ -133,8 +131,8 @@ describe('a search', () => {
   test('has the same pages however Postgres prints numbers', async (t) => {
     const url = new URL(database.url);
     url.searchParams.set('options', `${url.searchParams.get('options') ?? ''} -c extra_float_digits=-10`);
-    const rounding = new ArchiveSearch({ config: { postgresUrl: url.href }, log, random: () => 0.5 });
-    t.after(() => rounding.close());
+    const { search: rounding, close: closeRounding } = openAccess(url.href);
+    t.after(closeRounding);
     const all = await find({ phrases: ['plover'] });
     const query = { phrases: ['plover'], prefix: '', metadata: [], limit: 5 };
     const first = await rounding.find({ ...query, after: null });
@@ -166,9 +164,7 @@ describe('a search', () => {
   test('finds nothing of a purged context, and the index holds none of it', async () => {
     await archive('secret', [[part('nightingale')], [part('nightingale')]]);
     assert.equal((await find({ phrases: ['nightingale'] })).length, 2);
-    const reader = new ArchiveReader({ config: { postgresUrl: database.url, poolSize: 2 }, log, random: () => 0.5 });
-    assert.deepEqual(await reader.erase('secret'), { ok: true, value: 2 });
-    await reader.close();
+    await erase('context', { context: 'secret' });
     assert.deepEqual(await find({ phrases: ['nightingale'] }), []);
     assert.deepEqual(await database.query(`SELECT FROM message_words WHERE context_id = 'secret'`), []);
   });

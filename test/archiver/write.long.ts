@@ -5,12 +5,13 @@ import pg from 'pg';
 import { joinRow, splitRow } from '../../archiver/archived-rows.ts';
 import type { ContextSlice } from '../../archiver/backlog.ts';
 import { prepareArchive, SCHEMA_VERSION } from '../../archiver/migrations.ts';
-import { ArchiveSetupError } from '../../archiver/postgres.ts';
-import { ArchiveReader } from '../../archiver/reader.ts';
+import { ArchiveSetupError, type Queryable } from '../../archiver/postgres.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { decodeMessageRow, erasedRow } from '../../src/contexts/index.ts';
+import { openAccess } from '../support/archive-access.ts';
 import { KeptLog, MemoryBacklog, type NewArchiveMessage } from '../support/memory-archive.ts';
 import { append, created, user } from '../support/contexts-fixture.ts';
+import { freePort } from '../support/ports.ts';
 import { openDatabase } from '../support/postgres.ts';
 import { renderMessage } from '../../src/service/index.ts';
 import { openTables, sliceOf } from './tables.ts';
@@ -18,8 +19,8 @@ import { openTables, sliceOf } from './tables.ts';
 const CLUSTER = 'cluster-1';
 const { database, client } = await openTables(CLUSTER);
 const log = new KeptLog();
-const reader = new ArchiveReader({ config: { postgresUrl: database.url, poolSize: 3 }, log, random: () => 0.5 });
-after(() => reader.close());
+const { reader, erase, close } = openAccess(database.url, { log, owner: CLUSTER });
+after(close);
 
 async function connect(url = database.url): Promise<pg.Client> {
   const opened = new pg.Client({ connectionString: url });
@@ -109,20 +110,14 @@ describe('a batch', () => {
   });
 
   test('is durable although the role defaults to synchronous_commit=off', async (t) => {
-    const asked: string[] = [];
-    const lazy = await connect();
-    t.after(() => lazy.end());
-    await lazy.query('SET synchronous_commit = off');
-    const query = lazy.query.bind(lazy);
-    await writeBatch(lazy, [conversation('durable', [{}]).entry]);
-    const { rows } = await query(`SELECT current_setting('synchronous_commit') AS value`);
-    asked.push(rows[0]?.value);
-    await lazy.query('BEGIN');
-    await writeBatch(lazy, [conversation('durable-2', [{}]).entry]);
+    const url = new URL(database.url);
+    url.searchParams.set('options', `${url.searchParams.get('options') ?? ''} -c synchronous_commit=off`);
+    const lazy = openAccess(url.href, { owner: CLUSTER });
+    t.after(lazy.close);
+    const setting = async (over: Queryable): Promise<unknown> => (await over.query('SHOW synchronous_commit')).rows[0]?.['synchronous_commit'];
+    const inside = await lazy.transact((own) => writeBatch(own, [conversation('durable', [{}]).entry]).then(() => setting(own)));
     // Inside the transaction that commits the rows the setting is on; outside it is the role's again.
-    asked.push((await query(`SELECT current_setting('synchronous_commit') AS value`)).rows[0]?.value);
-    await lazy.query('COMMIT');
-    assert.deepEqual(asked, ['off', 'on']);
+    assert.deepEqual([inside, await setting(lazy.pools.writes)], ['on', 'off']);
   });
 
   test('two writers with the same contexts in opposite orders neither deadlock nor repeat', async (t) => {
@@ -268,7 +263,7 @@ describe('reads', () => {
 
   test('a context that is erased under a read is no hole in the archive', async () => {
     await writeBatch(client, [conversation('erased-while-read', [{}, {}]).entry]);
-    await reader.erase('erased-while-read');
+    await erase('context', { context: 'erased-while-read' });
     const before = log.lines.length;
     const page = await reader.readRange('erased-while-read', { from: 1, to: 2, bytesMax: 1e9 });
     assert.equal(page.ok, false);
@@ -276,12 +271,12 @@ describe('reads', () => {
   });
 
   test('Postgres that is not there answers unavailable, and the next reads do not wait for it', async () => {
-    const nowhere = new ArchiveReader({ config: { postgresUrl: 'postgres://postgres@127.0.0.1:1/postgres', poolSize: 2 }, log, random: () => 0.5 });
-    const answer = await nowhere.readRange('long', { from: 1, to: 2, bytesMax: 1e6 });
+    const nowhere = openAccess(`postgres://postgres@127.0.0.1:${await freePort()}/postgres`, { log });
+    const answer = await nowhere.reader.readRange('long', { from: 1, to: 2, bytesMax: 1e6 });
     assert.ok(!answer.ok && answer.code === 'archive_unavailable' && answer.retryAfterSeconds >= 1);
     const tried = log.lines.length;
     assert.equal(log.lines.at(-1)?.['type'], 'archive_read_failed');
-    assert.equal((await nowhere.readRange('long', { from: 1, to: 2, bytesMax: 1e6 })).ok, false);
+    assert.equal((await nowhere.reader.readRange('long', { from: 1, to: 2, bytesMax: 1e6 })).ok, false);
     assert.equal(log.lines.length, tried, 'the second read did not try');
     await nowhere.close();
   });
@@ -292,15 +287,16 @@ describe('erasure', () => {
     const { source, entry } = conversation('erased', Array.from({ length: 12 }, () => ({})));
     source.compact('erased', { stampMs: 1, fromSeq: 1, toSeq: 1, replacementCount: 0, countBefore: 1, countAfter: 1, tokensBefore: 1, tokensAfter: 1 });
     await writeBatch(client, [entry]);
-    const erased = await reader.erase('erased');
-    assert.equal(erased.ok && erased.value, 12);
+    assert.equal((await database.query(`SELECT FROM messages WHERE context_id = 'erased'`)).length, 12);
+    await erase('context', { context: 'erased' });
     const late = await writeBatch(client, [sliceOf(source, 'erased'), conversation('erased-not', [{}]).entry]);
     assert.deepEqual([...late.rejected], [['erased', 'the context is purged in the archive']]);
     assert.equal(late.rowsInserted, 1);
-    const [row] = await database.query(`SELECT status, metadata, policy, (SELECT count(*)::int FROM messages WHERE context_id = 'erased') AS messages, (SELECT count(*)::int FROM compactions WHERE context_id = 'erased') AS compactions FROM contexts WHERE id = 'erased'`);
-    assert.deepEqual(row, { status: 'purged', metadata: null, policy: null, messages: 0, compactions: 0 });
-    const again = await reader.erase('erased');
-    assert.equal(again.ok && again.value, 0);
+    const state = () => database.query(`SELECT status, metadata, policy, (SELECT count(*)::int FROM messages WHERE context_id = 'erased') AS messages, (SELECT count(*)::int FROM compactions WHERE context_id = 'erased') AS compactions FROM contexts WHERE id = 'erased'`);
+    const reserved = [{ status: 'purged', metadata: null, policy: null, messages: 0, compactions: 0 }];
+    assert.deepEqual(await state(), reserved);
+    await erase('context', { context: 'erased' });
+    assert.deepEqual(await state(), reserved, 'it may be repeated');
   });
 
   test('yields to a later restore, which neither a late flush nor a late erasure harms', async () => {
@@ -309,23 +305,22 @@ describe('erasure', () => {
     const restored = (incarnation: number): ContextSlice => ({ ...entry, state: { ...entry.state, restored: { incarnation, run: 1 } } });
     const state = () => database.query(`SELECT status, last_seq::int, (SELECT count(*)::int FROM messages WHERE context_id = c.id AND role <> '' AND replaced_at_version IS NULL) AS messages FROM contexts c WHERE id = 'restored'`);
     await writeBatch(client, [old]);
-    await reader.erase('restored', 100);
+    await erase('context', { context: 'restored', incarnation: 100 });
     assert.equal((await writeBatch(client, [restored(101)])).rejected.size, 0);
     await writeBatch(client, [old]);
-    await reader.erase('restored', 100);
+    await erase('context', { context: 'restored', incarnation: 100 });
     await writeBatch(client, [{ ...old, messages: [], removed: [{ fromSeq: 1, toSeq: 2, version: 4 }] }]);
-    await reader.eraseMessages('restored', { from: 1, to: 2, incarnation: 0 }, renderMessage);
+    await erase('messages', { context: 'restored', from: 1, upto: 2, incarnation: 0 });
     assert.deepEqual(await state(), [{ status: 'active', last_seq: 2, messages: 2 }]);
-    await reader.erase('restored', 101);
+    await erase('context', { context: 'restored', incarnation: 101 });
     await writeBatch(client, [restored(101)]);
     assert.deepEqual(await state(), [{ status: 'purged', last_seq: 2, messages: 0 }]);
   });
 
   test('of a long conversation goes in steps and leaves its neighbours alone', async () => {
     const long = conversation('erase-long', Array.from({ length: 12_001 }, () => ({}))).entry;
-    await writeBatch(client, [long, conversation('erase-lonh', [{}]).entry]);
-    const erased = await reader.erase('erase-long');
-    assert.equal(erased.ok && erased.value, 12_001);
+    assert.equal((await writeBatch(client, [long, conversation('erase-lonh', [{}]).entry])).rowsInserted, 12_002);
+    await erase('context', { context: 'erase-long' });
     assert.deepEqual(await database.query(`SELECT context_id, seq::int FROM messages WHERE context_id LIKE 'erase-lon%'`), [{ context_id: 'erase-lonh', seq: 1 }]);
   });
 
@@ -338,13 +333,15 @@ describe('erasure', () => {
     const rejectedOf = async (slice: ContextSlice) => [...(await writeBatch(client, [slice])).rejected];
     await writeBatch(client, [entry]);
     assert.deepEqual(await rejectedOf({ ...entry, messages }), [], 'a repeated flush, erased only on the replicas');
-    const erased = await reader.eraseMessages('in-part', { from: 2, to: 3 }, renderMessage);
+    const range = { context: 'in-part', from: 2, upto: 3 };
+    await erase('messages', range);
     assert.deepEqual(await rejectedOf(entry), [], 'a late flush, erased only in the archive');
     const others = entry.messages.map((message) => ({ ...message, stampMs: message.stampMs + 1 }));
     assert.equal((await rejectedOf({ ...entry, messages: others })).length, 1, 'other messages, as after a restore');
-    assert.equal(erased.ok && erased.value, 2);
-    const again = await reader.eraseMessages('in-part', { from: 2, to: 3 }, renderMessage);
-    assert.equal(again.ok && again.value, 0);
+    const rowVersions = () => database.query(`SELECT xmin::text FROM messages WHERE context_id = 'in-part' ORDER BY seq`);
+    const erased = await rowVersions();
+    await erase('messages', range);
+    assert.deepEqual(await rowVersions(), erased, 'a repeated erasure changes no row');
     const rows = await database.query<{ seq: number; parts: unknown }>(`SELECT seq::int, parts IS NULL AS "isErased" FROM messages WHERE context_id = 'in-part' ORDER BY seq`);
     assert.deepEqual(rows, [false, true, true, false].map((isErased, i) => ({ seq: i + 1, isErased })));
     const page = await reader.readRange('in-part', { from: 1, to: 4, bytesMax: 1e9 });
@@ -358,9 +355,9 @@ describe('erasure', () => {
     t.after(() => other.end());
     await other.query('BEGIN');
     await writeBatch(other, [conversation('race', [{}, {}]).entry]);
-    const erasing = reader.erase('race');
+    const erasing = erase('context', { context: 'race' });
     await other.query('COMMIT');
-    assert.equal((await erasing).ok, true);
+    await erasing;
     assert.deepEqual(await database.query(`SELECT seq FROM messages WHERE context_id = 'race'`), []);
   });
 });

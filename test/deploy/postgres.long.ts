@@ -99,6 +99,7 @@ async function startNode(
   const archive = {
     FASTPACA_ARCHIVER_ENABLED: 'true',
     FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_ARCHIVE_GRACE_MS: '200',
     FASTPACA_TAIL_KEEP: '5',
   };
   const cluster = await ClusterProcesses.start(1, { ...archive, DATABASE_URL: url, ...env });

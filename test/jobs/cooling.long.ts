@@ -27,12 +27,14 @@ const imagesOf = async (id: string): Promise<number[]> => {
 const jobSays = (reason: RegExp) =>
   until(`the job to say ${reason}`, async () => reason.test((await api('/cluster/jobs')).text));
 
-/** Batches follow each other, so all are cold once two later contexts have had their turn. */
+/** All have their image once two later contexts have had their turn. The rows leave after the grace. */
 async function allCold(): Promise<void> {
   for (const id of [randomUUID(), randomUUID()]) {
     await say(id);
     await until('an image', async () => (await imagesOf(id)).length > 0);
   }
+  const metrics = async () => (await call(`${node.url}/metrics`)).text;
+  await until('the rows to leave', async () => /^fastpaca_contexts_hot 0$/m.test(await metrics()));
 }
 
 async function assertUnavailable(id: string, cause: RegExp): Promise<void> {
@@ -48,6 +50,7 @@ const [ann, bob] = [new Agent(node.url, 'ann'), new Agent(node.url, 'bob')];
 for (const agent of [ann, bob]) await agent.refund();
 for (const id of ['kept', 'damaged', 'erased', 'purged', 'again']) await say(id, 'A secret');
 await api('/contexts/erased/messages/1', 'DELETE');
+await until('the flush', async () => (await api('/contexts/again')).json['archived_seq'] === 1);
 await allCold();
 
 const chatsOf = async (name: string): Promise<number> =>
@@ -129,8 +132,8 @@ test('nothing leaves for another database', async () => {
   await postgres.query('CREATE DATABASE other');
   await node.restart('SIGTERM', { DATABASE_URL: postgres.url.replace(/postgres$/, 'other') });
   await say('new');
-  await jobSays(/the archive lacks conversations that became cold/);
-  await assertUnavailable('kept', /Correct DATABASE_URL/);
+  await jobSays(/the database has no archive, but this cluster has had one/);
+  await assertUnavailable('kept', /cannot use the archive.*A retry does not help/);
   assert.equal((await api('/contexts/new')).json['archived_seq'], 0);
 });
 
@@ -148,10 +151,13 @@ test('an erasure waits for the right database', async () => {
 
 test('nothing leaves after a rollback, until the operator accepts the loss', async () => {
   await until('the flush', async () => (await api('/contexts/new')).json['archived_seq'] === 1);
-  await postgres.query(`DELETE FROM contexts WHERE id = 'new'`);
   await say('newer');
-  await node.restart('SIGTERM');
-  await jobSays(/the archive lacks messages/);
+  await node.kill('SIGTERM');
+  await postgres.query(
+    `DELETE FROM contexts WHERE id = 'new'; UPDATE fastpaca_positions SET term = 0, count = 0`,
+  );
+  await node.startReady();
+  await jobSays(/the archive has gone back/);
   assert.deepEqual(await imagesOf('newer'), []);
   await postgres.query(
     'DELETE FROM fastpaca_newest_images; UPDATE fastpaca_archive SET loss_accepted_at = now()',

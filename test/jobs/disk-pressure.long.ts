@@ -40,6 +40,7 @@ async function startSite(t: TestContext, { volumeMib, softMib, hardMib, ballastM
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: postgres.url,
     FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '200',
+    FASTPACA_ARCHIVE_GRACE_MS: '200',
     FASTPACA_REQUEST_TIMEOUT_MS: '30000',
     FASTPACA_DISK_SOFT_FREE_BYTES: String(softMib * MIB),
     FASTPACA_DISK_HARD_FREE_BYTES: String(hardMib * MIB),

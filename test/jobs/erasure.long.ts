@@ -8,7 +8,7 @@ import { PeerRequests, RequestKind, type PeerNetwork, type RequestHandler } from
 import { Erasure } from '../../src/jobs/erasure.ts';
 import { ExpiredRows, Sweeper } from '../../src/jobs/index.ts';
 import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
-import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, RETENTION_FORMAT, type Command, type ContextHeader } from '../../src/contexts/index.ts';
+import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, RETENTION_FORMAT, type ArchiveErasure, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
 import { madeCall } from '../models/calls/made-call.ts';
@@ -16,14 +16,17 @@ import { SILENT } from '../storage/stores.ts';
 import { Mesh, until } from '../support/mesh.ts';
 import type { MeshNode } from '../support/mesh.ts';
 
-type ErasureArchive = Exclude<ConstructorParameters<typeof Erasure>[0]['archive'], null>;
+type ErasureArchive = ConstructorParameters<typeof Erasure>[0]['archive'];
 
 const GROUP = groupOf('c');
 const SECRET = 'heron-on-the-seventh-pier';
 
-const DOWN = { ok: false, code: 'archive_unavailable', message: 'down', retryAfterSeconds: 1 } as const;
-const REQUESTED = { ok: true, value: { cleaning: Promise.resolve() } } as const;
-const outcome = (isDone: boolean) => (isDone ? ({ ok: true, value: 0 } as const) : DOWN);
+const NO_ARCHIVE: ErasureArchive = { isInUse: async () => false, erase: async () => true, cleanIndex: async () => undefined };
+
+/** An archive that takes the erasures for which `takes` is true. */
+function archiveOf(takes: (erasure: ArchiveErasure) => boolean): ErasureArchive {
+  return { ...NO_ARCHIVE, isInUse: async () => true, erase: async (_group, erasures) => erasures.every(takes) };
+}
 
 describe('erasure', () => {
   let mesh: Mesh;
@@ -36,14 +39,14 @@ describe('erasure', () => {
   });
 
   /** Gives the node its erasure job, like node.ts. */
-  function equip(node: MeshNode, archive: ErasureArchive | null = null): void {
+  function equip(node: MeshNode, archive = NO_ARCHIVE): void {
     const nodeOf = (group: number, replica: number): string | undefined => mesh.topology.groups[group]?.replicas.find(({ id }) => id === replica)?.node;
     const { host, storage, router, network, name } = node;
     const erasure = new Erasure({ self: name, host, storage, router, network, nodeOf, mayHaveHosted: () => [], archive, logger: SILENT, retryMs: 20 });
     erasures.set(name, erasure);
   }
 
-  async function start(archive: ErasureArchive | null = null): Promise<MeshNode> {
+  async function start(archive = NO_ARCHIVE): Promise<MeshNode> {
     mesh = await Mesh.start(3, { groups: [GROUP] });
     for (const node of mesh.nodes.values()) equip(node, archive);
     return mesh.leader(GROUP);
@@ -101,7 +104,7 @@ describe('erasure', () => {
     aheadMs = 2000;
     await first.router.propose(GROUP, encodeCommand({ type: 'expire', context: 'c' }, RETENTION_FORMAT), 'essential');
     const deleteRows = ({ storage, router }: MeshNode, isArchiveUp: boolean): ExpiredRows => {
-      const rows = new ExpiredRows({ leads: () => true, storage, router, archive: { erase: async () => outcome(isArchiveUp) }, logger: SILENT });
+      const rows = new ExpiredRows({ leads: () => true, storage, router, archive: archiveOf(() => isArchiveUp), logger: SILENT });
       t.after(() => rows.job.close());
       rows.check(GROUP);
       return rows;
@@ -117,7 +120,7 @@ describe('erasure', () => {
     const isUncleaned = (): boolean => storage.get(GROUP, 'uncleaned', 'c', '') !== undefined;
     deleteRows(next, true);
     await until('the deletion', isUncleaned);
-    const sweeper = new Sweeper({ host, storage, router, erasure: erasures.get(next.name) ?? assert.fail(), archive: null, logger: SILENT, now });
+    const sweeper = new Sweeper({ host, storage, router, erasure: erasures.get(next.name) ?? assert.fail(), archive: NO_ARCHIVE, logger: SILENT, now });
     aheadMs = 20 * 3_600_000;
     await sweeper.advance();
     assert.match(sweeper.job.report().error?.reason ?? '', new RegExp(`overdue.*${first.name}`));
@@ -128,9 +131,8 @@ describe('erasure', () => {
   });
 
   it('takes single messages and their summaries from every disk, and all else stays', async () => {
-    const ranges: unknown[] = [];
-    const archive = { eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED, eraseCalls: async () => outcome(true), erase: async () => assert.fail('the context goes on'), eraseMessages: async (...[context, range]: [string, object, unknown]) => outcome(ranges.push([context, range]) > 0) };
-    const leader = await start(archive);
+    const asked: ArchiveErasure[] = [];
+    const leader = await start(archiveOf((erasure) => asked.push(erasure) > 0));
     await leader.store.put('c', {});
     for (let i = 1; i <= 6; i++) await leader.store.append('c', Buffer.from(JSON.stringify({ message: { id: `${SECRET}-${i}-`, role: 'user', parts: [{ type: 'text', text: `${SECRET}-${i}-` }, { type: 'tool_call', toolCallId: `${SECRET}-${i}-` }] } })), null);
     await leader.store.compact('c', Buffer.from(JSON.stringify({ replacement: [{ role: 'user', parts: [{ type: 'text', text: `${SECRET}-summary-` }] }], keep_from_seq: 6 })));
@@ -149,14 +151,15 @@ describe('erasure', () => {
     for (const kept of ['1-', '3-', '4-']) assert.ok((await nodesWith(`${SECRET}-${kept}`)).length >= 3, kept);
     const { body } = await leader.store.window('c', { budgetTokens: null, full: true, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null }, 'linearizable');
     assert.deepEqual(String(body).match(/"seq":\d+/g), ['"seq":1', '"seq":3', '"seq":4']);
-    assert.deepEqual(ranges.slice(0, 2), [['c', { incarnation: 0, from: 2, to: 2 }], ['c', { incarnation: 0, from: 5, to: 6 }]]);
+    const ranges = asked.filter(({ kind }) => kind === 'messages').map(({ context, incarnation, from, upto }) => [context, incarnation, from, upto]);
+    assert.deepEqual(ranges.slice(0, 2), [['c', 0, 2, 2], ['c', 0, 5, 6]]);
+    assert.ok(!asked.some(({ kind }) => kind === 'context'), 'the context goes on');
     for (const node of mesh.nodes.values()) assert.deepEqual([node.fatals, node.damage], [[], []]);
   });
 
   it('completes a purge that comes while the erasure of a message waits for a flush', async () => {
     const asked = new Set<string>();
-    const ask = (name: string) => async () => outcome(asked.add(name).size > 0);
-    const leader = await start({ eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED, eraseCalls: ask('calls'), eraseMessages: ask('messages'), erase: ask('context') });
+    const leader = await start(archiveOf(({ kind }) => asked.add(kind).size > 0));
     await converse(leader);
     await leader.router.propose(GROUP, encodeCommand({ type: 'edit', context: 'c', seq: 3, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: true }), 'normal');
     erasures.get(leader.name)?.check(GROUP);
@@ -168,12 +171,11 @@ describe('erasure', () => {
   it('erases storage and archive at once, while an earlier erasure waits for a replica that is down', async () => {
     const asked: string[] = [];
     let failures = 2;
-    const leader = await start({
-      eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED,
-      eraseCalls: async () => outcome(true),
-      eraseMessages: async (_, { from }) => outcome(asked.push(`message ${from}`) > 0),
-      erase: async () => outcome(failures-- <= 0 && asked.push('context') > 0),
-    });
+    const leader = await start(archiveOf(({ kind, from }) => {
+      if (kind === 'context' && failures-- > 0) return false;
+      asked.push(kind === 'messages' ? `message ${from}` : kind);
+      return true;
+    }));
     await converse(leader);
     await stopFollower(leader);
     for (const seq of [3, 4]) {
@@ -208,7 +210,7 @@ describe('erasure', () => {
 
   it('frees the id of an unfinished fork, which the archive never had', async () => {
     const archived: string[] = [];
-    const leader = await start({ eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED, eraseCalls: async () => outcome(true), erase: async (context) => outcome(archived.push(context) > 0), eraseMessages: async () => outcome(true) });
+    const leader = await start(archiveOf(({ kind, context }) => kind !== 'context' || archived.push(context) > 0));
     await converse(leader);
     const rows = leader.machine.rowsOf('c');
     const [header, config] = [rows.header('c') ?? assert.fail(), rows.config('c') ?? assert.fail()];
@@ -282,9 +284,7 @@ describe('erasure', () => {
 
   it('waits until the archive has stored the request to rebuild its index', async () => {
     let requests = 0;
-    const done = async () => outcome(true);
-    const requestIndexCleaning = async () => (++requests < 3 ? DOWN : REQUESTED);
-    const leader = await start({ erase: done, eraseMessages: done, eraseImages: done, eraseCalls: done, requestIndexCleaning });
+    const leader = await start(archiveOf(({ kind }) => kind !== 'words' || ++requests >= 3));
     await leader.store.put('c', {});
     await until('the purge', isPurged);
     assert.equal(requests, 3);
@@ -293,15 +293,13 @@ describe('erasure', () => {
   it('waits for the archive, which is asked until it has erased, and then no more', async () => {
     let isDown = true;
     let erased = 0;
-    const leader = await start({
-      erase: async (context) => {
-        assert.equal(context, 'c');
-        if (!isDown) erased++;
-        return outcome(!isDown);
-      },
-      eraseMessages: async () => assert.fail('no message was erased'),
-      eraseImages: async () => ({ ok: true as const, value: 0 }), requestIndexCleaning: async () => REQUESTED, eraseCalls: async () => outcome(true),
-    });
+    const leader = await start(archiveOf(({ kind, context }) => {
+      assert.notEqual(kind, 'messages', 'no message was erased');
+      if (kind !== 'context') return true;
+      assert.equal(context, 'c');
+      if (!isDown) erased++;
+      return !isDown;
+    }));
     await converse(leader);
     await isPurged();
     await until('the disks to be clean', async () => (await nodesWith(SECRET)).length === 0);
@@ -370,7 +368,7 @@ describe('many purges at once', () => {
       network,
       nodeOf: (_group, replica) => `node-${replica}`,
       mayHaveHosted: () => [],
-      archive: null,
+      archive: NO_ARCHIVE,
       logger: { info: () => undefined, warn: (fields) => void lines.push(fields['waits_for']) },
       retryMs: 1,
       heldUpMs: 0,

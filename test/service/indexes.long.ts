@@ -197,7 +197,10 @@ async function assertQueues(replica: Replica, until: number): Promise<void> {
       .map(({ id }) => id);
   assert.equal((await indexes.update(GROUPS)).size, GROUPS.length);
   const idle = due(({ header }) => contexts.idleSince(header));
-  assert.deepEqual(await Array.fromAsync(indexedIdle(storage, indexes)(GROUPS, until)), idle);
+  assert.deepEqual(
+    await Array.fromAsync(indexedIdle(storage, indexes)(GROUPS, until, () => false)),
+    idle,
+  );
   const expired = due(({ header, config }) => contexts.expiresAt(header, config));
   assert.deepEqual(await Array.fromAsync(indexes.due('expiry', GROUPS, until)), expired);
   const own = all.filter(({ id }) => groupOf(id) === 0);

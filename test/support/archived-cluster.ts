@@ -9,6 +9,7 @@ export async function startArchivedCluster(count: number, env: Record<string, st
     FASTPACA_ARCHIVER_ENABLED: 'true',
     DATABASE_URL: postgres.url,
     FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '50',
+    FASTPACA_ARCHIVE_GRACE_MS: '200',
     ...env,
   }).catch((error: unknown) => postgres.remove().then(() => Promise.reject(error)));
   after(() => postgres.remove());

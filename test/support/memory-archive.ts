@@ -3,8 +3,9 @@
  * is pending until all of it is archived.
  */
 import type { ArchiveMessage } from '../../archiver/archived-rows.ts';
-import type { ArchiveContext, Backlog, ContextSlice, PendingContext, SliceBounds } from '../../archiver/backlog.ts';
+import type { ArchiveContext, Backlog, ContextSlice, GroupWriters, PendingContext, SliceBounds } from '../../archiver/backlog.ts';
 import type { ArchiveOptions } from '../../archiver/options.ts';
+import { groupOf } from '../../src/base/constants.ts';
 import type { ArchiveAck, CompactionRecord } from '../../src/contexts/index.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -120,7 +121,8 @@ export class MemoryBacklog implements Pick<Backlog, keyof ArchiveOptions['backlo
   }
 
   fillShare = () => async (context: string) => !this.elsewhere.has(context);
-  newestImages = () => new Map<number, number>();
+  /** It keeps all messages. */
+  trim = async (): Promise<void> => undefined;
   isUpgraded = (): boolean => true;
 
   stateOf(context: string): ArchiveContext | undefined {
@@ -132,10 +134,11 @@ export class MemoryBacklog implements Pick<Backlog, keyof ArchiveOptions['backlo
     if (state !== undefined) yield { context, state, messages: [], removed: [], compactions: [], next: null };
   }
 
-  async ack(acks: readonly ArchiveAck[]): Promise<void> {
-    await Promise.resolve();
-    for (const { context, upto, version, configRevision } of acks) {
-      if (this.loseAcks() || this.elsewhere.has(context) || !this.contexts.has(context)) continue;
+  async ack(acks: readonly ArchiveAck[], writers: GroupWriters): Promise<void> {
+    for (const ack of acks) {
+      const { context, upto, version, configRevision } = ack;
+      if (this.loseAcks() || this.elsewhere.has(context)) continue;
+      if (!(await writers.get(groupOf(context))?.acknowledge({ acks: [ack] })) || !this.contexts.has(context)) continue;
       const stored = this.stored(context);
       stored.archivedSeq = Math.max(stored.archivedSeq, Math.min(upto, stored.state.lastSeq));
       stored.archivedVersion = Math.max(stored.archivedVersion, Math.min(version, stored.state.version));
@@ -147,9 +150,6 @@ export class MemoryBacklog implements Pick<Backlog, keyof ArchiveOptions['backlo
 function isConfirmed({ state, archivedSeq, archivedVersion, archivedRevision }: Stored): boolean {
   return archivedSeq === state.lastSeq && archivedVersion === state.version && archivedRevision === state.configRevision;
 }
-
-/** For the Backlog of a node whose archive no earlier release has written. */
-export const UPGRADED_NODE = { newestImage: () => 0, hosts: () => true, catchUp: async () => true, isUpgraded: () => true, prices: async () => ({ usdOf: () => null }) };
 
 /** Counts what the archiver reports. */
 export class CountingMetrics implements Record<keyof ArchiveOptions['metrics'], unknown> {
@@ -163,6 +163,7 @@ export class CountingMetrics implements Record<keyof ArchiveOptions['metrics'], 
   readonly bytesAttempted = this.counter('bytesAttempted');
   readonly bytesInserted = this.counter('bytesInserted');
   readonly jsonRefused = this.counter('jsonRefused');
+  readonly rollbacks = this.counter('rollbacks');
   readonly lag = { reset: (): void => this.lags.clear(), set: ({ context_id: id }: { context_id: string }, value: number): void => void this.lags.set(id, value) };
   readonly tailSize = { reset: (): void => undefined, set: (): void => undefined };
   readonly llmTokenCount = { reset: (): void => undefined, set: (): void => undefined };

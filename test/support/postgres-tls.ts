@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Connector } from '../../archiver/connection.ts';
 import { postgresVariables } from '../../archiver/index.ts';
+import { Pool } from '../../archiver/pool.ts';
 import { errorText } from '../../archiver/postgres.ts';
 import { Authority } from './certificates.ts';
 import { PostgresServer } from './postgres.ts';
@@ -98,11 +99,12 @@ export async function transportOf(
   env: Record<string, string> = {},
 ): Promise<string> {
   try {
-    const pool = new Connector(
+    const connector = new Connector(
       { postgresUrl, postgresEnv: postgresVariables(env) },
       { role: 'reader', statementMs: 4000 },
-    ).pool(1);
-    const { rows } = await pool.query<{ transport: string }>(TRANSPORT).finally(() => pool.end());
+    );
+    const pool = new Pool(connector, { size: 1 });
+    const { rows } = await pool.query<{ transport: string }>(TRANSPORT).finally(() => pool.close());
     return rows[0]?.transport ?? 'no row';
   } catch (error) {
     return `refused: ${errorText(error)}`;

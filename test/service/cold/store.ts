@@ -25,6 +25,7 @@ export async function openStore(settings: Record<string, string>, now: () => num
     FASTPACA_ARCHIVER_ENABLED: 'true',
     // Only `settle` flushes.
     FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '3600000',
+    FASTPACA_ARCHIVE_GRACE_MS: '0',
     FASTPACA_TAIL_KEEP: '2',
     FASTPACA_MAX_MESSAGE_BYTES: String(MESSAGE_BYTES_MAX),
     FASTPACA_REQUEST_TIMEOUT_MS: String(PATIENCE_MS),
@@ -39,15 +40,19 @@ export async function openStore(settings: Record<string, string>, now: () => num
   const { machine, router, clock } = node['cluster'];
   const { storage } = node['base'];
   const services = node['services'];
-  const { flushes, reader } = services.archive ?? assert.fail();
+  const { flushes, watch } = services.archive ?? assert.fail();
   clock.now = now;
+  // The test's time stands still, so no write would ever outlast the grace.
+  Object.defineProperty(watch, 'settledBefore', { get: () => now() + 1 });
   // Cleaning files and index takes seconds, and changes no answer.
   services.erasure['cleaner'].answer = () => true;
-  reader.requestIndexCleaning = async () => ({ ok: true, value: { cleaning: Promise.resolve() } });
+  services.archiveControl.cleanIndex = async () => undefined;
   // The test writes the summaries, so that both stores get them at the same version.
   await services.summaries?.close();
   const url = `http://127.0.0.1:${config.port}`;
   await until('readiness', async () => (await call(`${url}/health/ready`)).status === 200);
+
+  await until('the archive', () => watch.mayWrite, PATIENCE_MS);
 
   const ids = new Set<string>();
   machine.subscribe({ applied: (_, id) => void ids.add(id) });
