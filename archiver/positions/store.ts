@@ -80,6 +80,8 @@ export class PostgresStore implements PositionStore<Queryable> {
   readonly #options: StoreOptions;
   /** Whether the tables were last found to be those of this program. */
   #isPrepared = false;
+  /** Reads that overlap share it, so that its warnings are logged once. */
+  #preparing: Promise<void> | null = null;
 
   constructor(options: StoreOptions) {
     this.#options = options;
@@ -97,7 +99,8 @@ export class PostgresStore implements PositionStore<Queryable> {
     }
     const claim = await this.readClaim();
     if (claim.owner !== owner) return { ...NO_ARCHIVE, ...claim };
-    await this.claim(owner);
+    if (!this.#isPrepared)
+      await (this.#preparing ??= this.claim(owner).finally(() => (this.#preparing = null)));
     return this.#readPrepared();
   }
 
