@@ -263,7 +263,7 @@ test('without an archive all messages are restored to the disk, and fill a later
 
 test('a restore refuses the old database, and fills an empty one, also after a failure', async () => {
   const node = await cluster.add('archived');
-  const owner = await postgres.query('SELECT * FROM fastpaca_archive');
+  const owner = await postgres.query('SELECT cluster_id FROM fastpaca_archive');
   const refused = await restoreCommand(folder, node.env);
   assert.equal(refused.code, 1);
   assert.match(
@@ -271,7 +271,7 @@ test('a restore refuses the old database, and fills an empty one, also after a f
     /nothing was restored.* holds the archive of cluster .* new, empty database or schema/,
   );
   assert.deepEqual(
-    [await readdir(node.dir), await postgres.query('SELECT * FROM fastpaca_archive')],
+    [await readdir(node.dir), await postgres.query('SELECT cluster_id FROM fastpaca_archive')],
     [[], owner],
   );
 
@@ -322,7 +322,9 @@ test('a released program refuses a backup with archived messages; its own one ne
   assert.match(trial.out, /only together with a dump of Postgres.* are not in the backup/s);
 
   const { out } = await restoreCommand(join(cluster.dir, 'old'), node.env);
-  const [owner] = await postgres.query<{ cluster_id: string }>('SELECT * FROM fastpaca_archive');
+  const [owner] = await postgres.query<{ cluster_id: string }>(
+    'SELECT cluster_id FROM fastpaca_archive',
+  );
   assert.match(out, /fastpaca archive adopt/);
   // The statement that earlier releases print.
   const [, restoredId] = /new cluster (\S+)\./.exec(out) ?? [];
