@@ -14,7 +14,7 @@ import { isFault } from './verdict.ts';
 import type { Observation, Watch } from './watch.ts';
 
 export interface KeeperOptions {
-  readonly store: Pick<PositionStore<unknown>, 'claim' | 'move'>;
+  readonly store: Pick<PositionStore<unknown>, 'claim' | 'checkWritable' | 'move'>;
   readonly cluster: ArchiveCluster;
   readonly watch: Watch;
   /** A live keeper moves the position within this time. */
@@ -98,7 +98,9 @@ export class Keeper {
   }
 
   async #beginRun(seen: Observation, newest: ClusterPosition | null): Promise<void> {
-    const { cluster, randomId } = this.#options;
+    const { store, cluster, randomId } = this.#options;
+    // Runs that write nothing would push those out of the record that a database may still have.
+    await store.checkWritable();
     const run = randomId();
     const ifNewest = newest?.run ?? null;
     const seenRun = seen.positions.cluster?.run ?? null;

@@ -54,6 +54,8 @@ export interface PositionStore<Client> {
   read(owner: string): Promise<Positions>;
   /** Creates the tables, and claims them unless another cluster has. */
   claim(owner: string): Promise<void>;
+  /** Throws unless the position can be written. Changes nothing. */
+  checkWritable(): Promise<void>;
   /** Also takes up the acceptance of `from`. False if the database has changed since. */
   move(from: Positions, to: ClusterPosition): Promise<boolean>;
   /** Resolves once Postgres has committed durably. Throws StaleProof, and errors of Postgres. */

@@ -66,6 +66,7 @@ WITH moved AS (
 )
 SELECT ${DURABLE} FROM moved`;
 
+const TOUCH = `UPDATE fastpaca_archive SET step = step RETURNING ${DURABLE}`;
 const ADOPT = `UPDATE fastpaca_archive SET cluster_id = $1, is_adopted = true RETURNING ${DURABLE}`;
 
 const NO_ARCHIVE = { owner: null, cluster: null, acceptance: null, groups: [], newestImages: [] };
@@ -132,6 +133,10 @@ export class PostgresStore implements PositionStore<Queryable> {
   async adopt(owner: string): Promise<void> {
     await this.claim((await this.readClaim()).owner ?? owner);
     await this.#options.pools.writes.query(ADOPT, [owner]);
+  }
+
+  async checkWritable(): Promise<void> {
+    await this.#options.pools.writes.query(TOUCH);
   }
 
   async move({ owner, cluster, acceptance }: Positions, to: ClusterPosition): Promise<boolean> {

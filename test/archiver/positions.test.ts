@@ -87,6 +87,19 @@ test('nothing is lost while one node reaches a fork of the database', async () =
   assert.ok(alarms.has('differs'));
 });
 
+test('the nodes move to a faithful copy one by one, however long that takes', async () => {
+  const cluster = await ModelCluster.start(SEED);
+  await cluster.play(PLAY_MS / 4, () => undefined);
+  const copy = cluster.database.fork();
+  cluster.database.isReadOnly = true;
+  cluster.astray = { node: 0, database: copy };
+  await cluster.until(() => false);
+  // The record has a bounded number of runs, and must keep the one that the copy has.
+  assert.ok((cluster.volumes.record?.runs.length ?? 0) <= 2);
+  cluster.database = copy;
+  assert.deepEqual([...(await cluster.heal()), ...cluster.faults], []);
+});
+
 test('an empty database in place of the archive is reported and stays empty', async () => {
   for (const seed of seeds(2)) {
     const cluster = await ModelCluster.start(seed);

@@ -34,6 +34,7 @@ function emptyTables(): Tables {
 
 export class Database {
   isDown = false;
+  isReadOnly = false;
   #history = [{ at: 0, tables: emptyTables() }];
 
   get tables(): Tables {
@@ -42,6 +43,7 @@ export class Database {
 
   /** Commits nothing if `change` throws. */
   async commit<T>(at: number, change: (tables: Tables) => T | Promise<T>): Promise<T> {
+    if (this.isReadOnly) throw new PostgresDown();
     const { positions, messages, images, purged } = this.tables;
     const tables = {
       positions,
@@ -88,6 +90,7 @@ export function modelStore(connection: Connection): PositionStore<Tables> {
         if (tables.positions.owner === null)
           tables.positions = { ...tables.positions, owner, groups };
       }),
+    checkWritable: () => write(() => undefined),
     move: (from, cluster) =>
       write((tables) => {
         const { owner, cluster: stored } = tables.positions;
