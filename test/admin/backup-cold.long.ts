@@ -284,7 +284,7 @@ test('a backup names a conversation whose image has other bytes, or is missing',
   const lost = [{ tenant: '', id: 'last', lacks: 'image' }];
   const lostIn = async (name: string) => (await save(name)).manifest.lost;
   await postgres.query(`UPDATE fastpaca_image_pages SET bytes = 'other' WHERE context_id = 'last'`);
-  assert.deepEqual(await lostIn('damaged'), lost);
+  assert.deepEqual(await lostIn('other-bytes'), lost);
   await postgres.query(`DELETE FROM fastpaca_images WHERE context_id = 'last'`);
   assert.deepEqual(await lostIn('lacking'), lost);
 });
