@@ -56,7 +56,7 @@ export function lostLines(lost: readonly Lost[]): string[] {
     { title: 'ID', cell: ({ id }) => id, style: () => 'bold' },
     ...(lost.some((one) => one.tenant !== null) ? [tenant] : []),
     { title: 'LOST MESSAGES', cell: (one) => String(one.lost_messages), align: 'right' },
-    { title: 'OUTCOME', cell: (one) => (one.recoverable ? 'rebuilt from the tables' : 'lost') },
+    { title: 'OUTCOME', cell: (one) => (one.recoverable ? 'adopt rebuilds it' : 'lost') },
   ];
   const more = lost.length - LOST_SHOWN;
   return [

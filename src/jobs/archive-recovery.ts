@@ -23,7 +23,8 @@ import type { Router } from '../replication/index.ts';
 import { readGroups, readHostedGroups, type GroupRouter } from '../service/index.ts';
 import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import type { ArchiveControl } from './archive-control.ts';
+import type { ArchiveControl, ArchiveStatus } from './archive-control.ts';
+import type { ArchiveState } from './archive-peers.ts';
 
 /** Contexts in one step. */
 const HEADERS = 500;
@@ -33,6 +34,24 @@ const REQUEST_MS = 1000;
 const LOST_MAX = 1000;
 /** A step may compare a long context row by row. */
 const STEP_MS = 25_000;
+
+/** The database that a node in each state has. Null: its state does not tell. */
+const DATABASES: Readonly<Record<ArchiveState | 'unknown', string | null>> = {
+  ok: 'own',
+  repairing: 'own',
+  behind: 'own',
+  ahead: 'own',
+  empty: 'empty',
+  foreign: 'foreign',
+  off: 'none',
+  none: 'none',
+  differs: 'other',
+  starting: null,
+  unreachable: null,
+  unknown: null,
+};
+const DIFFERS =
+  'the nodes do not all have the same database. Give each the same DATABASE_URL and FASTPACA_ARCHIVER_ENABLED=true';
 
 /** The next step begins after this id. Only a pass over the nodes' contexts goes by group. */
 export interface Cursor {
@@ -75,12 +94,16 @@ export class ArchiveRecovery {
     );
   }
 
-  status(): ReturnType<ArchiveControl['status']> {
-    return this.#options.control.status();
+  /** The fault of one node's database is no reason to give up the archive of the others. */
+  async status(): Promise<ArchiveStatus> {
+    const status = await this.#options.control.status();
+    const databases = new Set(status.nodes.flatMap(({ state }) => DATABASES[state] ?? []));
+    return databases.size > 1 ? { ...status, state: 'differs', message: DIFFERS } : status;
   }
 
-  adopt(): Promise<void> {
-    return this.#options.control.adopt();
+  async adopt(): Promise<void> {
+    if ((await this.status()).state === 'differs') throw differentArchives();
+    await this.#options.control.adopt();
   }
 
   /** Then marks the contexts that needed the archive as lost. May be repeated from any cursor. */
@@ -143,13 +166,13 @@ export class ArchiveRecovery {
   #surplusHere(ids: readonly string[]): Promise<SurveyPage> {
     return this.#read(async (db) => {
       // Counting nothing would hide what an adoption deletes.
-      if (db === null) throw new ApiError('conflict', DIFFERENT_ARCHIVES);
+      if (db === null) throw differentArchives();
       return { ...(await surveySurplus(db, ids, this.#options.node)), next: null };
     });
   }
 
   async #lossesHere(from: Cursor, isOn: boolean): Promise<SurveyPage> {
-    if (isOn !== (this.#options.db !== null)) throw new ApiError('conflict', DIFFERENT_ARCHIVES);
+    if (isOn !== (this.#options.db !== null)) throw differentArchives();
     const { contexts, next } = await this.#headersFrom(from);
     if (contexts.length === 0) return { ...NO_FINDINGS, next };
     return { ...(await this.#read((db) => surveyLosses(db, contexts, this.#options.node))), next };
@@ -185,8 +208,9 @@ export class ArchiveRecovery {
   }
 }
 
-const DIFFERENT_ARCHIVES =
-  'Not all nodes have this archive. Give every node the same DATABASE_URL, and turn its archiver on.';
+function differentArchives(): ApiError {
+  return new ApiError('conflict', `This call needs one archive, but ${DIFFERS}.`);
+}
 
 function withApiErrors(db: Queryable): Queryable {
   const refuse = (error: unknown): never => {

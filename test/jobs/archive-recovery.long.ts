@@ -18,11 +18,19 @@ const mesh = await Mesh.start(4, { groups: ALL_GROUPS });
 after(() => mesh.close());
 
 const unused = () => Promise.reject(new Error('not used'));
+const STRAY = {
+  state: 'empty',
+  message: 'the database has no archive',
+  nodes: [
+    { node: 'node-1', state: 'empty' },
+    { node: 'node-2', state: 'ok' },
+  ],
+} as const;
 const settled: string[] = [];
 const [recovery = assert.fail()] = [...mesh.nodes.values()].map(
   ({ storage, machine, router, network, host }) =>
     new ArchiveRecovery({
-      control: { status: unused, adopt: unused, detach: async () => undefined },
+      control: { status: async () => STRAY, adopt: unused, detach: async () => undefined },
       node: {
         groupOf,
         renderMessage,
@@ -69,6 +77,11 @@ test('every lost context is listed once', async () => {
   const { lost } = await pass((from) => recovery.losses(from));
   const found = lost.map(({ context, messages }) => `${context} ${messages}`);
   assert.deepEqual(found.toSorted(), ids.map((id) => `${id} 2`).toSorted());
+});
+
+test(`one node's empty database is not the state of the cluster, and is not adopted`, async () => {
+  assert.equal((await recovery.status()).state, 'differs');
+  await assert.rejects(recovery.adopt(), { code: 'conflict' });
 });
 
 test('a detachment reaches every context on its leader', async () => {

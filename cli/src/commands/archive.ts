@@ -22,21 +22,6 @@ const SETTLING_POLLS = 120;
 const QUIET_POLLS = 40;
 const PATH = '/cluster/archive';
 
-/** Nodes that agree in this are compared with the same thing. Null: with nothing for now. */
-const DATABASES: Readonly<Record<ArchiveStatus['state'], string | null>> = {
-  ok: 'own',
-  repairing: 'own',
-  behind: 'own',
-  ahead: 'own',
-  empty: 'empty',
-  foreign: 'foreign',
-  off: 'none',
-  none: 'none',
-  starting: null,
-  unreachable: null,
-  differs: null,
-};
-
 export function archive(program: Command): void {
   const group = program
     .command('archive')
@@ -64,7 +49,7 @@ export function archive(program: Command): void {
 async function showStatus(command: Command): Promise<void> {
   const { client } = await authorize(command);
   const status = await settledStatus(client);
-  const lost = databaseOf(status) === null ? null : (await survey(client, 'losses')).lost;
+  const lost = isComparable(status) ? (await survey(client, 'losses')).lost : null;
   const lines = [...statusLines(status), ...(lost === null ? [] : lostLines(lost))];
   printResult(command, { ...status, lost }, lines.join('\n'));
   const isWell = ['ok', 'none'].includes(status.state) && lost?.length === 0;
@@ -74,13 +59,12 @@ async function showStatus(command: Command): Promise<void> {
 async function adoptArchive(command: Command): Promise<void> {
   const { client } = await authorize(command, { patient: true });
   const status = await settledStatus(client);
-  const database = databaseOf(status);
-  if (database === null) {
+  if (!isComparable(status)) {
     throw refusal(
       `all nodes must reach the same database first.\n${statusLines(status).join('\n')}`,
     );
   }
-  if (database === 'none') {
+  if (isOff(status)) {
     throw refusal(
       'there is no database to adopt: start all nodes with FASTPACA_ARCHIVER_ENABLED=true and DATABASE_URL',
     );
@@ -97,7 +81,7 @@ async function adoptArchive(command: Command): Promise<void> {
 async function detachArchive(command: Command): Promise<void> {
   const { client } = await authorize(command, { patient: true });
   const status = await settledStatus(client);
-  if (databaseOf(status) !== 'none') {
+  if (!isOff(status)) {
     throw refusal(
       'a node has its archive on: start all nodes with FASTPACA_ARCHIVER_ENABLED=false first',
     );
@@ -115,12 +99,14 @@ async function detachArchive(command: Command): Promise<void> {
   printResult(command, { ...detached, lost: found.lost }, text.join('\n'));
 }
 
-/** Null unless all nodes that have answered agree. */
-function databaseOf({ nodes }: ArchiveStatus): string | null {
-  const [first = null, ...others] = new Set(
-    nodes.flatMap(({ state }) => (state === 'unknown' ? [] : [DATABASES[state]])),
-  );
-  return others.length === 0 ? first : null;
+/** Whether the nodes reach one and the same database, or none has any. */
+function isComparable({ state, nodes }: ArchiveStatus): boolean {
+  if (state === 'differs') return false;
+  return nodes.every((node) => node.state !== 'starting' && node.state !== 'unreachable');
+}
+
+function isOff(status: ArchiveStatus): boolean {
+  return isComparable(status) && (status.state === 'off' || status.state === 'none');
 }
 
 function refusal(message: string): CliError {
