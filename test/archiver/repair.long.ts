@@ -77,6 +77,8 @@ async function writeAfterTheCopy(): Promise<void> {
   await fastpaca('restore', 'saved', '--context', 'restored');
   await until('the erasure', async () => !(await send('GET', 'erased')).json['erasing']);
   await until('the flush', async () => (await send('GET', 'restored')).json['archived_seq'] === 1);
+  // Rows leave the node, so the copy needs an operator.
+  await until('the trim', async () => (await send('GET', 'cleared')).json['trimmed_seq'] === 7);
 }
 
 await writeBeforeTheCopy();
@@ -84,8 +86,6 @@ await node.kill('SIGTERM');
 await postgres.query('CREATE DATABASE earlier TEMPLATE postgres');
 await node.startReady({ FASTPACA_COLD_AFTER_MS: '0' });
 await writeAfterTheCopy();
-const RETURNED = `messages WHERE context_id IN ('purged', 'repeated')`;
-assert.equal(await has(RETURNED), true);
 await node.restart('SIGTERM', {
   DATABASE_URL,
   FASTPACA_COLD_AFTER_MS: '0',
@@ -94,20 +94,22 @@ await node.restart('SIGTERM', {
   FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '1000',
 });
 
-test('what has returned is deleted again, although nobody asks', async () => {
-  await until('the deletion', async () => !(await has(RETURNED)));
-  await purge('repeated');
+test('the copy is neither searched nor changed before the loss is accepted', async () => {
+  const jobs = async () => (await call(`${node.url}/v1/cluster/jobs`)).text;
+  const isRefused = async () => (await jobs()).includes('the archive has gone back');
+  await until('the refusal', isRefused, undefined, jobs);
+  assert.equal(await has(`messages WHERE context_id = 'repeated'`), true);
+  assert.equal((await call(`${node.url}/v1/search?q=secret`)).status, 503);
+  assert.equal(await has(`contexts WHERE id = 'new'`), false);
 });
 
 test('an accepted loss is repaired, and rows that the nodes do not know stay', async () => {
-  await say('continued', 'afterwards');
-  await until('the flush', () => has(`messages WHERE context_id = 'continued' AND seq = 3`));
   await queryOnce(
     DATABASE_URL,
     `INSERT INTO contexts (id, status, version, config_revision, last_seq) VALUES ('unknown', 'active', 0, 0, 0);
     DELETE FROM messages WHERE context_id = 'kept';
-    -- Its row in contexts is current, and hides the gap.
-    DELETE FROM messages WHERE context_id = 'continued' AND seq = 2;
+    -- A current row hides that the last message is missing.
+    UPDATE contexts SET version = 2, last_seq = 2 WHERE id = 'continued';
     DELETE FROM fastpaca_images WHERE context_id = 'lost';
     UPDATE fastpaca_archive SET loss_accepted_at = now()`,
   );
@@ -115,8 +117,8 @@ test('an accepted loss is repaired, and rows that the nodes do not know stay', a
   await until('the repair', isDone, 60_000, () => node.log());
   await until('the words', async () => !(await has('fastpaca_unindexed')));
   for (const rows of [
-    `messages t WHERE (context_id, seq) <> ('continued', 3)`,
-    `message_words t WHERE (context_id, seq) <> ('continued', 3)`,
+    'messages t',
+    'message_words t',
     'compactions t',
     'calls t',
     'context_labels t',

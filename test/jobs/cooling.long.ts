@@ -156,15 +156,17 @@ test('nothing leaves after a rollback, until the operator accepts the loss', asy
   await postgres.query(
     `DELETE FROM contexts WHERE id = 'new'; UPDATE fastpaca_positions SET term = 0, count = 0`,
   );
-  await node.startReady();
+  // A repair runs between flushes, so a short interval leaves it little time on a busy machine.
+  await node.startReady({ FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '1000' });
   await jobSays(/the archive has gone back/);
   assert.deepEqual(await imagesOf('newer'), []);
   await postgres.query(
     'DELETE FROM fastpaca_newest_images; UPDATE fastpaca_archive SET loss_accepted_at = now()',
   );
-  await until('cooling to go on', async () => (await imagesOf('newer')).length > 0);
+  const goesOn = async () => (await imagesOf('newer')).length > 0;
+  await until('cooling to go on', goesOn, undefined, () => node.logTail());
   await until('the repaired one to cool', async () => (await imagesOf('new')).length > 0);
-  const lost = /context_lost.*"damaged".*cannot be repaired|cannot be repaired.*"damaged"/;
-  await until('the lost one to be named', async () => lost.test(await node.log()));
-  assert.equal((await imagesOf('damaged')).length, 1);
+  const salvaged = /context_salvaged.*"damaged"/;
+  await until('the damaged one to be named', async () => salvaged.test(await node.log()));
+  assert.match((await read('damaged')).text, /A secret/);
 });

@@ -58,10 +58,12 @@ async function listIds(): Promise<string[]> {
   return contexts.map(({ id }) => id);
 }
 
-function untilImaged(count: number): Promise<void> {
+async function untilCold(count: number): Promise<void> {
   // The table is missing until the node has migrated the archive.
   const imaged = () => countOf('fastpaca_images GROUP BY context_id').catch(() => 0);
-  return until('cooling', async () => (await imaged()) === count, WAIT_MS);
+  await until('the images', async () => (await imaged()) === count, WAIT_MS);
+  const metrics = async () => (await call(`${node.url}/metrics`)).text;
+  await until('cooling', async () => /^fastpaca_contexts_hot 0$/m.test(await metrics()), WAIT_MS);
 }
 
 /** The log joins equal lines. */
@@ -86,7 +88,7 @@ test('an erasure by age takes cold contexts, and spares those with a later write
     await send('POST', `/contexts/${id}/messages`, { create, message: said(ASKED) });
   }
   await setHour(2);
-  await untilImaged(2);
+  await untilCold(2);
   await send('POST', '/contexts/named-used/messages', { message: said('Still here') });
   for (const time of ['', 'soon', '2999-01-01'])
     assert.equal(await statusOf('DELETE', `/contexts?purge=true&updated_before=${time}`), 400);
@@ -109,7 +111,7 @@ test('an expiry deletes rows at once, and leaves the files to a sweep or an eras
   const ids = await listIds();
   assert.equal(ids.length, 5);
   for (const id of ids) await send('PUT', `/contexts/${id}`, { ttl_seconds: 4 * HOUR });
-  await untilImaged(5);
+  await untilCold(5);
   await setHour(7);
   const left = 'messages UNION ALL SELECT FROM fastpaca_images';
   await until('the expiry', async () => (await countOf(left)) === 0, WAIT_MS);
