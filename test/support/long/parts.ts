@@ -51,6 +51,7 @@ const PARTS: Readonly<Record<string, Part>> = {
       'cli/tenants',
       'cli/undo',
       'cli/why',
+      'cluster/cold-members',
       'cluster/five',
       'cluster/membership',
       'cluster/new-nodes',
