@@ -51,7 +51,9 @@ const ROW_OVERHEAD_BYTES = 24;
 /** Bounds the memory of the images that wait for the grace. */
 const WAITING_ROWS_MAX = 500_000;
 /** Pause before a context whose image the archive did not take is tried again. */
-const REFUSED_MS = 10_000;
+const REFUSED_MS = 5000;
+const REFUSED =
+  "the archive lacks messages that it has acknowledged, so their conversations stay on the nodes. 'fastpaca archive adopt' writes them again";
 
 type SizedKey = ImageKey & { readonly bytes: number };
 
@@ -86,8 +88,8 @@ export class Cooling {
   readonly #waiting = new Map<string, Waiting>();
   /** Of all that wait. */
   readonly #waitingSize = { rows: 0, bytes: 0 };
-  /** Retry times by context. */
-  readonly #refused = new Map<string, number>();
+  /** By context. One refusal may be due to a lock, but a repeated one is a failure. */
+  readonly #refused = new Map<string, { readonly at: number; readonly isRepeated: boolean }>();
 
   constructor(options: CoolingOptions) {
     this.#options = options;
@@ -108,7 +110,8 @@ export class Cooling {
         await this.#resumeNode();
         await this.pass();
         await this.#deleteOutdated();
-        this.job.succeeded();
+        if ([...this.#refused.values()].some(({ isRepeated }) => isRepeated)) this.job.failed(REFUSED);
+        else this.job.succeeded();
       } catch (error) {
         if (this.job.isClosed) return;
         if (error instanceof StaleProof) continue;
@@ -134,8 +137,8 @@ export class Cooling {
     if (!router.hasFormat(POSITION_FORMAT)) return;
     // The disks' demand does not know yet of the rows that have just left.
     if ((await this.#releaseSettled()) && bytesMax !== undefined) return;
-    for (const [context, retryAt] of this.#refused) {
-      if (retryAt <= performance.now()) this.#refused.delete(context);
+    for (const [context, { at }] of this.#refused) {
+      if (performance.now() > at + 2 * REFUSED_MS) this.#refused.delete(context);
     }
     await this.#storeDue(bytesMax?.() ?? null);
   }
@@ -163,7 +166,9 @@ export class Cooling {
   }
 
   #isPutOff(context: string): boolean {
-    return this.#waiting.has(context) || this.#refused.has(context);
+    const refused = this.#refused.get(context);
+    if (refused !== undefined && performance.now() < refused.at + REFUSED_MS) return true;
+    return this.#waiting.has(context);
   }
 
   async #storeAll(ids: readonly string[], idleBefore: number): Promise<void> {
@@ -188,11 +193,13 @@ export class Cooling {
       const keys = read.get(image.context);
       if (keys === undefined) continue;
       this.#waiting.set(image.context, { ...image, keys });
+      this.#refused.delete(image.context);
       this.#count(keys, 1);
     }
     for (const { context, image } of begun.filter((each) => !this.#waiting.has(each.context))) {
       const isUnchanged = headerOf(storage, groupOf(context), context)?.cold?.image === image;
-      if (isUnchanged) this.#refused.set(context, performance.now() + REFUSED_MS);
+      const refusal = { at: performance.now(), isRepeated: this.#refused.has(context) };
+      if (isUnchanged) this.#refused.set(context, refusal);
     }
   }
 
