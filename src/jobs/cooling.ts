@@ -110,7 +110,8 @@ export class Cooling {
         await this.#resumeNode();
         await this.pass();
         await this.#deleteOutdated();
-        if ([...this.#refused.values()].some(({ isRepeated }) => isRepeated)) this.job.failed(REFUSED);
+        if ([...this.#refused.values()].some(({ isRepeated }) => isRepeated))
+          this.job.failed(REFUSED);
         else this.job.succeeded();
       } catch (error) {
         if (this.job.isClosed) return;

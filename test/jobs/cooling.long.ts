@@ -170,3 +170,13 @@ test('nothing leaves after a rollback, until the operator accepts the loss', asy
   await until('the damaged one to be named', async () => salvaged.test(await node.log()));
   assert.match((await read('damaged')).text, /A secret/);
 });
+
+test('a conversation whose rows were deleted in SQL stays on the node, and the job says so', async () => {
+  await node.restart('SIGTERM', { FASTPACA_COLD_AFTER_MS: '0' });
+  await say('deleted');
+  await until('the flush', async () => (await api('/contexts/deleted')).json['archived_seq'] === 1);
+  await postgres.query(`DELETE FROM contexts WHERE id = 'deleted'`);
+  await node.restart('SIGTERM');
+  await jobSays(/the archive lacks messages/);
+  assert.deepEqual(await imagesOf('deleted'), []);
+});

@@ -145,6 +145,11 @@ test('days later, only sums and the ids that clients chose are left', async () =
   for (const { name } of tables)
     assert.equal(await countOf(`${name} WHERE context_id !~ '^named'`), 0, name);
 
+  // The journal of an idle group names the ids for another hour. A later tick drops it.
+  await setHour(74);
+  const [{ step } = assert.fail()] = await postgres.query('SELECT step FROM fastpaca_archive');
+  const hasTicked = async () => (await countOf(`fastpaca_archive WHERE step > ${step} + 8`)) > 0;
+  await until('further ticks', hasTicked, WAIT_MS);
   // A changed context keeps a mark until the indexes are updated, as they are for a bill.
   await send('GET', '/costs?by=day');
   await node.kill('SIGTERM');
@@ -158,7 +163,7 @@ test('days later, only sums and the ids that clients chose are left', async () =
     TABLES.map((name) => [tableRange(0, 0, name).gte[STATE_PREFIX_BYTES], name]),
   );
   const rows = keys.map((key) => String(byCode.get(key[STATE_PREFIX_BYTES])));
-  const ofGroups = ['ledger', 'newestImage'];
+  const ofGroups = ['ledger', 'newestImage', 'archiveState'];
   assert.deepEqual(
     rows.filter((table) => !ofGroups.includes(table)),
     ['header', 'header'],
