@@ -16,11 +16,13 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
     names: [
       'app-url',
       'archive',
+      'archiving',
       'bill',
       'console',
       'cost',
       'cpu',
       'erasure',
+      'failover',
       'footprint',
       'gateway',
       'live',

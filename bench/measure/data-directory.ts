@@ -1,4 +1,5 @@
 /** One node on a data directory that a benchmark fills, copies and measures. Linux only. */
+import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -11,6 +12,9 @@ import type { Storage } from '../../src/storage/index.ts';
 import { fastpaca } from '../subjects/fastpaca.ts';
 import type { RunningSubject, SubjectOptions } from '../subjects/types.ts';
 import { sampleProcesses, type ProcessSample } from './proc.ts';
+
+/** Conversations between two writes of a fill. */
+const FILL_STEP = 100;
 
 interface NodeOptions extends Omit<SubjectOptions, 'nodes'> {
   /** The checkout whose server runs. */
@@ -46,6 +50,26 @@ export async function rowsOf(storage: Storage, context: string): Promise<Omit<Wr
     }
   }
   return rows;
+}
+
+/** Ids in no order, like UUIDs. Sorted ones would spare LevelDB most of its compactions. */
+export function idsOf(length: number, stride = 1): string[] {
+  const id = (n: number): string => createHash('sha256').update(`${n}`).digest('hex').slice(0, 36);
+  return Array.from({ length }, (_, i) => id(Math.floor(i * stride)));
+}
+
+/** Stores the rows of one conversation under each of the ids, and indexes them. */
+export async function storeCopies(
+  storage: Storage,
+  rows: readonly Omit<Write, 'context'>[],
+  ids: readonly string[],
+): Promise<void> {
+  for (const [i, context] of ids.entries()) {
+    const to = groupOf(context);
+    for (const { table, key, value } of rows) storage.put(to, { table, context, key, value });
+    if (i % FILL_STEP === 0) await writeRows(storage);
+  }
+  await indexRows(storage);
 }
 
 export async function writeRows(storage: Storage): Promise<void> {

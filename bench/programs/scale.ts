@@ -3,10 +3,8 @@
  * in conversations that are not cached. Linux only.
  * Each run starts on a copy, with its files in the page cache.
  */
-import { createHash } from 'node:crypto';
 import * as fs from 'node:fs';
 import { join, resolve } from 'node:path';
-import { groupOf } from '../../src/base/constants.ts';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { turns } from '../applications/fastpaca.ts';
@@ -16,11 +14,11 @@ import { warmUpWith } from '../load/loops.ts';
 import {
   awaitCompactions,
   copyData,
-  indexRows,
+  idsOf,
   rowsOf,
   sample,
+  storeCopies,
   withNode,
-  writeRows,
 } from '../measure/data-directory.ts';
 import { residentMegabytes } from '../measure/resident.ts';
 import { refuse, startProgram, temporary } from '../program.ts';
@@ -34,8 +32,6 @@ const MESSAGES = 40;
 const MESSAGE_BYTES = 200;
 const WORKERS = 16;
 const ORIGINAL = 'original';
-/** Conversations between two writes of the fill. */
-const FILL_STEP = 100;
 const COLUMNS = {
   startSeconds: 'Start, s',
   listingSeconds: 'First listing by time, s',
@@ -60,12 +56,6 @@ const options = startProgram('scale', {
 /** Writes the test data, because a release cannot open data of a newer format. */
 const oldestCheckout = options.against ?? HERE;
 
-/** Ids in no order, like UUIDs. Sorted ones would spare LevelDB most of its compactions. */
-function idsOf(length: number, stride = 1): string[] {
-  const id = (n: number): string => createHash('sha256').update(`${n}`).digest('hex').slice(0, 36);
-  return Array.from({ length }, (_, i) => id(Math.floor(i * stride)));
-}
-
 function applicationOf({ urls }: RunningSubject): Promise<Application> {
   return turns({ urls, workers: WORKERS, root: HERE, messageBytes: MESSAGE_BYTES });
 }
@@ -79,13 +69,7 @@ async function fill(directory: string, contexts: number): Promise<void> {
     async (node) => (await applicationOf(node)).fill(ORIGINAL, MESSAGES, 0),
   );
   const storage = await Storage.open(join(directory, 'node-1'));
-  const rows = await rowsOf(storage, ORIGINAL);
-  for (const [i, context] of idsOf(contexts).entries()) {
-    const to = groupOf(context);
-    for (const { table, key, value } of rows) storage.put(to, { table, context, key, value });
-    if (i % FILL_STEP === 0) await writeRows(storage);
-  }
-  await indexRows(storage);
+  await storeCopies(storage, await rowsOf(storage, ORIGINAL), idsOf(contexts));
   await awaitCompactions();
   await storage.close();
   fs.writeFileSync(join(directory, 'filled'), oldestCheckout);

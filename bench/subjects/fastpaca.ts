@@ -19,7 +19,7 @@ export function fastpaca(name = 'fastpaca', root = HERE): Servers {
 
 async function startNodes(root: string, options: SubjectOptions): Promise<RunningSubject> {
   const { nodes } = options;
-  const ports = await freePorts(nodes);
+  const ports = options.ports ?? (await freePorts(nodes));
   const urls = ports.map((port) => `http://127.0.0.1:${port}`);
   const processes = launch(root, ports, options);
   const isReady = async (url: string): Promise<boolean> => (await fetch(`${url}/health/ready`)).ok;

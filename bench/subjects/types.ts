@@ -3,6 +3,8 @@
 export interface SubjectOptions {
   /** Nodes of the store. Other servers have the number that their guarantee needs. */
   readonly nodes: number;
+  /** Ports of the store's nodes; by default, free ones. */
+  readonly ports?: readonly number[];
   /** Environment of the store's nodes beyond the defaults. */
   readonly env: Readonly<Record<string, string>>;
   /** An empty directory, removed afterwards. */

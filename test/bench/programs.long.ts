@@ -19,10 +19,14 @@ const ELSEWHERE = ['app-url', 'cpu', 'gateway', 'live', 'main', 'remembered', 's
 /** Commands, and what each prints near its end. */
 const RUNS: Readonly<Record<string, RegExp>> = {
   'archive --messages 150': /"messages":150,.*"exportMs":\d/,
+  'archiving --nodes 1 --contexts 20 --runs 1 --seconds 0.5 --warmup 0.1':
+    /backlog \| this \| \d[^]*without an archive \| \d/,
   'bill --conversations 4': /equal the ledger/,
   'console --conversations 2 --messages 2': /the conversation: \d+ ms/,
   'cost chats.jsonl --budget 4000 --kept 1000': /\| The newest that fit \| \d/,
   'erasure --conversations 60 --users 1 --warmup 0.1 --skip-restore': /beside appends: \d/,
+  'failover --nodes 1 --contexts 20 --runs 1 --lost 0.1 --rate 10 --warmup 0.1':
+    /^\| 20 \| [\d.]+ \| [1-9]\d* \| [1-4]( \| [\d.]+){2} \|$/m,
   'footprint turns 5': /^5: \d+\/s, [\d.]+ bytes per byte/m,
   'memory --imports 1 --megabytes 1 --rest 1': /1 s later( \| [1-9]\d*){4}/,
   'recall locomo.json': /^all +100.0% of 2 /m,

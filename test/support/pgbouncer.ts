@@ -47,6 +47,11 @@ export class PgBouncer {
     return `postgres://postgres@127.0.0.1:${this.port}/postgres`;
   }
 
+  /** Makes new transactions wait until `pointAt`. Resolves when the open ones have ended. */
+  async pause(): Promise<void> {
+    await this.#command('PAUSE postgres');
+  }
+
   /**
    * Waits for open transactions, and sends all later ones to `target`. Clients keep their
    * connections and notice nothing. `dropsClients` ends all connections at once instead.

@@ -4,10 +4,10 @@
  * Postgres refuses to run as root, so as root it runs as `nobody`,
  * which every Linux has; no user is created.
  */
-import { execFile, spawn, spawnSync, type ChildProcess } from 'node:child_process';
+import { execFile, execFileSync, spawn, spawnSync, type ChildProcess } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { chownSync, mkdtempSync, openSync, closeSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, chownSync, cpSync, mkdtempSync, openSync, closeSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
@@ -75,16 +75,22 @@ export class PostgresServer {
     process.on('exit', this.killAtExit);
   }
 
-  /** Creates an empty cluster and starts it: about a second. `bin`: the programs of another Postgres. */
-  static async start({ bin, settings = [] }: { readonly bin?: string | undefined; readonly settings?: readonly string[] } = {}): Promise<PostgresServer> {
+  /** Creates an empty cluster and starts it: about a second. `bin`: the programs of another Postgres. `data`: a stopped server's directory, which is copied instead. */
+  static async start({ bin, data, settings = [] }: { readonly bin?: string | undefined; readonly data?: string; readonly settings?: readonly string[] } = {}): Promise<PostgresServer> {
     const dir = mkdtempSync(join(tmpdir(), 'fastpaca-postgres-'));
     const identity = process.getuid?.() === 0 ? { uid: NOBODY, gid: NOBODY } : {};
     if (identity.uid !== undefined) chownSync(dir, identity.uid, identity.gid);
     bin ??= machinePostgres(identity);
     if (bin === undefined) throw new Error('Postgres is missing: run test/tools/install.sh');
-    const flags = ['-D', join(dir, 'data'), '-U', 'postgres', '--auth=trust', '-E', 'UTF8', '--locale=C', '--no-sync'];
-    const made = spawnSync(join(bin, 'initdb'), flags, { ...identity, cwd: dir, env: { ...process.env, LC_ALL: 'C' }, encoding: 'utf8' });
-    if (made.status !== 0) throw new Error(`initdb failed: ${made.error?.message ?? ''}${made.stderr}`);
+    if (data === undefined) {
+      const flags = ['-D', join(dir, 'data'), '-U', 'postgres', '--auth=trust', '-E', 'UTF8', '--locale=C', '--no-sync'];
+      const made = spawnSync(join(bin, 'initdb'), flags, { ...identity, cwd: dir, env: { ...process.env, LC_ALL: 'C' }, encoding: 'utf8' });
+      if (made.status !== 0) throw new Error(`initdb failed: ${made.error?.message ?? ''}${made.stderr}`);
+    } else {
+      cpSync(data, join(dir, 'data'), { recursive: true });
+      chmodSync(join(dir, 'data'), 0o700);
+      if (identity.uid !== undefined) execFileSync('chown', ['-R', `${NOBODY}:${NOBODY}`, dir]);
+    }
     const server = new PostgresServer(await freePort(), dir, bin, identity);
     server.settings = settings;
     await server.run();
@@ -184,6 +190,8 @@ export class PostgresServer {
     if (child === null) return;
     this.wake();
     this.child = null;
+    // A signal to the whole process group may have ended it.
+    if (child.exitCode !== null || child.signalCode !== null) return;
     const exited = once(child, 'exit');
     child.kill(how === 'fast' ? 'SIGINT' : 'SIGQUIT');
     await exited;
