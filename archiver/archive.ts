@@ -32,6 +32,7 @@ export class Archive {
   readonly images: ImageStore;
   readonly watch: Watch;
   readonly watchLoop: WatchLoop;
+  readonly keeper: Keeper;
   readonly store: PostgresStore;
   readonly #options: ArchiveOptions;
   readonly #pools: Pools;
@@ -65,7 +66,8 @@ export class Archive {
       ...options,
       pool: pools.reads,
       owner: () => watch.owner,
-      isRefused: () => watch.fault !== null,
+      // One that is behind or ahead still has the cluster's own rows.
+      isRefused: () => ![null, 'behind', 'ahead'].includes(watch.fault),
       withoutErased: (context, messages) => withoutErased(node, context, messages),
     });
     this.search = new ArchiveSearch({
@@ -82,9 +84,10 @@ export class Archive {
       indexCleaner,
       onFlushed: () => this.search.index(),
     });
+    this.keeper = new Keeper({ store, cluster, watch, stillMs, now, randomId: randomUUID });
     this.watchLoop = new WatchLoop({
       watch,
-      keeper: new Keeper({ store, cluster, watch, stillMs, now, randomId: randomUUID }),
+      keeper: this.keeper,
       tickMs,
       log,
       onTick: () => this.#onTick(),

@@ -8,7 +8,7 @@ import type { GroupPosition } from '../src/contexts/records/index.ts';
 import type { ContextSlice } from './backlog.ts';
 import { Connector } from './connection.ts';
 import { writeRestoredPages, type RestoredPage } from './images/copies.ts';
-import { prepareArchive } from './migrations.ts';
+import { hasArchive, prepareArchive } from './migrations.ts';
 import type { ArchiveOptions } from './options.ts';
 import { ArchiveSetupError } from './postgres.ts';
 import { checkSearchPath } from './setup-checks.ts';
@@ -99,10 +99,7 @@ export class ArchiveFiller {
 
   /** Whether an earlier restore failed here. Throws ArchiveSetupError if a cluster has the archive. */
   async #hasRemains(): Promise<boolean> {
-    const tables = await this.#client.query(
-      `SELECT WHERE to_regclass('fastpaca_archive') IS NOT NULL`,
-    );
-    if (tables.rowCount === 0) return false;
+    if (!(await hasArchive(this.#client))) return false;
     const { rows } = await this.#client.query<{ owner: string | null; isUsed: boolean }>(
       'SELECT (SELECT cluster_id FROM fastpaca_archive) AS owner, EXISTS (SELECT FROM contexts) AS "isUsed"',
     );

@@ -31,8 +31,8 @@ export { callsFrom, withPrices } from './model-calls.ts';
 export type { SearchHit, SearchQuery } from './search.ts';
 export type { StoredImage } from './images/store.ts';
 export { StaleProof, type Report } from './positions/ports.ts';
-export { applyToRecord, isSamePosition, type ArchiveRecord, type RecordCommand } from './positions/record.ts';
-export { FAULTS, isFault, type Fault } from './positions/verdict.ts';
+export { applyToRecord, type ArchiveRecord, type RecordCommand } from './positions/record.ts';
+export { FAULTS, type Fault } from './positions/verdict.ts';
 export { STILL_MS_MAX } from './watch-loop.ts';
 export { connectionWarnings, type Archive, type ArchiveCluster, type ArchiveFiller, type ArchiveOptions };
 

@@ -9,7 +9,7 @@ import { LABELLED_VIEWS, SWITCH_VIEWS } from './facts/views.ts';
 import { IMAGES_SCHEMA } from './images/schema.ts';
 import { CALL_CHARGES, CALL_SOURCES, CALLS_SCHEMA } from './model-calls.ts';
 import { POSITIONS_SCHEMA } from './positions/schema.ts';
-import { ArchiveSetupError } from './postgres.ts';
+import { ArchiveSetupError, type Queryable } from './postgres.ts';
 import { COMPRESSED_WORDS, LISTED_TEXTS, SEARCH_SCHEMA } from './search.ts';
 import { VIEWS } from './views.ts';
 
@@ -125,6 +125,10 @@ export async function prepareArchive(client: Client, options: { readonly migrate
     await client.query('ROLLBACK').catch(() => undefined);
     throw error;
   }
+}
+
+export async function hasArchive(client: Queryable): Promise<boolean> {
+  return (await client.query(`SELECT WHERE to_regclass('fastpaca_archive') IS NOT NULL`)).rows.length > 0;
 }
 
 async function migrate(client: Client): Promise<void> {

@@ -111,6 +111,8 @@ export class ArchiveReader {
   }
 
   readPages(names: readonly ImageName[], from: number): Promise<ArchiveRead<readonly StoredPage[]>> {
+    // A backup would take all cold conversations for lost.
+    if (this.options.isRefused()) return Promise.resolve(unavailable(ARCHIVE_UNUSABLE, PERMANENT_SECONDS));
     return this.attempt(() => readPages(this.pool, names, from));
   }
 

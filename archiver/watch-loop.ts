@@ -9,6 +9,11 @@ import { ArchiveSetupError, errorText, publicText } from './postgres.ts';
 /** The pause while this node waits for its first confirmation, or for the end of a rollback. */
 const EAGER_MS = 100;
 
+/** Longer than elections and restarts take. */
+const UNCONFIRMED_MS = 60_000;
+const UNCONFIRMED =
+  "for a minute, no majority of the nodes has seen the archive, so nothing leaves them. See 'fastpaca cluster status'";
+
 const TICK_MS_MIN = 250;
 const TICK_MS_MAX = 2000;
 
@@ -37,6 +42,8 @@ export class WatchLoop {
   isUnusable = false;
   readonly #options: WatchLoopOptions;
   #observedAt = 0;
+  /** The confirmed step, and when this node first saw it. */
+  #confirmed: { readonly step: number; readonly at: number } | null = null;
 
   constructor(options: WatchLoopOptions) {
     this.#options = options;
@@ -56,11 +63,20 @@ export class WatchLoop {
       const isDone = (isFresh && watch.mayWrite && !keeper.isKeeping) || (await this.#round());
       const isWaiting = isDone && !watch.mayWrite && watch.fault === null;
       pauseMs = isWaiting ? Math.min(EAGER_MS, tickMs) : tickMs;
+      if (!isDone || watch.fault !== null) this.#confirmed = null;
       if (!isDone) continue;
-      if (watch.fault === null) this.job.succeeded();
-      else this.job.failed(FAULTS[watch.fault]);
+      if (watch.fault !== null) this.job.failed(FAULTS[watch.fault]);
+      else if (this.#isUnconfirmed()) this.job.failed(UNCONFIRMED);
+      else this.job.succeeded();
       onTick();
     }
+  }
+
+  #isUnconfirmed(): boolean {
+    const step = this.#options.watch.confirmedStep;
+    if (step === null) return false;
+    if (step !== this.#confirmed?.step) this.#confirmed = { step, at: performance.now() };
+    return performance.now() - this.#confirmed.at > UNCONFIRMED_MS;
   }
 
   /** False if Postgres has failed. */

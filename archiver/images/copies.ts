@@ -1,9 +1,9 @@
 /** Pages of many images at once, byte for byte: read for a backup, and written by a restore. */
 import { incarnationOf } from '../../src/contexts/records/index.ts';
 import { columnsOf } from '../parameters.ts';
-import { BY_INDEX } from '../postgres.ts';
+import { BY_INDEX, type Queryable } from '../postgres.ts';
 import type { ImageName } from './image.ts';
-import type { NewImage, Queryable } from './writer.ts';
+import type { NewImage } from './writer.ts';
 
 /** Bounds of one read: the pages of each image, and the bytes, which its last page may exceed. */
 const READ_PAGES = 32;

@@ -1,6 +1,6 @@
 /** Reads, finds and deletes images. */
 import { incarnationOf, type ContextHeader } from '../../src/contexts/records/index.ts';
-import { BY_INDEX } from '../postgres.ts';
+import { BY_INDEX, type Queryable } from '../postgres.ts';
 import {
   decodeManifest,
   decodePage,
@@ -8,7 +8,6 @@ import {
   type ImagePage,
   type Manifest,
 } from './image.ts';
-import type { Queryable } from './writer.ts';
 
 /** Of one mark, the newest. Nodes keep a few in each group. */
 const ANSWERS_PER_MARK_MAX = 32;

@@ -17,8 +17,6 @@ import { digestOf, encodeImage, type ImageName, type ImageRow } from './image.ts
 /** Compressed pages in one statement; one page may exceed it. */
 const STATEMENT_BYTES = 4 * 1024 * 1024;
 
-export type { Queryable };
-
 export interface NewImage {
   readonly context: string;
   readonly image: number;

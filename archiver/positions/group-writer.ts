@@ -10,6 +10,7 @@ import {
   ACKS_MAX,
   encodeCommand,
   FLOOR_FORMAT,
+  KEEP_ALL,
   POSITION_FORMAT,
   type ArchiveAck,
   type ArchiveErasure,
@@ -18,9 +19,6 @@ import {
 } from '../../src/contexts/records/index.ts';
 import type { ArchiveCluster, ArchiveGroups, GroupMove, RepairKind } from './ports.ts';
 import type { Watch } from './watch.ts';
-
-/** An old acknowledgement trims at once, unless it keeps this many messages. */
-const KEEP_ALL = Number.MAX_SAFE_INTEGER;
 
 export interface WriterParts {
   readonly node: ArchiveGroups & { readonly tailKeep: number };
@@ -119,6 +117,7 @@ export class GroupWriter {
     const [first] = acks;
     if (first === undefined) return this.isLive;
     const { context } = first;
+    // The command of the previous release trims at once.
     return this.propose({ type: 'ack_archived', context, acks, tailKeep: KEEP_ALL }, FLOOR_FORMAT);
   }
 

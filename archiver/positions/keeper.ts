@@ -14,7 +14,7 @@ import { isFault } from './verdict.ts';
 import type { Observation, Watch } from './watch.ts';
 
 export interface KeeperOptions {
-  readonly store: Pick<PositionStore<unknown>, 'claim' | 'checkWritable' | 'move'>;
+  readonly store: Pick<PositionStore<unknown>, 'claim' | 'adopt' | 'checkWritable' | 'move'>;
   readonly cluster: ArchiveCluster;
   readonly watch: Watch;
   /** A live keeper moves the position within this time. */
@@ -61,6 +61,15 @@ export class Keeper {
       await this.#beginRun(seen, next);
   }
 
+  /** Marks this node's database as adopted, for a later round of any node. False if Raft has refused. Throws errors of Postgres. */
+  async adopt(): Promise<boolean> {
+    const { store, cluster, watch } = this.#options;
+    if (watch.owner === null || !(await cluster.catchUp())) return false;
+    const run = await this.#chooseRun(nextPosition(cluster.record()), watch.latest);
+    if (run !== null) await store.adopt(watch.owner, run);
+    return run !== null;
+  }
+
   /** True if nothing has moved for so long that no keeper is at work, here or in another copy of the cluster. */
   #noteState({ positions }: Observation, next: ClusterPosition | null): boolean {
     const { now, stillMs, watch } = this.#options;
@@ -98,15 +107,23 @@ export class Keeper {
   }
 
   async #beginRun(seen: Observation, newest: ClusterPosition | null): Promise<void> {
-    const { store, cluster, randomId } = this.#options;
+    const { store, cluster } = this.#options;
     // Runs that write nothing would push those out of the record that a database may still have.
     await store.checkWritable();
+    const run = await this.#chooseRun(newest, seen);
+    const next = run !== null && (await cluster.catchUp()) ? nextPosition(cluster.record()) : null;
+    if (next !== null && next.run === run) await this.#advance(seen, next);
+  }
+
+  /** Null if another node has begun a run since `newest`. */
+  async #chooseRun(
+    newest: ClusterPosition | null,
+    seen: Observation | null,
+  ): Promise<string | null> {
+    const { cluster, randomId } = this.#options;
     const run = randomId();
-    const ifNewest = newest?.run ?? null;
-    const seenRun = seen.positions.cluster?.run ?? null;
-    if (!(await cluster.propose({ type: 'archive_begin', run, ifNewest, seen: seenRun }))) return;
-    const next = (await cluster.catchUp()) ? nextPosition(cluster.record()) : null;
-    if (next?.run === run) await this.#advance(seen, next);
+    const known = { ifNewest: newest?.run ?? null, seen: seen?.positions.cluster?.run ?? null };
+    return (await cluster.propose({ type: 'archive_begin', run, ...known })) ? run : null;
   }
 
   async #advance(seen: Observation, next: ClusterPosition): Promise<void> {

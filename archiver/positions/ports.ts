@@ -8,8 +8,14 @@ import type { ArchiveRecord, ClusterPosition, RecordCommand } from './record.ts'
  */
 export type Acceptance = 'adoption' | 'assignment' | 'loss';
 
-/** `rewrite`: the leader must write the whole group again. `adoption`: and delete what the nodes lack. */
-export type RepairKind = 'rewrite' | 'adoption';
+/**
+ * Each does all that the one before it does.
+ *
+ *   rewrite      writes the whole group again, and repeats its erasures
+ *   acceptance   salvages or gives up what the archive has lost
+ *   adoption     deletes what the nodes lack
+ */
+export type RepairKind = 'rewrite' | 'acceptance' | 'adoption';
 
 export interface StoredGroup extends GroupPosition {
   readonly repair: RepairKind | null;
@@ -22,6 +28,8 @@ export interface Positions {
   /** Null until a keeper has moved it. */
   readonly cluster: ClusterPosition | null;
   readonly acceptance: Acceptance | null;
+  /** With an adoption: a run that only the adopting copy of the cluster knows. */
+  readonly adoptedBy: string | null;
   /** By group. */
   readonly groups: readonly StoredGroup[];
   /** Only while `cluster` is null: by group, the newest image that it has or that was given up. */
@@ -54,6 +62,8 @@ export interface PositionStore<Client> {
   read(owner: string): Promise<Positions>;
   /** Creates the tables, and claims them unless another cluster has. */
   claim(owner: string): Promise<void>;
+  /** Makes this database the archive of `owner`, whatever it has. A keeper takes that up. */
+  adopt(owner: string, run: string): Promise<void>;
   /** Throws unless the position can be written. Changes nothing. */
   checkWritable(): Promise<void>;
   /** Also takes up the acceptance of `from`. False if the database has changed since. */
@@ -90,7 +100,7 @@ export interface ArchiveCluster {
   catchUp(): Promise<boolean>;
   /** True if the command has changed the record. Never rejects. */
   propose(command: RecordCommand): Promise<boolean>;
-  /** A fresh report of each other member; null for one that does not answer. */
+  /** A fresh report of each other member that hosts data; null for one that does not answer. */
   askMembers(): readonly Promise<Report | null>[];
   /** Whether an archive has acknowledged a context of this node. Scans them all if none has. */
   hasArchivedContexts(): Promise<boolean>;

@@ -3,7 +3,7 @@ import pg from 'pg';
 import { GROUP_COUNT } from '../../src/base/constants.ts';
 import type { ArchiveErasure } from '../../src/contexts/records/index.ts';
 import { eraseAll, type RenderMessage } from '../erasures.ts';
-import { prepareArchive } from '../migrations.ts';
+import { hasArchive, prepareArchive } from '../migrations.ts';
 import type { ArchiveOptions } from '../options.ts';
 import type { Pools } from '../pool.ts';
 import { isStatementError, isUndefinedName, type Queryable } from '../postgres.ts';
@@ -23,17 +23,18 @@ const { escapeLiteral } = pg;
 /** A node that freezes inside a transaction holds its locks for so long. */
 const IDLE_IN_TRANSACTION = '10s';
 
-const HAS_TABLES = `SELECT WHERE to_regclass('fastpaca_archive') IS NOT NULL`;
 /** For any version of the schema. */
 const CLAIM = `
 SELECT cluster_id AS owner, to_jsonb(a)->>'run' AS run, to_jsonb(a)->'step' AS step FROM fastpaca_archive a`;
 
-const ACCEPTANCE = `CASE WHEN is_adopted THEN 'adoption' WHEN moved_by <> cluster_id THEN 'assignment'
+const FLUSHES = `SELECT n_tup_ins, n_tup_upd FROM pg_stat_all_tables WHERE relid = 'contexts'::regclass`;
+
+const ACCEPTANCE = `CASE WHEN adopted_by IS NOT NULL THEN 'adoption' WHEN moved_by <> cluster_id THEN 'assignment'
   WHEN loss_accepted_at IS DISTINCT FROM loss_handled_at AND loss_accepted_at IS NOT NULL THEN 'loss' END`;
 
 /** One statement, so that all of it is of one moment. The number of an image is a time. */
 const READ = `
-SELECT cluster_id AS owner, run, to_json(step) AS step, ${ACCEPTANCE} AS acceptance,
+SELECT cluster_id AS owner, run, to_json(step) AS step, ${ACCEPTANCE} AS acceptance, adopted_by AS "adoptedBy",
   (SELECT json_agg(json_build_array(term, count, repair) ORDER BY raft_group) FROM fastpaca_positions) AS groups,
   CASE WHEN run IS NULL THEN (
     SELECT json_agg(greatest(image, extract(epoch FROM loss_accepted_at) * 1000, 0) ORDER BY raft_group)
@@ -46,7 +47,7 @@ interface ClaimRow {
   readonly step: number | null;
 }
 
-interface PositionsRow extends ClaimRow, Pick<Positions, 'acceptance'> {
+interface PositionsRow extends ClaimRow, Pick<Positions, 'acceptance' | 'adoptedBy'> {
   readonly groups: readonly (readonly [number, number, RepairKind | null])[] | null;
   readonly images: readonly number[] | null;
 }
@@ -58,18 +59,26 @@ const DURABLE = `CASE WHEN current_setting('synchronous_commit') IN ('off', 'loc
 /** A repair that is due already stays at least as thorough. */
 const MOVE = `
 WITH moved AS (
-  UPDATE fastpaca_archive SET run = $5, step = $6, moved_by = cluster_id, is_adopted = false, loss_handled_at = loss_accepted_at
-  WHERE cluster_id = $1 AND (run, step, ${ACCEPTANCE}) IS NOT DISTINCT FROM ($2::text, $3::int8, $4::text) RETURNING 1
+  UPDATE fastpaca_archive SET run = $5, step = $6, moved_by = cluster_id, adopted_by = NULL, loss_handled_at = loss_accepted_at
+  WHERE cluster_id = $1 AND (run, step, ${ACCEPTANCE}, adopted_by) IS NOT DISTINCT FROM ($2::text, $3::int8, $4::text, $7::text)
+  RETURNING 1
 ), accepted AS (
-  UPDATE fastpaca_positions SET term = 0, count = 0, repair = CASE WHEN 'adoption' IN ($4, repair) THEN 'adoption' ELSE 'rewrite' END
+  UPDATE fastpaca_positions SET term = 0, count = 0, repair = CASE WHEN 'adoption' IN ($4, repair) THEN 'adoption' ELSE 'acceptance' END
   WHERE $4 IS NOT NULL AND EXISTS (SELECT FROM moved)
 )
 SELECT ${DURABLE} FROM moved`;
 
 const TOUCH = `UPDATE fastpaca_archive SET step = step RETURNING ${DURABLE}`;
-const ADOPT = `UPDATE fastpaca_archive SET cluster_id = $1, is_adopted = true RETURNING ${DURABLE}`;
+const ADOPT = `UPDATE fastpaca_archive SET cluster_id = $1, adopted_by = $2 RETURNING ${DURABLE}`;
 
-const NO_ARCHIVE = { owner: null, cluster: null, acceptance: null, groups: [], newestImages: [] };
+const NO_ARCHIVE = {
+  owner: null,
+  cluster: null,
+  acceptance: null,
+  adoptedBy: null,
+  groups: [],
+  newestImages: [],
+};
 
 export interface StoreOptions extends Pick<ArchiveOptions, 'log'> {
   readonly config: Pick<ArchiveOptions['config'], 'migrateOnBoot'>;
@@ -113,9 +122,15 @@ export class PostgresStore implements PositionStore<Queryable> {
   /** Changes nothing, and needs no tables. */
   async readClaim(): Promise<Pick<Positions, 'owner' | 'cluster'>> {
     const { reads } = this.#options.pools;
-    if ((await reads.query(HAS_TABLES)).rows.length === 0) return NO_ARCHIVE;
+    if (!(await hasArchive(reads))) return NO_ARCHIVE;
     const [row] = (await reads.query<ClaimRow>(CLAIM)).rows;
     return row === undefined ? NO_ARCHIVE : { owner: row.owner, cluster: clusterPositionOf(row) };
+  }
+
+  /** Changes whenever a running cluster moves its position. One of an earlier release only flushes. */
+  async readActivity(): Promise<string> {
+    const { cluster } = await this.readClaim();
+    return JSON.stringify(cluster ?? (await this.#options.pools.reads.query(FLUSHES)).rows);
   }
 
   async claim(owner: string): Promise<void> {
@@ -129,19 +144,24 @@ export class PostgresStore implements PositionStore<Queryable> {
     this.#isPrepared = true;
   }
 
-  /** Makes this database the archive of `owner`, whatever it has. The keeper takes that up. */
-  async adopt(owner: string): Promise<void> {
+  async adopt(owner: string, run: string): Promise<void> {
     await this.claim((await this.readClaim()).owner ?? owner);
-    await this.#options.pools.writes.query(ADOPT, [owner]);
+    await this.#options.pools.writes.query(ADOPT, [owner, run]);
   }
 
   async checkWritable(): Promise<void> {
     await this.#options.pools.writes.query(TOUCH);
   }
 
-  async move({ owner, cluster, acceptance }: Positions, to: ClusterPosition): Promise<boolean> {
-    const from = [owner, cluster?.run ?? null, cluster?.step ?? null, acceptance];
-    const moved = await this.#options.pools.writes.query(MOVE, [...from, to.run, to.step]);
+  async move(from: Positions, to: ClusterPosition): Promise<boolean> {
+    const { owner, cluster, acceptance, adoptedBy } = from;
+    const seen = [owner, cluster?.run ?? null, cluster?.step ?? null, acceptance];
+    const moved = await this.#options.pools.writes.query(MOVE, [
+      ...seen,
+      to.run,
+      to.step,
+      adoptedBy,
+    ]);
     return moved.rows.length > 0;
   }
 
@@ -208,6 +228,13 @@ function positionsOf(row: PositionsRow): Positions {
   const groups = (row.groups ?? []).map(([term, count, repair]) => ({ term, count, repair }));
   if (groups.length !== GROUP_COUNT)
     throw new Error(`fastpaca_positions has ${groups.length} rows instead of ${GROUP_COUNT}`);
-  const { owner, acceptance, images } = row;
-  return { owner, cluster: clusterPositionOf(row), acceptance, groups, newestImages: images ?? [] };
+  const { owner, acceptance, adoptedBy, images } = row;
+  return {
+    owner,
+    cluster: clusterPositionOf(row),
+    acceptance,
+    adoptedBy,
+    groups,
+    newestImages: images ?? [],
+  };
 }

@@ -45,7 +45,12 @@ export function judge(found: Positions, expected: Expected): Verdict {
   const { owner, cluster, acceptance } = found;
   if (owner === null) return expected.hasHadArchive ? 'empty' : 'unclaimed';
   if (owner !== expected.owner) return 'foreign';
-  if (acceptance === 'adoption' || acceptance === 'assignment') return 'accepted';
+  if (acceptance === 'adoption') {
+    // A copy of the volumes has the same id, and must not take up the adoption of the original.
+    const isOwn = expected.record?.runs.some(({ id }) => id === found.adoptedBy) === true;
+    return isOwn ? 'accepted' : 'ahead';
+  }
+  if (acceptance === 'assignment') return 'accepted';
   if (cluster !== null && !isOwnPosition(expected.record, cluster)) return 'ahead';
   if (acceptance === 'loss') return 'accepted';
   if (expected.groups.some(({ group, released }) => lacks(found.groups[group], released)))

@@ -6,6 +6,7 @@ import {
   archiveState,
   precedes,
   newestImage,
+  NO_POSITION,
   type GroupPosition,
 } from '../../src/contexts/records/index.ts';
 import type {
@@ -82,6 +83,12 @@ export class Watch {
     return confirmed !== null && !isSamePosition(confirmed, this.#atStart?.position ?? null);
   }
 
+  /** Changes with each confirmation. Null during an upgrade, when there are none. */
+  get confirmedStep(): number | null {
+    const { cluster } = this.#options;
+    return cluster.hasPositions() ? (cluster.record()?.confirmed?.step ?? 0) : null;
+  }
+
   /** Writes from before this time of the cluster have outlasted the grace, if the database has them. */
   get settledBefore(): number {
     const { cluster, graceMs } = this.#options;
@@ -150,10 +157,8 @@ export class Watch {
     const groups = this.#hostedGroups();
     const found = await store.read(this.owner);
     if (found.owner !== this.owner || (found.cluster?.step ?? 0) < step) return false;
-    return groups.every(({ group, acked }) => {
-      const stored = found.groups[group];
-      return stored !== undefined && stored.repair === null && !precedes(stored, acked);
-    });
+    if (found.groups.some(({ repair }) => repair !== null)) return false;
+    return groups.every(({ group, acked }) => !precedes(found.groups[group] ?? NO_POSITION, acked));
   }
 
   /** Earlier releases kept no record, and a detached archive has none. */

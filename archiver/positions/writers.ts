@@ -131,8 +131,8 @@ export class Writers<Client> {
     return ({ groups }) => {
       for (const { writer, position, repair } of before) {
         const stored = groups[writer.group];
-        const isNewRepair = repair === null && stored?.repair !== null;
-        if (stored === undefined || precedes(stored, position) || isNewRepair) writer.revoke();
+        // Another repair: an operator has acted, or the answer to a repair's last commit was lost.
+        if (stored?.repair !== repair || precedes(stored, position)) writer.revoke();
         if (!writer.isLive) this.#opened.delete(writer);
       }
     };

@@ -7,7 +7,7 @@ import {
   type ContextHeader,
   type Rows,
 } from '../../src/contexts/records/index.ts';
-import type { Queryable } from '../images/writer.ts';
+import type { Queryable } from '../postgres.ts';
 
 export interface NamedHeader {
   readonly context: string;

@@ -13,12 +13,13 @@ import {
   type Rows,
 } from '../../src/contexts/records/index.ts';
 import type { ArchiveNode } from '../backlog.ts';
-import { ColdMiss, ColdPages, isStillNeeded } from '../cold-reads.ts';
+import { ColdPages } from '../cold-reads.ts';
 import { eraseAll } from '../erasures.ts';
-import { eraseFormerImages, readImage } from '../images/queries.ts';
+import { eraseFormerImages } from '../images/queries.ts';
 import type { ArchiveOptions } from '../options.ts';
 import type { Queryable } from '../postgres.ts';
 import { writeBatch } from '../writer.ts';
+import { readOwn } from './own-rows.ts';
 import { erasedAmong, readSlice, START } from './slices.ts';
 
 /** A rollback may end in the middle of an erasure. */
@@ -119,26 +120,12 @@ export class ContextRepair {
   }
 
   /** Null if this life of the context has ended, or its image is lost. */
-  async #read<T>(
-    pages: ColdPages,
-    incarnation: number,
-    read: (rows: Rows) => T,
-  ): Promise<T | null> {
-    const { node } = this.#options;
-    const context = this.#context;
-    for (;;) {
+  #read<T>(pages: ColdPages, incarnation: number, read: (rows: Rows) => T): Promise<T | null> {
+    const source = { db: this.#client, node: this.#options.node, context: this.#context, pages };
+    return readOwn(source, (rows) => {
       const header = this.#header();
-      if (!isVisible(header) || incarnationOf(header) !== incarnation) return null;
-      try {
-        return read(pages.over(node.rowsOf(context)));
-      } catch (error) {
-        if (!(error instanceof ColdMiss) || error.need.what !== 'image') throw error;
-        const { need } = error;
-        const part = await readImage(this.#client, need, need);
-        if (part !== null) pages.image.add(need.digest, need.from, part);
-        else if (isStillNeeded(node.rowsOf(context), context, need)) return null;
-      }
-    }
+      return isVisible(header) && incarnationOf(header) === incarnation ? read(rows) : null;
+    });
   }
 
   #header(): ContextHeader | undefined {

@@ -9,7 +9,7 @@ import {
   type ContextHeader,
 } from '../../src/contexts/records/index.ts';
 import type { ArchiveNode } from '../backlog.ts';
-import type { Queryable } from '../images/writer.ts';
+import type { Queryable } from '../postgres.ts';
 import {
   archivedLogs,
   emptyLog,

@@ -1,6 +1,6 @@
 /** Checks many images against their digests. Postgres hashes the pages, so none is sent. */
 import { decodeManifest, type ImageName } from '../images/image.ts';
-import type { Queryable } from '../images/writer.ts';
+import type { Queryable } from '../postgres.ts';
 
 /** Pages that one statement hashes. */
 const HASHED_PAGES = 512;

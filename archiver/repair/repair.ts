@@ -86,7 +86,8 @@ export class Repair {
         yield* new ContextRepair(client, context, this.#options).run();
         yield;
       }
-      if (contexts.length > 0) await settleLosses(client, contexts, node);
+      if (writer.repair !== 'rewrite' && contexts.length > 0)
+        await settleLosses(client, contexts, node);
       if (page.length < PAGE) break;
       from = { after: contexts.at(-1) };
     }

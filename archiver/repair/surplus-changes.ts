@@ -20,13 +20,8 @@ import { WRITES_FACTS } from '../facts/schema.ts';
 import { deleteImage } from '../images/queries.ts';
 import type { Queryable } from '../postgres.ts';
 import { isOtherLife, messageChanges } from './surplus-messages.ts';
-import {
-  readOwn,
-  statement,
-  type Change,
-  type Compared,
-  type SurplusNode,
-} from './surplus-rows.ts';
+import { readOwn } from './own-rows.ts';
+import { statement, type Change, type Compared, type SurplusNode } from './surplus-rows.ts';
 
 export type { SurplusNode };
 

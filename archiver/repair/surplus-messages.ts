@@ -17,7 +17,8 @@ import {
 } from '../../src/contexts/records/index.ts';
 import { joinRow, splitRow, type ArchivedMessage } from '../archived-rows.ts';
 import { BY_INDEX, type Queryable } from '../postgres.ts';
-import { readOwn, statement, type Change, type Compared } from './surplus-rows.ts';
+import { readOwn } from './own-rows.ts';
+import { statement, type Change, type Compared } from './surplus-rows.ts';
 
 const PAGE = 256;
 

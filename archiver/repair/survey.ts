@@ -4,8 +4,9 @@
  */
 import { countOf } from '../../src/base/seq-ranges.ts';
 import { isCold, isVisible, trimmedRanges } from '../../src/contexts/records/index.ts';
-import type { NamedHeader } from './archived-logs.ts';
+import { hasArchive } from '../migrations.ts';
 import type { Queryable } from '../postgres.ts';
+import type { NamedHeader } from './archived-logs.ts';
 import { findLosses } from './losses.ts';
 import { changesFor, compare, summariesOf } from './surplus-changes.ts';
 import type { Surplus, SurplusNode } from './surplus-rows.ts';
@@ -40,8 +41,7 @@ function add(sum: Surplus, more: Partial<Surplus>): void {
 
 /** Null if there is no database, or it has no archive's tables. */
 export async function withTables(db: Queryable | null): Promise<Queryable | null> {
-  const found = await db?.query(`SELECT WHERE to_regclass('fastpaca_archive') IS NOT NULL`);
-  return found?.rows.length === 1 ? db : null;
+  return db !== null && (await hasArchive(db)) ? db : null;
 }
 
 /** For a page of the nodes' contexts. */

@@ -7,5 +7,5 @@ export { stopServing } from './graceful-stop.ts';
 export { writeHighest } from './replicas.ts';
 export { REJOIN_FACT, openStore, syncDirectory } from './store-replacement.ts';
 export { TOPOLOGY_ROW, decodeTopology, readTableCopy, writeTableCopy } from './topology-machine.ts';
-export { foundingTopology, placedOn, type Placement, type Topology, type TopologyNode } from './topology.ts';
+export { foundingTopology, hostsData, placedOn, type Placement, type Topology, type TopologyNode } from './topology.ts';
 export type { CoolingReport } from './peer-status.ts';

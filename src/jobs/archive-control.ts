@@ -5,8 +5,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   FAULTS,
-  isFault,
-  isSamePosition,
   publicText,
   STILL_MS_MAX,
   type Archive,
@@ -112,12 +110,11 @@ export class ArchiveControl {
       throw conflict('The archive is off on this node. Start every node with its variables first.');
     this.#assertUpgraded();
     const { state, verdict, reason } = await this.#report();
-    const { owner } = archive.watch;
-    if (verdict === 'unreachable' || owner === null) throw unavailable(reason ?? 'no quorum');
+    if (verdict === 'unreachable') throw unavailable(reason ?? 'no quorum');
     if (state === 'differs') throw conflict(`This database cannot be adopted: ${FAULTS.differs}.`);
     try {
       if (verdict === 'ahead' || verdict === 'foreign') await assertUnused(archive);
-      await archive.store.adopt(owner);
+      if (!(await archive.keeper.adopt())) throw unavailable('the cluster was busy. Retry');
       await untilTakenUp(archive);
     } catch (error) {
       throw error instanceof ApiError ? error : unavailable(publicText(error));
@@ -150,8 +147,8 @@ export class ArchiveControl {
   async #report(): Promise<NodeReport> {
     const { archive, cluster } = this.#options;
     if (archive === null) {
-      await cluster.catchUp();
-      return { verdict: 'off', position: null, state: this.isUnusable ? 'off' : 'none' };
+      const ifKnown = (await cluster.catchUp()) ? 'none' : 'starting';
+      return { verdict: 'off', position: null, state: this.isUnusable ? 'off' : ifKnown };
     }
     const { watch } = archive;
     const unknown: Report = { verdict: 'unreachable', position: null };
@@ -160,8 +157,7 @@ export class ArchiveControl {
       if (seen === null) return { ...unknown, state: 'starting' };
       const { verdict, positions } = seen;
       const working = watch.mayWrite ? 'ok' : 'starting';
-      const fault = watch.peerFault ?? (isFault(verdict) ? verdict : null);
-      const state = fault ?? (watch.isRepairing ? 'repairing' : working);
+      const state = watch.fault ?? (watch.isRepairing ? 'repairing' : working);
       return { verdict, position: positions.cluster, state };
     } catch (error) {
       return { ...unknown, state: 'unreachable', reason: publicText(error) };
@@ -169,12 +165,11 @@ export class ArchiveControl {
   }
 }
 
-/** A cluster that is running moves its position. */
 async function assertUnused({ store }: Archive): Promise<void> {
-  const first = (await store.readClaim()).cluster;
-  for (let waited = 0; first !== null && waited < STILL_MS_MAX; waited += POLL_MS) {
+  const first = await store.readActivity();
+  for (let waited = 0; waited < STILL_MS_MAX; waited += POLL_MS) {
     await sleep(POLL_MS);
-    if (isSamePosition((await store.readClaim()).cluster, first)) continue;
+    if ((await store.readActivity()) === first) continue;
     throw conflict(
       'Another cluster, or another copy of this one, is using this database. Give this one its own copy, or stop the other one.',
     );

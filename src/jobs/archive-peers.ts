@@ -32,8 +32,12 @@ export class ArchivePeers {
   }
 
   /** By node; null for one that does not answer. */
-  ask(): Map<string, Promise<NodeReport | null>> {
+  ask(isAsked = (_node: string) => true): Map<string, Promise<NodeReport | null>> {
     const askOne = (node: string) => this.#requests.send(node, {}, ANSWER_MS).catch(() => null);
-    return new Map(this.#others().map((node) => [node, askOne(node)]));
+    return new Map(
+      this.#others()
+        .filter(isAsked)
+        .map((node) => [node, askOne(node)]),
+    );
   }
 }

@@ -1,6 +1,6 @@
 /** Connects the archive to this node: its groups, rows and proposals. */
 import { Backlog, openArchive, settleLosses, type Archive, type ArchiveCluster, type ArchiveNode } from '../../archiver/index.ts';
-import type { ClusterNode, NodeParts } from '../cluster/index.ts';
+import { hostsData, type ClusterNode, type NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
 import { decodeHeader, FACTS_FORMAT, isVisible, POSITION_FORMAT } from '../contexts/index.ts';
@@ -48,7 +48,8 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
     record: () => topologyMachine.archiveRecord(),
     catchUp: () => node.catchUp(TOPOLOGY_GROUP),
     propose: (command) => router.propose(TOPOLOGY_GROUP, encodeDocument(command), 'essential').then((reply) => (reply as { ok: boolean }).ok, () => false),
-    askMembers: () => [...peers.ask().values()],
+    // A dead member loses its replicas, and then counts against no majority.
+    askMembers: () => [...peers.ask((name) => view.table !== null && hostsData(view.table, name)).values()],
     hasArchivedContexts: () => hasArchivedContexts(storage, node.groups().filter(node.hosts)),
     now: () => clock.now(),
   };
@@ -64,7 +65,7 @@ async function hasArchivedContexts(storage: Pick<Storage, 'contexts'>, groups: r
     for (let from = {}; ; ) {
       const page = await storage.contexts(group, { ...from, limit: PAGE });
       const headers = page.map(({ header }) => decodeHeader(header) ?? undefined);
-      if (headers.some((header) => isVisible(header) && header.archivedRevision >= 0)) return true;
+      if (headers.some((header) => isVisible(header) && header.archivedRevision >= 0 && header.lost?.isImage !== true)) return true;
       if (page.length < PAGE) break;
       from = { after: page.at(-1)?.context };
     }

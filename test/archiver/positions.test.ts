@@ -130,6 +130,20 @@ test('a copy of the volumes is fenced, even if it starts at once', async () => {
   }
 });
 
+test('an adoption is taken up by the copy that asked, and its repair outlasts lost answers', async () => {
+  for (const seed of seeds(6)) {
+    const original = await ModelCluster.start(seed);
+    const { scheduler, database, volumes } = original;
+    const copy = new ModelCluster(scheduler, { volumes: volumes.snapshot(), database });
+    await original.play(PLAY_MS / 4, () => undefined);
+    original.lostAnswers = 0.15;
+    await original.adopt();
+    await original.play(PLAY_MS / 2, () => undefined);
+    assert.deepEqual(await original.heal(), [], `seed ${seed}`);
+    assert.deepEqual([...original.alarms, ...copy.faults], ['ahead', 'ahead', 'ahead']);
+  }
+});
+
 for (const [fault, mutation] of Object.entries({
   'a missing grace': { graceMs: 0 },
   'a write that skips its proof': { skipsProofs: true },

@@ -77,7 +77,7 @@ test('the position moves only from the one that was read', async (t) => {
   assert.equal(await store.move(beforeAcceptance, { run: 'run', step: 7 }), false);
   assert.equal(await store.move(await store.read('own'), { run: 'run', step: 7 }), true);
   const { acceptance, groups } = await store.read('own');
-  assert.deepEqual([acceptance, groups[0]], [null, { term: 0, count: 0, repair: 'rewrite' }]);
+  assert.deepEqual([acceptance, groups[0]], [null, { term: 0, count: 0, repair: 'acceptance' }]);
 });
 
 test('a commit waits for a synchronous standby, and is cancelled when it is abandoned', async (t) => {

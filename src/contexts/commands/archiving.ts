@@ -9,10 +9,16 @@ import {
   journalWrite,
   laterOf,
   releaseWrite,
-  type ArchiveState,
+  type JournalState,
   type FormerMarks,
 } from '../records/archive-journal.ts';
-import { acknowledged, ACKS_MAX, MarkChanges, markedUpto } from '../records/archive-marks.ts';
+import {
+  acknowledged,
+  ACKS_MAX,
+  KEEP_ALL,
+  MarkChanges,
+  markedUpto,
+} from '../records/archive-marks.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { encodeHeader, incarnationOf, type ContextHeader } from '../records/context-record.ts';
 import { answer, refuse, type Outcome } from '../records/outcome.ts';
@@ -25,8 +31,6 @@ export type ArchiveCommand = Extract<
 
 /** Entries of the journal that one command drops. */
 const DROPPED_MAX = 32;
-/** A rewind lists a context for its flush, whatever it has to trim. */
-const KEEP_ALL = Number.MAX_SAFE_INTEGER;
 
 export function isArchiveCommand(command: Command): command is ArchiveCommand {
   const { type } = command;
@@ -61,7 +65,7 @@ function acknowledge(rows: Rows, stampMs: number, command: CommandOf<'archive_ac
   return outcomeOf(changes, [...writes, archiveStateWrite(next)]);
 }
 
-function dropEntries(rows: Rows, before: number): { state: ArchiveState; writes: Write[] } {
+function dropEntries(rows: Rows, before: number): { state: JournalState; writes: Write[] } {
   const state = { ...archiveState(rows) };
   const writes: Write[] = [];
   while (state.firstKey < state.endKey && state.oldestAt < before && writes.length < DROPPED_MAX) {

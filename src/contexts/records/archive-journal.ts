@@ -88,10 +88,10 @@ const STATE = record({
   /** The time of the oldest entry, if there is one. */
   oldestAt: UINT,
 });
-export interface ArchiveState extends ValueOf<typeof STATE> {}
+export interface JournalState extends ValueOf<typeof STATE> {}
 const STATE_ROW = row(STATE);
 
-const NEVER_ARCHIVED: ArchiveState = {
+const NEVER_ARCHIVED: JournalState = {
   acked: NO_POSITION,
   journaled: NO_POSITION,
   released: NO_POSITION,
@@ -102,11 +102,11 @@ const NEVER_ARCHIVED: ArchiveState = {
 
 type GroupRows = Pick<Rows, 'get'>;
 
-export function archiveState(rows: GroupRows): ArchiveState {
+export function archiveState(rows: GroupRows): JournalState {
   return STATE_ROW.decode(rows.get('archiveState', '', '')) ?? NEVER_ARCHIVED;
 }
 
-export function archiveStateWrite(state: ArchiveState | null): Write {
+export function archiveStateWrite(state: JournalState | null): Write {
   return { table: 'archiveState', context: '', key: '', value: state && STATE_ROW.encode(state) };
 }
 

@@ -19,6 +19,8 @@ import { logRanges } from './window-state.ts';
 
 /** Contexts in one command. */
 export const ACKS_MAX = 1000;
+/** A `tailKeep` that leaves nothing to trim. */
+export const KEEP_ALL = Number.MAX_SAFE_INTEGER;
 /** Restored messages stay this long for the change that needs them; it is repeated if they were trimmed before. */
 export const RESTORED_MS = 60_000;
 /** Messages that one command trims, of all its contexts together; the rest stays listed and goes with a later ack. */

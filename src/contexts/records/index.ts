@@ -7,6 +7,7 @@ export {
   ACKS_MAX,
   hasTrimmable,
   isPending,
+  KEEP_ALL,
   isTrimmed,
   trimmedBy,
   trimmedRanges,

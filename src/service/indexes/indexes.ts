@@ -158,14 +158,6 @@ export class Indexes {
     for await (const { id } of mergeLists(lists, { descending: false })) yield id;
   }
 
-  /** The first ids of a group's lost contexts; none while it has no indexes. `counts` has their number. */
-  async lost(group: number, limit: number): Promise<string[]> {
-    const index = (await this.update([group])).get(group);
-    if (index === undefined || index.counts.lost === 0) return [];
-    const rows = await index.rows.scan({ prefix: QUEUES.lost + timeKey(0), limit });
-    return rows.map(({ key }) => key);
-  }
-
   /** Headers in id order, among them those of all contexts with work for a new leader. */
   readonly withWork = async (group: number, range: { after?: string; limit: number }) => {
     const { storage } = this.#options;

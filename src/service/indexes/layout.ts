@@ -10,7 +10,6 @@
  *   i  time id                 list of contexts with rows on the nodes, by `idleSince`
  *   t  time id                 list by expiry
  *   w  time id                 list of contexts with work for a new leader; the time is 0
- *   l  time id                 list of lost contexts; the time is 0
  *   s  tenant span app         sums of an application's calls in SPAN_DAYS days
  *
  * Every cold context leaves an entry and about four rows of lists, so each byte counts. No erasure
@@ -39,7 +38,7 @@ export const LAYOUT_VERSION = 3;
 export const APP_FIELD = 'app';
 export const SUMMARY_KEY = 'M';
 export const ENTRIES = 'e';
-export const QUEUES = { idle: 'i', expiry: 't', work: 'w', lost: 'l' } as const;
+export const QUEUES = { idle: 'i', expiry: 't', work: 'w' } as const;
 /** Further scopes are the results of `appScope`. No scope begins with another. */
 export const SCOPES = { all: '*', deleted: '!' } as const;
 export const ORDER_BITS = { created_at: 0, updated_at: 1, last_message_at: 2 } as const;
@@ -174,7 +173,6 @@ export function listRows(context: string, entry: Entry | null): Map<string, numb
   for (const queue of ['idle', 'expiry', 'work'] as const) {
     if (entry[queue] >= 0) rows.set(QUEUES[queue] + timeKey(entry[queue]) + context, 0);
   }
-  if (entry.isLost === true) rows.set(QUEUES.lost + timeKey(0) + context, 0);
   if (entry.status === 'copying') return rows;
   const { updatedAt, creationAge, messageAge } = entry;
   const tenant = tenantOf(context);

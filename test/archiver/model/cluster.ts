@@ -21,7 +21,8 @@ export class ModelCluster {
   database: Database;
   /** A node whose statements reach another database. */
   astray: { readonly node: number; readonly database: Database } | null = null;
-  losesAnswers = false;
+  /** The share of the answers of Raft and Postgres that get lost. */
+  lostAnswers = 0;
   /** Faults that a node has reported at any step. */
   readonly alarms = new Set<string>();
   readonly counts = { rollbacks: 0, cold: 0, trimmed: 0 };
@@ -77,7 +78,7 @@ export class ModelCluster {
 
   /** Ends all faults, and returns how the archive still differs from what the clients know. */
   async heal(orElse: () => boolean = () => false): Promise<string[]> {
-    this.losesAnswers = false;
+    this.lostAnswers = 0;
     this.database.isDown = false;
     this.astray = null;
     this.startAll();
@@ -89,12 +90,27 @@ export class ModelCluster {
   /** Now and then a node crashes or starts, a leader changes, or Postgres goes away for a while. */
   shake(): void {
     const { scheduler, database } = this;
-    this.losesAnswers = true;
+    this.lostAnswers = 0.02;
     if (scheduler.chance(0.002)) this.crash(scheduler.pick(NODES));
     if (scheduler.chance(0.0003)) this.crashAll();
     if (scheduler.chance(0.02)) this.#start(scheduler.pick(NODES));
     if (scheduler.chance(0.003)) this.#elect(scheduler.pick(GROUPS));
     if (scheduler.chance(database.isDown ? 0.02 : 0.001)) database.isDown = !database.isDown;
+  }
+
+  /** As an operator does it, who repeats a command that fails. */
+  async adopt(): Promise<void> {
+    for (let isAdopted = false; !isAdopted;) {
+      let isDone = false;
+      void this.#nodes[0]?.keeper
+        .adopt()
+        .then(
+          (result) => (isAdopted = result),
+          () => undefined,
+        )
+        .finally(() => (isDone = true));
+      while (!isDone) await this.#step();
+    }
   }
 
   crash(index: number): void {
@@ -130,7 +146,7 @@ export class ModelCluster {
       skipsProofs: this.#mutation.skipsProofs ?? false,
       others: () => this.#nodes.filter((_, other) => other !== index),
       database: () => (this.astray?.node === index ? this.astray.database : this.database),
-      losesAnswer: () => this.losesAnswers && scheduler.chance(0.02),
+      losesAnswer: () => scheduler.chance(this.lostAnswers),
       imageRows: clients.imageRows,
       onRollback: () => this.counts.rollbacks++,
       onError: (error) => this.#errors.push(error),

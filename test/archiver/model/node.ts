@@ -55,6 +55,7 @@ export class ModelNode {
   /** By group. It may not know yet that another node leads. */
   readonly terms = new Map<number, number>();
   readonly watch: Watch;
+  readonly keeper: Keeper;
   readonly #site: Site;
   readonly #writers: Writers<Tables>;
   readonly #backlog: Backlog;
@@ -74,9 +75,9 @@ export class ModelNode {
     this.#writers = new Writers({ store, cluster, node, watch, onRollback });
     this.#backlog = new Backlog(node);
     const randomId = (): string => `run-${scheduler.below(2 ** 30)}`;
-    const keeper = new Keeper({ store, cluster, watch, stillMs: STILL_MS, now, randomId });
+    this.keeper = new Keeper({ store, cluster, watch, stillMs: STILL_MS, now, randomId });
     const cooling = this.#cooling();
-    void this.#repeat(() => keeper.round());
+    void this.#repeat(() => this.keeper.round());
     void this.#repeat(() => this.#flush());
     void this.#repeat(() => this.#eraseListed());
     void this.#repeat(() => this.#backlog.trim(() => false));

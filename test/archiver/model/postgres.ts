@@ -28,7 +28,14 @@ export interface Tables {
 export class PostgresDown extends Error {}
 
 function emptyTables(): Tables {
-  const positions = { owner: null, cluster: null, acceptance: null, groups: [], newestImages: [] };
+  const positions = {
+    owner: null,
+    cluster: null,
+    acceptance: null,
+    adoptedBy: null,
+    groups: [],
+    newestImages: [],
+  };
   return { positions, messages: new Map(), images: new Map(), purged: new Set() };
 }
 
@@ -90,12 +97,20 @@ export function modelStore(connection: Connection): PositionStore<Tables> {
         if (tables.positions.owner === null)
           tables.positions = { ...tables.positions, owner, groups };
       }),
+    adopt: (owner, adoptedBy) =>
+      write((tables) => {
+        tables.positions = { ...tables.positions, owner, acceptance: 'adoption', adoptedBy };
+      }),
     checkWritable: () => write(() => undefined),
     move: (from, cluster) =>
       write((tables) => {
-        const { owner, cluster: stored } = tables.positions;
-        if (owner !== from.owner || !isSamePosition(stored, from.cluster)) return false;
-        tables.positions = { ...tables.positions, cluster };
+        const { owner, cluster: stored, adoptedBy } = tables.positions;
+        if (owner !== from.owner || adoptedBy !== from.adoptedBy) return false;
+        if (!isSamePosition(stored, from.cluster)) return false;
+        const reset = Array(GROUP_COUNT).fill({ term: 0, count: 0, repair: 'adoption' });
+        const groups = adoptedBy === null ? tables.positions.groups : reset;
+        const takenUp = { acceptance: null, adoptedBy: null };
+        tables.positions = { ...tables.positions, ...takenUp, cluster, groups };
         return true;
       }),
     transact: (proof, work) =>
