@@ -7,6 +7,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { freePort } from './ports.ts';
 import type { NodeProcess } from './processes.ts';
 
+const READY_FOR_QUERY = 'Z\0\0\0\x05';
+
 /** Returns the address of a relay to `target`. It keeps no process alive. */
 async function relay(target: number, join: (from: Socket, to: Socket) => void): Promise<string> {
   const port = await freePort();
@@ -83,6 +85,31 @@ export class Network {
   }
 }
 
+/** Sends a statement, and ends the connection after its answer: PgBouncer would drop it sooner. */
+async function sendLast(to: Socket, statement: Buffer): Promise<void> {
+  if (to.destroyed) return;
+  const closed = new Promise((resolve) => to.on('close', resolve));
+  to.on('data', (bytes: Buffer) => bytes.includes(READY_FOR_QUERY) && to.end()).write(statement);
+  await closed;
+}
+
+/** Finds the messages of one connection that commit something. */
+class Commits {
+  /** Statements of the open transaction; null outside one. */
+  #open: string | null = null;
+
+  /** Returns the statements that these bytes commit, or null. */
+  add(text: string): string | null {
+    const command = /^Q[^]{4}\s*(BEGIN|COMMIT|ROLLBACK)/.exec(text)?.[1];
+    if (command === 'BEGIN') this.#open = '';
+    // Outside a transaction, only a whole statement can run later. It ends with the message Sync.
+    if (this.#open === null) return text.endsWith('S\0\0\0\x04') ? text : null;
+    const statements = this.#open + text;
+    this.#open = command === 'COMMIT' || command === 'ROLLBACK' ? null : statements;
+    return command === 'COMMIT' ? statements : null;
+  }
+}
+
 /** Network between the nodes and Postgres. */
 export class ArchiveRelay {
   /** Of each statement. */
@@ -94,14 +121,13 @@ export class ArchiveRelay {
     return relay(target, (from, to) => {
       forward(to, from, () => 0);
       let queue: Promise<unknown> = Promise.resolve();
+      const commits = new Commits();
       const close = (): void => void queue.then(() => to.end());
       from.on('close', close).on('data', (bytes: Buffer) => {
         const text = bytes.toString('latin1');
-        const deliver = async () =>
-          to.destroyed || new Promise((r) => to.end(bytes).on('close', r));
-        // Only a whole statement can run later. It ends with the message Sync.
-        const isHeld =
-          text.endsWith('S\0\0\0\x04') && [...this.#traps].some((t) => t(text, deliver));
+        const deliver = () => queue.then(() => sendLast(to, bytes));
+        const committed = commits.add(text);
+        const isHeld = committed !== null && [...this.#traps].some((t) => t(committed, deliver));
         if (isHeld) return void from.off('close', close).destroy();
         const due = this.delayMs > 0 ? delay(this.delayMs) : null;
         const holds = [...this.#watches].map((watch) => watch(text));
@@ -127,7 +153,7 @@ export class ArchiveRelay {
     return { hasArrived: () => hasArrived, end };
   }
 
-  /** Holds back the next statement with all these texts. Its node loses the connection. */
+  /** Holds back the next commit of statements with these texts. Its node loses the connection. */
   trap(...texts: string[]): { isHeld(): boolean; deliver(): Promise<unknown> } {
     let held: (() => Promise<unknown>) | undefined;
     const trap = (statement: string, deliver: () => Promise<unknown>): boolean => {

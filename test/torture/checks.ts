@@ -4,7 +4,7 @@ import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { zstdDecompressSync } from 'node:zlib';
 import { storedId } from '../../src/contexts/index.ts';
-import type { Answer } from '../support/processes.ts';
+import { call, type Answer } from '../support/processes.ts';
 import type { Client } from './client.ts';
 import type { Event } from './journal.ts';
 import { textMarksIn, type Marker } from './markers.ts';
@@ -85,13 +85,16 @@ export async function checkRead(
 
 /** Reads the context and checks its watermark. Returns whether its erasures are complete. */
 export async function checkContext(client: Client, chat: Conversation): Promise<boolean> {
+  const since = performance.now();
   const json = await checkRead(client, chat, 'context');
   const { erasing, archived_seq: archived = 0, trimmed_seq: trimmed = 0 } = json;
   if (!erasing) for (const { marker } of chat.erasing.splice(0)) marker.release(chat, false);
   const rows = await client.site.query(COUNTED, storedId(client.tenant, chat.id), archived);
   if (rows === null) return !erasing;
   const marks = `archived to ${archived}, trimmed to ${trimmed}, ${rows.length} rows in Postgres`;
-  const isBehind = Number(trimmed) <= rows.length && archived === rows.length;
+  // A failover may take back what was archived, until its repair, but never what was trimmed.
+  const promised = client.site.database.isWholeSince(since) ? archived : trimmed;
+  const isBehind = Number(trimmed) <= rows.length && Number(promised) <= rows.length;
   assert.ok(isBehind, `watermark ahead of the archive: ${chat.name} is ${marks}`);
   if (rows.length > 0) client.journal.count('watermark');
   return !erasing;
@@ -144,8 +147,26 @@ export async function checkReplicas(client: Client, chat: Conversation): Promise
   }
 }
 
+/** Waits until the job `archive` is well on every node. */
+export async function awaitArchiveJobs({ cluster, nodes, journal }: Site): Promise<void> {
+  let jobs: { name: string; state: string }[] = [];
+  const areWell = async (): Promise<boolean> => {
+    const answer = await call(`${cluster.node(0).url}/v1/cluster/jobs`).catch(() => null);
+    jobs = ((answer?.json['jobs'] ?? []) as typeof jobs).filter(({ name }) => name === 'archive');
+    return jobs.filter(({ state }) => state === 'ok').length === nodes.length;
+  };
+  await journal.until('the job archive to be ok on all nodes', areWell, () => JSON.stringify(jobs));
+  journal.count('job archive is ok');
+}
+
 /** Searches all files of all nodes, and Postgres with its images. The kept markers prove the search. */
-export async function checkStorage({ nodes, markers, journal, query }: Site): Promise<void> {
+export async function checkStorage({
+  nodes,
+  database,
+  markers,
+  journal,
+  query,
+}: Site): Promise<void> {
   const since = performance.now();
   for (const { dir } of nodes) {
     // A file or a whole disk may be deleted meanwhile.
@@ -158,14 +179,16 @@ export async function checkStorage({ nodes, markers, journal, query }: Site): Pr
       }
     }
   }
+  // A failover brings erased text back. The fault calls this check as soon as it is repaired.
+  const mustBeGone = (marker: Marker) => marker.isErased(since) && database.isWholeSince(since);
   for (const { word, marker } of markers.find(JSON.stringify(await query(ALL_TEXTS)))) {
-    assert.ok(!marker.isErased(since), `erased content in Postgres: ${word}`);
+    assert.ok(!mustBeGone(marker), `erased content in Postgres: ${word}`);
     journal.count('kept text in Postgres');
   }
   for (const { text } of (await query(IMAGE_PAGES)) ?? []) {
     const page = zstdDecompressSync(Buffer.from(text, 'base64')).toString('latin1');
     for (const { word, marker } of markers.find(page)) {
-      assert.ok(!marker.isErased(since), `erased content in an image: ${word}`);
+      assert.ok(!mustBeGone(marker), `erased content in an image: ${word}`);
       journal.count(word === marker.text ? 'kept text in an image' : 'kept file in an image');
     }
   }

@@ -5,6 +5,7 @@
 import { storedId } from '../../src/contexts/index.ts';
 import { awaitErasures, checkRead } from './checks.ts';
 import type { Conversation } from './model.ts';
+import { GRACE_MS } from './site.ts';
 import type { Writer } from './writer.ts';
 
 /** Nothing cools before the upgrade, soon after a draft, or during some faults. */
@@ -39,14 +40,18 @@ export async function becomesCold(writer: Writer, chat: Conversation): Promise<b
   return isCold;
 }
 
-/** Appends a message, and runs `write` after a node has read the rows for an image. */
+/**
+ * Appends a message, and runs `write` after a node has read the rows for an image: before the pages
+ * reach Postgres, or within their grace.
+ */
 async function overtakeImage(writer: Writer, chat: Conversation, write: () => Promise<void>) {
   await writer.append(chat, [false]);
-  const pages = writer.site.archive.watch([ADD_PAGES, parameterOf(writer, chat)], { holds: true });
+  const holds = writer.dice.chance(0.5);
+  const pages = writer.site.archive.watch([ADD_PAGES, parameterOf(writer, chat)], { holds });
   if (await rest(writer, chat, pages)) await write();
   pages.end();
   // The next write would end the cooling too, and hide that this one has not.
-  await writer.journal.sleep(2 * POLL_MS);
+  await writer.journal.sleep(GRACE_MS + 5 * POLL_MS);
   await checkRead(writer, chat, 'log');
 }
 
@@ -57,13 +62,13 @@ export function editWhileCooling(writer: Writer, chat: Conversation): Promise<vo
   });
 }
 
-/** The pages, which have the message, reach Postgres after its erasure is complete. */
-export function eraseWhileCooling(writer: Writer, chat: Conversation): Promise<void> {
-  return overtakeImage(writer, chat, async () => {
+/** The pages have the message. The archive's erasure waits for their transaction. */
+export async function eraseWhileCooling(writer: Writer, chat: Conversation): Promise<void> {
+  await overtakeImage(writer, chat, async () => {
     await writer.eraseMessage(chat, chat.state.lastSeq);
-    await awaitErasures(writer, chat);
     writer.journal.count('erasure overtakes an image');
   });
+  await awaitErasures(writer, chat);
 }
 
 export async function eraseInCold(writer: Writer, chat: Conversation): Promise<void> {

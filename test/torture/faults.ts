@@ -5,12 +5,14 @@ import manifest from '../../package.json' with { type: 'json' };
 import { COMMAND_FORMAT } from '../../src/contexts/index.ts';
 import type { Dice } from '../providers/simulation/dice.ts';
 import { call, type NodeProcess } from '../support/processes.ts';
+import { failOver } from './failover.ts';
 import { viewOf, type Site } from './site.ts';
 
 /** Longer than most answers, and shorter than a program's timeout. */
 const GATHER_MS = 1500;
 /** A freeze lasts this many times as long as other faults. Calls may expire meanwhile. */
 const FREEZE_FACTOR = { least: 3, most: 8 };
+const FAILOVERS_IN_A_ROW = 8;
 
 interface Plan extends Site {
   readonly victim: NodeProcess;
@@ -120,33 +122,41 @@ const INJECT = {
     await last();
     archive.delayMs = 0;
   },
-  async 'no-postgres'({ postgres, last }) {
-    await postgres.stop('crash').then(last);
-    await postgres.run();
+  async 'no-postgres'({ database: { primary }, last }) {
+    await primary.stop('crash').then(last);
+    await primary.run();
   },
   /** Connections stay open, and their statements run when it wakes. */
-  async 'frozen-postgres'({ postgres, last }) {
-    postgres.freeze();
+  async 'frozen-postgres'({ database: { primary }, last }) {
+    primary.freeze();
     // Twice as long, so that requests reach their timeout.
     await last().then(last);
-    postgres.wake();
+    primary.wake();
   },
   async 'late-flush'({ archive, journal, last }) {
     const flush = archive.trap('INSERT INTO messages');
     await journal.until('a flush', flush.isHeld).then(last);
     await flush.deliver();
   },
+  failover: failOver,
 } satisfies Record<string, (plan: Plan) => Promise<void>>;
 
 export type Fault = keyof typeof INJECT;
 export const FAULTS = Object.keys(INJECT) as Fault[];
 
-/** Injects the upgrade first, then every other kind once in each turn, in the seed's order. */
+/**
+ * Injects the upgrade first, then every other kind once in each turn, in the seed's order. So no
+ * failover meets a node of the previous release, which has no grace. Before the next turn, it fails
+ * over a few more times if some kind of commit has never been lost.
+ */
 export async function injectFaults(site: Site, kinds: Fault[], dice: Dice, isOver: () => boolean) {
   const { journal, phase } = site;
   let due: Fault[] = kinds.filter((kind) => kind === 'upgrade');
   for (await journal.sleep(3000); !isOver(); await journal.sleep(dice.between(1500, 3500))) {
-    if (due.length === 0) due = kinds.filter((kind) => kind !== 'upgrade');
+    const failovers = journal.faults.get('failover')?.count ?? 0;
+    const needsMore = failovers > 0 && failovers < FAILOVERS_IN_A_ROW && journal.lacksLosses;
+    if (due.length === 0)
+      due = needsMore ? ['failover'] : kinds.filter((kind) => kind !== 'upgrade');
     if (due.length === 0 || journal.isOverdue) continue;
     const [kind, victim, ms] = [dice.pick(due), dice.pick(site.nodes), dice.between(2500, 4500)];
     due = due.filter((other) => other !== kind);

@@ -40,6 +40,7 @@ const CHECKS = [
   ...(['context read', 'log read', 'window read', 'recall', 'file read', 'file gone'] as const),
   ...(['stream equals log', 'stream resumed', 'stream reset', 'watermark', 'listing'] as const),
   ...(['archive equals log', 'replica equals log', 'marker in an answer'] as const),
+  ...(['job archive is ok', 'rollback in a log'] as const),
   ...(['erased marker sought', 'kept text on a disk', 'kept file on a disk'] as const),
   ...(['kept text in Postgres', 'summary covers the rest', 'recalled passages'] as const),
   ...(['cold conversation read', 'kept text in an image', 'kept file in an image'] as const),
@@ -52,8 +53,22 @@ const CHECKS = [
     'chat stays in its context',
   ] as const),
 ];
-const EVENTS = [...OPERATIONS, ...GATEWAY_OPERATIONS, ...CHECKS];
+/** Commits that a failover must have lost, or it has tested little. */
+const LOSSES = [
+  ...(['message lost', 'message lost that was due for a trim', 'edit or removal lost'] as const),
+  ...(['image lost', 'erasure lost', 'purge lost', 'call lost', 'state lost'] as const),
+];
+/** A round need not have these. */
+const FAILOVER_COURSES = [
+  ...(['failover that keeps clients', 'failover that drops clients'] as const),
+  ...(['failover with a killed node', 'failover that lost nothing'] as const),
+  ...(['failover called off'] as const),
+];
+const FAILOVERS = [...FAILOVER_COURSES, ...LOSSES, 'failover repaired' as const];
+const EVENTS = [...OPERATIONS, ...GATEWAY_OPERATIONS, ...FAILOVERS, ...CHECKS];
+const OPTIONAL = new Set<Event>(FAILOVER_COURSES);
 export type Event = (typeof EVENTS)[number];
+export type Loss = (typeof LOSSES)[number];
 
 const noFigures = () => ({ count: 0, append: 0, call: 0, turn: 0, recovery: 0 });
 
@@ -74,7 +89,12 @@ export class Journal {
 
   /** Operations and checks that have not occurred yet. */
   get missing(): Event[] {
-    return [...this.counts.keys()].filter((event) => this.counts.get(event) === 0);
+    return EVENTS.filter((event) => this.counts.get(event) === 0 && !OPTIONAL.has(event));
+  }
+
+  /** The failovers so far have not lost every kind of commit. */
+  get lacksLosses(): boolean {
+    return LOSSES.some((loss) => this.counts.get(loss) === 0);
   }
 
   /** Somebody has waited so long that no fault may begin. */
@@ -117,10 +137,20 @@ export class Journal {
     this.ended.signal.throwIfAborted();
   }
 
-  until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
+  /** `state` is shown after a timeout. */
+  until(
+    what: string,
+    condition: () => boolean | Promise<boolean>,
+    state?: () => string,
+  ): Promise<void> {
     const wait = { since: performance.now() };
     this.#waits.add(wait);
-    const ended = until(what, () => this.sleep(0).then(condition), PATIENCE_MS);
+    const ended = until(
+      what,
+      () => this.sleep(0).then(condition),
+      PATIENCE_MS,
+      state && (async () => state()),
+    );
     return ended.finally(() => this.#waits.delete(wait));
   }
 
@@ -140,6 +170,7 @@ export class Journal {
       [head, '|---|--:|--:|--:|--:|--:|', ...faults].join('\n'),
       [row('Operation', 'Done'), '|---|--:|', ...OPERATIONS.map(counted)].join('\n'),
       [row('Gateway', 'Done'), '|---|--:|', ...GATEWAY_OPERATIONS.map(counted)].join('\n'),
+      [row('Failovers', 'Count'), '|---|--:|', ...FAILOVERS.map(counted)].join('\n'),
       [row('Check', 'Passed'), '|---|--:|', ...CHECKS.map(counted)].join('\n'),
     ].join('\n\n');
   }

@@ -7,6 +7,7 @@ import type { NodeProcess } from '../support/processes.ts';
 import { PREVIOUS_RELEASE, releasedServer } from '../support/released.ts';
 import { createContexts } from '../support/retrying.ts';
 import {
+  awaitArchiveJobs,
   awaitErasures,
   checkArchive,
   checkReplicas,
@@ -19,6 +20,7 @@ import { AppProgram } from './gateway/app-program.ts';
 import { serveUsers } from './gateway/app-workload.ts';
 import { converse, STYLES } from './gateway/chat-workload.ts';
 import { Program } from './gateway/program.ts';
+import { LOST_TIME_STEPS, writeInLostTime } from './lost-time.ts';
 import { passagesIn } from './model.ts';
 import { createSite, type Site } from './site.ts';
 import { USERS, write } from './workload.ts';
@@ -46,8 +48,13 @@ async function read(node: NodeProcess, writer: Writer, dice: Dice): Promise<void
 async function checkFiles(site: Site): Promise<void> {
   await checkStorage(site);
   for (const node of site.nodes) {
-    const [line] = DAMAGE.exec(await node.log()) ?? [];
+    const log = await node.log();
+    const [line] = DAMAGE.exec(log) ?? [];
     assert.ok(line === undefined, `${node.name} has lost or damaged data: ${line}`);
+    if (!log.includes('"type":"archive_rolled_back"')) continue;
+    const hasFailedOver = site.journal.faults.has('failover');
+    assert.ok(hasFailedOver, `false alarm: ${node.name} reports a rollback before any failover`);
+    site.journal.count('rollback in a log');
   }
 }
 
@@ -79,6 +86,12 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
   const writers = TENANTS.flatMap((tenant) =>
     USERS.map((user) => Object.assign(new Writer(site, tenant, newDice()), { user })),
   );
+  const inLostTime = Object.entries(faults.includes('failover') ? LOST_TIME_STEPS : {}).map(
+    ([user, step]) => ({
+      writer: Object.assign(new Writer(site, 'acme', newDice()), { user }),
+      step,
+    }),
+  );
   // All nodes append to these at once, without keys and retries.
   const contended = await createContexts(site.cluster.node(0).url, 'contended', 4);
   const history = new History(contended);
@@ -90,7 +103,7 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
   };
   const end = performance.now() + minutes * 60_000;
   const isDue = (): boolean => {
-    const isOpen = journal.missing.some((event) => !/^(replica|listing)/.test(event));
+    const isOpen = journal.missing.some((event) => !/^(replica|listing|job)/.test(event));
     const isWhole = !isOpen && faults.every((kind) => journal.faults.has(kind));
     return performance.now() > end + (isWhole ? 0 : extraMinutes * 60_000);
   };
@@ -106,6 +119,7 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
   await Promise.all([
     injectFaults(site, faults, newDice(), isDue).then(() => (isOver = true)),
     ...writers.map((writer) => write(writer, () => isOver)),
+    ...inLostTime.map(({ writer, step }) => writeInLostTime(writer, step, () => isOver)),
     ...nodes.map((node) => repeat(250, (dice) => contend(node, dice))),
     ...nodes.map(reader),
     repeat(5000, () => checkFiles(site)),
@@ -117,7 +131,9 @@ async function run(site: Site, { seed, minutes, faults, extraMinutes = 0 }: Roun
   ]);
 
   for (const writer of writers) await compareAtEnd(writer);
+  for (const { writer } of inLostTime) await compareAtEnd(writer);
   await checkFiles(site);
+  await awaitArchiveJobs(site);
   for (const { url } of nodes) await history.check(url);
   const hasReturned = !journal.missing.includes('cold conversation returns');
   assert.ok(hasReturned, 'no conversation has become cold and returned; is the round too short?');

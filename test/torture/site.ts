@@ -1,22 +1,28 @@
-/** Real servers and Postgres, with a relay on every connection and disks that can lose power. */
-import pg from 'pg';
+/**
+ * Real servers, PgBouncer and Postgres, with a relay on every connection of a node, and disks that
+ * can lose power.
+ */
 import { Dice } from '../providers/simulation/dice.ts';
 import { buildFaultyDisk } from '../support/faulty-disk.ts';
-import { PostgresServer } from '../support/postgres.ts';
 import { call, ClusterProcesses, type NodeProcess } from '../support/processes.ts';
 import { ArchiveRelay, Network } from '../support/relays.ts';
+import { Database } from './database.ts';
 import { Assistant } from './gateway/assistant.ts';
 import { Balancer } from './gateway/balancer.ts';
 import { Journal, PATIENCE_MS } from './journal.ts';
+import { TAIL_KEEP } from './losses.ts';
 import { Markers } from './markers.ts';
 import { serveUpstream } from './upstream.ts';
+
+export const GRACE_MS = 3000;
 
 /** Little stays in hot storage and in the logs, so that archive and snapshots are always in use. */
 const SETTINGS = {
   FASTPACA_CLUSTER_SECRET: 'secret-of-the-campaign',
   FASTPACA_ARCHIVER_ENABLED: 'true',
   FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '300',
-  FASTPACA_TAIL_KEEP: '2',
+  FASTPACA_TAIL_KEEP: String(TAIL_KEEP),
+  FASTPACA_COLD_AFTER_MS: '1000',
   FASTPACA_LOG_KEEP_BYTES: '65536',
   DB_POOL_SIZE: '4',
 };
@@ -31,15 +37,14 @@ export async function viewOf({ url }: NodeProcess): Promise<Record<string, unkno
 export async function createSite(count: number, seed: number) {
   const cluster = await ClusterProcesses.create(count, SETTINGS);
   const { nodes, dir } = cluster;
-  const [disk, postgres] = [await buildFaultyDisk(dir), await PostgresServer.start()];
+  const [disk, database] = [await buildFaultyDisk(dir), await Database.start()];
   const [network, archive] = [new Network(), new ArchiveRelay()];
   const journal = new Journal(`${dir}/history.log`);
   const markers = new Markers();
   const assistant = new Assistant(journal, markers, new Dice(seed + 1));
   const upstream = await serveUpstream(journal, assistant, new Dice(seed));
-  const pool = new pg.Pool({ connectionString: postgres.url, max: 2 }).on('error', () => undefined);
   await network.connect(nodes);
-  const host = await archive.connect(postgres.port);
+  const host = await archive.connect(database.pooler.port);
   const DATABASE_URL = `postgres://postgres@${host}/postgres?sslmode=disable`;
   for (const node of nodes) Object.assign(node.env, { DATABASE_URL }, disk.env(node));
   const stopped = new Set<NodeProcess>();
@@ -49,8 +54,8 @@ export async function createSite(count: number, seed: number) {
     stopped.delete(node);
     const model = { FASTPACA_UPSTREAM_URL: upstream.url, FASTPACA_SUMMARY_MODEL: 'stand-in' };
     // The previous release does not know this setting.
-    const cooling = main === undefined && { FASTPACA_COLD_AFTER_MS: '1000' };
-    node.start({ ...model, ...cooling }, main);
+    const grace = main === undefined && { FASTPACA_ARCHIVE_GRACE_MS: String(GRACE_MS) };
+    node.start({ ...model, ...grace }, main);
     void node.exited().then(async () => {
       if (!stopped.has(node)) journal.fail(`${node.name} ended by itself: ${await node.logTail()}`);
     });
@@ -72,28 +77,20 @@ export async function createSite(count: number, seed: number) {
     }
   }
 
-  /** Passes no relay. Returns null while Postgres is down. */
-  async function query(text: string, ...values: unknown[]): Promise<{ text: string }[] | null> {
-    const result = await pool.query<{ text: string }>(text, values).catch((error: unknown) => {
-      // A wrong statement would skip its check for ever. Tables are missing only at the start.
-      if (/^42(?!P01)/.test(Object(error).code)) throw error;
-    });
-    return result?.rows ?? null;
-  }
-
   /** After a violation, logs, data directories and history stay. */
   async function close(): Promise<void> {
     journal.ended.abort();
     await stop(nodes, 'SIGKILL');
-    await Promise.all([network.cut([]), pool.end()]);
+    await network.cut([]);
     upstream.close();
-    await postgres.remove();
+    await database.close();
     if (journal.violation === null) await cluster.stop();
   }
 
+  const query = (text: string, ...values: unknown[]) => database.query(text, values);
   // Calm ends with a fault, and returns when the cluster has recovered from it.
-  const phase = { isCalm: true };
-  const parts = { cluster, nodes, postgres, disk, network, archive, journal, phase };
+  const phase = { isCalm: true, isFailoverNear: false };
+  const parts = { cluster, nodes, database, disk, network, archive, journal, phase };
   const gateway = { assistant, balancer: new Balancer(nodes) };
   return { ...parts, ...gateway, markers, start, stop, recovered, query, close };
 }

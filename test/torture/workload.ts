@@ -77,7 +77,7 @@ async function command(writer: Writer, ...args: string[]): Promise<void> {
 }
 
 /**
- * Backs up while it writes, erases a message, purges and restores. The erasure's statement reaches
+ * Backs up while it writes, erases a message, purges and restores. The erasure's commit reaches
  * Postgres only after that, and the stream returns with its cursor from before the purge.
  */
 async function restore(writer: Writer, chat: Conversation): Promise<void> {
@@ -219,14 +219,16 @@ export async function write(writer: Writer, isOver: () => boolean): Promise<void
 }
 
 /** Checks a conversation for the last time, and purges it, or all of its user's. */
-async function retire(writer: Writer, chat: Conversation, purgesAll: boolean): Promise<void> {
+export async function retire(
+  writer: Writer,
+  chat: Conversation,
+  purgesAll: boolean,
+): Promise<void> {
   const { followers } = writer;
   await Promise.all([followers.get(chat)?.caughtUp(), checkArchive(writer, chat)]);
   await checkSummary(writer, chat);
   await writer.purge(purgesAll ? null : chat);
-  for (const [each, follower] of followers) {
-    if (each.state.status === 'purged' && followers.delete(each)) follower.mode = 'stopped';
-  }
+  writer.forgetPurged();
 }
 
 function pickStep({ dice, user }: Writer, { state }: Conversation) {

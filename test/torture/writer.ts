@@ -144,6 +144,12 @@ export class Writer extends Client {
     this.journal.count(one ? 'purge' : 'erase a user');
   }
 
+  forgetPurged(): void {
+    for (const [chat, follower] of this.followers) {
+      if (chat.state.status === 'purged' && this.followers.delete(chat)) follower.mode = 'stopped';
+    }
+  }
+
   /** Sends an earlier write again. It must get its first answer, and change nothing. */
   async retry(chat: Conversation, { request, version }: KeyedWrite): Promise<void> {
     const { json } = await this.send(request, 200, 201);
