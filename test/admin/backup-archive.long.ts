@@ -313,8 +313,9 @@ test('a released program refuses a backup with archived messages; its own one ne
     RELEASES[4],
   );
   const node = await cluster.add('released');
+  const { FASTPACA_ARCHIVE_GRACE_MS: _unknown, ...env } = node.env;
   const run = (file: string, args: string[]) =>
-    execute(relative(ROOT, join(released, file)), args, { cwd: cluster.dir, env: node.env });
+    execute(relative(ROOT, join(released, file)), args, { cwd: cluster.dir, env });
   assert.match((await run('src/main.ts', ['--restore', folder])).err, /has backup format 2/);
   assert.equal((await run('cli/fastpaca.js', ['backup', 'old', '--url', source.url])).code, 0);
   const trial = await fastpaca(['restore', 'old', '--trial']);

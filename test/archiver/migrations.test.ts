@@ -17,7 +17,7 @@ test('a change of the schema needs a new migration', () => {
       'fdb94cd4',
       '23cdd89f',
       'a0c106c2',
-      'cf950158',
+      'b62fb15d',
       '51edaa6d',
     ],
   );

@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { beforeEach, test } from 'node:test';
 import { joinRow, type ArchivedMessage } from '../../archiver/archived-rows.ts';
-import { writeImages, type Queryable } from '../../archiver/images/writer.ts';
+import { writeImages } from '../../archiver/images/writer.ts';
+import type { Queryable } from '../../archiver/postgres.ts';
 import { readSlice, START } from '../../archiver/repair/slices.ts';
 import { deleteSurplus, deleteUnknown } from '../../archiver/repair/surplus.ts';
 import { writeBatch } from '../../archiver/writer.ts';
