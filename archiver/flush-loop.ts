@@ -33,6 +33,8 @@ const STALE_PROOFS_MAX = 25;
 const REJECTED_MS = 60_000;
 /** Not below the largest batch: see `rejected`. */
 const REJECTED_MAX = 100_000;
+/** Time for a repair or an upgrade between two flushes, each of which scans all groups. */
+const TASKS_MS_MIN = 1000;
 /** Pause before the statistics are tried again, after another session was in the way. */
 const STATISTICS_RETRY_MS = 600_000;
 /** close() lets a flush finish for this long. */
@@ -209,7 +211,7 @@ export class FlushLoop {
   private async fill(): Promise<boolean> {
     const { config, log } = this.options;
     if (this.job.isClosed) return false;
-    const dueAt = performance.now() + config.flushIntervalMs;
+    const dueAt = performance.now() + Math.max(config.flushIntervalMs, TASKS_MS_MIN);
     this.taskFailure = null;
     for (const { name, step } of this.tasks) {
       try {

@@ -44,16 +44,14 @@ export class Keeper {
     const { store, cluster, watch } = this.#options;
     const run = this.#run;
     this.#run = null;
+    if (run !== null && (await this.#continueRun(run))) return;
     const seen = await watch.observe();
     if (seen === null || watch.owner === null) return;
     if (seen.verdict === 'unclaimed') return store.claim(watch.owner);
     if (!cluster.hasPositions()) return;
-    const record = cluster.record();
-    const next = nextPosition(record);
+    const next = nextPosition(cluster.record());
     const isStill = this.#noteState(seen, next);
     const isKeeper = next !== null && next.run === run;
-    const isUnchanged = isSamePosition(seen.positions.cluster, record?.confirmed ?? null);
-    if (isKeeper && isUnchanged && seen.verdict === 'current') return this.#advance(seen, next);
     // The cluster has an archive from its first run on, even if most nodes have it off.
     if (next === null && seen.verdict === 'current') return this.#beginRun(seen, null);
     const isDue = isStill || isKeeper || seen.verdict === 'accepted';
@@ -126,10 +124,28 @@ export class Keeper {
     return (await cluster.propose({ type: 'archive_begin', run, ...known })) ? run : null;
   }
 
-  async #advance(seen: Observation, next: ClusterPosition): Promise<void> {
-    const { store, cluster, watch } = this.#options;
+  /** False if it has written nothing, because the record or the database has changed since the last step. */
+  async #continueRun(run: string): Promise<boolean> {
+    const { cluster, watch } = this.#options;
+    const record = (await cluster.catchUp()) ? cluster.record() : null;
+    const next = nextPosition(record);
+    const seen = watch.latest;
+    if (next?.run !== run || seen?.verdict !== 'current') return false;
+    const isUnchanged = isSamePosition(seen.positions.cluster, record?.confirmed ?? null);
+    return isUnchanged && this.#advance(seen, next);
+  }
+
+  /** False if the database is no longer as it was seen. */
+  async #advance(seen: Observation, next: ClusterPosition): Promise<boolean> {
+    const { store, cluster } = this.#options;
     const at = Math.floor(cluster.now());
-    if (!(await store.move(seen.positions, next))) return;
+    if (!(await store.move(seen.positions, next))) return false;
+    await this.#confirm(next, at);
+    return true;
+  }
+
+  async #confirm(next: ClusterPosition, at: number): Promise<void> {
+    const { cluster, watch } = this.#options;
     const [own, isSeen] = await Promise.all([watch.observe(), this.#majoritySees(next)]);
     if (!isSeen || own?.verdict !== 'current' || !isSamePosition(own.positions.cluster, next))
       return;

@@ -20,6 +20,7 @@ import type { Watch } from './watch.ts';
 
 /** A group that writes nothing drops its journal after this time. */
 const IDLE_JOURNAL_MS = 3_600_000;
+const IDLE_PASS_MS = 60_000;
 
 export interface WritersOptions<Client> extends WriterParts {
   readonly store: Pick<PositionStore<Client>, 'transact' | 'erase'>;
@@ -36,6 +37,7 @@ export class Writers<Client> {
   readonly #opening = new Semaphore(1);
   /** A transaction requires the position of the one before it. */
   readonly #transactions = new Semaphore(1);
+  #idleDroppedBefore = 0;
 
   constructor(options: WritersOptions<Client>) {
     this.#options = options;
@@ -111,6 +113,8 @@ export class Writers<Client> {
   async dropIdleJournals(): Promise<void> {
     const { node, watch } = this.#options;
     const before = watch.settledBefore - IDLE_JOURNAL_MS;
+    if (before < this.#idleDroppedBefore + IDLE_PASS_MS) return;
+    this.#idleDroppedBefore = before;
     const idle = [...this.ready().values()].filter(({ group }) => {
       const { firstKey, endKey, oldestAt } = archiveState(node.groupRows(group));
       return firstKey < endKey && oldestAt < before;

@@ -44,7 +44,7 @@ export type ErrorFields = Readonly<Record<string, string | number | boolean | re
 /** Retry-After of a 503 that lasts until an operator acts. The clients of all releases give up at once above 60. */
 export const PERMANENT_SECONDS = 120;
 
-export const ARCHIVE_UNUSABLE = "This node cannot use the archive: it is off, set up wrongly, or not the one that the cluster has written. A retry does not help. An operator must act; 'fastpaca archive status' names the cause.";
+export const ARCHIVE_UNUSABLE = "This node cannot use the archive: it is off, belongs to another cluster, has gone back, or is set up wrongly. A retry does not help. An operator must act; 'fastpaca archive status' names the cause.";
 
 /** An error for the client. */
 export class ApiError extends Error {

@@ -43,7 +43,7 @@ test('no rollback within the grace loses or revives anything, or needs an operat
     for (const what of ['rollbacks', 'cold', 'trimmed'] as const)
       played[what] += cluster.counts[what];
   }
-  for (const [what, count] of Object.entries(played)) assert.ok(count >= 10, `${count} ${what}`);
+  for (const [what, count] of Object.entries(played)) assert.ok(count >= 5, `${count} ${what}`);
 });
 
 test('a longer rollback is repaired if the nodes have all that it lacks, and reported if not', async () => {

@@ -89,9 +89,6 @@ await writeAfterTheCopy();
 await node.restart('SIGTERM', {
   DATABASE_URL,
   FASTPACA_COLD_AFTER_MS: '0',
-  // The repair runs between flushes, and each flush scans all groups. With a short interval, a busy
-  // machine repairs only one group for each scan.
-  FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '1000',
 });
 
 test('the copy is neither searched nor changed before the loss is accepted', async () => {

@@ -31,7 +31,8 @@ const jobSays = (reason: RegExp) =>
   until(`the job to say ${reason}`, async () => reason.test((await api('/cluster/jobs')).text));
 
 await say('earlier');
-await until('the flush', () => has('messages'));
+const isArchived = async () => (await api('/contexts/earlier')).json['archived_seq'] === 1;
+await until('the flush', isArchived);
 
 test('a node without the archive completes no erasure', async () => {
   const id = await idLedBy(true, 'erased');

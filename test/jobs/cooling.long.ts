@@ -156,8 +156,7 @@ test('nothing leaves after a rollback, until the operator accepts the loss', asy
   await postgres.query(
     `DELETE FROM contexts WHERE id = 'new'; UPDATE fastpaca_positions SET term = 0, count = 0`,
   );
-  // A repair runs between flushes, so a short interval leaves it little time on a busy machine.
-  await node.startReady({ FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: '1000' });
+  await node.startReady();
   await jobSays(/the archive has gone back/);
   assert.deepEqual(await imagesOf('newer'), []);
   await postgres.query(

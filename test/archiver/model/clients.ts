@@ -37,7 +37,7 @@ export class Clients {
     const scheduler = this.#scheduler;
     if (this.#logs.size < OPEN_MAX) return this.#create();
     const ids = [...this.#logs.keys()];
-    const context = scheduler.pick(scheduler.chance(0.7) ? ids.slice(-2) : ids);
+    const context = scheduler.pick(scheduler.chance(0.85) ? ids.slice(-2) : ids);
     const kind = scheduler.random();
     if (kind < 0.04) return this.#purge(context);
     if (!this.#thaw(context, tables)) return;

@@ -91,11 +91,14 @@ export class ModelCluster {
   shake(): void {
     const { scheduler, database } = this;
     this.lostAnswers = 0.02;
+    if (scheduler.chance(0.02)) this.#start(scheduler.pick(NODES));
+    if (database.isDown && scheduler.chance(0.02)) database.isDown = false;
+    // Calm times let writes outlast the grace.
+    if (scheduler.now % (5 * GRACE_MS) > 2 * GRACE_MS) return;
     if (scheduler.chance(0.002)) this.crash(scheduler.pick(NODES));
     if (scheduler.chance(0.0003)) this.crashAll();
-    if (scheduler.chance(0.02)) this.#start(scheduler.pick(NODES));
     if (scheduler.chance(0.003)) this.#elect(scheduler.pick(GROUPS));
-    if (scheduler.chance(database.isDown ? 0.02 : 0.001)) database.isDown = !database.isDown;
+    if (scheduler.chance(0.001)) database.isDown = true;
   }
 
   /** As an operator does it, who repeats a command that fails. */

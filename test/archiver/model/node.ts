@@ -32,7 +32,7 @@ import type { Scheduler } from './scheduler.ts';
 
 export const TICK_MS = 500;
 const STILL_MS = 3000;
-const IDLE_MS = 2500;
+const IDLE_MS = 1000;
 
 /** The surroundings of a node. */
 export interface Site {
