@@ -165,7 +165,7 @@ function aroundLoss(header: ContextHeader | undefined, seq: number, to: number):
 }
 
 export function contextLost(context: string): ApiError {
-  return new ApiError('context_lost', `The archive has lost the conversation ${quotedId(context)}, or the messages of it that this request needs. A retry does not help. Purge it, and then restore it from a backup.`);
+  return new ApiError('context_lost', `The archive has lost the conversation ${quotedId(context)}, or the messages of it that this request needs. A retry does not help. Any other messages of it stay readable. Purge it only to restore it from a backup, or to give those up too.`);
 }
 
 /** Throws ApiError context_lost if an operator has accepted the loss of what a read misses. */

@@ -40,6 +40,8 @@ export class WatchLoop {
   readonly job: Job;
   /** The last round failed for a reason that only an operator can remove. */
   isUnusable = false;
+  /** Why Postgres failed in the last round, such as a standby that only reads; else null. */
+  writeFailure: string | null = null;
   readonly #options: WatchLoopOptions;
   #observedAt = 0;
   /** The confirmed step, and when this node first saw it. */
@@ -60,7 +62,8 @@ export class WatchLoop {
     for (let pauseMs = 0; await this.job.pause(pauseMs);) {
       // Each question of the keeper makes this node observe too.
       const isFresh = performance.now() - this.#observedAt < tickMs;
-      const isDone = (isFresh && watch.mayWrite && !keeper.isKeeping) || (await this.#round());
+      const isIdle = watch.mayWrite && !keeper.isKeeping && this.writeFailure === null;
+      const isDone = (isFresh && isIdle) || (await this.#round());
       const isWaiting = isDone && !watch.mayWrite && watch.fault === null;
       pauseMs = isWaiting ? Math.min(EAGER_MS, tickMs) : tickMs;
       if (!isDone || watch.fault !== null) this.#confirmed = null;
@@ -85,6 +88,7 @@ export class WatchLoop {
     try {
       await keeper.round();
       this.isUnusable = false;
+      this.writeFailure = null;
       return true;
     } catch (error) {
       const isUnusable = error instanceof ArchiveSetupError;
@@ -94,7 +98,8 @@ export class WatchLoop {
       const fields = { type, reason: errorText(error) };
       if (!this.job.isClosed && isNew)
         log.warn(fields, 'position of the archive cannot be checked, nothing leaves the nodes');
-      this.job.failed(publicText(error));
+      this.writeFailure = publicText(error);
+      this.job.failed(this.writeFailure);
       return false;
     }
   }

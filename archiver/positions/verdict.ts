@@ -6,12 +6,12 @@ import { isOwnPosition, type ArchiveRecord } from './record.ts';
 /** `differs`: the other nodes see another database. `off`: this node has none. */
 export type Fault = DatabaseFault | 'differs' | 'off';
 
-const ADOPT = "see 'fastpaca archive status' and 'fastpaca archive adopt'";
+const ADOPT = "run 'fastpaca archive adopt', which first shows what is lost";
 
 /** The cause and the remedy, short enough for the report of a job. */
 export const FAULTS: Record<Fault, string> = {
   behind: `the archive has gone back, and lacks data that has left the nodes. Correct DATABASE_URL, or recover Postgres to a later point. To give the data up, ${ADOPT}`,
-  ahead: `the archive is ahead of the nodes: their volumes are an old copy, or another copy of the cluster uses it. Give a copy its own DATABASE_URL. After restoring a snapshot, ${ADOPT}`,
+  ahead: `the archive is ahead of the nodes: their volumes are an old copy, or another copy of the cluster uses it. Give a copy its own DATABASE_URL. After a restore or a detach, ${ADOPT}`,
   empty: `the database has no archive, but this cluster has had one. Correct DATABASE_URL, or the role's search_path. To begin again here, ${ADOPT}`,
   foreign: `the archive belongs to another cluster. Give each cluster a database or schema of its own. After a restore, ${ADOPT}`,
   differs:

@@ -49,7 +49,7 @@ export function statusLines({ state, message, nodes }: ArchiveStatus): string[] 
   return [`Archive: ${state}. ${sentence}`, ...listed.map((one) => `  ${one.node}: ${one.state}`)];
 }
 
-export function lostLines(lost: readonly Lost[]): string[] {
+export function lostLines(lost: readonly Lost[], { state }: ArchiveStatus): string[] {
   if (lost.length === 0) return ['No conversation is lost.'];
   const tenant: Column<Lost> = { title: 'TENANT', cell: (one) => one.tenant ?? '-' };
   const columns: Column<Lost>[] = [
@@ -59,8 +59,11 @@ export function lostLines(lost: readonly Lost[]): string[] {
     { title: 'OUTCOME', cell: (one) => (one.recoverable ? 'adopt rebuilds it' : 'lost') },
   ];
   const more = lost.length - LOST_SHOWN;
+  const count = counted(lost.length, 'conversation');
   return [
-    `The archive lacks the only copy of ${counted(lost.length, 'conversation')}:`,
+    state === 'off'
+      ? `Without its archive, the cluster loses ${count}:`
+      : `The archive lacks the only copy of ${count}:`,
     table(columns, lost.slice(0, LOST_SHOWN)),
     ...(more > 0 ? [`and ${more} more: 'fastpaca archive status --json' lists all`] : []),
   ];

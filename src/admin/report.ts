@@ -93,7 +93,7 @@ function damage(kept: readonly Kept[], empty: readonly { readonly group: number;
 
 function missing(kept: readonly Kept[]): string[] {
   const doubtful = kept.filter((group) => group.doubt !== null);
-  if (doubtful.length === 0) return ['No write is missing: nothing was acknowledged without this directory.'];
+  if (doubtful.length === 0) return ['No write is missing, unless this directory is a copy: it then lacks the writes since it was made.'];
   const rows = doubtful.map(({ group, kept: { record, unapplied, contexts, newestAt }, doubt }) => {
     const last = unapplied.at(-1) ?? { index: record.appliedIndex, term: record.appliedTerm };
     return [String(group), String(last.index), String(last.term), String(contexts), time(newestAt), doubt ?? ''];

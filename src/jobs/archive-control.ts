@@ -26,10 +26,10 @@ export interface ArchiveStatus {
 /** The worst first. */
 const MESSAGES: Record<ArchiveState, string> = {
   ...FAULTS,
-  unreachable: 'Postgres does not answer',
+  unreachable: 'Postgres does not answer, or takes no writes',
   repairing: 'the nodes are writing again what the archive lacks. Nobody has to act',
   starting: 'a node waits until most nodes have seen its database',
-  ok: 'the archive has all that has left the nodes',
+  ok: 'the nodes write to it',
   none: 'the cluster has no archive',
 };
 const POLL_MS = 100;
@@ -156,6 +156,9 @@ export class ArchiveControl {
       const seen = await watch.observe();
       if (seen === null) return { ...unknown, state: 'starting' };
       const { verdict, positions } = seen;
+      const { writeFailure: reason } = archive.watchLoop;
+      if (watch.fault === null && reason !== null)
+        return { verdict, position: positions.cluster, state: 'unreachable', reason };
       const working = watch.mayWrite ? 'ok' : 'starting';
       const state = watch.fault ?? (watch.isRepairing ? 'repairing' : working);
       return { verdict, position: positions.cluster, state };

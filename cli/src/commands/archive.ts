@@ -50,7 +50,7 @@ async function showStatus(command: Command): Promise<void> {
   const { client } = await authorize(command);
   const status = await settledStatus(client);
   const lost = isComparable(status) ? (await survey(client, 'losses')).lost : null;
-  const lines = [...statusLines(status), ...(lost === null ? [] : lostLines(lost))];
+  const lines = [...statusLines(status), ...(lost === null ? [] : lostLines(lost, status))];
   printResult(command, { ...status, lost }, lines.join('\n'));
   const isWell = ['ok', 'none'].includes(status.state) && lost?.length === 0;
   if (!isWell) process.exitCode = ExitCode.refused;
@@ -70,7 +70,11 @@ async function adoptArchive(command: Command): Promise<void> {
     );
   }
   const found = await survey(client, 'losses', 'surplus');
-  const lines = [...statusLines(status), ...lostLines(found.lost), surplusLine(found.surplus)];
+  const lines = [
+    ...statusLines(status),
+    ...lostLines(found.lost, status),
+    surplusLine(found.surplus),
+  ];
   await ask(command, lines, 'Make this database the archive, for good?');
   await client.request({ method: 'POST', path: `${PATH}/adopt`, repeat: 'guarded' });
   const adopted = await untilRepaired(client);
@@ -87,7 +91,10 @@ async function detachArchive(command: Command): Promise<void> {
     );
   }
   const found = await survey(client, 'losses');
-  const lines = [...lostLines(found.lost), 'Erasures will no longer reach the former database.'];
+  const lines = [
+    ...lostLines(found.lost, status),
+    'Erasures will no longer reach the former database.',
+  ];
   await ask(command, lines, 'Go on without the archive, for good?');
   let cursor: string | undefined;
   do {
@@ -95,7 +102,10 @@ async function detachArchive(command: Command): Promise<void> {
     cursor = (await client.request<{ next_cursor: string | null }>(call)).next_cursor ?? undefined;
   } while (cursor !== undefined);
   const detached = await client.request<ArchiveStatus>({ path: PATH });
-  const text = ['The cluster has no archive any more.', ...nextSteps(found)];
+  const text = [
+    'The cluster has no archive any more. Delete the former database, which erasures do not reach.',
+    ...nextSteps(found),
+  ];
   printResult(command, { ...detached, lost: found.lost }, text.join('\n'));
 }
 
@@ -121,8 +131,18 @@ async function ask(command: Command, lines: readonly string[], question: string)
 }
 
 function nextSteps({ lost }: Survey): string[] {
-  if (lost.every(({ recoverable }) => recoverable)) return [];
-  return ["Purge the lost conversations, or restore them: 'fastpaca archive status' lists them."];
+  const shortened = lost.filter((one) => one.recoverable && one.lost_messages > 0);
+  const lines: string[] = [];
+  if (shortened.length > 0) {
+    const ids = shortened.map(({ id }) => JSON.stringify(id)).join(', ');
+    lines.push(`Rebuilt without some messages, and not listed again: ${ids}.`);
+  }
+  if (lost.some(({ recoverable }) => !recoverable)) {
+    lines.push(
+      "'fastpaca archive status' lists the lost conversations. What is left of them stays readable until you purge them, as a restore requires.",
+    );
+  }
+  return lines;
 }
 
 /** Nodes that have just started watch their archive before they judge it. */
