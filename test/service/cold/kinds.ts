@@ -7,8 +7,9 @@ export const COOLING = { FASTPACA_TAIL_KEEP: '2', FASTPACA_COLD_AFTER_MS: '1000'
 /** All kinds but the one with a draft, and the purged one. */
 export const COLD_KINDS = 8;
 const PATIENCE_MS = 60_000;
-/** The progress of jobs. */
-const VARYING = /"archived_seq":\d+,"trimmed_seq":\d+/g;
+/** The progress of jobs. The preview of `trimmed` begins with the first question that the nodes have. */
+const VARYING =
+  /"archived_seq":\d+,"trimmed_seq":\d+|"first":\{"role":"user","parts":\[\{"type":"text","text":"[ac]"\}\]\}/g;
 const READS = [
   '/contexts?order=updated_at&include=preview',
   '/contexts?order=last_message_at&include=last_message',
