@@ -87,7 +87,7 @@ async function cpuDuring(clusters: readonly Cluster[], work: () => Promise<unkno
   });
 }
 
-/** Postgres is down until the measurement begins. With a short grace, the trims are part of it. */
+/** Postgres is down until the measurement begins. The trims are part of it, after the shortest grace with default ticks. */
 async function startOnBacklog({ root, directory: filled }: Site): Promise<Cluster> {
   const directory = `${filled}-run`;
   copyNodes(filled, directory);
@@ -97,7 +97,7 @@ async function startOnBacklog({ root, directory: filled }: Site): Promise<Cluste
   const env = {
     ...archiveAt(postgres.url),
     FASTPACA_TAIL_KEEP: String(WINDOW_MESSAGES),
-    ...(hasGrace && { [GRACE]: '1000' }),
+    ...(hasGrace && { [GRACE]: '4000' }),
   };
   return { ...(await startNodes({ root, directory, nodes }, env)), postgres };
 }
