@@ -122,34 +122,23 @@ export class Watch {
     return { owner, cluster: { runs: since.map(({ id }) => id), step: confirmed.step } };
   }
 
-  /**
-   * Null if this node does not know the cluster's record now. Throws errors of Postgres. Reading the
-   * state of all groups is most of the work, so without `checksGroups` that is left out while all
-   * positions only advance.
-   */
-  async observe({ checksGroups = false } = {}): Promise<Observation | null> {
+  /** Null if this node does not know the cluster's record now. Throws errors of Postgres. */
+  async observe(): Promise<Observation | null> {
     const { store, cluster } = this.#options;
     const { owner } = this;
     if (owner === null || !(await cluster.catchUp())) return null;
     const number = ++this.#begun;
     const confirmed = cluster.record()?.confirmed ?? null;
     this.#atStart ??= { position: confirmed };
-    const last = this.#latest;
-    const isSteady = !checksGroups && confirmed !== null && last?.verdict === 'current';
-    const groups = isSteady ? [] : this.#hostedGroups();
-    const before = { owner, confirmedStep: confirmed?.step ?? 0, groups };
+    const before = { owner, confirmedStep: confirmed?.step ?? 0, groups: this.#hostedGroups() };
     const readers = this.#listeners.map((listener) => listener.reading?.());
     const positions = await store.read(owner);
     const hasHadArchive = confirmed !== null || (await this.#hadEarlierArchive(positions));
     const judged = () => judge(positions, { ...before, hasHadArchive, record: cluster.record() });
-    if (isSteady && (judged() !== 'current' || hasGoneBack(positions, last.positions)))
-      return this.observe({ checksGroups: true });
     // A keeper may have chosen that position since this node caught up.
     if (judged() === 'ahead' && !(await cluster.catchUp())) return null;
     const observation = { positions, verdict: judged() };
     for (const reader of readers) reader?.(positions);
-    // Another observation has found a fault meanwhile, which this one would hide.
-    if (isSteady && this.#latest?.verdict !== 'current') return this.observe();
     if (number < this.#latestNumber) return observation;
     this.#latestNumber = number;
     this.#latest = observation;
@@ -193,8 +182,4 @@ export class Watch {
         return { group, acked, released, newestImage: hasPosition ? 0 : newestImage(rows) };
       });
   }
-}
-
-function hasGoneBack({ groups }: Positions, earlier: Positions): boolean {
-  return groups.some((stored, group) => precedes(stored, earlier.groups[group] ?? NO_POSITION));
 }

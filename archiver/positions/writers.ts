@@ -146,7 +146,7 @@ export class Writers<Client> {
     const { watch, onRollback } = this.#options;
     const terms = await Promise.all(this.#missing().map((group) => this.#catchUp(group)));
     if (terms.every((term) => term === null)) return;
-    const seen = await watch.observe({ checksGroups: true });
+    const seen = await watch.observe();
     if (seen?.verdict !== 'current') return;
     const rolledBack: GroupWriter[] = [];
     for (const { group, term } of terms.filter((each) => each !== null)) {
