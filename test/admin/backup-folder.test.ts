@@ -14,7 +14,7 @@ function open(manifest: object): Promise<BackupFolder> {
 }
 
 test('a backup of a later format asks for a later version, whatever fields it has', async () => {
-  await assert.rejects(open({ format: 3, parts: [] }), /backup format 3.*run a later version/);
+  await assert.rejects(open({ format: 4, parts: [] }), /backup format 4.*run a later version/);
 });
 
 test('a manifest of a known format without its fields is damaged', async () => {

@@ -113,7 +113,7 @@ describe('restoring a directory', () => {
     for (const group of [1, 2, 4]) assert.match(text, new RegExp(`group ${group} begins empty`));
     assert.match(text, /group 3 lost its entries 3 to 4/);
     assert.match(text, /groups +253 restored, 3 begun empty/);
-    assert.match(text, new RegExp(`SET cluster_id = '${restored.clusterId}' WHERE cluster_id = 'former'`));
+    assert.match(text, /run 'fastpaca archive adopt'/);
     const storage = await Storage.open(directory);
     t.after(() => storage.close());
     for (const group of [1, 2, 4]) {
