@@ -122,9 +122,10 @@ test('an import that ends after its first messages has already exempted their ch
   const proxy = await serve(t, (request, response) => {
     if (hasAppended) return void response.writeHead(403).end();
     const { method, url = '', headers } = request;
-    hasAppended = method === 'POST' && url.endsWith('/messages');
     const passed = request.pipe(httpRequest(node.url + url, { method, headers }));
     passed.on('response', (answer) => {
+      // Not before the answer: the client repeats a request that is slow.
+      hasAppended ||= method === 'POST' && url.endsWith('/messages');
       answer.pipe(response.writeHead(answer.statusCode ?? 502, answer.headers));
     });
   });
