@@ -307,7 +307,7 @@ test('a restore refuses the old database, and fills an empty one, also after a f
   await node.kill('SIGKILL');
 });
 
-test('a released program refuses a backup with archived messages; its own one needs the archive', async () => {
+test('a released program refuses a backup with archived messages; its own one needs the archive', async (t) => {
   const released = checkOutRelease(
     ['src', 'raft', 'archiver', 'console', 'cli', 'sdk'],
     RELEASES[4],
@@ -323,17 +323,15 @@ test('a released program refuses a backup with archived messages; its own one ne
   assert.match(trial.out, /only together with a dump of Postgres.* are not in the backup/s);
 
   const { out } = await restoreCommand(join(cluster.dir, 'old'), node.env);
-  const [owner] = await postgres.query<{ cluster_id: string }>(
-    'SELECT cluster_id FROM fastpaca_archive',
-  );
   assert.match(out, /fastpaca archive adopt/);
+  const copy = await postgres.copy();
+  t.after(() => copy.remove());
   // The statement that earlier releases print.
   const [, restoredId] = /new cluster (\S+)\./.exec(out) ?? [];
-  await postgres.query('UPDATE fastpaca_archive SET cluster_id = $1', [restoredId]);
-  await node.startReady();
+  await copy.query('UPDATE fastpaca_archive SET cluster_id = $1', [restoredId]);
+  await node.startReady({ DATABASE_URL: copy.url });
   assert.deepEqual(await answers(node, quiet), await answers(source, quiet));
   await node.kill('SIGKILL');
-  await postgres.query('UPDATE fastpaca_archive SET cluster_id = $1', [owner?.cluster_id]);
 });
 
 test('a backup says what it lacks if one node sends no archived messages', async () => {
