@@ -156,7 +156,7 @@ export class TieredRows implements Rows {
   }
 }
 
-/** Bounds of a fetch around `seq` that is either all lost or not at all. */
+/** Bounds a fetch around `seq`, so that it does not mix lost messages with readable ones. */
 function aroundLoss(header: ContextHeader | undefined, seq: number, to: number): { first: number; to: number } {
   const lost = header?.lost?.seqs;
   if (lost === undefined) return { first: 1, to };

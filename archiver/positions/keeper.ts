@@ -106,7 +106,7 @@ export class Keeper {
 
   async #beginRun(seen: Observation, newest: ClusterPosition | null): Promise<void> {
     const { store, cluster } = this.#options;
-    // Runs that write nothing would push those out of the record that a database may still have.
+    // The record keeps few runs. Runs begun on a read-only database would push out one that is still needed.
     await store.checkWritable();
     const run = await this.#chooseRun(newest, seen);
     const next = run !== null && (await cluster.catchUp()) ? nextPosition(cluster.record()) : null;

@@ -26,7 +26,7 @@ export interface Observation {
 }
 
 interface WatchListener {
-  /** Called before the positions are read. The result is called with them. */
+  /** Called before the positions are read. Returns a callback that receives them. */
   readonly reading?: () => (positions: Positions) => void;
   /** After each observation. */
   readonly observed?: () => void;
@@ -72,7 +72,7 @@ export class Watch {
   }
 
   /**
-   * A copy of a volume finds its archive current until the original moves it on. So a node writes
+   * A node on a copied volume sees a matching position until the original cluster advances it. So it writes
    * only after its own cluster has confirmed a position since its start.
    */
   get mayWrite(): boolean {

@@ -1,6 +1,6 @@
 /**
  * Compares the nodes with a database, one page of contexts at a time: what is lost, and what an
- * adoption would delete. It only reads, and takes any database, whoever owns it.
+ * adoption would delete. It writes nothing, so it is also safe on another cluster's archive.
  */
 import { countOf } from '../../src/base/seq-ranges.ts';
 import { isCold, isVisible, trimmedRanges } from '../../src/contexts/records/index.ts';
@@ -13,7 +13,7 @@ import type { Surplus, SurplusNode } from './surplus-rows.ts';
 
 export interface LostContext {
   readonly context: string;
-  /** That neither the nodes nor the archive's tables have. */
+  /** Messages that neither the nodes nor the archive's tables have. */
   readonly messages: number;
   /** It works again afterwards, without these messages. */
   readonly isRecoverable: boolean;

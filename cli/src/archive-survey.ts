@@ -13,7 +13,7 @@ export interface Survey {
   readonly surplus: Surplus;
 }
 
-/** --json has all. */
+/** Only the text output is limited; --json lists every conversation. */
 const LOST_SHOWN = 100;
 const LIST = new Intl.ListFormat('en');
 

@@ -61,7 +61,7 @@ export function reported(copy: (folder: string) => Promise<number>) {
   };
 }
 
-/** The backup has a record as finished, and gets one as failed: it is usable, but somebody must act. */
+/** The backup is usable, but an operator must act. So it is recorded as failed, after its record as finished. */
 async function lossError(command: Command, count: number): Promise<CliError> {
   const lack = `lacks ${counted(count, 'lost conversation')}`;
   await record(command, `it ${lack}, and has all others`).catch(() => undefined);

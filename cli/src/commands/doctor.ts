@@ -137,7 +137,7 @@ async function checkUpstream(command: Command, { client }: Session): Promise<voi
   }
 }
 
-/** Of their problems, only a failing archive changes the exit code: it may need an operator. */
+/** Among failing jobs, only the archive changes the exit code, because it may need an operator. */
 function showOtherJobs(command: Command, answer: Jobs): void {
   const jobs = answer.jobs.filter(({ name }) => name !== 'summaries');
   const say = isJson(command) ? note : print;
