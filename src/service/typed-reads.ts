@@ -19,6 +19,7 @@ export interface ContextInfo {
   readonly config_revision: number;
   readonly last_seq: number;
   readonly checksum_key?: string;
+  readonly erasing?: true;
   readonly forked_from?: { readonly seq: number };
   readonly model?: string | null;
   readonly token_budget: number;

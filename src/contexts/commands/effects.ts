@@ -3,12 +3,13 @@
  *
  *   a call's draft expires or is ended   the call gets its record
  *   an erasure or a purge                ends the open calls, whose answers may repeat erased text
- *   an erasure or a purge                deletes the context's marks (answer-marks.ts)
+ *   an erasure or a purge                deletes the marks that may digest erased text (answer-marks.ts)
  *   an erasure of messages               also erases their copies (copies.ts)
  *   costs are deleted                    they move to the ledger (ledger.ts)
  */
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { unmarkWrites } from '../records/answer-marks.ts';
+import { POSITION_FORMAT } from '../records/archive-journal.ts';
 import { hasLeft } from '../records/cold.ts';
 import { removalOf, type CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT } from '../records/context-record.ts';
@@ -44,14 +45,15 @@ function isErasure({ events }: Outcome): boolean {
 }
 
 /**
- * Only the ledger depends on the command's format. Calls, copies and marks exist only once every replica
- * knows them, and then a command that an older format has encoded must reach them too.
+ * Calls, copies and marks exist only once every replica knows them, and then a command that an
+ * older format has encoded must reach them too.
  */
 export function withEffects(tx: Transaction, { command, outcome, format }: Applied): Outcome {
   tx.add(outcome);
   const ownCount = tx.writeCount;
   if (command.type === 'draft_end' || command.type === 'draft_finish') recordEndedCall(tx, command);
-  if (command.type === 'edit' || command.type === 'append') {
+  const isOfMessages = command.type === 'edit' || command.type === 'append';
+  if (isOfMessages) {
     const reply = eraseCopies(tx, { withSummaries: command.type === 'append' });
     if (reply !== null) return answer(reply);
   }
@@ -60,10 +62,18 @@ export function withEffects(tx: Transaction, { command, outcome, format }: Appli
   }
   if (isErasure(outcome)) {
     endOpenCalls(tx, format);
-    tx.add({ writes: unmarkWrites(tx.rows, tx.context) });
+    // A mark digests no message after its answer. Earlier formats delete all marks nevertheless.
+    const fromSeq = isOfMessages && format >= POSITION_FORMAT ? firstErasedSeq(tx) : 0;
+    tx.add({ writes: unmarkWrites(tx.rows, tx.context, fromSeq) });
   }
   // Replicas of earlier releases must get the same writes in the same order, because they compare a hash of them.
   return tx.writeCount === ownCount ? outcome : tx.outcome(outcome.reply);
+}
+
+/** The first message that this edit or append erases. */
+function firstErasedSeq({ stored, rows, context }: Transaction): number {
+  const added = erasuresOf(rows, context).slice(erasuresOf(stored, context).length);
+  return Math.min(...added.map(({ fromSeq }) => fromSeq));
 }
 
 function recordEndedCall(

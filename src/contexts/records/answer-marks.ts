@@ -68,15 +68,19 @@ export function markWrites(rows: Rows, answer: Answer, given: readonly string[])
   ];
 }
 
-/** Deletes all marks of a context. Writes nothing if it has none. */
-export function unmarkWrites(rows: Rows, context: string): Write[] {
-  const kept = Math.min(countOf(rows, context), 1 + RING_ANSWERS);
-  if (kept === 0) return [];
-  const keys = Array.from({ length: kept }, (_, i) => keyOf(i));
+/** Deletes the marks of the answers from `fromSeq` on. Writes nothing if the context has none. */
+export function unmarkWrites(rows: Rows, context: string, fromSeq = 0): Write[] {
+  const length = Math.min(countOf(rows, context), 1 + RING_ANSWERS);
+  if (length === 0) return [];
+  const keys = Array.from({ length }, (_, i) => keyOf(i)).filter((key) => {
+    const answer = MARKED_ROW.decode(rows.get('marked', context, key));
+    return answer === null || answer.seq >= fromSeq;
+  });
   const index = new IndexChange(rows);
   for (const key of keys) index.remove(context, key);
+  if (keys.length === length) keys.unshift(COUNT_KEY);
   return [
-    ...[COUNT_KEY, ...keys].map((key): Write => ({ table: 'marked', context, key, value: null })),
+    ...keys.map((key): Write => ({ table: 'marked', context, key, value: null })),
     ...index.writes(),
   ];
 }

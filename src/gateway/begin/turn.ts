@@ -196,10 +196,12 @@ async function replayOf(
   { conversation }: PlannedTurn,
   { seq, error }: Extract<BeginOutcome, { kind: 'answered' }>,
 ): Promise<Replay> {
-  await conversation.info();
+  const info = await conversation.info();
   let last = await conversation.message(seq);
   // At an application's URL, a side request may have rewound the answer.
-  if (call.destination.kind === 'sought') last ??= await conversation.removedMessage(seq);
+  // A message that is being erased still reads like a rewound one.
+  if (call.destination.kind === 'sought' && info?.erasing !== true)
+    last ??= await conversation.removedMessage(seq);
   if (last === null || receiptOf(last)?.key !== keyOf(call)) throw error;
   return { kind: 'replay', conversation, last };
 }

@@ -181,7 +181,7 @@ const ERASURES: Record<string, Command> = {
 };
 
 for (const [name, command] of Object.entries(ERASURES)) {
-  for (const format of [6, 7]) {
+  for (const format of [6, 7, 8]) {
     test(`${name} in format ${format} deletes all marks of its context, and no others`, () => {
       const rows = new MemoryRows();
       turn(rows, 'other', 'shared');
@@ -195,6 +195,18 @@ for (const [name, command] of Object.entries(ERASURES)) {
     });
   }
 }
+
+test('an erasure keeps the marks of the answers before its first message', () => {
+  const rows = new MemoryRows();
+  for (const mark of 'abc') turn(rows, 'c', mark);
+  run(rows, erase(4));
+  assert.deepEqual(found(rows, ...'abc'), ['c:2']);
+  for (const mark of 'de') turn(rows, 'c', mark);
+  run(rows, erase(9));
+  assert.deepEqual(found(rows, ...'abcde'), ['c:2', 'c:8']);
+  run(rows, { type: 'purge', context: 'c' });
+  assert.deepEqual(markRows(rows), []);
+});
 
 test('after an erasure, the next marked answer is the first', () => {
   const rows = new MemoryRows();

@@ -68,6 +68,26 @@ test('a regeneration rewinds one exchange, and an earlier edit gets a fork', asy
   assert.equal(fork?.forked_from?.id, first?.id);
 });
 
+test('after an erasure, a chat goes on in its own context, not in one with another answer', async () => {
+  const history = await chat('erasure', 1);
+  const question = [...history, user('Q2')];
+  const abandoned = await hold('erasure', question);
+  const kept = await ask('erasure', question, telling('Kept'));
+  await abandoned.end(telling('Abandoned'));
+  await ask('erasure', [...kept, user('Secret')], telling('A3'));
+  const [own] = await contextsOf('erasure');
+  const erasure = await call(`${url}/v1/contexts/${own?.id}/rewind?erase=true`, 'POST', {
+    to_seq: 5,
+  });
+  assert.ok(erasure.status < 300, erasure.text);
+  await ask('erasure', [...kept, user('Q4')], 'A4');
+  const start = ['S', 'Q1', telling('A1'), 'Q2'];
+  assert.deepEqual(await textsIn('erasure'), [
+    [...start, telling('Kept'), 'Q4', 'A4'],
+    [...start, telling('Abandoned')],
+  ]);
+});
+
 test('a fork after a regeneration has each message once, and answers a retry', async () => {
   let history = await ask('gaps', (await chat('gaps', 2)).slice(0, -1), telling('B2'));
   history = await ask('gaps', [...history.slice(0, -2), user('R2')], telling('C2'));

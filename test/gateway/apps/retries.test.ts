@@ -22,5 +22,7 @@ test('a retry replays a rewound answer, but not an erased one', async () => {
 
   const erasure = await call(`${url}/v1/contexts/${before[0]?.id}/messages/4?erase=true`, 'DELETE');
   assert.ok(erasure.status < 300, erasure.text);
-  assert.ok(!(await post('a', { messages }, key)).text.includes(telling('A2')));
+  const late = await post('a', { messages }, key);
+  assert.deepEqual([late.status, late.text.includes(telling('A2'))], [409, false], late.text);
+  assert.equal(model.seen.length, calls);
 });
