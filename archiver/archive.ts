@@ -12,6 +12,7 @@ import { openPools, searchesOver, type Pools } from './pool.ts';
 import { Keeper } from './positions/keeper.ts';
 import { StaleProof, type ArchiveCluster } from './positions/ports.ts';
 import { PostgresStore } from './positions/store.ts';
+import { isUpToDate, type UpToDateParts } from './positions/up-to-date.ts';
 import { FAULTS } from './positions/verdict.ts';
 import { Watch } from './positions/watch.ts';
 import { Writers } from './positions/writers.ts';
@@ -74,7 +75,7 @@ export class Archive {
       ...options,
       pool: searchesOver(pools.reads),
       indexer: provedClient(writers),
-      isUpToDate: () => this.#isUpToDate(),
+      isUpToDate: () => this.#isUpToDate({ store, cluster, node }),
     });
     this.flushes = new FlushLoop(options, {
       pool: pools.writes,
@@ -166,9 +167,9 @@ export class Archive {
     this.#indexCleaner.resumeSoon();
   }
 
-  async #isUpToDate(): Promise<boolean> {
-    const { fault } = this.watch;
+  async #isUpToDate(parts: UpToDateParts): Promise<boolean> {
+    const { fault, owner } = this.watch;
     if (fault !== null) throw new ArchiveSetupError(FAULTS[fault]);
-    return this.watch.isUpToDate();
+    return owner !== null && isUpToDate(owner, parts);
   }
 }

@@ -164,7 +164,7 @@ SELECT FROM (
   SELECT words FROM message_words TABLESAMPLE SYSTEM (least(100, 100.0 * ${SAMPLE_BYTES} / (pg_relation_size('message_words') + 1))) REPEATABLE (0) LIMIT ${SAMPLE_ROWS}
 ) AS sample HAVING avg((words @@ fastpaca_query($1))::int) >= ${COMMON_SHARE}`;
 
-const REPAIRING = 'The archive is being repaired, and may have erased text until then. Try again later.';
+const REPAIRING = 'The archive may have erased text until it is repaired, or until the nodes have checked it. Try again later.';
 const NO_ANSWER = 'The archive (Postgres) did not answer. Try again later.';
 
 export interface SearchHit {

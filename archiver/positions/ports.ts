@@ -90,6 +90,12 @@ export interface Report {
   readonly position: ClusterPosition | null;
 }
 
+/** The newest position of a group that a replica knows Postgres to have committed. */
+export interface AckedGroup {
+  readonly group: number;
+  readonly acked: GroupPosition;
+}
+
 /** The cluster as a whole. */
 export interface ArchiveCluster {
   /** False while members of the previous release write without positions. */
@@ -102,6 +108,8 @@ export interface ArchiveCluster {
   propose(command: RecordCommand): Promise<boolean>;
   /** A fresh report of each other member that hosts data; null for one that does not answer. */
   askMembers(): readonly Promise<Report | null>[];
+  /** The groups of each other member; none for one that does not answer. */
+  askAcked(): readonly Promise<readonly AckedGroup[]>[];
   /** Whether an archive has acknowledged a context of this node. Scans them all if none has. */
   hasArchivedContexts(): Promise<boolean>;
   /** The cluster's time in milliseconds. */

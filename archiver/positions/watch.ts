@@ -1,12 +1,11 @@
 /**
  * This node's view of the archive: compares the positions in its database with those in Raft, and
- * tells from that whether it may write, search, and delete its own copies.
+ * tells from that whether it may write, and delete its own copies.
  */
 import {
   archiveState,
   precedes,
   newestImage,
-  NO_POSITION,
   type GroupPosition,
 } from '../../src/contexts/records/index.ts';
 import type {
@@ -146,21 +145,6 @@ export class Watch {
     return observation;
   }
 
-  /**
-   * Whether the database has all acknowledged writes of this node's groups just now. Until a repair
-   * has ended, it may have erased text. Needs no quorum. Throws errors of Postgres.
-   */
-  async isUpToDate(): Promise<boolean> {
-    const { store, cluster } = this.#options;
-    if (this.owner === null) return false;
-    const step = cluster.record()?.confirmed?.step ?? 0;
-    const groups = this.#hostedGroups();
-    const found = await store.read(this.owner);
-    if (found.owner !== this.owner || (found.cluster?.step ?? 0) < step) return false;
-    if (found.groups.some(({ repair }) => repair !== null)) return false;
-    return groups.every(({ group, acked }) => !precedes(found.groups[group] ?? NO_POSITION, acked));
-  }
-
   /** Earlier releases kept no record, and a detached archive has none. */
   async #hadEarlierArchive({ owner }: Positions): Promise<boolean> {
     if (owner !== null) return false;
@@ -178,8 +162,8 @@ export class Watch {
       .filter(hosts)
       .map((group) => {
         const rows = groupRows(group);
-        const { acked, released } = archiveState(rows);
-        return { group, acked, released, newestImage: hasPosition ? 0 : newestImage(rows) };
+        const { released } = archiveState(rows);
+        return { group, released, newestImage: hasPosition ? 0 : newestImage(rows) };
       });
   }
 }

@@ -1,5 +1,5 @@
 /** Asks the other members what their databases have, and answers their questions. */
-import type { Fault, Report } from '../../archiver/index.ts';
+import type { AckedGroup, Fault, Report } from '../../archiver/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 
 /** Above the time in which a node gives up on its Postgres. */
@@ -14,21 +14,38 @@ export interface NodeReport extends Report {
   readonly reason?: string;
 }
 
+export interface ArchivePeersOptions {
+  readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
+  /** The members without this node. */
+  readonly others: () => readonly string[];
+  readonly acked: () => readonly AckedGroup[];
+}
+
 export class ArchivePeers {
   readonly #requests: PeerRequests<object, NodeReport>;
+  readonly #ackedRequests: PeerRequests<object, { readonly groups: readonly AckedGroup[] }>;
   readonly #others: () => readonly string[];
   #report = async (): Promise<NodeReport> => {
     return { verdict: 'unreachable', position: null, state: 'starting' };
   };
 
-  /** `others`: the members without this node. */
-  constructor(network: Pick<PeerNetwork, 'request' | 'handle'>, others: () => readonly string[]) {
+  constructor({ network, others, acked }: ArchivePeersOptions) {
     this.#requests = new PeerRequests(network, RequestKind.archive, () => this.#report());
+    this.#ackedRequests = new PeerRequests(network, RequestKind.archiveAcked, () => ({
+      groups: acked(),
+    }));
     this.#others = others;
   }
 
   answerWith(report: () => Promise<NodeReport>): void {
     this.#report = report;
+  }
+
+  askAcked(): Promise<readonly AckedGroup[]>[] {
+    return this.#others().map(async (node) => {
+      const answer = await this.#ackedRequests.send(node, {}, ANSWER_MS).catch(() => null);
+      return answer?.groups ?? [];
+    });
   }
 
   /** By node; null for one that does not answer. */

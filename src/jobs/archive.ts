@@ -1,5 +1,5 @@
 /** Connects the archive to this node: its groups, rows and proposals. */
-import { Backlog, openArchive, settleLosses, type Archive, type ArchiveCluster, type ArchiveNode } from '../../archiver/index.ts';
+import { ackedHere, Backlog, openArchive, settleLosses, type Archive, type ArchiveCluster, type ArchiveNode } from '../../archiver/index.ts';
 import { hostsData, type ClusterNode, type NodeParts } from '../cluster/index.ts';
 import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
@@ -42,7 +42,7 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
     trimmed: metrics.archive.trimmed,
     losses: new Losses({ storage, router, indexes, logger, rowsOf: (context) => machine.rowsOf(context), lostMessages: metrics.archive.lostMessages }),
   };
-  const peers = new ArchivePeers(links, () => [...view.members().keys()].filter((name) => name !== identity.name));
+  const peers = new ArchivePeers({ network: links, others: () => [...view.members().keys()].filter((name) => name !== identity.name), acked: () => ackedHere(node) });
   const cluster: ArchiveCluster = {
     hasPositions: () => router.hasFormat(POSITION_FORMAT),
     record: () => topologyMachine.archiveRecord(),
@@ -50,6 +50,7 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
     propose: (command) => router.propose(TOPOLOGY_GROUP, encodeDocument(command), 'essential').then((reply) => (reply as { ok: boolean }).ok, () => false),
     // A dead member loses its replicas, and then counts against no majority.
     askMembers: () => [...peers.ask((name) => view.table !== null && hostsData(view.table, name)).values()],
+    askAcked: () => peers.askAcked(),
     hasArchivedContexts: () => hasArchivedContexts(storage, node.groups().filter(node.hosts)),
     now: () => clock.now(),
   };

@@ -33,6 +33,8 @@ export const RequestKind = {
   archive: 20,
   /** A step of a comparison with the archive, or of its detachment. */
   survey: 21,
+  /** The positions in the archive that a node has acknowledged. */
+  archiveAcked: 22,
 } as const;
 export type RequestKind = (typeof RequestKind)[keyof typeof RequestKind];
 

@@ -33,6 +33,7 @@ export function memoryCluster(now: () => number = Date.now): ArchiveCluster {
       return record !== before;
     },
     askMembers: () => [],
+    askAcked: () => [],
     hasArchivedContexts: async () => false,
     now,
   };

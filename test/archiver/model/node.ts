@@ -183,6 +183,7 @@ export class ModelNode {
           await this.#pause();
           return report;
         }),
+      askAcked: () => [],
       hasArchivedContexts: async () => false,
       now: () => scheduler.now,
     };

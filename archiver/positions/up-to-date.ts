@@ -1,0 +1,43 @@
+/** Whether the database has every acknowledged write. Until it has, it may show erased text. */
+import { GROUP_COUNT } from '../../src/base/constants.ts';
+import { archiveState, NO_POSITION, precedes } from '../../src/contexts/records/index.ts';
+import type { AckedGroup, ArchiveCluster, ArchiveGroups, PositionStore } from './ports.ts';
+
+export interface UpToDateParts {
+  readonly store: Pick<PositionStore<unknown>, 'read'>;
+  readonly cluster: Pick<ArchiveCluster, 'hasPositions' | 'record' | 'askAcked'>;
+  readonly node: Pick<ArchiveGroups, 'groups' | 'hosts' | 'groupRows'>;
+}
+
+/** Needs one replica of each group, and no quorum. Throws errors of Postgres. */
+export async function isUpToDate(owner: string, parts: UpToDateParts): Promise<boolean> {
+  const { store, cluster } = parts;
+  const step = cluster.record()?.confirmed?.step ?? 0;
+  // Members of the previous release know no positions.
+  const groups = cluster.hasPositions() ? await ackedInCluster(parts) : [];
+  if (groups === null) return false;
+  const found = await store.read(owner);
+  if (found.owner !== owner || (found.cluster?.step ?? 0) < step) return false;
+  return groups.every(({ group, acked }) => !precedes(found.groups[group] ?? NO_POSITION, acked));
+}
+
+export function ackedHere({ groups, hosts, groupRows }: UpToDateParts['node']): AckedGroup[] {
+  return groups()
+    .filter(hosts)
+    .map((group) => ({ group, acked: archiveState(groupRows(group)).acked }));
+}
+
+/** Waits for no more members than it needs. Null if no replica of some group answers. */
+async function ackedInCluster({ node, cluster }: UpToDateParts): Promise<AckedGroup[] | null> {
+  const known = ackedHere(node);
+  const isComplete = () => new Set(known.map(({ group }) => group)).size === GROUP_COUNT;
+  if (isComplete()) return known;
+  const completed = Promise.withResolvers<void>();
+  const answers = cluster.askAcked().map(async (answer) => {
+    known.push(...(await answer));
+    if (isComplete()) completed.resolve();
+  });
+  await Promise.race([completed.promise, Promise.all(answers)]);
+  // A later answer may name a write that the database gets only after it is read.
+  return isComplete() ? [...known] : null;
+}
