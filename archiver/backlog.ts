@@ -18,6 +18,8 @@ const PAGE = 500;
 const ROWS_PER_TURN = 64;
 /** Compactions in one slice; the rest follow in later ones. */
 const COMPACTIONS_MAX = 1000;
+/** Reading more cuts costs more than a scan of the compactions. */
+const CUTS_READ_MAX = 8;
 
 /** The node, as far as the archive needs it. */
 export interface ArchiveNode extends ArchiveGroups {
@@ -238,12 +240,25 @@ export class Backlog {
   }
 
   private async compactions(context: string, header: ContextHeader): Promise<CompactionRecord[]> {
-    // Every compaction starts a new stable prefix, so most contexts need no lookup.
-    if (header.window.stableSinceVersion <= header.archivedVersion) return [];
+    if (!mayHaveCompacted(this.node.rowsOf(context), context, header)) return [];
     const range = { gte: header.archivedVersion + 1, lt: header.version + 1, limit: COMPACTIONS_MAX };
     const rows = await this.node.storage.rows(this.node.groupOf(context), 'compaction', context, range);
     return rows.map(({ value }) => decoded(decodeCompaction(value), 'a compaction row'));
   }
+}
+
+/** False if the context has certainly no compaction that the archive lacks. That saves a scan. */
+function mayHaveCompacted(rows: Rows, context: string, header: ContextHeader): boolean {
+  // Every compaction starts a new stable prefix, and leaves a cut.
+  if (header.window.stableSinceVersion <= header.archivedVersion) return false;
+  if (isCold(header)) return true;
+  const cuts = new Cuts(rows, context);
+  for (let number = cuts.count; number > cuts.count - CUTS_READ_MAX; number--) {
+    const cut = cuts.at(number);
+    if (cut === null || cut.version <= header.archivedVersion) return false;
+    if (cut.kind === 'compact') return true;
+  }
+  return true;
 }
 
 /** Reads messages of one context up to a number and a size. */

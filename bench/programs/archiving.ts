@@ -112,6 +112,12 @@ async function drain({ urls, postgres }: Cluster, ids: readonly string[]): Promi
     };
     await until(`${id} to be archived and trimmed`, isTrimmed, DRAINED_MS);
   }
+  // The words for the search follow the flushes, and are much of Postgres' work.
+  const isIndexed = async (): Promise<boolean> => {
+    const [row] = await postgres.query('SELECT count(*)::int FROM message_words');
+    return row?.['count'] === (ids.length + 1) * MESSAGES || delay(4 * POLL_MS, false);
+  };
+  await until('all messages to be indexed', isIndexed, DRAINED_MS);
 }
 
 async function measureBacklog(): Promise<Cpu[][]> {
