@@ -246,6 +246,18 @@ describe('a slice', () => {
     assert.equal((await slice(id)).state.status, 'tombstoned');
   });
 
+  for (const later of [1, 20]) {
+    it(`holds a compaction that ${later} edits follow`, async () => {
+      const id = `compacted-before-${later}`;
+      await node.store.put(id, {});
+      await append(id, 2);
+      await node.store.compact(id, Buffer.from('{"replacement":[{"role":"user","parts":[]}]}'));
+      await append(id, later);
+      for (let seq = 3; seq < 3 + later; seq++) await node.store.removeMessage(id, { seq, id: '' }, { ifVersion: -1, erase: false });
+      assert.deepEqual((await slice(id)).compactions.map(({ version }) => version), [3]);
+    });
+  }
+
   it('holds the calls of an earlier release, and a late one that comes during a flush', async (t) => {
     const [id, before] = ['called', mesh.topology];
     t.after(() => void (mesh.topology = before));
