@@ -69,7 +69,9 @@ export class Archive {
       owner: () => watch.owner,
       // One that is behind or ahead still has the cluster's own rows.
       isRefused: () => ![null, 'behind', 'ahead'].includes(watch.fault),
-      withoutErased: (context, messages) => withoutErased(node, context, messages),
+      // A node without the group reads only for `restore_messages`, which leaves out erased content itself.
+      withoutErased: (context, messages) =>
+        node.hosts(node.groupOf(context)) ? withoutErased(node, context, messages) : messages,
     });
     this.search = new ArchiveSearch({
       ...options,

@@ -5,7 +5,7 @@ import { groupOf } from '../../src/base/constants.ts';
 import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { call, until } from '../support/processes.ts';
 
-const { cluster, postgres } = await startArchivedCluster(4, {});
+const { cluster, postgres } = await startArchivedCluster(4, { FASTPACA_TAIL_KEEP: '1' });
 const group = groupOf('chat');
 const api = (path: string, method = 'GET', body?: object) =>
   call(`${cluster.node(0).url}/v1${path}`, method, body);
@@ -41,4 +41,18 @@ test('no node finds erased text while the repair of a group waits', async () => 
     for (const { text } of answers) assert.doesNotMatch(text, /"snippet"/);
     return answers.every(({ status }) => status === 200);
   });
+});
+
+test('every node edits a message that only the archive has', async () => {
+  const create = { policy: { strategy: 'last_n', config: { limit: 1, pin: false } } };
+  const messages = ['a', 'b', 'c', 'd', 'e', 'f'].map((content) => ({ role: 'user', content }));
+  await api('/contexts/trimmed/messages', 'POST', { create, messages });
+  await until('the trim', async () => (await api('/contexts/trimmed')).json['trimmed_seq'] === 5);
+  for (const [i, { url }] of cluster.nodes.entries()) {
+    const message = { role: 'user', content: 'edited' };
+    const { status, text } = await call(`${url}/v1/contexts/trimmed/messages/${i + 1}`, 'PUT', {
+      message,
+    });
+    assert.equal(status, 200, text);
+  }
 });

@@ -118,6 +118,7 @@ async function awaitRepair(site: Site, had: Tables): Promise<void> {
     // A conversation whose image was lost has stayed on the nodes. It needs no new one.
     const losses = lossesOf(had, await tablesOf(database.primary));
     open = losses.filter(([loss]) => loss !== 'image lost').map(([, what]) => what);
+    if (open.length > 0) journal.note(`Postgres still lacks ${open.join(', ')}`);
     return open.length === 0;
   };
   await journal.until('the repair of a failover', isRepaired, () => `Postgres lacks ${open}`);

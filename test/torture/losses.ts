@@ -66,13 +66,21 @@ function* contextLosses(old: Context, now: Context): Generator<Difference> {
   if (now.isPurged) return;
   if (now.version < old.version) yield ['state lost', `version ${old.version}`];
   yield* messageLosses(old, now);
-  for (const call of old.calls) if (!now.calls.includes(call)) yield ['call lost', `call ${call}`];
+  for (const call of mayBeCleared(old, now) ? [] : old.calls) {
+    if (!now.calls.includes(call)) yield ['call lost', `call ${call}`];
+  }
   for (const image of old.images) {
     if (!now.images.includes(image)) yield ['image lost', `image ${image}`];
   }
   for (const image of now.images) {
     if (image <= old.erasedImage) yield ['erasure lost', `the erasure of image ${image}`];
   }
+}
+
+/** A purge that keeps the id erases all messages, and deletes their calls. */
+function mayBeCleared(old: Context, now: Context): boolean {
+  const erased = new Set(now.messages.filter(({ isErased }) => isErased).map(({ seq }) => seq));
+  return old.messages.every(({ seq }) => erased.has(seq));
 }
 
 function* messageLosses(old: Context, now: Context): Generator<Difference> {
