@@ -114,7 +114,8 @@ export class Writers<Client> {
     const { node, watch } = this.#options;
     const before = watch.settledBefore - IDLE_JOURNAL_MS;
     if (before < this.#idleDroppedBefore + IDLE_PASS_MS) return;
-    this.#idleDroppedBefore = before;
+    // After a start, the writers open later than the first tick.
+    if (!this.isIncomplete) this.#idleDroppedBefore = before;
     const idle = [...this.ready().values()].filter(({ group }) => {
       const { firstKey, endKey, oldestAt } = archiveState(node.groupRows(group));
       return firstKey < endKey && oldestAt < before;
