@@ -2,7 +2,7 @@
 import { firstMatch } from 'diagnostics/search-text.ts';
 import { html } from 'htm/preact';
 import type { ComponentChildren } from 'preact';
-import { composed } from '../src/base/parts/message-texts.ts';
+import { composed } from '../src/messages/message-texts.ts';
 
 export function marked(given: string, phrases: readonly string[]): ComponentChildren {
   const text = composed(given);

@@ -14,7 +14,7 @@ import { compare, readBack } from './replay-check.ts';
 import { ReplayClient } from './replay-client.ts';
 import {  readConversations } from './replay-file.ts';
 import type { Conversation } from './replay-file.ts';
-import { CONTEXT_ID_BYTES_MAX } from '../src/base/constants.ts';
+import { CONTEXT_ID_BYTES_MAX } from '../src/base/context-id.ts';
 import { messageOf } from '../src/base/errors.ts';
 import { inTurns } from '../src/base/in-turns.ts';
 

@@ -1,7 +1,7 @@
 /** Facts of a message: whether it is a copy, and its tool calls and results. */
 import { textOf } from '../../src/base/codec.ts';
 import { asObject, listIn, parseOr, type JsonObject } from '../../src/base/json.ts';
-import { isFailedResult } from '../../src/base/parts/tool-errors.ts';
+import { isFailedResult } from '../../src/messages/tool-errors.ts';
 import {
   classifyPart,
   isUiTool,
@@ -9,7 +9,7 @@ import {
   pairType,
   PartRole,
   toolNameOf,
-} from '../../src/base/parts/tool-parts.ts';
+} from '../../src/messages/tool-parts.ts';
 import { TimeSlices } from '../../src/base/time-slices.ts';
 import {
   COPY_MARK,

@@ -1,5 +1,5 @@
 /** Stores images, and deletes those that are outdated. */
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import type { ArchiveOptions } from '../options.ts';
 import type { Written } from '../positions/group-writer.ts';
 import type { Queryable } from '../postgres.ts';

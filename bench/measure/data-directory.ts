@@ -4,7 +4,7 @@ import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import type { Write } from '../../src/contexts/index.ts';
 import { Indexes } from '../../src/service/index.ts';
 import { TABLES } from '../../src/storage/disk-format.ts';

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { inTurns } from '../../src/base/in-turns.ts';
 import { PostgresServer } from '../../test/support/postgres.ts';
 import { call, until } from '../../test/support/processes.ts';

@@ -10,7 +10,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { isDeepStrictEqual } from 'node:util';
-import { dialectOf } from '../../src/base/dialects.ts';
+import { dialectOf } from '../../src/messages/dialects.ts';
 import type { JsonObject } from '../../src/base/json.ts';
 import { call, ClusterProcesses } from '../../test/support/processes.ts';
 import { operand, optional, toggle } from '../flags.ts';

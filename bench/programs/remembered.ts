@@ -7,7 +7,7 @@ import { readConversations } from '../../scripts/replay-file.ts';
 import { createClient, type Client, type Settings } from '../../sdk/src/index.ts';
 import { counted } from '../../src/base/amounts.ts';
 import { messageOf } from '../../src/base/errors.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
 import { ClusterProcesses } from '../../test/support/processes.ts';
 import { atLeast, flag, operand, optional, whole, type Values } from '../flags.ts';
 import { checked, refuse, startProgram } from '../program.ts';

@@ -1,6 +1,6 @@
 /** The identifiers and numbers of a conversation, each with a question that asks for it. */
-import { readableText } from '../../src/base/parts/message-texts.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
+import { readableText } from '../../src/messages/message-texts.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
 import { isReasoning } from '../../src/contexts/index.ts';
 
 export interface Said {

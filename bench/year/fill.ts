@@ -1,10 +1,10 @@
 /** Writes a year of one-call conversations into a data directory, which is faster than the API. */
 import { hash } from 'node:crypto';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { DAY_MS } from '../../src/base/time.ts';
 import * as contexts from '../../src/contexts/index.ts';
 import type { ContextHeader, Rows, Write } from '../../src/contexts/index.ts';
-import { packedCallsWrites } from '../../src/contexts/records/packed-calls.ts';
+import { packedCallsWrites } from '../../src/contexts/records/calls/packed-calls.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { append, MemoryRows, put, user } from '../../test/support/contexts-fixture.ts';
 import { awaitCompactions, writeRows } from '../measure/data-directory.ts';

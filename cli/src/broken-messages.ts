@@ -1,8 +1,8 @@
 /** Finds messages that providers refuse or models misread, and removes those that say nothing of their own. */
-import { CallPairs } from '../../src/base/parts/call-pairs.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
-import { partType } from '../../src/base/parts/part-types.ts';
-import { classifyPart, NO_ID, toolNameOf } from '../../src/base/parts/tool-parts.ts';
+import { CallPairs } from '../../src/messages/call-pairs.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
+import { partType } from '../../src/messages/part-types.ts';
+import { classifyPart, NO_ID, toolNameOf } from '../../src/messages/tool-parts.ts';
 import { PartRole } from '../../src/contexts/index.ts';
 import { isEmptyText } from '../../src/providers/index.ts';
 import { collect } from '../../sdk/src/adapters/history.ts';

@@ -1,7 +1,7 @@
 /** Whole conversations in the formats of other tools. Windows, which fit a budget, come from the server. */
-import { CallPairs } from '../../src/base/parts/call-pairs.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
-import { classifyPart, PartRole, plainCall } from '../../src/base/parts/tool-parts.ts';
+import { CallPairs } from '../../src/messages/call-pairs.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
+import { classifyPart, PartRole, plainCall } from '../../src/messages/tool-parts.ts';
 import { UNANSWERED } from '../../src/providers/index.ts';
 import { isFromLangChain, toStored } from '../../sdk/src/adapters/langchain/langchain-messages.ts';
 import type { Message } from '../../sdk/src/index.ts';

@@ -1,8 +1,8 @@
 /** Messages as people read them: text, and tool calls beside their results, whatever format they are stored in. */
-import { CallPairs } from '../../src/base/parts/call-pairs.ts';
-import { asTyped } from '../../src/base/parts/native-parts.ts';
-import { ROLES } from '../../src/base/roles.ts';
-import { classifyPart, INPUT_FIELDS, isChatResult, NO_ID, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
+import { CallPairs } from '../../src/messages/call-pairs.ts';
+import { asTyped } from '../../src/messages/native-parts.ts';
+import { ROLES } from '../../src/messages/roles.ts';
+import { classifyPart, INPUT_FIELDS, isChatResult, NO_ID, PartRole, roleOfType, toolNameOf } from '../../src/messages/tool-parts.ts';
 import { itemsOfMessage } from '../../src/providers/index.ts';
 import { recalledSeqs } from '../../sdk/src/client/recalled.ts';
 import { seqsText } from './diagnostics/recalled.ts';

@@ -1,6 +1,6 @@
 /** Finds the answer that each reported model call has led to, or the place where it failed. Has no IO. */
 import type { Costs, Message } from '../../sdk/src/client/types.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
 
 type Call = Costs['calls'][number];
 

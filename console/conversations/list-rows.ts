@@ -2,8 +2,8 @@
 import type { ContextEntry, Message } from 'client/types.ts';
 import { html } from 'htm/preact';
 import { counted } from '../../src/base/amounts.ts';
-import { withoutPreambles } from '../../src/base/parts/preambles.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
+import { withoutPreambles } from '../../src/messages/preambles.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
 import { call, contextPath } from '../api.ts';
 import { failureText } from '../costs/bill.ts';
 import { linkTo, METADATA } from '../route.ts';

@@ -1,8 +1,8 @@
 /** The messages of one conversation: pages that were shown, and every change since. */
 import type { Frame, Message } from 'client/types.ts';
 import { signal } from '@preact/signals';
-import { CallPairs } from '../../src/base/parts/call-pairs.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
+import { CallPairs } from '../../src/messages/call-pairs.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
 import { client, explain } from '../api.ts';
 import { blocksOf, textOfChunk, type Block, type CallBlock, type ResultBlock } from './message-parts.ts';
 

@@ -1,13 +1,13 @@
 /**
  * Reads messages for display, in the layouts of OpenAI, Anthropic, the AI SDK, LangChain and others. It is lenient: what it does not
- * know is shown as data. src/base/parts/tool-parts.ts says which parts are calls and results.
+ * know is shown as data. src/messages/tool-parts.ts says which parts are calls and results.
  */
 import { isObject, type JsonObject as Fields } from '../../src/base/json.ts';
-import { isStartNote, parseExactly, textsOf } from '../../src/base/parts/message-texts.ts';
-import { asTyped } from '../../src/base/parts/native-parts.ts';
-import { FILE_BLOCK, isPydanticFile, isPydanticPart } from '../../src/base/parts/part-types.ts';
-import { isFailedResult } from '../../src/base/parts/tool-errors.ts';
-import { classifyPart, INPUT_FIELDS, NESTING, OUTPUT_FIELDS, pairType, PartRole, roleOfType, toolNameOf } from '../../src/base/parts/tool-parts.ts';
+import { isStartNote, parseExactly, textsOf } from '../../src/messages/message-texts.ts';
+import { asTyped } from '../../src/messages/native-parts.ts';
+import { FILE_BLOCK, isPydanticFile, isPydanticPart } from '../../src/messages/part-types.ts';
+import { isFailedResult } from '../../src/messages/tool-errors.ts';
+import { classifyPart, INPUT_FIELDS, NESTING, OUTPUT_FIELDS, pairType, PartRole, roleOfType, toolNameOf } from '../../src/messages/tool-parts.ts';
 
 export interface FileBlock {
   readonly type: 'file';

@@ -5,7 +5,7 @@ import { ANSWER_MESSAGES_MAX, leftOutText, ownRequestOf, requestText, sizeText }
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { counted } from '../../src/base/amounts.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
 import { Attachment } from './attachment.ts';
 import { Copy } from '../copy.ts';
 import { blocksOf, type Block, type CallBlock, type ResultBlock } from './message-parts.ts';

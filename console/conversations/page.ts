@@ -3,7 +3,7 @@ import type { ContextInfo, Message } from 'client/types.ts';
 import { loadCompactions, type Compaction } from 'diagnostics/compactions.ts';
 import { html } from 'htm/preact';
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { speakerNamed } from '../../src/base/roles.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
 import { parseLocalTime } from '../../src/base/time.ts';
 import { callsByAnswer, failuresBySeq } from './answer-calls.ts';
 import { call, client, contextPath, explain } from '../api.ts';

@@ -1,5 +1,5 @@
 /** The beginning of a message in one line, for lists and quotes. */
-import { textsOf } from '../../src/base/parts/message-texts.ts';
+import { textsOf } from '../../src/messages/message-texts.ts';
 import { blocksOf, type Block } from './message-parts.ts';
 
 const LENGTH_MAX = 300;

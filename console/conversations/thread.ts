@@ -5,7 +5,7 @@
 import type { Context } from 'client/context.ts';
 import type { Message } from 'client/types.ts';
 import { asObject, isObject, listIn, type JsonObject } from '../../src/base/json.ts';
-import { ROLES } from '../../src/base/roles.ts';
+import { ROLES } from '../../src/messages/roles.ts';
 import { blobOf } from '../api.ts';
 import { packedIn, partsOfRequest, type FileBlock } from './message-parts.ts';
 

@@ -1,7 +1,7 @@
 /** Tokens that the calls and results of each tool take in windows. Has no IO. */
 import type { WindowMessage } from 'client/types.ts';
-import { CallPairs } from '../../src/base/parts/call-pairs.ts';
-import { toolNameOf } from '../../src/base/parts/tool-parts.ts';
+import { CallPairs } from '../../src/messages/call-pairs.ts';
+import { toolNameOf } from '../../src/messages/tool-parts.ts';
 import { blocksOf, type Block } from '../conversations/message-parts.ts';
 
 /** Name of results whose call is not in the window, and that name no tool themselves. */

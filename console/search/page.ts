@@ -6,7 +6,7 @@ import { timeOf } from 'diagnostics/why-text.ts';
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { counted } from '../../src/base/amounts.ts';
-import { hasPhrase, phrasesIn } from '../../src/base/phrases.ts';
+import { hasPhrase, phrasesIn } from '../../src/messages/phrases.ts';
 import { access, covers } from '../access.ts';
 import { client } from '../api.ts';
 import { AppPicker } from '../accounts/pickers.ts';

@@ -4,7 +4,7 @@ import type { HeldMessages } from 'diagnostics/held-messages.ts';
 import { isImported } from 'diagnostics/imported.ts';
 import { requestText, sizeText } from 'diagnostics/own-requests.ts';
 import { html } from 'htm/preact';
-import { textWith } from '../../src/base/phrases.ts';
+import { textWith } from '../../src/messages/phrases.ts';
 import { previewOf } from '../conversations/previews.ts';
 import { linkTo } from '../route.ts';
 import type { Html } from '../ui.ts';

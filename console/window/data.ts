@@ -3,8 +3,8 @@ import { FastpacaError } from 'client/errors.ts';
 import type { ContextInfo, GeminiWindow, Message, Provider, ProviderWindow, ResponsesWindow, Window, WindowMessage } from 'client/types.ts';
 import { RequestReader, type HeldMessages } from 'diagnostics/held-messages.ts';
 import { loadNextAnswer, type NextAnswer } from 'diagnostics/own-requests.ts';
-import { keepSpelling as reviver } from '../../src/base/parts/message-texts.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
+import { keepSpelling as reviver } from '../../src/messages/message-texts.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
 import { call, client, contextPath } from '../api.ts';
 import { calibrated, type Explanation, type Range, type Unsent } from './rows.ts';
 

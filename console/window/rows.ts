@@ -2,7 +2,7 @@
 import type { components } from 'client/api.ts';
 import { recalledSeqs } from 'client/recalled.ts';
 import type { Message, ProviderWindow, Window, WindowMessage } from 'client/types.ts';
-import { speakerNamed } from '../../src/base/roles.ts';
+import { speakerNamed } from '../../src/messages/roles.ts';
 import { partsOfRequest } from '../conversations/message-parts.ts';
 import { previewOf } from '../conversations/previews.ts';
 import { resultNames } from '../costs/tools.ts';

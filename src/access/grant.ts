@@ -1,6 +1,6 @@
 /** Grants: the holder of a credential, its rights, and the contexts that they apply to. */
 import { invalid } from '../base/validation.ts';
-import { CONTEXT_ID_BYTES_MAX } from '../base/constants.ts';
+import { CONTEXT_ID_BYTES_MAX } from '../base/context-id.ts';
 import { coversPattern, hasInnerStar, hasRight, PATTERNS_MAX, STAR_RULE } from '../base/rights.ts';
 import type { Right } from '../base/rights.ts';
 

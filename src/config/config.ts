@@ -2,7 +2,7 @@
  * Configuration: environment variables, parsed once, validated against each other and frozen. Unknown FASTPACA_ variables stop
  * the start, so that a misspelt one is noticed. Constants of the stored data are in constants.ts.
  */
-import { BODY_BYTES_DEFAULT } from '../base/message-limits.ts';
+import { BODY_BYTES_DEFAULT } from '../messages/message-limits.ts';
 import { ArchiveSetupError, parseDatabase, postgresVariables, type ArchiveOptions } from '../../archiver/index.ts';
 import { remoteProblem } from '../base/local-paths.ts';
 import { KNOWN_MODELS, tokenizerOf } from '../ingest/index.ts';

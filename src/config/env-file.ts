@@ -2,7 +2,7 @@
  * Parser of environment files. It accepts what Node, Docker, systemd and shells agree on, and
  * reports the rest by line. `util.parseEnv` and dotenv skip such lines without a word.
  */
-import { decodeText } from '../base/text-files.ts';
+import { decodeText } from './text-files.ts';
 
 export interface Assignment {
   readonly line: number;

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { messageOf, StartError } from '../base/errors.ts';
 import { isObject } from '../base/json.ts';
-import { decodeText } from '../base/text-files.ts';
+import { decodeText } from './text-files.ts';
 import { parseTime } from '../base/time.ts';
 
 /** Dollars for a million tokens. A tier applies to calls with more than `start` input tokens. */

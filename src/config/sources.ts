@@ -4,7 +4,7 @@
  */
 import { readFile, stat } from 'node:fs/promises';
 import { messageOf } from '../base/errors.ts';
-import { decodeText } from '../base/text-files.ts';
+import { decodeText } from './text-files.ts';
 
 /** Interval at which files are examined. */
 export const RELOAD_MS = 1000;

@@ -3,7 +3,7 @@ import { MODEL_ANSWERS_MS } from '../base/constants.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { JsonObject } from '../base/json.ts';
-import { Pacer } from '../base/pacer.ts';
+import { Pacer } from './pacer.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { within } from '../base/pause.ts';
 import { contextNotFound } from '../service/index.ts';

@@ -1,6 +1,6 @@
 /** The parts that all calls of the gateway share. */
 import { ApiError } from '../base/errors.ts';
-import type { Pacer } from '../base/pacer.ts';
+import type { Pacer } from './pacer.ts';
 import type { LruCache } from '../base/lru-cache.ts';
 import type { CallParts, Upstream } from '../models/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';

@@ -3,7 +3,7 @@
  * src/contexts/records/attachments.ts), so that the rest of the program handles short texts.
  */
 import { hash } from 'node:crypto';
-import { ATTACHMENT_CHARS_MIN } from '../base/message-limits.ts';
+import { ATTACHMENT_CHARS_MIN } from '../messages/message-limits.ts';
 import { SIGNS, stringEnd } from '../base/json.ts';
 import { ATTACHMENT_BYTES_MAX, findReferences, INLINE_BYTES, referenceText, mediaTypeOf } from '../contexts/index.ts';
 

@@ -1,5 +1,5 @@
 /** The body of POST /v1/contexts/:id/fork. */
-import { checkContextId, CONTEXT_ID_BYTES_MAX } from '../base/constants.ts';
+import { checkContextId, CONTEXT_ID_BYTES_MAX } from '../base/context-id.ts';
 import { checkMetadata } from './settings.ts';
 import { closed } from '../base/validation.ts';
 import { parseFields } from './scanner.ts';

@@ -4,7 +4,7 @@
  */
 export { linksIn } from './attachments.ts';
 export type { LinkedAttachments } from './attachments.ts';
-export { CHAT_MESSAGE_FIELDS } from '../base/parts/chat-messages.ts';
+export { CHAT_MESSAGE_FIELDS } from '../messages/chat-messages.ts';
 export { CLAIM_BODY, CLAIM_PATTERN, decodeClaimToken, encodeClaimToken, parseClaim } from './claim-requests.ts';
 export type { ClaimRequest } from './claim-requests.ts';
 export { FORK_BODY, parseFork } from './fork.ts';

@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
 import { BODY_AT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
 import { ApiError, stopping } from '../base/errors.ts';
-import { ATTACHMENT_CHARS_MIN } from '../base/message-limits.ts';
+import { ATTACHMENT_CHARS_MIN } from '../messages/message-limits.ts';
 import { detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
 import { decodeClaimToken } from './claim-requests.ts';
 import { Encodings, estimate, type SharedTable } from './tokenizer/estimate.ts';

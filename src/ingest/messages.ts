@@ -2,15 +2,15 @@
  * Validates the body of an append, a rewind, an edit or a compact. One scan finds the byte spans to store, JSON.parse gives the values to
  * check, and the stored text is what the client sent. Replicas can apply everything that passes.
  */
-import { CALLS_MAX, exceeds, ID_BYTES_MAX, isMessageId, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../base/message-limits.ts';
-import { unknownMember } from '../base/parts/native-parts.ts';
-import { STORED_ROLES } from '../base/roles.ts';
-import { partType } from '../base/parts/part-types.ts';
-import { classifyPart } from '../base/parts/tool-parts.ts';
+import { CALLS_MAX, exceeds, ID_BYTES_MAX, isMessageId, MESSAGES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../messages/message-limits.ts';
+import { unknownMember } from '../messages/native-parts.ts';
+import { STORED_ROLES } from '../messages/roles.ts';
+import { partType } from '../messages/part-types.ts';
+import { classifyPart } from '../messages/tool-parts.ts';
 import { PartRole, RoleKind, type OriginalTimes, type PartInfo, type NewMessage } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { assertChatMessage, CHAT_MESSAGE_FIELDS, chatParts } from '../base/parts/chat-messages.ts';
-import { inApiSpelling } from '../base/parts/gemini-spelling.ts';
+import { assertChatMessage, CHAT_MESSAGE_FIELDS, chatParts } from '../messages/chat-messages.ts';
+import { inApiSpelling } from '../messages/gemini-spelling.ts';
 import { givenTime, originalTimes } from './given-time.ts';
 import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';

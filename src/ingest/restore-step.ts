@@ -1,5 +1,5 @@
 /** The body of POST /v1/cluster/restore. Apply checks the stored rows in it. */
-import { checkContextId, CONTEXT_ID_BYTES_MAX } from '../base/constants.ts';
+import { checkContextId, CONTEXT_ID_BYTES_MAX } from '../base/context-id.ts';
 import { isTenantName, TENANT_NAMES } from '../base/tenant-names.ts';
 import {
   RESTORE_ROWS_MAX,

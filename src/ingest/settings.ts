@@ -1,7 +1,7 @@
 /** Settings of a context: the bodies of PUT and PATCH metadata, and how a change merges with the settings in force. */
-import { METADATA_BYTES_MAX } from '../base/message-limits.ts';
+import { METADATA_BYTES_MAX } from '../messages/message-limits.ts';
 import { DEFAULT_CONFIG, DEFAULT_POLICY, DEFAULT_SKIP_KINDS, NO_BUDGET, POLICY_LIMIT_MAX, SKIP_KINDS_MAX, type ContextConfig, type Policy, type Strategy } from '../contexts/index.ts';
-import { DIALECTS } from '../base/dialects.ts';
+import { DIALECTS } from '../messages/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Right } from '../base/rights.ts';
 import { escapeReferences } from './attachments.ts';

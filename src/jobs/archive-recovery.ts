@@ -16,7 +16,8 @@ import {
   type SurplusNode,
 } from '../../archiver/index.ts';
 import { decoded } from '../base/codec.ts';
-import { GROUP_COUNT, groupOf } from '../base/constants.ts';
+import { GROUP_COUNT } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
 import { decodeHeader } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';

@@ -1,7 +1,8 @@
 /** Connects the archive to this node: its groups, rows and proposals. */
 import { ackedHere, Backlog, openArchive, settleLosses, type Archive, type ArchiveCluster, type ArchiveNode } from '../../archiver/index.ts';
 import { hostsData, type ClusterNode, type NodeParts } from '../cluster/index.ts';
-import { groupOf, TOPOLOGY_GROUP } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
+import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
 import { decodeHeader, FACTS_FORMAT, isVisible, POSITION_FORMAT } from '../contexts/index.ts';
 import { policyText, Prices, renderMessage, type Indexes } from '../service/index.ts';

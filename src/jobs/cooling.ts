@@ -1,5 +1,5 @@
 /**
- * Makes idle contexts cold, in the groups that this node leads (src/contexts/records/cold.ts). Each
+ * Makes idle contexts cold, in the groups that this node leads (src/contexts/records/archive/cold.ts). Each
  * command checks its phase. The images that wait for the grace are only in memory: a new leader
  * makes them again, and takes up whatever else this one has left.
  */
@@ -14,7 +14,7 @@ import {
   type NewImage,
   type StoredImage,
 } from '../../archiver/index.ts';
-import { groupOf } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 import { inTurns } from '../base/in-turns.ts';
 import { Job, type JobLog } from '../base/job.ts';
 import type { ClusterNode } from '../cluster/index.ts';

@@ -1,5 +1,5 @@
 /** Finds the contexts that may become cold. */
-import { groupOf } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 import { idleSince } from '../contexts/index.ts';
 import type { Indexes } from '../service/index.ts';
 import type { Storage } from '../storage/index.ts';

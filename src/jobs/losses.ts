@@ -1,7 +1,7 @@
 /** Writes the losses that an operator has accepted to the Raft state: marks them, or salvages the context. */
 import { randomUUID } from 'node:crypto';
 import type { ImageKey, LossKeeper } from '../../archiver/index.ts';
-import { groupOf } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 import { TimeSlices } from '../base/time-slices.ts';
 import {
   encodeCommand,

@@ -3,8 +3,8 @@
  * rendered window, as text: all else keeps its bytes. The rules are in docs/prompt-caches.md.
  */
 import { hash } from 'node:crypto';
-import { RECALLED_OPENING } from '../base/parts/quoted-text.ts';
-import { speakerNamed } from '../base/roles.ts';
+import { RECALLED_OPENING } from '../messages/quoted-text.ts';
+import { speakerNamed } from '../messages/roles.ts';
 import { elementTexts, memberText, withMembers } from './json.ts';
 import type { Provider } from './provider-formats.ts';
 

@@ -1,8 +1,8 @@
 /**
- * Reads the fields of Chat Completions that a part keeps (src/base/parts/chat-messages.ts), and
+ * Reads the fields of Chat Completions that a part keeps (src/messages/chat-messages.ts), and
  * OpenRouter's `reasoning_details` in their other places.
  */
-import { CHAT_FIELDS } from '../base/parts/part-types.ts';
+import { CHAT_FIELDS } from '../messages/part-types.ts';
 import { memberTexts, objectOf, objectsOf, partOf, quote, stringOf } from './json.ts';
 import { memberText, type JsonObject, type StoredPart } from './json.ts';
 

@@ -2,7 +2,7 @@
  * Reads text, media and reasoning from stored parts in the layouts of OpenAI, Anthropic, the AI SDK and others. Calls and
  * results are in tools.ts. A part of unknown type, or of unknown shape for its type, is shown as its JSON text.
  */
-import { CHAT_FIELDS } from '../base/parts/part-types.ts';
+import { CHAT_FIELDS } from '../messages/part-types.ts';
 import { isReasoning, mediaTypeOf } from '../contexts/index.ts';
 import { claudeSeal, detailsOf, hasChatFields } from './chat-fields.ts';
 import { isBlank } from './conversation.ts';

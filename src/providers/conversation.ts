@@ -4,9 +4,9 @@
  * a format returns instead of a translation if it has the provider's own layout.
  */
 
-import { NOTES } from '../base/parts/notes.ts';
+import { NOTES } from '../messages/notes.ts';
 import type { MessageRow } from '../contexts/index.ts';
-import type { Dialect } from '../base/dialects.ts';
+import type { Dialect } from '../messages/dialects.ts';
 import type { FileLimits } from './file-limits.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import type { SpeltMessage } from './spelling/outline.ts';

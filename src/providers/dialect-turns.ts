@@ -2,7 +2,7 @@
  * Applies the traits of a dialect to the turns of a window, before a format renders them. A turn
  * changes only by those before it and by neighbours of its role, so the prefix stays stable.
  */
-import { NOTES } from '../base/parts/notes.ts';
+import { NOTES } from '../messages/notes.ts';
 import { hash } from 'node:crypto';
 import { fileText } from './content.ts';
 import {
@@ -24,7 +24,7 @@ import type {
   Sent,
   Turn,
 } from './conversation.ts';
-import type { Dialect } from '../base/dialects.ts';
+import type { Dialect } from '../messages/dialects.ts';
 import { toolName } from './ids.ts';
 import { objectText, partOf, stringOf } from './json.ts';
 import { sentSignature } from './native.ts';

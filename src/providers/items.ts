@@ -2,8 +2,8 @@
  * Items of OpenAI's Responses and Conversations APIs, to stored messages and back. An item that came as one returns as it was; parts
  * in other layouts become messages, function calls and their outputs.
  */
-import { speakerNamed } from '../base/roles.ts';
-import { classifyPart, roleOfType } from '../base/parts/tool-parts.ts';
+import { speakerNamed } from '../messages/roles.ts';
+import { classifyPart, roleOfType } from '../messages/tool-parts.ts';
 import { PartRole } from '../contexts/index.ts';
 import { mediaNote } from './conversation.ts';
 import type { Content, Output } from './conversation.ts';

@@ -2,7 +2,7 @@
  * Translates parts of Gemini and Bedrock Converse into layouts that the other readers know, and
  * finds Gemini's thought signatures. A translated part keeps the stored one in `native`.
  */
-import { asTyped } from '../base/parts/native-parts.ts';
+import { asTyped } from '../messages/native-parts.ts';
 import {
   quote,
   elementTexts,

@@ -2,7 +2,7 @@
  * Follows which parts of a window still stand together as they were stored. OpenAI refuses reasoning without the item that it led
  * to, and that item's id without the reasoning. A cut, a removal or skip_parts can separate the two.
  */
-import type { Speaker } from '../base/roles.ts';
+import type { Speaker } from '../messages/roles.ts';
 import {
   isReasoning,
   marksOf,

@@ -7,7 +7,7 @@ import { TurnBuilder, type WindowElement } from './turns.ts';
 import { Sent } from './conversation.ts';
 import type { Origin, ProviderFormat, Rendering, Turn } from './conversation.ts';
 import { inDialect } from './dialect-turns.ts';
-import { NO_DIALECT, type Dialect } from '../base/dialects.ts';
+import { NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { omissionsOf, type Omission } from './omissions.ts';
 import { openai } from './formats/openai.ts';
 import { openaiResponses } from './formats/openai-responses.ts';

@@ -1,8 +1,8 @@
 /**
  * Translates parts of Pydantic AI into layouts that the other readers know. Source: pydantic_ai/messages.py of pydantic-ai 2.82.
  */
-import { isPydanticFile, isPydanticPart, pydanticText } from '../base/parts/part-types.ts';
-import { PAIR_RULES, PartRole } from '../base/parts/tool-parts.ts';
+import { isPydanticFile, isPydanticPart, pydanticText } from '../messages/part-types.ts';
+import { PAIR_RULES, PartRole } from '../messages/tool-parts.ts';
 import { isObject, memberText, objectOf, partOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 

@@ -3,8 +3,8 @@
  * It keeps the stored layout, so every format renders such a result as it renders any other.
  * src/contexts/window/shrink-results.ts chooses the results.
  */
-import { NOTES } from '../base/parts/notes.ts';
-import { FILE_BLOCK, isPydanticFile, pydanticText } from '../base/parts/part-types.ts';
+import { NOTES } from '../messages/notes.ts';
+import { FILE_BLOCK, isPydanticFile, pydanticText } from '../messages/part-types.ts';
 import {
   documentText,
   FILE_CHARS_MIN,
@@ -25,7 +25,7 @@ import {
   type Splice,
 } from '../contexts/index.ts';
 import { membersOf } from '../base/json.ts';
-import { asTyped } from '../base/parts/native-parts.ts';
+import { asTyped } from '../messages/native-parts.ts';
 import { readContent } from './content.ts';
 import type { ProviderFormat } from './conversation.ts';
 import { FILE, headAndTail, type Allowance } from './head-and-tail.ts';

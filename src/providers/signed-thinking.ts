@@ -6,8 +6,8 @@
  * Each decision depends only on the messages so far. So a block whose messages are unchanged also follows the same blocks as when
  * it was written.
  */
-import { isBedrockBlock } from '../base/parts/native-parts.ts';
-import type { Speaker } from '../base/roles.ts';
+import { isBedrockBlock } from '../messages/native-parts.ts';
+import type { Speaker } from '../messages/roles.ts';
 import { PartRole, isReasoning } from '../contexts/index.ts';
 import { fileText, gatewaySeal, layoutOf, optionsOf, readContent } from './content.ts';
 import { isBlank, isClientCall, isSigned } from './conversation.ts';

@@ -1,6 +1,6 @@
 /** Parses the parts, the speaker and the metadata of a stored message. */
-import { speakerNamed, STORED_ROLES, type Speaker } from '../base/roles.ts';
-import { pairType } from '../base/parts/tool-parts.ts';
+import { speakerNamed, STORED_ROLES, type Speaker } from '../messages/roles.ts';
+import { pairType } from '../messages/tool-parts.ts';
 import {
   RoleKind,
   rowParts,

@@ -1,9 +1,9 @@
 /**
  * Reads name, input and output of calls and results from stored parts. Which part is a call or a result, and its id, is
- * decided when it is appended (src/base/parts/tool-parts.ts).
+ * decided when it is appended (src/messages/tool-parts.ts).
  */
-import { FILE_BLOCK } from '../base/parts/part-types.ts';
-import { INPUT_FIELDS, isUiTool, NESTING, OUTPUT_FIELDS, toolNameOf } from '../base/parts/tool-parts.ts';
+import { FILE_BLOCK } from '../messages/part-types.ts';
+import { INPUT_FIELDS, isUiTool, NESTING, OUTPUT_FIELDS, toolNameOf } from '../messages/tool-parts.ts';
 import { isBlank, mediaNote, movedNote, textContent } from './conversation.ts';
 import type { Call, Content, Decision, MediaContent, Output } from './conversation.ts';
 import { fileText, optionsOf, readContent } from './content.ts';

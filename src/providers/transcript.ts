@@ -8,11 +8,11 @@
  *     assistant calls refund: order: 17
  *     result of refund (failed): No such order.
  */
-import { CallPairs } from '../base/parts/call-pairs.ts';
-import { FILE_NOTE, partText } from '../base/parts/part-text.ts';
-import { quotedText } from '../base/parts/quoted-text.ts';
-import { classifyPart, NO_ID, PartRole, SERVED_CALLS } from '../base/parts/tool-parts.ts';
-import { ROLES, speakerNamed } from '../base/roles.ts';
+import { CallPairs } from '../messages/call-pairs.ts';
+import { FILE_NOTE, partText } from '../messages/part-text.ts';
+import { quotedText } from '../messages/quoted-text.ts';
+import { classifyPart, NO_ID, PartRole, SERVED_CALLS } from '../messages/tool-parts.ts';
+import { ROLES, speakerNamed } from '../messages/roles.ts';
 import { isReasoning } from '../contexts/index.ts';
 import { authorOf } from './chat-fields.ts';
 import { readContent } from './content.ts';

@@ -2,7 +2,7 @@
  * Arranges the messages of a window into turns in which every result follows its call, whatever order they were stored in.
  *
  * 1. Calls and reasoning belong to the assistant, results to their call, and all else to the role of its message.
- * 2. A result belongs to the step that the log paired it with (src/base/parts/call-pairs.ts). If the window lacks its call, it becomes text.
+ * 2. A result belongs to the step that the log paired it with (src/messages/call-pairs.ts). If the window lacks its call, it becomes text.
  * 3. Calls share a turn while none of them is answered: parallel calls, in one message or in several. Text that follows an
  *    answer in the same message begins a turn, as does an AI SDK `step-start`.
  * 4. A call that the provider runs itself keeps its result in the answer. If the conversation goes on without that result, it
@@ -10,15 +10,15 @@
  * 5. Reasoning shares a turn with the message that it led to. Any other message is one turn; an empty one is none.
  * 6. A system note keeps its place. Where a format has no system messages, it is text of the user.
  */
-import { isDirective } from '../base/parts/directives.ts';
-import { fitsWithoutId } from '../base/parts/call-pairs.ts';
-import { speakerNamed, type Speaker } from '../base/roles.ts';
-import { NO_ID } from '../base/parts/tool-parts.ts';
+import { isDirective } from '../messages/directives.ts';
+import { fitsWithoutId } from '../messages/call-pairs.ts';
+import { speakerNamed, type Speaker } from '../messages/roles.ts';
+import { NO_ID } from '../messages/tool-parts.ts';
 import { PartRole, RoleKind, isReasoning, replacementKey, rowLinks, rowParts, type Link, type Place, type ProjectionElement, type WindowRead } from '../contexts/index.ts';
 import { isBlank, isClientCall, isSigned, noteText, textContent } from './conversation.ts';
 import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, ProviderFormat, ReasoningContent, Source, SystemTurn, Turn, UiStep, UserTurn } from './conversation.ts';
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
-import type { Dialect } from '../base/dialects.ts';
+import type { Dialect } from '../messages/dialects.ts';
 import { CallIds } from './ids.ts';
 import { isObject, objectOf, partOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';

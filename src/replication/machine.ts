@@ -13,7 +13,7 @@ import { isFiltered } from './key-filter.ts';
 import { MarkFilters } from './mark-filters.ts';
 import { screen } from './screen.ts';
 import { decoded } from '../base/codec.ts';
-import { groupOf } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 
 /** Rows with the content of clients. */
 const CONTENT_TABLES: ReadonlySet<Table> = new Set(['message', 'draftChunk', 'attachmentPiece']);

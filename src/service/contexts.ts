@@ -7,7 +7,7 @@ import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, pac
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
-import { groupOf } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 import { ApiError, nullOn } from '../base/errors.ts';
 import { RIGHTS, type Right } from '../base/rights.ts';
 import type { Metrics } from '../telemetry/metrics.ts';

@@ -8,7 +8,7 @@ import { decoded } from '../base/codec.ts';
 import { nullIfUnreadable } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { groupOf } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 import { readAllGroups, readInTurn, type GroupRouter } from './all-groups.ts';
 import { findById, type ListedRows, type ScanQuery } from './context-scan.ts';
 import { comparePositions, isPosition, readCursor, writeCursor, type Position } from './cursor.ts';

@@ -1,8 +1,8 @@
 /** Previews in listings: the first and the newest question and the newest message of a context, cut short. */
 import { textOf } from '../base/codec.ts';
 import { isObject } from '../base/json.ts';
-import { withoutPreambles } from '../base/parts/preambles.ts';
-import { speakerNamed } from '../base/roles.ts';
+import { withoutPreambles } from '../messages/preambles.ts';
+import { speakerNamed } from '../messages/roles.ts';
 import { Removals, type Rows } from '../contexts/index.ts';
 import { messageRow } from './render.ts';
 

@@ -10,7 +10,7 @@ import type { Ingest } from '../ingest/index.ts';
 import type { Machine, Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { groupOf } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 import { ApiError, PERMANENT_SECONDS } from '../base/errors.ts';
 import { TooLong, type LongReads } from './long-reads.ts';
 import type { Consistency, Freshness, ReadResult, ReadVerb, WindowAnswer } from './queries.ts';

@@ -5,7 +5,7 @@
 import { createHash, type Hash } from 'node:crypto';
 import { ANSWER_BYTES_MAX, inWindow, replacementPlaces, sameSelection, summaryPlace, summarySegment, wholeElement, type ContextHeader, type ProjectionElement, type Rows, type Segment, type WindowState, type WindowView } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
-import { NO_DIALECT, type Dialect } from '../base/dialects.ts';
+import { NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import { marksFor, Prompts, ProviderWindow, shownRow, type MarkRequest, type Marks, type Provider, type UnmarkedWindow } from '../providers/index.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';

@@ -1,6 +1,6 @@
 /** The next piece of a summary: the text so far, and as much of the due range as fits a size. */
-import { parseExactly } from '../base/parts/message-texts.ts';
-import { FILE_NOTE, partText } from '../base/parts/part-text.ts';
+import { parseExactly } from '../messages/message-texts.ts';
+import { FILE_NOTE, partText } from '../messages/part-text.ts';
 import type { JsonObject } from '../base/json.ts';
 import { forEachSeq } from '../base/seq-ranges.ts';
 import { invalid } from '../base/validation.ts';
@@ -36,7 +36,7 @@ import {
   type PieceTexts,
 } from './summary-prompt.ts';
 import { messageRow, renderMessage, storedRow } from './render.ts';
-import { cutBefore } from '../base/word-ends.ts';
+import { cutBefore } from './search/word-ends.ts';
 
 const MESSAGES_MAX = 1000;
 /** Added to each message, for its role and its place in a prompt. */

@@ -1,5 +1,5 @@
 /** The texts around a summary: the request to the model that writes it, and its mark in a window. */
-import { quotedText } from '../base/parts/quoted-text.ts';
+import { quotedText } from '../messages/quoted-text.ts';
 
 /** Begins every summary in a window, also those of earlier releases. */
 export const SUMMARY_PREFIX = 'Summary of the conversation so far: ';

@@ -1,6 +1,6 @@
 /** Brings the rows of cold contexts back through the log, for the writes that need them. */
 import type { ColdReads } from '../../archiver/index.ts';
-import { groupOf } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
 import { within } from '../base/pause.ts';
 import { repeatIfUnknown } from '../base/repeat-write.ts';

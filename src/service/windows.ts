@@ -1,7 +1,7 @@
 /** Answers about the window of a context: its messages, the reason why each is in it or not, and what removed messages from it. */
 import { ANSWER_BYTES_MAX, explain, hadVersion, isCut, isQuestion, isWholeWindow, listCuts, needsCompaction, projectView, recallTurnOf, usedTokens, windowAt, windowNow, withRevision, tenantOf, type ContextHeader, type CutRecord, type Projection, type ProjectionElement, type Rows, type WindowRead, type WindowView } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { dialectOf, NO_DIALECT, type Dialect } from '../base/dialects.ts';
+import { dialectOf, NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
 import { timestamp, withItems } from './render.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';

@@ -1,5 +1,5 @@
 /** The window that a write asks for with its answer, which saves the read after every question. */
-import { DIALECTS } from '../base/dialects.ts';
+import { DIALECTS } from '../messages/dialects.ts';
 import { closed, invalid, validate, type ValueOf } from '../base/validation.ts';
 import { PROVIDERS, type CacheTtl } from '../providers/index.ts';
 

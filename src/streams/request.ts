@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { plainId } from '../contexts/index.ts';
 import { checkDraftId, LATEST_DRAFT } from '../ingest/index.ts';
 import { invalid, shorten } from '../base/validation.ts';
-import { checkContextId } from '../base/constants.ts';
+import { checkContextId } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
 
 export interface StreamRequest {

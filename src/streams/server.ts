@@ -11,7 +11,7 @@ import { WebSocketServer, type WebSocket } from 'ws';
 import { isVisible, type ContextHeader } from '../contexts/index.ts';
 import { contextNotFound } from '../service/index.ts';
 import { webSocketRefusal } from '../base/base-urls.ts';
-import { groupOf } from '../base/constants.ts';
+import { groupOf } from '../base/context-id.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { loggedUrl, type Logger } from '../telemetry/log.ts';
 import { selectDraft } from './draft-feed.ts';

@@ -8,7 +8,7 @@ import { backup } from '../../cli/src/backup.ts';
 import { BackupFolder } from '../../src/admin/backup-folder.ts';
 import { restoreCommand, trialCommand } from '../../src/admin/index.ts';
 import { flushRows } from '../../src/admin/restore-archived.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import {
   apply,
   decodeConfig,

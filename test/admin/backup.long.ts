@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { backup } from '../../cli/src/backup.ts';
 import { restoreCommand } from '../../src/admin/index.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';
 import { call, startCluster, type NodeProcess, until } from '../support/processes.ts';
 import { execute, ROOT } from '../support/programs.ts';

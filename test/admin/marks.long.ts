@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { outputOf } from '../cli/setup.ts';
 import { storedTexts } from '../gateway/calls/setup.ts';

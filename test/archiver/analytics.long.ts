@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import { writeBatch } from '../../archiver/writer.ts';
-import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { COMMAND_FORMAT, encodeMessageRow, PartRole, RoleKind, type PartInfo } from '../../src/contexts/index.ts';
 import { CallTracker } from '../../src/contexts/records/tool-calls.ts';
 import { MemoryBacklog } from '../support/memory-archive.ts';

@@ -6,7 +6,7 @@ import { ColdReads } from '../../archiver/index.ts';
 import { GroupWriter } from '../../archiver/positions/group-writer.ts';
 import { TRIM_ROWS_AT_ONCE } from '../../archiver/trims.ts';
 import { proposeRestoring } from '../../src/service/restored-messages.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { encodeCommand, NO_POSITION, type ArchiveAck, type Reply } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';

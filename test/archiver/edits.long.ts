@@ -4,7 +4,7 @@ import { after, before, describe, test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
 import { Backlog, ColdReads, openArchive, type Archive } from '../../archiver/index.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { CountingMetrics, KeptLog } from '../support/memory-archive.ts';

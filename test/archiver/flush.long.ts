@@ -5,7 +5,7 @@ import pg from 'pg';
 import { openArchive, type Archive, type ArchiveCluster, type ArchiveNode } from '../../archiver/index.ts';
 import type { ArchiveOptions } from '../../archiver/options.ts';
 import { Breaker } from '../../archiver/postgres.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { archiveErasure, storedId } from '../../src/contexts/index.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
 import { CountingMetrics, KeptLog, MemoryBacklog } from '../support/memory-archive.ts';

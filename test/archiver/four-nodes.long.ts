@@ -1,7 +1,7 @@
 /** Four real nodes, so that each lacks some groups. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { startArchivedCluster } from '../support/archived-cluster.ts';
 import { call, until } from '../support/processes.ts';
 

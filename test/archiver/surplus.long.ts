@@ -7,7 +7,7 @@ import type { Queryable } from '../../archiver/postgres.ts';
 import { readSlice, START } from '../../archiver/repair/slices.ts';
 import { deleteSurplus, deleteUnknown } from '../../archiver/repair/surplus.ts';
 import { writeBatch } from '../../archiver/writer.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import {
   decodeMessageRow,
   IMAGE_TABLES,

@@ -1,8 +1,8 @@
 /** The searchable texts of parts, and the matches of a phrase. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { textsOf } from '../../src/base/parts/message-texts.ts';
-import { matcherOf, textWith } from '../../src/base/phrases.ts';
+import { textsOf } from '../../src/messages/message-texts.ts';
+import { matcherOf, textWith } from '../../src/messages/phrases.ts';
 
 test('the type of a file block is not searched, its title is', () => {
   for (const type of ['image', 'document', 'computer_screenshot']) {

@@ -14,9 +14,9 @@ import { Plan } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/files/spool.ts';
 import { readReport } from '../../src/service/index.ts';
-import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { PartRole } from '../../src/contexts/index.ts';
-import { partType } from '../../src/base/parts/part-types.ts';
+import { partType } from '../../src/messages/part-types.ts';
 import { save } from './files-fixtures.ts';
 import { fileText, TIME, type Sample } from './import-samples.ts';
 

@@ -7,7 +7,7 @@ import { checkMap, parseMap } from '../../cli/src/formats/map-option.ts';
 import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
-import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { save } from './files-fixtures.ts';
 
 type Records = readonly object[];

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { answersAbout, assertReplayed, createKinds } from '../service/conversation-kinds.ts';
 import { ask, LARGE } from '../service/stored-samples.ts';
 import { startArchivedCluster } from '../support/archived-cluster.ts';

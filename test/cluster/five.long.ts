@@ -1,7 +1,7 @@
 /** Five nodes with three replicas of each group: calls to any node, and the loss of one or two nodes. */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { type ClusterView, type Answer, call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
 
 const append = (url: string, id: string, text: string): Promise<Answer> =>

@@ -5,7 +5,8 @@ import { Rendezvous, spreadLeaders, successorRank, topologyVoterCount } from '..
 import { decodeTopology, decodeTopologyCommand } from '../../src/cluster/topology-machine.ts';
 import { applyTopology, foundingConf, foundingTopology, placedOn, type Topology, type TopologyCommand } from '../../src/cluster/topology.ts';
 import { encodeDocument } from '../../src/transport/documents.ts';
-import { GROUP_COUNT, TOPOLOGY_GROUP, groupOf } from '../../src/base/constants.ts';
+import { GROUP_COUNT, TOPOLOGY_GROUP } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 
 function founded(size: number): Topology {
   const members = Array.from({ length: size }, (_, i) => ({ name: `node-${i + 1}`, storeId: `store-${i + 1}`, address: `10.0.0.${i + 1}:4000` }));

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { RESTORED_MS, TRIM_ROWS_MAX, isPending } from '../../src/contexts/records/archive-marks.ts';
+import { RESTORED_MS, TRIM_ROWS_MAX, isPending } from '../../src/contexts/records/archive/archive-marks.ts';
 import { ACKS_MAX, COMMAND_FORMAT, decodeMessageRow, inWindow, type ArchiveAck, type Command, type Outcome, type RowKey, type Table } from '../../src/contexts/index.ts';
 import { countOf, forEachSeq } from '../../src/base/seq-ranges.ts';
 import { isRefillDue } from '../../src/contexts/window/refill.ts';

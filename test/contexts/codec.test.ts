@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { decodeKeyed, encodeKeyed } from '../../src/contexts/records/idempotency.ts';
-import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { type Command, type ContextHeader, type CutRecord, decodeCommand, decodeCompaction, decodeConfig, decodeHeader, decodeMessageRow, encodeCommand, encodeConfig, encodeHeader, encodeMessageRow, ERASED_TABLES, type NewMessage, type PartInfo, PartRole, rowLinks, rowParts, setStamp, stampOf, type WindowState } from '../../src/contexts/index.ts';
 import { decodeAnswers, encodeAnswers } from '../../src/contexts/records/tool-calls.ts';
 import { decodeCut, decodeRevision, encodeCut, encodeRevision, type Revision } from '../../src/contexts/records/window-history.ts';

@@ -7,7 +7,7 @@ import { append, compact, created, MemoryRows, message, policy, put, text, user 
 import type { Part } from '../support/contexts-fixture.ts';
 import { SEED } from '../support/seed.ts';
 import { CachingRows, Model, anyMessage, assertNotDue, check, commands, replay } from './models/windows.ts';
-import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { MessageHeads, decodeMessageRow } from '../../src/contexts/index.ts';
 
 describe('windows of generated conversations', () => {

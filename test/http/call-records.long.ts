@@ -1,7 +1,7 @@
 /** The records of calls that the store made, and of calls without a context, over a real store. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { parsePrices } from '../../src/config/prices-file.ts';
 import { CALL_FORMAT, encodeCommand, type Usage } from '../../src/contexts/index.ts';
 import { createClient } from '../../sdk/src/index.ts';

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { KEPT_MAX } from '../../src/contexts/commands/compact.ts';
 import { ANSWER_BYTES_MAX } from '../../src/contexts/index.ts';
 import { KEYED_MAX } from '../../src/contexts/records/idempotency.ts';
-import { LATER_CALLS_MAX } from '../../src/contexts/records/model-calls.ts';
+import { LATER_CALLS_MAX } from '../../src/contexts/records/calls/model-calls.ts';
 import { appFor } from '../support/http-double.ts';
 import { listening } from '../support/http-wire.ts';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import pg from 'pg';
 import { sumOf } from '../../archiver/index.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { encodeCommand } from '../../src/contexts/index.ts';
 import { ArchiveRecovery, type Cursor, type SurveyPage } from '../../src/jobs/archive-recovery.ts';
 import { ALL_GROUPS } from '../../src/service/all-groups.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, describe, it } from 'node:test';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { PeerRequests, RequestKind, type PeerNetwork, type RequestHandler } from '../../src/transport/peer-network.ts';
 import { Erasure } from '../../src/jobs/erasure.ts';
 import { ExpiredRows, Sweeper } from '../../src/jobs/index.ts';

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import { Level } from 'level';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { Space, STATE_PREFIX_BYTES, TABLES, tableRange } from '../../src/storage/disk-format.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { call, ClusterProcesses, until } from '../support/processes.ts';

@@ -1,7 +1,7 @@
 /** Messages of Gemini and Bedrock Converse: verbatim to their own format, translated to the others. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { textsOf } from '../../src/base/parts/message-texts.ts';
+import { textsOf } from '../../src/messages/message-texts.ts';
 import { PROVIDERS, type Provider } from '../../src/providers/index.ts';
 import { policy, put } from '../support/contexts-fixture.ts';
 import type { Fields } from './rules/json.ts';

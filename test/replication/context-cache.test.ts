@@ -4,7 +4,7 @@ import { it } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { COMMAND_FORMAT, encodeCommand, setStamp, type Command, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
 import { ContextCache, PackedContexts } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';

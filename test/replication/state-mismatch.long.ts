@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { before, describe, test } from 'node:test';
 import { Level } from 'level';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { decodeHeader, encodeHeader } from '../../src/contexts/index.ts';
 import { groupKey, groupSeed, readRecord, Space, stateKey, stripChecksum } from '../../src/storage/disk-format.ts';
 import { RowEncoder } from '../../src/storage/group-store.ts';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createClient } from '../../sdk/src/index.ts';
 import { groupIn } from '../../sdk/src/client/routes.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { startCluster, until, PATIENT } from '../support/processes.ts';
 import { user } from './cases.ts';
 

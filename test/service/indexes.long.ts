@@ -6,7 +6,7 @@ import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import fc from 'fast-check';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { DAY_MS, dayOf } from '../../src/base/time.ts';
 import { parsePrices } from '../../src/config/prices-file.ts';
 import * as contexts from '../../src/contexts/index.ts';

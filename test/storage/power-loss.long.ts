@@ -8,7 +8,7 @@ import { readdirSync } from 'node:fs';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { call, ClusterProcesses, until, type NodeProcess } from '../support/processes.ts';
 import { createContexts, RetryingClient, textsOf } from '../support/retrying.ts';

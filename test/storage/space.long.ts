@@ -4,7 +4,7 @@ import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { call, ClusterProcesses, type NodeProcess, until } from '../support/processes.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { History } from '../support/history.ts';
 import { createContexts, textsOf } from '../support/retrying.ts';
 import { SmallDisk } from '../support/small-disk.ts';

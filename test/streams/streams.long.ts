@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { connect } from 'node:net';
 import { after, before, describe, test } from 'node:test';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { call, ClusterProcesses, noise, until } from '../support/processes.ts';
 import { refusal, SseClient, StreamClient, streamUrl } from '../support/stream-client.ts';
 import type { StreamFrame } from '../support/stream-client.ts';

@@ -1,8 +1,8 @@
 /** Contexts in memory for the tests of src/contexts: every command goes through its bytes, as in the log. */
 import './seed.ts';
 import assert from 'node:assert/strict';
-import { partType } from '../../src/base/parts/part-types.ts';
-import { classifyPart } from '../../src/base/parts/tool-parts.ts';
+import { partType } from '../../src/messages/part-types.ts';
+import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { COMMAND_FORMAT, RoleKind, apply, decodeCommand, decodeConfig, decodeHeader, encodeCommand, encodeHeader, explain, isVisible, projectView, setStamp, stampOf, windowNow, type Command, type CommandOf, type ContextConfig, type ContextHeader, type Explanation, type NewMessage, type Outcome, type Policy, type Reply, type RowKey, type Rows, type Table, usedTokens, needsCompaction, type WindowView, type ProjectionQuery } from '../../src/contexts/index.ts';
 import { withRules } from '../../src/contexts/records/context-record.ts';
 

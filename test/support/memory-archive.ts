@@ -5,7 +5,7 @@
 import type { ArchiveMessage } from '../../archiver/archived-rows.ts';
 import type { ArchiveContext, Backlog, ContextSlice, GroupWriters, PendingContext, SliceBounds } from '../../archiver/backlog.ts';
 import type { ArchiveOptions } from '../../archiver/options.ts';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import type { ArchiveAck, CompactionRecord } from '../../src/contexts/index.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);

@@ -10,7 +10,7 @@ import { BASE_URLS } from '../../src/base/base-urls.ts';
 import { ERROR_STATUS } from '../../src/base/errors.ts';
 import { FILE_TOKENS } from '../../src/contexts/index.ts';
 import { MEDIA_TYPES, NESTED_MEDIA_CHARS } from '../../src/ingest/tokenizer/estimate.ts';
-import { TOKEN_COUNT_MAX } from '../../src/base/message-limits.ts';
+import { TOKEN_COUNT_MAX } from '../../src/messages/message-limits.ts';
 import { SLICE_BYTES } from '../../src/ingest/tokenizer/tokens.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
 import { encodingOf, KNOWN_MODELS } from '../../src/ingest/tokenizer/models.ts';

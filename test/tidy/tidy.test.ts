@@ -33,11 +33,11 @@ function target(path: string, specifier: string): string {
 
 /** Folders in the order of docs/ARCHITECTURE.md. Each imports only those before it. */
 const ORDER = [
-  'raft', 'src/base', 'src/contexts/records', 'src/contexts/window', 'src/contexts/commands', 'src/contexts', 'archiver', 'src/ingest', 'src/providers', 'src/config', 'src/telemetry',
+  'raft', 'src/base', 'src/messages', 'src/contexts/records', 'src/contexts/window', 'src/contexts/commands', 'src/contexts', 'archiver', 'src/ingest', 'src/providers', 'src/config', 'src/telemetry',
   'src/storage', 'src/transport', 'src/replication', 'src/cluster', 'src/access', 'src/service', 'src/streams', 'src/jobs', 'src/models', 'src/gateway', 'src/http', 'src/admin', 'src',
 ];
 /** Folders without an index.ts: a thread or the command line loads only the files that it needs. */
-const LEAVES = ['raft', 'src/base', 'src/config', 'src/telemetry'];
+const LEAVES = ['raft', 'src/base', 'src/messages', 'src/config', 'src/telemetry'];
 const folderOf = (path: string): string => ORDER.find((folder) => path.startsWith(`${folder}/`)) ?? path;
 
 describe('imports run one way', () => {
@@ -48,7 +48,7 @@ describe('imports run one way', () => {
   for (const [folder, why] of Object.entries(pure)) {
     test(`${folder} imports no package`, async () => {
       for (const { path, text } of await sources(folder)) {
-        for (const specifier of importsOf(text)) assert.ok([folder, 'src/base'].includes(target(path, specifier)), `${path} imports ${specifier}: ${why}`);
+        for (const specifier of importsOf(text)) assert.ok([folder, 'src/base', 'src/messages'].includes(target(path, specifier)), `${path} imports ${specifier}: ${why}`);
       }
     });
     test(`${folder} has no clock, no randomness, no timers`, async () => {
@@ -132,7 +132,7 @@ describe('imports run one way', () => {
     for (const { path, text } of await sources('cli/src')) {
       for (const specifier of importsOf(text).filter((one) => one.startsWith('.'))) {
         const to = normalize(join(dirname(path), specifier));
-        const isAllowed = /^((cli|sdk)\/src|src\/base)\//.test(to) || ['src/contexts/index.ts', 'src/providers/index.ts'].includes(to);
+        const isAllowed = /^((cli|sdk)\/src|src\/base|src\/messages)\//.test(to) || ['src/contexts/index.ts', 'src/providers/index.ts'].includes(to);
         assert.ok(isAllowed, `${path} imports ${to}: the command line runs on Node 20, without the packages of the server`);
       }
     }

@@ -1,7 +1,7 @@
 /** The clock of one of three nodes jumps by days, without an effect on expiry, claims and timestamps. */
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
-import { groupOf } from '../../src/base/constants.ts';
+import { groupOf } from '../../src/base/context-id.ts';
 import { type Answer, call, ClusterProcesses, until } from '../support/processes.ts';
 import { buildWrongClock, type WrongClock } from '../support/wrong-clock.ts';
 

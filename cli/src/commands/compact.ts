@@ -1,6 +1,6 @@
 /** `fastpaca compact`: puts a summary in place of older messages of the window. */
 import type { Command } from 'commander';
-import { speakerNamed } from '../../../src/base/roles.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { textOrInput } from '../input.ts';

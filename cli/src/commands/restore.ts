@@ -1,7 +1,7 @@
 /** `fastpaca restore`: puts conversations of a backup into a running cluster, or fills the data directory of a node from it. */
 import { resolve } from 'node:path';
 import { InvalidArgumentError, Option, type Command } from 'commander';
-import { checkContextId } from '../../../src/base/constants.ts';
+import { checkContextId } from '../../../src/base/context-id.ts';
 import { messageOf } from '../../../src/base/errors.ts';
 import { clientOf, isJson, RETRIES, tenantOf } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';

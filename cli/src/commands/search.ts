@@ -1,6 +1,6 @@
 /** `fastpaca search`: finds messages by a question, words or phrases. */
 import { InvalidArgumentError, type Command } from 'commander';
-import { phrasesIn } from '../../../src/base/phrases.ts';
+import { phrasesIn } from '../../../src/messages/phrases.ts';
 import { authorize, isJson } from '../connection.ts';
 import { findMessages, recall, type Found, type Hit, type Search } from '../diagnostics/search.ts';
 import { fromMatch, reachOf, RECENT_MESSAGES_MAX } from '../diagnostics/search-text.ts';

@@ -7,9 +7,9 @@ import type { Client } from '../../../sdk/src/client/client.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
 import type { ContextInfo, Message } from '../../../sdk/src/client/types.ts';
 import type { JsonObject } from '../../../src/base/json.ts';
-import { SUM_BYTES, type ItemSums } from '../../../src/base/parts/item-keys.ts';
-import { keyedSum, type KeyedSum } from '../../../src/base/parts/keyed-sums.ts';
-import { NOTES } from '../../../src/base/parts/notes.ts';
+import { SUM_BYTES, type ItemSums } from '../../../src/messages/item-keys.ts';
+import { keyedSum, type KeyedSum } from '../../../src/messages/keyed-sums.ts';
+import { NOTES } from '../../../src/messages/notes.ts';
 import { ItemLog, sumOf, type ShownMessage, type StoredItem } from './item-log.ts';
 import type { OwnRequest } from './own-requests.ts';
 

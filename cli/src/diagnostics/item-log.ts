@@ -2,9 +2,9 @@
 import type { Client } from '../../../sdk/src/client/client.ts';
 import type { Message } from '../../../sdk/src/client/types.ts';
 import type { JsonObject } from '../../../src/base/json.ts';
-import { idKey, itemKey, type ItemSums } from '../../../src/base/parts/item-keys.ts';
-import { keepSpelling } from '../../../src/base/parts/message-texts.ts';
-import { speakerNamed } from '../../../src/base/roles.ts';
+import { idKey, itemKey, type ItemSums } from '../../../src/messages/item-keys.ts';
+import { keepSpelling } from '../../../src/messages/message-texts.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 import { markOf } from './own-requests.ts';
 
 const PAGE = 500;

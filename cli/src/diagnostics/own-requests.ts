@@ -7,8 +7,8 @@ import { hasCode } from '../../../sdk/src/client/errors.ts';
 import type { Message, Window } from '../../../sdk/src/client/types.ts';
 import { counted, numberOf } from '../../../src/base/amounts.ts';
 import { isObject } from '../../../src/base/json.ts';
-import type { Held } from '../../../src/base/parts/item-keys.ts';
-import { speakerNamed } from '../../../src/base/roles.ts';
+import type { Held } from '../../../src/messages/item-keys.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 
 /** Messages of one answer that are searched for its mark. */
 export const ANSWER_MESSAGES_MAX = 256;

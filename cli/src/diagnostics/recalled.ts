@@ -2,7 +2,7 @@
 import { recalledSeqs } from '../../../sdk/src/client/recalled.ts';
 import type { Window } from '../../../sdk/src/client/types.ts';
 import { counted } from '../../../src/base/amounts.ts';
-import { hasPhrase } from '../../../src/base/phrases.ts';
+import { hasPhrase } from '../../../src/messages/phrases.ts';
 
 export function seqsText(seqs: readonly number[]): string {
   return seqs.map((seq) => `#${seq}`).join(', ');

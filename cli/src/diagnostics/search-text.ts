@@ -1,6 +1,6 @@
 /** The results of a search (search.ts) in the words of the command line and the console. */
 import { counted } from '../../../src/base/amounts.ts';
-import { matcherOf, type Match } from '../../../src/base/phrases.ts';
+import { matcherOf, type Match } from '../../../src/messages/phrases.ts';
 import type { Found } from './search.ts';
 import { timeOf } from './why-text.ts';
 

@@ -6,9 +6,9 @@
 import type { components } from '../../../sdk/src/client/api.ts';
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
-import { keepSpelling, textsOf } from '../../../src/base/parts/message-texts.ts';
-import { matcherOf, textWith } from '../../../src/base/phrases.ts';
-import { speakerNamed } from '../../../src/base/roles.ts';
+import { keepSpelling, textsOf } from '../../../src/messages/message-texts.ts';
+import { matcherOf, textWith } from '../../../src/messages/phrases.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 import { recalledSeqs } from '../../../sdk/src/client/recalled.ts';
 import type { ContextInfo, Message, Window } from '../../../sdk/src/client/types.ts';
 import {

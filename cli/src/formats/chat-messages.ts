@@ -2,9 +2,9 @@
  * Messages with a role and content: those of chat APIs, the AI SDK, ShareGPT, and the tables of
  * applications. Fields without a meaning here become metadata.
  */
-import { CHAT_MESSAGE_FIELDS } from '../../../src/base/parts/chat-messages.ts';
+import { CHAT_MESSAGE_FIELDS } from '../../../src/messages/chat-messages.ts';
 import { shellWord } from '../../../src/base/shell-word.ts';
-import { ROLES, speakerNamed } from '../../../src/base/roles.ts';
+import { ROLES, speakerNamed } from '../../../src/messages/roles.ts';
 import {
   described,
   Fields,

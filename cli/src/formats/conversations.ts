@@ -1,5 +1,5 @@
 /** General formats: an object with a list of messages, a row with one, and wrappers of either. */
-import { readableText } from '../../../src/base/parts/message-texts.ts';
+import { readableText } from '../../../src/messages/message-texts.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { CHAT_FIELDS } from './chat-messages.ts';
 import {

@@ -1,6 +1,6 @@
 /** Records of single model calls: request logs, batch files and preference data. */
-import { readableText } from '../../../src/base/parts/message-texts.ts';
-import { ROLES } from '../../../src/base/roles.ts';
+import { readableText } from '../../../src/messages/message-texts.ts';
+import { ROLES } from '../../../src/messages/roles.ts';
 import { answerIn, CONVERSATION, readAnswer, readConversation } from './conversations.ts';
 import {
   Fields,

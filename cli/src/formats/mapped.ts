@@ -1,6 +1,6 @@
 /** Rows of any layout, whose fields `--map` names. */
-import { partType } from '../../../src/base/parts/part-types.ts';
-import { speakerNamed } from '../../../src/base/roles.ts';
+import { partType } from '../../../src/messages/part-types.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 import { readPosition, readRole } from './chat-messages.ts';
 import {
   answerIn,

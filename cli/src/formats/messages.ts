@@ -2,9 +2,9 @@
  * Layouts of single messages. Those of frameworks are stored as their adapters store them, so
  * that the adapters can continue an imported conversation.
  */
-import { asTyped } from '../../../src/base/parts/native-parts.ts';
-import { speakerNamed } from '../../../src/base/roles.ts';
-import { isPydanticFile, isPydanticPart } from '../../../src/base/parts/part-types.ts';
+import { asTyped } from '../../../src/messages/native-parts.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
+import { isPydanticFile, isPydanticPart } from '../../../src/messages/part-types.ts';
 import { isItem, messageOfItem } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { fromStored } from '../../../sdk/src/adapters/langchain/langchain-messages.ts';

@@ -2,12 +2,12 @@
  * Content of foreign messages as parts. A layout that the server's renderer reads stays as it is;
  * only the others are translated.
  */
-import { chatParts } from '../../../src/base/parts/chat-messages.ts';
-import { isSnakeCase, respelled } from '../../../src/base/parts/gemini-spelling.ts';
-import { GEMINI_MEMBERS } from '../../../src/base/parts/native-parts.ts';
-import { CHAT_FIELDS, partType } from '../../../src/base/parts/part-types.ts';
-import { speakerNamed } from '../../../src/base/roles.ts';
-import { classifyPart, NO_ID, PartRole } from '../../../src/base/parts/tool-parts.ts';
+import { chatParts } from '../../../src/messages/chat-messages.ts';
+import { isSnakeCase, respelled } from '../../../src/messages/gemini-spelling.ts';
+import { GEMINI_MEMBERS } from '../../../src/messages/native-parts.ts';
+import { CHAT_FIELDS, partType } from '../../../src/messages/part-types.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
+import { classifyPart, NO_ID, PartRole } from '../../../src/messages/tool-parts.ts';
 import { fromVersion4, isOfVersion4 } from '../../../sdk/src/adapters/mastra/ai-sdk-4.ts';
 import {
   described,

@@ -1,5 +1,5 @@
 /** Exports of chat products. Each is a tree, in which an edit or another answer begins a branch. */
-import { PartRole, roleOfType } from '../../../src/base/parts/tool-parts.ts';
+import { PartRole, roleOfType } from '../../../src/messages/tool-parts.ts';
 import { readChatMessage } from './chat-messages.ts';
 import { noteOthers, scalarsOf } from './conversations.ts';
 import {

@@ -1,5 +1,5 @@
 /** Completes the model calls of a Langfuse trace with what its other observations have. */
-import { classifyPart, PartRole, roleOfType } from '../../../src/base/parts/tool-parts.ts';
+import { classifyPart, PartRole, roleOfType } from '../../../src/messages/tool-parts.ts';
 import { answerIn } from './conversations.ts';
 import { isFilled, isText, listIn, objectIn, unpacked, type Json } from './fields.ts';
 import type { Reading } from './format.ts';

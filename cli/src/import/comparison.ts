@@ -1,7 +1,7 @@
 /** Decides whether two conversations with the same id are copies of each other. */
 import { isDeepStrictEqual } from 'node:util';
-import { asTyped } from '../../../src/base/parts/native-parts.ts';
-import { CHAT_FIELDS } from '../../../src/base/parts/part-types.ts';
+import { asTyped } from '../../../src/messages/native-parts.ts';
+import { CHAT_FIELDS } from '../../../src/messages/part-types.ts';
 import { itemsOfMessage } from '../../../src/providers/index.ts';
 import { chatFieldsIn, idOf, isText, isToolPart, knownRole, objectIn } from '../formats/index.ts';
 import {

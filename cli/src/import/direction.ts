@@ -2,7 +2,7 @@
  * Direction of a file: oldest or newest first. A conversation whose messages share one time cannot
  * show its direction, so all conversations of the file are counted.
  */
-import { speakerNamed } from '../../../src/base/roles.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 import type { Position } from '../formats/index.ts';
 
 interface Row extends Position {

@@ -1,7 +1,7 @@
 /** The limits of the API (docs/reference/limits.md), checked before an import stores anything. */
-import * as limit from '../../../src/base/message-limits.ts';
-import { partType } from '../../../src/base/parts/part-types.ts';
-import { classifyPart } from '../../../src/base/parts/tool-parts.ts';
+import * as limit from '../../../src/messages/message-limits.ts';
+import { partType } from '../../../src/messages/part-types.ts';
+import { classifyPart } from '../../../src/messages/tool-parts.ts';
 import { ATTACHMENT_BYTES_MAX, PartRole } from '../../../src/contexts/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { MIB } from '../files/records.ts';

@@ -2,9 +2,9 @@
  * The server pairs results without ids in order. In a file, such results may name their tools and
  * come in another order. So the calls of a message with different tools, and their results, get ids.
  */
-import { CHAT_FIELDS } from '../../../src/base/parts/part-types.ts';
-import { classifyPart, isChatResult, NO_ID, PartRole } from '../../../src/base/parts/tool-parts.ts';
-import { speakerNamed } from '../../../src/base/roles.ts';
+import { CHAT_FIELDS } from '../../../src/messages/part-types.ts';
+import { classifyPart, isChatResult, NO_ID, PartRole } from '../../../src/messages/tool-parts.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 import { objectIn, type ForeignMessage, type Json } from '../formats/index.ts';
 
 /** Takes the messages of one conversation in order. */

@@ -1,5 +1,5 @@
 /** Finds the owner of a conversation in its records: filters read only its own metadata. */
-import { speakerNamed } from '../../../src/base/roles.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 import { metadataTerm } from '../../../src/contexts/index.ts';
 import { ExactNumber } from '../files/index.ts';
 import { idOf, isFilled, isJson, objectIn, quoted, unpacked } from '../formats/index.ts';

@@ -3,9 +3,9 @@
  * spool. Memory holds the ids, and the index of the conversations being stored.
  */
 import { createHash } from 'node:crypto';
-import { CallPairs } from '../../../src/base/parts/call-pairs.ts';
-import { PartRole } from '../../../src/base/parts/tool-parts.ts';
-import { isMessageId } from '../../../src/base/message-limits.ts';
+import { CallPairs } from '../../../src/messages/call-pairs.ts';
+import { PartRole } from '../../../src/messages/tool-parts.ts';
+import { isMessageId } from '../../../src/messages/message-limits.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import type { Settings } from '../../../sdk/src/index.ts';
 import { Spool } from '../files/spool.ts';

@@ -2,8 +2,8 @@
  * Finds the tool calls that a log repeats, as when it writes an answer again each time that it
  * grows. Some servers reuse ids, so a call with a result of its own is never a repeat.
  */
-import { classifyPart, NO_ID, PartRole } from '../../../src/base/parts/tool-parts.ts';
-import { speakerNamed } from '../../../src/base/roles.ts';
+import { classifyPart, NO_ID, PartRole } from '../../../src/messages/tool-parts.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 import type { ForeignMessage, Json } from '../formats/index.ts';
 import type { Slot } from './order.ts';
 

@@ -16,7 +16,7 @@ import { isImported } from '../diagnostics/imported.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { refusal } from '../files/records.ts';
 import { filtered, isFilled, Refusal, type ForeignMessage } from '../formats/index.ts';
-import { CALLS_MAX } from '../../../src/base/message-limits.ts';
+import { CALLS_MAX } from '../../../src/messages/message-limits.ts';
 import { haveOtherOwners, isSameContent, isSameMessage } from './comparison.ts';
 import { isContextId } from './limits.ts';
 import type { Conversation, Plan } from './plan.ts';

@@ -1,7 +1,7 @@
 /** Stores unknown parts as data, so that windows do not show them as JSON text. */
-import type { CallPairs } from '../../../src/base/parts/call-pairs.ts';
-import { classifyPart, PartRole, toolNameOf } from '../../../src/base/parts/tool-parts.ts';
-import { partType } from '../../../src/base/parts/part-types.ts';
+import type { CallPairs } from '../../../src/messages/call-pairs.ts';
+import { classifyPart, PartRole, toolNameOf } from '../../../src/messages/tool-parts.ts';
+import { partType } from '../../../src/messages/part-types.ts';
 import { isShownAsJson } from '../../../src/providers/index.ts';
 import { LAYOUT } from '../../../sdk/src/adapters/history.ts';
 import { filtered, objectIn, quoted, type ForeignMessage, type Json } from '../formats/index.ts';

@@ -1,5 +1,5 @@
 /** The model calls that a file records, and the answer that each belongs to. */
-import { speakerNamed } from '../../../src/base/roles.ts';
+import { speakerNamed } from '../../../src/messages/roles.ts';
 import type { RecordedUsage } from '../formats/format.ts';
 import type { Slot } from './order.ts';
 

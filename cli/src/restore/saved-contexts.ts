@@ -1,5 +1,6 @@
 /** The selected conversations of a backup. The server's code reads the folder. */
-import { GROUP_COUNT, groupOf } from '../../../src/base/constants.ts';
+import { GROUP_COUNT } from '../../../src/base/constants.ts';
+import { groupOf } from '../../../src/base/context-id.ts';
 import {
   decodeConfig,
   decodeHeader,

@@ -3,18 +3,18 @@
  * same on every replica, and nothing throws; a refusal writes nothing.
  */
 import { append, edit, patchMessage } from './append.ts';
-import { ackArchived, isPending } from '../records/archive-marks.ts';
+import { ackArchived, isPending } from '../records/archive/archive-marks.ts';
 import { applyArchiving, isArchiveCommand, type ArchiveCommand } from './archiving.ts';
 import { attach, referenceWrites } from '../records/attachments.ts';
 import { beginCall, endCall } from './calls.ts';
 import { applyCooling, endingCopy, isCoolingCommand, refusalOfCold, type CoolingCommand } from './cooling.ts';
 import { mayHaveEffects, withEffects } from './effects.ts';
 import { applyLoss, isLossCommand, namingLoss, withoutImage, type LossCommand } from './losses.ts';
-import { addToLedger } from '../records/ledger.ts';
+import { addToLedger } from '../records/calls/ledger.ts';
 import { Transaction, type StepCommand } from './transaction.ts';
 import { listAside } from '../records/draft-rows.ts';
 import { heldByOther, newClaim } from '../records/claims.ts';
-import { isCold } from '../records/cold.ts';
+import { isCold } from '../records/archive/cold.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';

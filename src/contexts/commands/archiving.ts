@@ -11,14 +11,14 @@ import {
   releaseWrite,
   type JournalState,
   type FormerMarks,
-} from '../records/archive-journal.ts';
+} from '../records/archive/archive-journal.ts';
 import {
   acknowledged,
   ACKS_MAX,
   KEEP_ALL,
   MarkChanges,
   markedUpto,
-} from '../records/archive-marks.ts';
+} from '../records/archive/archive-marks.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { encodeHeader, incarnationOf, type ContextHeader } from '../records/context-record.ts';
 import { answer, refuse, type Outcome } from '../records/outcome.ts';

@@ -10,7 +10,7 @@
  *   a purge, also with keep_id       unmeasured, in the ledger   changes nothing
  */
 import { equalBytes } from '../../base/codec.ts';
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { markWrites } from '../records/answer-marks.ts';
 import { messageRoom, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
 import { removalOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
@@ -18,8 +18,8 @@ import { FACTS_FORMAT, isVisible, type ContextHeader } from '../records/context-
 import { copiesWrite } from '../records/copies.ts';
 import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
-import { ledgerWrites } from '../records/ledger.ts';
-import { CostRows, resultOf, withResult } from '../records/model-calls.ts';
+import { ledgerWrites } from '../records/calls/ledger.ts';
+import { CostRows, resultOf, withResult } from '../records/calls/model-calls.ts';
 import { answer, type Outcome, type Reply, type Target } from '../records/outcome.ts';
 import type { Write } from '../records/tables.ts';
 import { keepReturned, moveBranches } from './turn-branches.ts';

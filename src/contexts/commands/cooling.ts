@@ -3,7 +3,7 @@
  * other commands pass. None of them changes a version, a time or anything else that readers see.
  */
 import { indexedMarkWrites, unmarkWrites } from '../records/answer-marks.ts';
-import { releaseWrite } from '../records/archive-journal.ts';
+import { releaseWrite } from '../records/archive/archive-journal.ts';
 import {
   COLD_DELETE_FORMAT,
   hasLeft,
@@ -14,11 +14,11 @@ import {
   newestImage,
   newestImageWrite,
   type ColdHeader,
-} from '../records/cold.ts';
+} from '../records/archive/cold.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { encodeHeader, type ContextHeader } from '../records/context-record.ts';
 import { answer, refuse, type Outcome } from '../records/outcome.ts';
-import { packedCallsWrites } from '../records/packed-calls.ts';
+import { packedCallsWrites } from '../records/calls/packed-calls.ts';
 import type { Rows, Write } from '../records/tables.ts';
 import { withWrites } from '../window/window-items.ts';
 

@@ -9,15 +9,15 @@
  */
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { unmarkWrites } from '../records/answer-marks.ts';
-import { POSITION_FORMAT } from '../records/archive-journal.ts';
-import { hasLeft } from '../records/cold.ts';
+import { POSITION_FORMAT } from '../records/archive/archive-journal.ts';
+import { hasLeft } from '../records/archive/cold.ts';
 import { removalOf, type CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT } from '../records/context-record.ts';
 import { copiesOf } from '../records/copies.ts';
 import { listAside, listDrafts, readDraft } from '../records/draft-rows.ts';
-import { appLedgerOf, ledgerWrites } from '../records/ledger.ts';
-import { CALL_ROW } from '../records/model-calls.ts';
-import { billedCalls } from '../records/packed-calls.ts';
+import { appLedgerOf, ledgerWrites } from '../records/calls/ledger.ts';
+import { CALL_ROW } from '../records/calls/model-calls.ts';
+import { billedCalls } from '../records/calls/packed-calls.ts';
 import { answer, type Outcome, type Reply } from '../records/outcome.ts';
 import { Removals } from '../records/past-messages.ts';
 import type { RowKey, Write } from '../records/tables.ts';

@@ -3,8 +3,8 @@
  * replaces their rows, through the log, by rows without content: positions, times and counts stay, so that the log has no holes and
  * the history of the window keeps its sums. A listing ends when no replica's files hold the content.
  */
-import { POSITION_FORMAT } from '../records/archive-journal.ts';
-import { isTrimmed } from '../records/archive-marks.ts';
+import { POSITION_FORMAT } from '../records/archive/archive-journal.ts';
+import { isTrimmed } from '../records/archive/archive-marks.ts';
 import { readAttachment, withoutErased } from '../records/attachments.ts';
 import { withoutBranches } from '../records/branches.ts';
 import { needsCompaction } from '../records/budget.ts';
@@ -17,7 +17,7 @@ import type { Step } from './edit-messages.ts';
 import { decodeKeyed } from '../records/idempotency.ts';
 import { EDITS_MAX, REPLACEMENT_SPAN, rowParts } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
-import { CostRows } from '../records/model-calls.ts';
+import { CostRows } from '../records/calls/model-calls.ts';
 import { summaryPlace } from '../records/window-state.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';

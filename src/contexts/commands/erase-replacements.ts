@@ -11,7 +11,7 @@ import { encodeErasures, erasuresOf } from '../records/erasures.ts';
 import { Cuts, versionOfSeq } from '../records/window-history.ts';
 import { replacementPlaces } from '../records/window-state.ts';
 import { Removals } from '../records/past-messages.ts';
-import { isTrimmed } from '../records/archive-marks.ts';
+import { isTrimmed } from '../records/archive/archive-marks.ts';
 import { forEachSeq } from '../../base/seq-ranges.ts';
 import { lastCompaction } from '../window/refill.ts';
 import { takesSummaries } from '../window/summary-ranges.ts';

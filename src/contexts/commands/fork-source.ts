@@ -5,7 +5,7 @@ import type { CommandOf, ForkPlan } from '../records/commands.ts';
 import type { ContextConfig, ContextHeader, Rules } from '../records/context-record.ts';
 import { windowUpTo } from './edit-messages.ts';
 import { isCompacted } from './fork.ts';
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { messageOf, replacementKey } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import type { Reply } from '../records/outcome.ts';

@@ -7,7 +7,7 @@ import type { CommandOf, ForkPlan } from '../records/commands.ts';
 import { decodeConfig, newHeader, validConfig } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { idsOf } from '../records/message-ids.ts';
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { decodeMessageRow, encodeMessageRow, messageOf, replacementKey } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import { indexWrites } from '../records/metadata-index.ts';

@@ -1,9 +1,9 @@
 /** The commands that settle a loss: `mark_lost`, and the steps of a salvage (salvage/rebuild.ts). */
 import { incarnationOf, isVisible } from '../records/context-record.ts';
 import { decodeHeader, encodeHeader, type ContextHeader } from '../records/context-record.ts';
-import { hasLeft, IMAGE_STEP_ROWS_MAX, isCold } from '../records/cold.ts';
+import { hasLeft, IMAGE_STEP_ROWS_MAX, isCold } from '../records/archive/cold.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
-import { hasLostAny, withLoss, withoutLog } from '../records/losses.ts';
+import { hasLostAny, withLoss, withoutLog } from '../records/archive/losses.ts';
 import { answer, refuse, windowEvent, type Outcome } from '../records/outcome.ts';
 import { listing, type Rows, type Write } from '../records/tables.ts';
 import { revisionWrite } from '../records/window-history.ts';

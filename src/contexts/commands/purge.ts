@@ -9,7 +9,7 @@ import { CALL_FORMAT, decodeConfig, LIFE_FORMAT, newHeader, writtenAt } from '..
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
 import { erasedWrite } from '../records/erasures.ts';
-import { appLedgerOf } from '../records/ledger.ts';
+import { appLedgerOf } from '../records/calls/ledger.ts';
 import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Reply, Target } from '../records/outcome.ts';

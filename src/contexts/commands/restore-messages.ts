@@ -2,13 +2,13 @@
  * Changes to messages that were trimmed from hot storage. Apply never reads the archive: it refuses the change and names the
  * messages that it lacks. The proposer restores them from the archive, and proposes the change again.
  */
-import { isTrimmed } from '../records/archive-marks.ts';
+import { isTrimmed } from '../records/archive/archive-marks.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { incarnationOf, withRules } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { erasedRow } from '../records/message.ts';
 import { erasedSeqs } from '../records/erasures.ts';
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { decodeMessageRow } from '../records/message.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Target } from '../records/outcome.ts';

@@ -3,9 +3,9 @@
  * the last one, which brings header and settings. A replica that lacks a row which a header
  * promises counts as damaged, so the last step is refused unless all those rows have come.
  */
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { countOf, gaps, withRange } from '../../base/seq-ranges.ts';
-import { unarchivedHeader } from '../records/archive-marks.ts';
+import { unarchivedHeader } from '../records/archive/archive-marks.ts';
 import type { CommandOf } from '../records/commands.ts';
 import {
   decodeConfig,
@@ -21,7 +21,7 @@ import {
   validConfig,
 } from '../records/context-record.ts';
 import type { ContextHeader, Restoring } from '../records/context-record.ts';
-import { LOSS_FORMAT } from '../records/losses.ts';
+import { LOSS_FORMAT } from '../records/archive/losses.ts';
 import { decodeMessageRow, replacementKey } from '../records/message.ts';
 import { validIdBlock } from '../records/message-ids.ts';
 import { indexWrites } from '../records/metadata-index.ts';

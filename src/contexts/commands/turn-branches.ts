@@ -1,5 +1,5 @@
 /** Effects of a turn on the branches of its context (records/branches.ts). */
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { minus, rangesOf, union, type SeqRanges } from '../../base/seq-ranges.ts';
 import { withBranches, withoutBranches } from '../records/branches.ts';
 import type { TurnChanges } from '../records/commands.ts';

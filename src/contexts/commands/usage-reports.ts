@@ -3,7 +3,7 @@ import { CALIBRATION_MAX, CALIBRATION_ONE, CALIBRATION_UNPROVEN_MAX, costAfterRe
 import type { Cost, Usage, UsageSample } from '../records/budget.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { withRules, type ContextHeader } from '../records/context-record.ts';
-import { hourTokensOf, isOfPrompt } from '../records/model-calls.ts';
+import { hourTokensOf, isOfPrompt } from '../records/calls/model-calls.ts';
 import { isKnownCall, withCall } from '../window/costs.ts';
 import { projectView } from '../window/fit-window.ts';
 import { answer, refuse, windowEvent } from '../records/outcome.ts';

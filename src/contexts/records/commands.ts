@@ -7,7 +7,7 @@
  *   bytes 2-9   stamp, milliseconds since the epoch, big-endian double
  *   the rest    the context's id, then the fields of the command, then its incarnation if it names one
  */
-import { ARCHIVE_ERASURE, GROUP_POSITION } from './archive-journal.ts';
+import { ARCHIVE_ERASURE, GROUP_POSITION } from './archive/archive-journal.ts';
 import { USAGE } from './budget.ts';
 import { CLAIM_COMMAND } from './claims.ts';
 import { BOOL, BYTES, list, nullable, oneOf, Reader, record, STRING, UINT, UINT_OR_NONE, withOptional, Writer } from '../../base/codec.ts';

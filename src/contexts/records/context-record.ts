@@ -4,8 +4,8 @@
  */
 import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USAGE_SAMPLE, validPolicy } from './budget.ts';
 import type { Pace } from './budget.ts';
-import { fittedBudget, MODEL_FIT, NO_BUDGET } from './model-fit.ts';
-import { APP_LINK, linkAfter } from './app-link.ts';
+import { fittedBudget, MODEL_FIT, NO_BUDGET } from './calls/model-fit.ts';
+import { APP_LINK, linkAfter } from './calls/app-link.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
@@ -212,7 +212,7 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   const withBranches = withOptional(withLedger, 'branches', ASCENDING, 16);
   // The first version whose window keeps tasks (first-messages.ts). The first turn of FACTS_FORMAT sets it.
   const withTasks = withOptional(withBranches, 'tasksSince', UINT, 17);
-  // See base/parts/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it.
+  // See src/messages/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it.
   const withKey = withOptional(withTasks, 'checksumKey', STRING, 18);
   // `salvagedVersion`: all messages got a version above it (salvage/rebuild.ts). Both need LOSS_FORMAT.
   const withLosses = withOptional(withOptional(withKey, 'lost', LOST, 19), 'salvagedVersion', UINT, 20);

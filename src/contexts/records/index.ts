@@ -1,8 +1,8 @@
 /** Stored forms of contexts: rows, commands and their codecs. The archiver knows only these. */
 export { findMarks, markedAnswers, type MarkHit } from './answer-marks.ts';
-export * from './app-link.ts';
+export * from './calls/app-link.ts';
 export { MessageHeads } from './apply-caches.ts';
-export * from './archive-journal.ts';
+export * from './archive/archive-journal.ts';
 export {
   ACKS_MAX,
   hasTrimmable,
@@ -12,18 +12,18 @@ export {
   trimmedBy,
   trimmedRanges,
   unarchivedHeader,
-} from './archive-marks.ts';
+} from './archive/archive-marks.ts';
 export * from './attachments.ts';
 export { erasedSeqs } from './erasures.ts';
 export * from './embedded-files.ts';
 export * from './large-texts.ts';
-export * from './ledger.ts';
-export * from './losses.ts';
+export * from './calls/ledger.ts';
+export * from './archive/losses.ts';
 export { BRANCH_FORMAT } from './branches.ts';
 export * from './budget.ts';
 export { CLAIM_TOKEN_BYTES, CLAIM_TTL_SECONDS_MAX } from './claims.ts';
-export * from './cold.ts';
-export { billedCalls, type BilledCalls } from './packed-calls.ts';
+export * from './archive/cold.ts';
+export { billedCalls, type BilledCalls } from './calls/packed-calls.ts';
 export * from './commands.ts';
 export * from './context-record.ts';
 export * from './copy-marks.ts';
@@ -41,8 +41,8 @@ export {
 } from './past-messages.ts';
 export { isReasoning, marked, marksOf } from './part-marks.ts';
 export * from './metadata-index.ts';
-export * from './model-calls.ts';
-export * from './model-fit.ts';
+export * from './calls/model-calls.ts';
+export * from './calls/model-fit.ts';
 export * from './summary.ts';
 export { listing, ERASED_TABLES, IMAGE_TABLES } from './tables.ts';
 export type { RowKey, Rows, Table, StoredRow, Write } from './tables.ts';

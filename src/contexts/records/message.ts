@@ -2,10 +2,10 @@
  * Messages: as commands carry them, and as rows store them. The edge parses their JSON and describes it here, so that apply
  * never parses any. Text from clients stays the bytes that came in (`…Text`: UTF-8 JSON text), and answers copy it.
  */
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { list, oneOf, Reader, Writer } from '../../base/codec.ts';
 import type { Codec } from '../../base/codec.ts';
-import { PartRole } from '../../base/parts/tool-parts.ts';
+import { PartRole } from '../../messages/tool-parts.ts';
 
 export { PartRole };
 

@@ -1,9 +1,9 @@
 /**
- * Pairs tool calls and results in apply, by the rule of src/base/parts/call-pairs.ts, and keeps the open calls in rows. Before
+ * Pairs tool calls and results in apply, by the rule of src/messages/call-pairs.ts, and keeps the open calls in rows. Before
  * LIFE_FORMAT a result answered the newest open call of its id. A result whose id was never called is an ordinary part.
  */
-import { answeredCall } from '../../base/parts/call-pairs.ts';
-import { NO_ID } from '../../base/parts/tool-parts.ts';
+import { answeredCall } from '../../messages/call-pairs.ts';
+import { NO_ID } from '../../messages/tool-parts.ts';
 import { ASCENDING, list, record, row } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
 import { LIFE_FORMAT, type ContextHeader } from './context-record.ts';

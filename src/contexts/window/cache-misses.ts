@@ -9,7 +9,7 @@ import {
   type Miss,
   type MissCause,
   type ModelCall,
-} from '../records/model-calls.ts';
+} from '../records/calls/model-calls.ts';
 import { isEdit, type CutKind, type Cuts } from '../records/window-history.ts';
 
 const NO_MISS: Miss = { cause: null, extraTokens: 0 };

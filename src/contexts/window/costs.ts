@@ -16,8 +16,8 @@ import {
   resultOf,
   SUMS_ROW,
   tokensOf,
-} from '../records/model-calls.ts';
-import type { CallCost, CostSum, ModelCall } from '../records/model-calls.ts';
+} from '../records/calls/model-calls.ts';
+import type { CallCost, CostSum, ModelCall } from '../records/calls/model-calls.ts';
 import type { Outcome, Target } from '../records/outcome.ts';
 import type { Rows, Write } from '../records/tables.ts';
 import { Cuts, type WindowView } from '../records/window-history.ts';

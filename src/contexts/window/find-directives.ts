@@ -1,7 +1,7 @@
-/** Finds the directives (base/parts/directives.ts) of a window. They stay as its floor does. */
+/** Finds the directives (src/messages/directives.ts) of a window. They stay as its floor does. */
 import { textOf } from '../../base/codec.ts';
 import { asObject, isObject, listIn, parseOr } from '../../base/json.ts';
-import { directivesInForce, isDirectiveKind } from '../../base/parts/directives.ts';
+import { directivesInForce, isDirectiveKind } from '../../messages/directives.ts';
 import { forEachSeq, lastOf, within } from '../../base/seq-ranges.ts';
 import { RoleKind, rowParts, type MessageRow } from '../records/message.ts';
 import { unmarked } from '../records/part-marks.ts';

@@ -5,7 +5,7 @@
 import { readUtf8 } from '../../base/codec.ts';
 import { isOfModel, stepStarts } from './floor.ts';
 import { membersOf } from '../../base/json.ts';
-import { SERVED_CALLS } from '../../base/parts/tool-parts.ts';
+import { SERVED_CALLS } from '../../messages/tool-parts.ts';
 import { PartRole, rowParts, type MessageRow, type PartInfo } from '../records/message.ts';
 import { unmarked } from '../records/part-marks.ts';
 import type { Rows } from '../records/tables.ts';

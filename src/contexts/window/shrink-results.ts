@@ -4,7 +4,7 @@
  */
 import { firstWhere } from '../../base/binary-search.ts';
 import { membersOf, nameIn, type Span } from '../../base/json.ts';
-import { NAME_FIELDS, NESTING } from '../../base/parts/tool-parts.ts';
+import { NAME_FIELDS, NESTING } from '../../messages/tool-parts.ts';
 import { wholeBytes } from '../records/large-texts.ts';
 import {
   messageOf,

@@ -3,7 +3,7 @@
  * either part stays, the other stays too. What an older run took out stays out: a result that arrives for a call that has
  * gone goes as well, even if a later run would keep the two.
  */
-import { isDirectiveKind } from '../../base/parts/directives.ts';
+import { isDirectiveKind } from '../../messages/directives.ts';
 import { leaveSteps, limitResults } from './floor.ts';
 import { rowParts } from '../records/message.ts';
 import type { PartInfo, Place } from '../records/message.ts';

@@ -2,8 +2,8 @@
 import { randomBytes } from 'node:crypto';
 import { ApiError, isErasure, nullIfRefused } from '../../base/errors.ts';
 import type { JsonObject } from '../../base/json.ts';
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
-import { CHECKSUM_KEY_BYTES } from '../../base/parts/keyed-sums.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
+import { CHECKSUM_KEY_BYTES } from '../../messages/keyed-sums.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { PutSettings } from '../../ingest/index.ts';
 import { OpenCall, type CallMeter } from '../../models/index.ts';

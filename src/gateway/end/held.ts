@@ -1,7 +1,7 @@
 /** Checksums of the messages sent to the model. Readers match them against the log. */
 import { crc32 } from 'node:zlib';
-import { idKey, SUM_BYTES, type Held } from '../../base/parts/item-keys.ts';
-import { keyedSum } from '../../base/parts/keyed-sums.ts';
+import { idKey, SUM_BYTES, type Held } from '../../messages/item-keys.ts';
+import { keyedSum } from '../../messages/keyed-sums.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import { itemId, namedId } from '../plan/item-references.ts';

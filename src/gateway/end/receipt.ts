@@ -1,7 +1,7 @@
 /** The receipt: metadata of the last message of an answer, by which the answer is found and given again. */
 import { hash } from 'node:crypto';
 import type { JsonObject } from '../../base/json.ts';
-import type { Held } from '../../base/parts/item-keys.ts';
+import type { Held } from '../../messages/item-keys.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';

@@ -8,7 +8,8 @@
  */
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { groupOf, GROUP_COUNT } from '../../base/constants.ts';
+import { groupOf } from '../../base/context-id.ts';
+import { GROUP_COUNT } from '../../base/constants.ts';
 import { nullIfRefused, nullIfUnreadable, nullOn } from '../../base/errors.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import { plainId } from '../../contexts/index.ts';

@@ -2,7 +2,7 @@
 import { ApiError, nullIfUnreadable, nullOn } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
 import type { JsonObject } from '../../base/json.ts';
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import { plainId } from '../../contexts/index.ts';
 import { splitMessages } from '../../ingest/index.ts';

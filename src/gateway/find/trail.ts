@@ -9,7 +9,7 @@
  */
 import { createHash, hash, type Hash } from 'node:crypto';
 import type { LruCache } from '../../base/lru-cache.ts';
-import { speakerNamed } from '../../base/roles.ts';
+import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import { namedId } from '../plan/item-references.ts';

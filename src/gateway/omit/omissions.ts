@@ -5,7 +5,7 @@
 import { crc32 } from 'node:zlib';
 import { reasonOf, type JobLog } from '../../base/job.ts';
 import type { JsonObject } from '../../base/json.ts';
-import { keyedSum } from '../../base/parts/keyed-sums.ts';
+import { keyedSum } from '../../messages/keyed-sums.ts';
 import { splitMessages, type MessageList } from '../../ingest/index.ts';
 import type { ContentRefusal } from '../../models/index.ts';
 import type { OpenTurn } from '../begin/turn.ts';

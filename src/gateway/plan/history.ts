@@ -3,9 +3,9 @@
  * only the new message. Both sides are compared as OpenAI's plain items, so the log may be in any
  * layout, and a program may drop reasoning or respell arguments.
  */
-import { settingChanges } from '../../base/parts/directives.ts';
-import { FILE, itemKey } from '../../base/parts/item-keys.ts';
-import { speakerNamed } from '../../base/roles.ts';
+import { settingChanges } from '../../messages/directives.ts';
+import { FILE, itemKey } from '../../messages/item-keys.ts';
+import { speakerNamed } from '../../messages/roles.ts';
 import { itemsOfMessage, type ItemMessage } from '../../providers/index.ts';
 
 /** Comparisons for each item that a search may take. Repeated texts would make it quadratic. */

@@ -1,6 +1,6 @@
 /** Items of the Responses API that a request only names, because it expects the server to have them. */
 import { isObject } from '../../base/json.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
+import { hasValue } from '../../messages/chat-messages.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 
 /** A summary does not stand for its reasoning. */

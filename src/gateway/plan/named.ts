@@ -6,10 +6,10 @@
  *   request     system     "Hi"     "Hello"     "Cancel it"
  *   plan      rewind to 3, and append "Cancel it"
  */
-import { isDirective } from '../../base/parts/directives.ts';
+import { isDirective } from '../../messages/directives.ts';
 import { ApiError } from '../../base/errors.ts';
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
-import { speakerNamed } from '../../base/roles.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
+import { speakerNamed } from '../../messages/roles.ts';
 import { invalid } from '../../base/validation.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';

@@ -1,5 +1,5 @@
 /** Cuts a request while the store cannot give its window. The newest messages stand in for that. */
-import { dialectOf } from '../../base/dialects.ts';
+import { dialectOf } from '../../messages/dialects.ts';
 import { listBytes } from '../../ingest/index.ts';
 import type { ModelCall } from '../call.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';

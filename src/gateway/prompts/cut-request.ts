@@ -7,9 +7,9 @@
  *
  * The tasks are found in the request, because the window may be of another history.
  */
-import { directivesInForce } from '../../base/parts/directives.ts';
+import { directivesInForce } from '../../messages/directives.ts';
 import type { JsonObject } from '../../base/json.ts';
-import { speakerNamed } from '../../base/roles.ts';
+import { speakerNamed } from '../../messages/roles.ts';
 import { loneTaskMax, tasksAmong, TASKS_SHARE, tokensOf } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';

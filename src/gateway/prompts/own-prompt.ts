@@ -2,7 +2,7 @@
  * The program keeps the history: the model gets the request as it came. If that must be cut, it gets
  * some of the request's own messages as they were spelt, and never another message of the log.
  */
-import { dialectOf } from '../../base/dialects.ts';
+import { dialectOf } from '../../messages/dialects.ts';
 import { listBytes, WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { SUMMARY_PREFIX } from '../../service/index.ts';

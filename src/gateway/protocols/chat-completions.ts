@@ -1,8 +1,8 @@
 /** OpenAI's Chat Completions in the gateway. Of several choices, the first is stored. */
 import { parseExact } from '../../base/exact-json.ts';
 import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
-import { chatParts, hasValue, isValidField } from '../../base/parts/chat-messages.ts';
-import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
+import { chatParts, hasValue, isValidField } from '../../messages/chat-messages.ts';
+import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { isPlainMessage, speltMessageOf, type ItemMessage } from '../../providers/index.ts';
 import { ChatAccumulator } from './chat-stream.ts';
 import { withKnownCalls } from './messages-cuts.ts';

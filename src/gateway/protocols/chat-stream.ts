@@ -4,7 +4,7 @@
  */
 import { cloneExact } from '../../base/exact-json.ts';
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
+import { hasValue } from '../../messages/chat-messages.ts';
 import type { Accumulator } from './protocol.ts';
 
 type Fields = Record<string, unknown>;

@@ -3,7 +3,7 @@
  * results stay in their places and the request stays valid.
  */
 import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../base/json.ts';
-import { speakerNamed } from '../../base/roles.ts';
+import { speakerNamed } from '../../messages/roles.ts';
 import { WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { Medium } from '../../models/index.ts';
 import { SUMMARY_PREFIX } from '../../service/index.ts';

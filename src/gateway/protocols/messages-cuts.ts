@@ -1,8 +1,8 @@
 /** Keeps a request of the Messages API valid when it has only a part of its conversation. */
-import { isDirectiveKind } from '../../base/parts/directives.ts';
+import { isDirectiveKind } from '../../messages/directives.ts';
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
-import { RECALLED_OPENING } from '../../base/parts/quoted-text.ts';
+import { hasValue } from '../../messages/chat-messages.ts';
+import { RECALLED_OPENING } from '../../messages/quoted-text.ts';
 import { WireMessage, type MessageList, type RequestParts } from '../../ingest/index.ts';
 import { isReasoning } from '../../contexts/index.ts';
 import { OPENING, turnEndMarks } from '../../providers/index.ts';

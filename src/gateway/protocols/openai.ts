@@ -1,6 +1,6 @@
 /** The rules that OpenAI's APIs have in common. */
 import { asObject, isObject, type JsonObject } from '../../base/json.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
+import { hasValue } from '../../messages/chat-messages.ts';
 import { leastTokensIn } from '../../models/index.ts';
 import type { Protocol } from './protocol.ts';
 

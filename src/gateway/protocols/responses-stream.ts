@@ -1,7 +1,7 @@
 /** Puts a response together from its events, and adds what llama.cpp leaves out and clients require. */
 import { cloneExact } from '../../base/exact-json.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
+import { hasValue } from '../../messages/chat-messages.ts';
 import type { Accumulator } from './protocol.ts';
 
 type Fields = Record<string, unknown>;

@@ -1,8 +1,8 @@
 /** OpenAI's Responses API in the gateway. The state is the store's, so the upstream keeps none. */
 import { ApiError } from '../../base/errors.ts';
 import { asObject, isObject, listIn, type JsonObject } from '../../base/json.ts';
-import { lazyMap } from '../../base/lazy-map.ts';
-import { hasValue } from '../../base/parts/chat-messages.ts';
+import { lazyMap } from '../lazy-map.ts';
+import { hasValue } from '../../messages/chat-messages.ts';
 import { newResponseId, placeOfResponse } from '../../base/response-ids.ts';
 import { invalid } from '../../base/validation.ts';
 import type { WireMessage } from '../../ingest/index.ts';

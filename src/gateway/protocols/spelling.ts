@@ -1,7 +1,7 @@
 /** Makes a message of any form storable, with the spelling by which it returns as it came. */
 import { isObject, type JsonObject } from '../../base/json.ts';
-import { lazyMap } from '../../base/lazy-map.ts';
-import { exceeds, PART_TYPE_BYTES_MAX } from '../../base/message-limits.ts';
+import { lazyMap } from '../lazy-map.ts';
+import { exceeds, PART_TYPE_BYTES_MAX } from '../../messages/message-limits.ts';
 import { invalid } from '../../base/validation.ts';
 import type { RequestParts } from '../../ingest/index.ts';
 import {

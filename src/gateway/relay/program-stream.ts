@@ -3,7 +3,7 @@
  * so long that a load balancer would close it.
  */
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
-import type { Pacer } from '../../base/pacer.ts';
+import type { Pacer } from '../pacer.ts';
 import type { Respond } from '../call.ts';
 
 export const STREAM_HEADERS = {

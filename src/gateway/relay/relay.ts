@@ -3,7 +3,7 @@ import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { finished } from 'node:stream';
 import { ApiError } from '../../base/errors.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
-import type { Pacer } from '../../base/pacer.ts';
+import type { Pacer } from '../pacer.ts';
 import {
   brokenOff,
   completed,

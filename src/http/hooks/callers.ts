@@ -15,7 +15,7 @@ import { splitAtBase } from '../../base/base-urls.ts';
 import { isTenantName, TENANT_NAMES } from '../../base/tenant-names.ts';
 import { storedId } from '../../contexts/index.ts';
 import { invalid } from '../../base/validation.ts';
-import { checkContextId } from '../../base/constants.ts';
+import { checkContextId } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
 import { modelApiOf } from '../upstream-calls.ts';
 import { bearerOf, checking } from './guards.ts';

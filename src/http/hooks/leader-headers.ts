@@ -1,6 +1,6 @@
 /** Headers that let a client send its next call about a context to the leader of its group. */
 import type { FastifyInstance } from 'fastify';
-import { groupOf } from '../../base/constants.ts';
+import { groupOf } from '../../base/context-id.ts';
 
 export interface Leaders {
   /** Name of this node. */

@@ -21,7 +21,7 @@ export const LIBRARIES: Readonly<Record<string, string>> = {
   'lib/msgpack.mjs': '@msgpack/msgpack/dist.umd/msgpack.min.js',
 };
 /** Served under their paths in the checkout, so that their imports of each other resolve. */
-const SHARED_FOLDERS = ['sdk/src/client/', 'cli/src/diagnostics/', 'src/base/', 'src/base/parts/'];
+const SHARED_FOLDERS = ['sdk/src/client/', 'cli/src/diagnostics/', 'src/base/', 'src/messages/'];
 const PAGE = /\.(html|css|svg|ts|mjs)$/;
 
 /** Paths below /console/, each with a function that reads its text for browsers. */

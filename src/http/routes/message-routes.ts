@@ -1,7 +1,7 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
 import type { IncomingHttpHeaders } from 'node:http';
 import { ApiError } from '../../base/errors.ts';
-import { ID_BYTES_MAX, MESSAGES_MAX } from '../../base/message-limits.ts';
+import { ID_BYTES_MAX, MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { parseMessagePatch, PATCH_BODY, type MessageName } from '../../ingest/index.ts';
 import { acceptsLines } from '../hooks/rights.ts';

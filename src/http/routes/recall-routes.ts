@@ -1,7 +1,7 @@
 /** The calls with which a model finds and reads earlier conversations, and their scope. */
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { Grant } from '../../access/index.ts';
-import { checkContextId } from '../../base/constants.ts';
+import { checkContextId } from '../../base/context-id.ts';
 import { coversPattern } from '../../base/rights.ts';
 import { storedId } from '../../contexts/index.ts';
 import { closed, invalid } from '../../base/validation.ts';

@@ -1,5 +1,5 @@
 /** Calls for the LLM window: read it, explain it, compact it, calibrate its token counts. */
-import { MESSAGES_MAX } from '../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { CLAIM_BODY, CLAIM_PATTERN, createSettings, parseClaim, parseFields } from '../../ingest/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { assertCompatible, cacheTtlOf, readReport, SUMMARY_BODY, USAGE_BODY, WINDOW_OPTIONS } from '../../service/index.ts';

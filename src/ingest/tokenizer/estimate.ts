@@ -14,16 +14,16 @@
  * OpenAI count without their bookkeeping, messages by their content. For models with a chat template, see templateTokens.
  */
 import type { TiktokenBPE } from 'js-tiktoken/lite';
-import { isPydanticFile, isPydanticPart, pydanticText } from '../../base/parts/part-types.ts';
+import { isPydanticFile, isPydanticPart, pydanticText } from '../../messages/part-types.ts';
 import { FILE_TOKENS, INPUT_MEMBERS, PartRole, documentText, referenceText, replaceFiles, type NewMessage } from '../../contexts/index.ts';
 import { Encoding } from './tokens.ts';
 import { type RankTable, buildRankTable } from './tokens-table.ts';
 import type { MessageDraft, PartDraft } from '../messages.ts';
 import type { EncodingName } from './models.ts';
-import { dialectOf } from '../../base/dialects.ts';
-import { isStartNote } from '../../base/parts/message-texts.ts';
-import { asTyped } from '../../base/parts/native-parts.ts';
-import { COUNTED_ITEM } from '../../base/parts/tool-parts.ts';
+import { dialectOf } from '../../messages/dialects.ts';
+import { isStartNote } from '../../messages/message-texts.ts';
+import { asTyped } from '../../messages/native-parts.ts';
+import { COUNTED_ITEM } from '../../messages/tool-parts.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 
 export const NESTED_MEDIA_CHARS = 4000;

@@ -1,8 +1,8 @@
 /** The stand-in's reply to a prompt, whichever API has carried it. */
 import { counted } from '../../base/amounts.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
-import { speakerNamed } from '../../base/roles.ts';
-import { partText } from '../../base/parts/part-text.ts';
+import { speakerNamed } from '../../messages/roles.ts';
+import { partText } from '../../messages/part-text.ts';
 import { headOf } from '../../service/index.ts';
 
 /** Answers name this model, so that no price of the requested one applies. */

@@ -1,7 +1,7 @@
 /** The HTTP server of the upstream `echo`: a stand-in for a model server, without state. */
 import Fastify, { type FastifyError, type FastifyInstance } from 'fastify';
 import type { JsonObject } from '../../base/json.ts';
-import { BODY_BYTES_DEFAULT } from '../../base/message-limits.ts';
+import { BODY_BYTES_DEFAULT } from '../../messages/message-limits.ts';
 import { chatCompletions } from './chat-completions.ts';
 import { embed, EMBEDDINGS_SCHEMA, type EmbeddingsRequest } from './embeddings.ts';
 import { messages } from './messages.ts';

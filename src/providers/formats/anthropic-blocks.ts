@@ -1,5 +1,5 @@
 /** Anthropic's blocks for content and tool results, and the sources that citations refer to. Sources of the rules: as in anthropic.ts. */
-import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
+import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { IMAGES, fileText } from '../content.ts';
 import { isBlank, mediaNote } from '../conversation.ts';
 import type { Call, Content, MediaContent, Sent } from '../conversation.ts';

@@ -2,7 +2,7 @@
  * Amazon Bedrock's Converse: `system` and `messages`, whose roles alternate. Files are base64, as
  * in its JSON. Shapes are those of botocore; other rules are errors that users report.
  */
-import { DOCUMENT_TYPES, isBedrockBlock, asTyped } from '../../base/parts/native-parts.ts';
+import { DOCUMENT_TYPES, isBedrockBlock, asTyped } from '../../messages/native-parts.ts';
 import { IMAGES, fileText } from '../content.ts';
 import { isBlank, mediaNote, withoutTrailingSpace } from '../conversation.ts';
 import type {

@@ -1,5 +1,5 @@
 /** Gemini's generateContent: `systemInstruction` and `contents`. Pages are at ai.google.dev. */
-import { GEMINI_MEMBERS, isBedrockBlock } from '../../base/parts/native-parts.ts';
+import { GEMINI_MEMBERS, isBedrockBlock } from '../../messages/native-parts.ts';
 import { fileText, readContent } from '../content.ts';
 import { OPENING, isClientCall, mediaNote, returnedBy } from '../conversation.ts';
 import type {

@@ -4,7 +4,7 @@
  * Reasoning is sent whatever happened before it. OpenAI keeps it after a cut, and after an edit its newer models remove it without
  * an error (developers.openai.com, "Keep the prefix unchanged"). Leaving it out here would also cost the items after it their ids.
  */
-import { CHAT_FIELDS } from '../../base/parts/part-types.ts';
+import { CHAT_FIELDS } from '../../messages/part-types.ts';
 import { type MessageRow } from '../../contexts/index.ts';
 import { agentsFields, fromAgentsItem } from '../agents-items.ts';
 import { IMAGES, fileText, isOpaque } from '../content.ts';

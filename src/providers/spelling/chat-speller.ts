@@ -1,5 +1,5 @@
 /** Messages of Chat Completions as they were spelt. */
-import { CHAT_MESSAGE_FIELDS, hasValue, isValidField } from '../../base/parts/chat-messages.ts';
+import { CHAT_MESSAGE_FIELDS, hasValue, isValidField } from '../../messages/chat-messages.ts';
 import { isBlank, isClientCall, type Speller, type Turn } from '../conversation.ts';
 import { isObject, wellFormed, type JsonObject } from '../json.ts';
 import { UNANSWERED } from '../tools.ts';

@@ -4,7 +4,7 @@
  * spelt, unless a policy, a dialect or the rules of the API change it. Then it is translated.
  */
 import { parseExact } from '../../base/exact-json.ts';
-import type { Dialect } from '../../base/dialects.ts';
+import type { Dialect } from '../../messages/dialects.ts';
 import { isBlank } from '../conversation.ts';
 import type { AssistantItem, Content, MessageRun, Source, Speller, Turn } from '../conversation.ts';
 import { LAYOUT } from '../items.ts';

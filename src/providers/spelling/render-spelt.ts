@@ -1,5 +1,5 @@
 /** Renders the turns of a window that keeps spellings: each passage as it was spelt, or translated. */
-import type { Dialect } from '../../base/dialects.ts';
+import type { Dialect } from '../../messages/dialects.ts';
 import type { ProviderFormat, Rendering, Sent, Turn } from '../conversation.ts';
 import { hasOutdated, isIntact } from './passages.ts';
 

@@ -1,5 +1,5 @@
 /** GET /v1/costs: sums of model calls over all groups, wherever their replicas are. */
-import { groupOf } from '../../base/constants.ts';
+import { groupOf } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { asObject } from '../../base/json.ts';

@@ -8,7 +8,7 @@
  *   a run that the range cuts, or a group without indexes   the calls themselves
  */
 import { decoded } from '../../base/codec.ts';
-import { groupOf } from '../../base/constants.ts';
+import { groupOf } from '../../base/context-id.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
 import {

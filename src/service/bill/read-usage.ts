@@ -5,7 +5,7 @@
  */
 import type * as GenaiPrices from '@pydantic/genai-prices';
 import { isObject, type JsonObject } from '../../base/json.ts';
-import { respelled } from '../../base/parts/gemini-spelling.ts';
+import { respelled } from '../../messages/gemini-spelling.ts';
 
 export type PricePackage = typeof GenaiPrices;
 type Extractor = GenaiPrices.UsageExtractor;

@@ -1,6 +1,6 @@
 /** Finds answers by their marks (src/contexts/records/answer-marks.ts), wherever their groups are. */
 import type { ColdReads } from '../../../archiver/index.ts';
-import { groupOf } from '../../base/constants.ts';
+import { groupOf } from '../../base/context-id.ts';
 import { findMarks, isCold, newestImage, type MarkHit } from '../../contexts/index.ts';
 import type { Machine } from '../../replication/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';

@@ -1,6 +1,6 @@
 /** Parser of the slices that a scan gives to its thread. A line is one of `renderMessage`. */
-import { parseExactly } from '../../base/parts/message-texts.ts';
-import { speakerNamed, type Speaker } from '../../base/roles.ts';
+import { parseExactly } from '../../messages/message-texts.ts';
+import { speakerNamed, type Speaker } from '../../messages/roles.ts';
 import type { TimeRange } from '../queries.ts';
 
 const LINE_END = 0x0a;

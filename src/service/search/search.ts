@@ -3,7 +3,7 @@ import type { SearchHit, SearchQuery } from '../../../archiver/index.ts';
 import { plainId } from '../../contexts/index.ts';
 import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
 import { ApiError } from '../../base/errors.ts';
-import { phrasesIn } from '../../base/phrases.ts';
+import { phrasesIn } from '../../messages/phrases.ts';
 import { readCursor, writeCursor } from '../cursor.ts';
 import { timestamp } from '../render.ts';
 

@@ -1,6 +1,6 @@
 /** Searches the messages of a slice for `find`, and cuts their snippets. */
-import { textsOf, type Text } from '../../base/parts/message-texts.ts';
-import { matcherOf } from '../../base/phrases.ts';
+import { textsOf, type Text } from '../../messages/message-texts.ts';
+import { matcherOf } from '../../messages/phrases.ts';
 import { linesOf, messageOf, type Slice, type StoredMessage } from './lines.ts';
 
 /** Characters of a snippet on each side of the match. */

@@ -1,5 +1,5 @@
 /** The clients of the simulation: they write, edit and erase, and know what the store must have. */
-import { groupOf } from '../../../src/base/constants.ts';
+import { groupOf } from '../../../src/base/context-id.ts';
 import {
   decodeMessageRow,
   erasedRow,

@@ -10,7 +10,7 @@ import { Keeper } from '../../../archiver/positions/keeper.ts';
 import { StaleProof, type ArchiveCluster, type Report } from '../../../archiver/positions/ports.ts';
 import { Watch } from '../../../archiver/positions/watch.ts';
 import { Writers } from '../../../archiver/positions/writers.ts';
-import { groupOf } from '../../../src/base/constants.ts';
+import { groupOf } from '../../../src/base/context-id.ts';
 import {
   archiveErasure,
   encodeCommand,

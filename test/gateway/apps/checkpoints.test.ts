@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { lazyMap } from '../../../src/base/lazy-map.ts';
+import { lazyMap } from '../../../src/gateway/lazy-map.ts';
 import { LruCache } from '../../../src/base/lru-cache.ts';
 import { Trail, type Checkpoint } from '../../../src/gateway/find/trail.ts';
 import { messages as protocol } from '../../../src/gateway/protocols/messages.ts';

@@ -5,7 +5,7 @@ import { PassThrough, Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
 import { setImmediate as settled } from 'node:timers/promises';
 import { ApiError } from '../../../src/base/errors.ts';
-import { Pacer } from '../../../src/base/pacer.ts';
+import { Pacer } from '../../../src/gateway/pacer.ts';
 import { withReaders } from '../../../src/models/answer-body.ts';
 import type { CallMeter } from '../../../src/models/call-meter.ts';
 import type { Call, Turn } from '../../../src/gateway/call.ts';

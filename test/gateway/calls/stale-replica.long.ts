@@ -1,7 +1,8 @@
 /** Calls through a node whose replicas lag until it makes a barrier. */
 import assert from 'node:assert/strict';
 import { after, test, type TestContext } from 'node:test';
-import { groupOf, GROUP_COUNT } from '../../../src/base/constants.ts';
+import { groupOf } from '../../../src/base/context-id.ts';
+import { GROUP_COUNT } from '../../../src/base/constants.ts';
 import { ApiError } from '../../../src/base/errors.ts';
 import { Gateway } from '../../../src/gateway/index.ts';
 import { UnbilledCalls } from '../../../src/models/unbilled-calls.ts';

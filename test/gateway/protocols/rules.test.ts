@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { JsonObject } from '../../../src/base/json.ts';
-import { CHAT_FIELDS } from '../../../src/base/parts/part-types.ts';
+import { CHAT_FIELDS } from '../../../src/messages/part-types.ts';
 import { newResponseId } from '../../../src/base/response-ids.ts';
 import { chatCompletions as chat } from '../../../src/gateway/protocols/chat-completions.ts';
 import { messages } from '../../../src/gateway/protocols/messages.ts';

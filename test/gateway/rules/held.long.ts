@@ -8,7 +8,7 @@ import { markOf } from '../../../cli/src/diagnostics/own-requests.ts';
 import { reasonOf } from '../../../cli/src/diagnostics/why-text.ts';
 import { tracePhrase } from '../../../cli/src/diagnostics/why.ts';
 import { createClient } from '../../../sdk/src/index.ts';
-import { keyedSum } from '../../../src/base/parts/keyed-sums.ts';
+import { keyedSum } from '../../../src/messages/keyed-sums.ts';
 import { refuse, say } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
 import { textsOf, tooLong } from '../calls/setup.ts';

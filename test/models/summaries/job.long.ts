@@ -1,7 +1,7 @@
 /** The job `summaries` and POST …/summary over a real store, with a stand-in for the model server. */
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { groupOf } from '../../../src/base/constants.ts';
+import { groupOf } from '../../../src/base/context-id.ts';
 import { openModels } from '../../../src/models/index.ts';
 import { Upstream } from '../../../src/models/upstream.ts';
 import { startApi, talk } from '../../http/tables.ts';

@@ -1,7 +1,7 @@
 /** Summaries in the state machine, written by a model that lists the facts which it was shown. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { NO_DIALECT } from '../../../src/base/dialects.ts';
+import { NO_DIALECT } from '../../../src/messages/dialects.ts';
 import { encodeCommand, LIFE_FORMAT } from '../../../src/contexts/index.ts';
 import { isWholeWindow, projectView, windowAt, windowNow } from '../../../src/contexts/index.ts';
 import type { Command, NewMessage, Policy, Projection } from '../../../src/contexts/index.ts';

@@ -3,7 +3,7 @@
  * text has a mark such as `[user:17]`, which tells what a prompt has lost.
  */
 import fc from 'fast-check';
-import type { Dialect } from '../../../src/base/dialects.ts';
+import type { Dialect } from '../../../src/messages/dialects.ts';
 import type { Command, NewMessage, ProjectionElement } from '../../../src/contexts/index.ts';
 import { renderFor } from '../../../src/providers/provider-formats.ts';
 import { append, compact, MemoryRows, message, put, text } from '../../support/contexts-fixture.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { dialectOf, DIALECTS } from '../../../src/base/dialects.ts';
+import { dialectOf, DIALECTS } from '../../../src/messages/dialects.ts';
 
 const WORDS: Readonly<Record<string, string>> = {
   hasTemplate: 'template',

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import fc from 'fast-check';
-import { DIALECTS, dialectOf } from '../../../src/base/dialects.ts';
+import { DIALECTS, dialectOf } from '../../../src/messages/dialects.ts';
 import { PROVIDERS, ProviderWindow, renderFor } from '../../../src/providers/provider-formats.ts';
 import { HI, startApi } from '../../http/tables.ts';
 import { created, policy } from '../../support/contexts-fixture.ts';

@@ -1,6 +1,6 @@
 /** The validator of mistral-common as a judge of windows in the dialect `mistral`. */
 import fc from 'fast-check';
-import { dialectOf } from '../../../src/base/dialects.ts';
+import { dialectOf } from '../../../src/messages/dialects.ts';
 import { append, MemoryRows, user } from '../../support/contexts-fixture.ts';
 import { anyHistory } from '../histories.ts';
 import { messagesOf, sampleWindows } from './chats.ts';

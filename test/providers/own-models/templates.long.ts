@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { test } from 'node:test';
-import { dialectOf, NO_DIALECT, type Dialect } from '../../../src/base/dialects.ts';
+import { dialectOf, NO_DIALECT, type Dialect } from '../../../src/messages/dialects.ts';
 import { ROOT } from '../../support/programs.ts';
 import { marksOf, messagesOf, sampleWindows } from './chats.ts';
 import { refusalsOfMistral } from './mistral.ts';

@@ -1,7 +1,7 @@
 /** Marks in a cluster: every node finds them, whether it has their group or not. */
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
-import { groupOf } from '../../../src/base/constants.ts';
+import { groupOf } from '../../../src/base/context-id.ts';
 import { RIGHTS } from '../../../src/base/rights.ts';
 import { findMarks } from '../../../src/contexts/index.ts';
 import type { Consistency, Ending } from '../../../src/service/index.ts';

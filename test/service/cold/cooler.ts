@@ -1,7 +1,7 @@
 /** Runs a store's own cooling, and stops it for each context in a random phase. */
 import assert from 'node:assert/strict';
 import { mock } from 'node:test';
-import { groupOf } from '../../../src/base/constants.ts';
+import { groupOf } from '../../../src/base/context-id.ts';
 import { ApiError } from '../../../src/base/errors.ts';
 import {
   decodeCommand,

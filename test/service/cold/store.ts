@@ -1,6 +1,6 @@
 /** A whole node in this process, with an archive. The test sets its time and runs its cooling. */
 import assert from 'node:assert/strict';
-import { groupOf } from '../../../src/base/constants.ts';
+import { groupOf } from '../../../src/base/context-id.ts';
 import { loadConfig } from '../../../src/config/config.ts';
 import type { ContextHeader } from '../../../src/contexts/index.ts';
 import { Node } from '../../../src/node.ts';

@@ -1,8 +1,8 @@
 /** Windows with `recall_tokens`, through the API. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DIALECTS } from '../../../src/base/dialects.ts';
-import { quotedText } from '../../../src/base/parts/quoted-text.ts';
+import { DIALECTS } from '../../../src/messages/dialects.ts';
+import { quotedText } from '../../../src/messages/quoted-text.ts';
 import { blocksOf, result, text, use, type Json } from '../../gateway/claude/setup.ts';
 import { requestIn, RULES } from '../../providers/rules/index.ts';
 import { call } from '../../support/processes.ts';

@@ -7,14 +7,14 @@
  * begins after all former versions (skip-versions.ts), which clients can then no longer use.
  */
 import { equalBytes } from '../../../base/codec.ts';
-import { MESSAGES_MAX } from '../../../base/message-limits.ts';
+import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
 import { apply } from '../apply.ts';
 import { skipVersions } from '../skip-versions.ts';
-import { hasLeft } from '../../records/cold.ts';
+import { hasLeft } from '../../records/archive/cold.ts';
 import type { Command } from '../../records/commands.ts';
 import { lastMessageAt } from '../../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
-import { withoutLog, type Remains } from '../../records/losses.ts';
+import { withoutLog, type Remains } from '../../records/archive/losses.ts';
 import {
   decodeMessageRow,
   encodeMessageRow,

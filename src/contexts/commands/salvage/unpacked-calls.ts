@@ -1,8 +1,8 @@
 /** Rows of the table `cost` for a context that has lost its image, from its packed calls. */
-import { hasLeft } from '../../records/cold.ts';
-import type { CallPlace } from '../../records/losses.ts';
-import { CALL_ROW, NO_SUMS, SUMS_ROW } from '../../records/model-calls.ts';
-import { billedCalls } from '../../records/packed-calls.ts';
+import { hasLeft } from '../../records/archive/cold.ts';
+import type { CallPlace } from '../../records/archive/losses.ts';
+import { CALL_ROW, NO_SUMS, SUMS_ROW } from '../../records/calls/model-calls.ts';
+import { billedCalls } from '../../records/calls/packed-calls.ts';
 import type { Rows, StoredRow } from '../../records/tables.ts';
 import { addToSums } from '../../window/costs.ts';
 

@@ -3,7 +3,7 @@
  * what it needs. Its caller then searches (window-recall.ts), and reads again with the passages.
  */
 import { hash } from 'node:crypto';
-import { readableText } from '../../../base/parts/message-texts.ts';
+import { readableText } from '../../../messages/message-texts.ts';
 import { forEachSeq, minus, type SeqRanges } from '../../../base/seq-ranges.ts';
 import {
   encodeMessageRow,

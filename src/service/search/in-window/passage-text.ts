@@ -1,8 +1,8 @@
 /** Chooses the passages of a window, and writes them as one text. It runs on a search thread. */
 import { nullOn } from '../../../base/errors.ts';
-import { quotedText, RECALLED_OPENING } from '../../../base/parts/quoted-text.ts';
+import { quotedText, RECALLED_OPENING } from '../../../messages/quoted-text.ts';
 import type { SeqRanges } from '../../../base/seq-ranges.ts';
-import { cutBefore } from '../../../base/word-ends.ts';
+import { cutBefore } from '../word-ends.ts';
 import { Corpus } from '../recall/corpus.ts';
 import { shortened, type Budget } from '../recall/passages.ts';
 import { rank, type Hit, type Ranking } from '../recall/ranking.ts';

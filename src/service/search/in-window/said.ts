@@ -1,9 +1,9 @@
 /** A message as the passages of a window search and show it. */
 import { isObject, type JsonObject } from '../../../base/json.ts';
-import { CHAT_FIELDS } from '../../../base/parts/part-types.ts';
-import { quotedText } from '../../../base/parts/quoted-text.ts';
-import { classifyPart, PartRole } from '../../../base/parts/tool-parts.ts';
-import { speakerNamed } from '../../../base/roles.ts';
+import { CHAT_FIELDS } from '../../../messages/part-types.ts';
+import { quotedText } from '../../../messages/quoted-text.ts';
+import { classifyPart, PartRole } from '../../../messages/tool-parts.ts';
+import { speakerNamed } from '../../../messages/roles.ts';
 import { isThinking, outcomeOf, withoutThoughts } from '../../../providers/index.ts';
 import { messageOf } from '../lines.ts';
 import { textMessageOf, type MessageReader, type TextMessage } from '../recall/texts.ts';

@@ -1,7 +1,7 @@
 /** The answers of recall and read: passages whose JSON fits a budget of tokens. */
 import { ApiError } from '../../../base/errors.ts';
 import { holds } from '../../../base/seq-ranges.ts';
-import { cutBefore } from '../../../base/word-ends.ts';
+import { cutBefore } from '../word-ends.ts';
 import { linesOf, seqOf, speakerOf, timeOf, type Slice } from '../lines.ts';
 import { Corpus, type Scanned } from './corpus.ts';
 import { rank, type Hit, type Ranking } from './ranking.ts';

@@ -1,6 +1,6 @@
 /** The text of a message as recall searches and shows it. */
-import { readableText } from '../../../base/parts/message-texts.ts';
-import { cutBefore } from '../../../base/word-ends.ts';
+import { readableText } from '../../../messages/message-texts.ts';
+import { cutBefore } from '../word-ends.ts';
 import { messageOf, type StoredMessage } from '../lines.ts';
 
 export interface TextMessage extends Omit<StoredMessage, 'parts'> {

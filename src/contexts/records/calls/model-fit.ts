@@ -2,7 +2,7 @@
  * The gateway fits a context to its model. The budget that somebody has set is kept beside the
  * fit, and windows are cut to the smaller of the two. Needs CALL_FORMAT.
  */
-import { record, STRING, UINT, type ValueOf } from '../../base/codec.ts';
+import { record, STRING, UINT, type ValueOf } from '../../../base/codec.ts';
 
 export const MODEL_FIT = record({
   model: STRING,

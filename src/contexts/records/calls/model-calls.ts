@@ -5,13 +5,13 @@
  * sums. `clear` empties the range, and the erasure deletes the rows below it. The table `callId`
  * has a row for each call with an id.
  */
-import { firstWhere } from '../../base/binary-search.ts';
-import { BOOL, list, oneOf, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
-import type { ValueOf } from '../../base/codec.ts';
-import { USAGE, type CallResult, type Usage } from './budget.ts';
-import type { ContextHeader } from './context-record.ts';
-import type { Rows } from './tables.ts';
-import { revisionAt } from './window-history.ts';
+import { firstWhere } from '../../../base/binary-search.ts';
+import { BOOL, list, oneOf, record, row, STRING, UINT, withOptional } from '../../../base/codec.ts';
+import type { ValueOf } from '../../../base/codec.ts';
+import { USAGE, type CallResult, type Usage } from '../budget.ts';
+import type { ContextHeader } from '../context-record.ts';
+import type { Rows } from '../tables.ts';
+import { revisionAt } from '../window-history.ts';
 
 /** Amounts are whole billionths of a dollar, so that no sum depends on the order of its parts. */
 export const NANOS_PER_USD = 1e9;

@@ -2,12 +2,12 @@
  * Lost contexts. Once an operator has accepted that the archive lacks something that has left the
  * nodes, `header.lost` says what it is. Requests that need it fail for good, and all others go on.
  */
-import { minus, union, within, type SeqRanges } from '../../base/seq-ranges.ts';
+import { minus, union, within, type SeqRanges } from '../../../base/seq-ranges.ts';
 import { trimmedRanges, unarchivedHeader } from './archive-marks.ts';
 import { isCold } from './cold.ts';
-import { NEW_RULES, type ContextHeader, type LostPart } from './context-record.ts';
-import type { MessageRow } from './message.ts';
-import { EMPTY_WINDOW } from './window-state.ts';
+import { NEW_RULES, type ContextHeader, type LostPart } from '../context-record.ts';
+import type { MessageRow } from '../message.ts';
+import { EMPTY_WINDOW } from '../window-state.ts';
 
 /** The command format that brings lost and salvaged contexts. */
 export const LOSS_FORMAT = 9;

@@ -13,11 +13,11 @@ import {
   UINT,
   UINT_OR_NONE,
   type ValueOf,
-} from '../../base/codec.ts';
-import { USAGE, type Usage } from './budget.ts';
-import { hasLeft } from './cold.ts';
+} from '../../../base/codec.ts';
+import { USAGE, type Usage } from '../budget.ts';
+import { hasLeft } from '../archive/cold.ts';
 import { CostRows, resultOf, type ModelCall } from './model-calls.ts';
-import type { Rows, Write } from './tables.ts';
+import type { Rows, Write } from '../tables.ts';
 
 const COUNTS = record({
   inputTokens: UINT,

@@ -1,5 +1,5 @@
 /** Tells a user's own words from the texts that a coding agent sends before them, as the user. */
-import { isObject } from '../json.ts';
+import { isObject } from '../base/json.ts';
 
 /** Codex puts this heading above a project's rules. */
 const RULES = '# AGENTS.md instructions';

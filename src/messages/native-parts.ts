@@ -3,7 +3,7 @@
  * members. They are stored unchanged; readers take them in the typed layouts that this file gives.
  * Sources: Part in google-genai 3.12, ContentBlock in botocore 1.45.
  */
-import { asObject, isObject, type JsonObject } from '../json.ts';
+import { asObject, isObject, type JsonObject } from '../base/json.ts';
 
 /** Members of Gemini's Part. */
 export const GEMINI_MEMBERS: ReadonlySet<string> = new Set(

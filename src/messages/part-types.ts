@@ -2,7 +2,7 @@
  * Recognises parts whose layout has no `type`: those of Pydantic AI, Gemini and Bedrock Converse. They are
  * stored unchanged, so that they can go back to where they came from.
  */
-import { asObject, isObject, type JsonObject } from '../json.ts';
+import { asObject, isObject, type JsonObject } from '../base/json.ts';
 import { asTyped, TOOL_MEMBERS } from './native-parts.ts';
 
 /** Types of the blocks that hold a file or its address. */

@@ -1,5 +1,5 @@
 /** The text of a part for a prompt, with notes for its files. */
-import type { JsonObject } from '../json.ts';
+import type { JsonObject } from '../base/json.ts';
 import { readableText } from './message-texts.ts';
 import { FILE_BLOCK, partType } from './part-types.ts';
 

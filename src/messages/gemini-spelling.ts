@@ -2,7 +2,7 @@
  * Gemini's parts as Python's model_dump() writes them, with snake_case and nulls. They are stored
  * as the API returns them, so that all readers know one spelling.
  */
-import { asObject, elementTexts, isObject, memberTexts, type JsonObject } from '../json.ts';
+import { asObject, elementTexts, isObject, memberTexts, type JsonObject } from '../base/json.ts';
 import { GEMINI_MEMBERS } from './native-parts.ts';
 import { partType } from './part-types.ts';
 

@@ -2,7 +2,7 @@
  * Matching of phrases for `find`, the recent search, `why` and the console. A phrase is literal and
  * lies within one text. Case and Unicode composition are ignored; accents and white space count.
  */
-import { composed, textsOf } from './parts/message-texts.ts';
+import { composed, textsOf } from './message-texts.ts';
 
 /** Characters that are folded at a time to locate a match, coarsely and then exactly. */
 const STRIDES = [4096, 64, 1];

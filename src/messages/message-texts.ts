@@ -1,5 +1,5 @@
 /** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
-import type { JsonObject } from '../json.ts';
+import type { JsonObject } from '../base/json.ts';
 import { asTyped } from './native-parts.ts';
 import { FILE_BLOCK } from './part-types.ts';
 import { INPUT_FIELDS, NESTING, OUTPUT_FIELDS, toolNameOf } from './tool-parts.ts';

@@ -2,8 +2,8 @@
  * Keys by which texts, calls and results compare in any layout, and the record that names them. The
  * gateway writes that record; the console and the command line read it.
  */
-import type { JsonObject } from '../json.ts';
-import { ATTACHMENT_CHARS_MIN } from '../message-limits.ts';
+import type { JsonObject } from '../base/json.ts';
+import { ATTACHMENT_CHARS_MIN } from './message-limits.ts';
 
 export const SUM_BYTES = 4;
 export const FILE = '\ufffc';

@@ -2,7 +2,7 @@
  * Decides whether a tool has failed, for the archive's statistics and the console. Unlike requests
  * to providers, which pass on only explicit marks, it also reads what the tool returned.
  */
-import { asObject, isObject, listIn, parseOr, type JsonObject } from '../json.ts';
+import { asObject, isObject, listIn, parseOr, type JsonObject } from '../base/json.ts';
 import { isPydanticPart, partType } from './part-types.ts';
 import { NESTING, OUTPUT_FIELDS } from './tool-parts.ts';
 

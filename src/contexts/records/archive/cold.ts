@@ -20,13 +20,13 @@
  *   C6  Nothing leaves for an archive that has lost what it acknowledged (archiver/positions/watch.ts).
  *   C7  Only an erasure deletes an image that a header names (archiver/images/store.ts).
  */
-import { row, UINT } from '../../base/codec.ts';
-import { countOf } from '../../base/seq-ranges.ts';
+import { row, UINT } from '../../../base/codec.ts';
+import { countOf } from '../../../base/seq-ranges.ts';
 import { trimmedRanges } from './archive-marks.ts';
-import { isVisible, writtenAt, type ContextHeader } from './context-record.ts';
-import { listAside } from './draft-rows.ts';
-import { lacksCalls } from './model-calls.ts';
-import { IMAGE_TABLES, type Rows, type Table, type Write } from './tables.ts';
+import { isVisible, writtenAt, type ContextHeader } from '../context-record.ts';
+import { listAside } from '../draft-rows.ts';
+import { lacksCalls } from '../calls/model-calls.ts';
+import { IMAGE_TABLES, type Rows, type Table, type Write } from '../tables.ts';
 
 /** The command format that brings cold contexts. */
 export const COLD_FORMAT = 8;

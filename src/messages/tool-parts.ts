@@ -2,7 +2,7 @@
  * Recognises tool calls and results in every layout: type, id, name, input and output. Appends,
  * windows, the archive, the command line and the console all use this table.
  */
-import { isObject, type JsonObject } from '../json.ts';
+import { isObject, type JsonObject } from '../base/json.ts';
 import { TOOL_MEMBERS } from './native-parts.ts';
 import { isPydanticPart, partType } from './part-types.ts';
 

@@ -6,7 +6,7 @@
  *
  * Apply uses `answeredCall`, so a change needs a new command format.
  */
-import { STORED_ROLES } from '../roles.ts';
+import { STORED_ROLES } from './roles.ts';
 import { NO_ID } from './tool-parts.ts';
 
 /** The call that a result answers, among the open calls of its id in the order of the log. */

@@ -1,5 +1,5 @@
 /** Limits of the API on messages. Imports check them before they store anything. */
-import { encodeUtf8 } from './codec.ts';
+import { encodeUtf8 } from '../base/codec.ts';
 
 /** In one append or replacement. Apply reads it, so a change needs a new command format. */
 export const MESSAGES_MAX = 1000;

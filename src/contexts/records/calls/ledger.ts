@@ -11,16 +11,25 @@
  * A further row of a ledger is the index: it counts the calls in each span of 32 days. Calls are
  * only added, so a reader's cached sums of a span are current while the span's count is the same.
  */
-import { BOOL, decoded, list, record, row, STRING, UINT, withOptional } from '../../base/codec.ts';
-import type { ValueOf } from '../../base/codec.ts';
-import { dayOf, HOUR_SECONDS } from '../../base/time.ts';
-import { PASS, type Pass, type Usage } from './budget.ts';
-import type { CommandOf } from './commands.ts';
-import { indexedFields } from './metadata-index.ts';
+import {
+  BOOL,
+  decoded,
+  list,
+  record,
+  row,
+  STRING,
+  UINT,
+  withOptional,
+} from '../../../base/codec.ts';
+import type { ValueOf } from '../../../base/codec.ts';
+import { dayOf, HOUR_SECONDS } from '../../../base/time.ts';
+import { PASS, type Pass, type Usage } from '../budget.ts';
+import type { CommandOf } from '../commands.ts';
+import { indexedFields } from '../metadata-index.ts';
 import { chargeOf, isMeasured, isRefused } from './model-calls.ts';
-import { answer, type Outcome } from './outcome.ts';
-import type { Rows, Write } from './tables.ts';
-import { storedId, tenantOf } from './tenants.ts';
+import { answer, type Outcome } from '../outcome.ts';
+import type { Rows, Write } from '../tables.ts';
+import { storedId, tenantOf } from '../tenants.ts';
 
 /** The command format that brings the ledgers of applications. */
 export const APP_LEDGER_FORMAT = 8;

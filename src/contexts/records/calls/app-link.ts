@@ -2,7 +2,7 @@
  * Link of a context to the settings of its application. It is apart from the metadata, which a
  * client may replace.
  */
-import { BOOL, record, STRING, type ValueOf } from '../../base/codec.ts';
+import { BOOL, record, STRING, type ValueOf } from '../../../base/codec.ts';
 
 export const APP_LINK_FORMAT = 8;
 

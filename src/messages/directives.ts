@@ -3,8 +3,8 @@
  * They outlast cuts, and are no part of the system prompt.
  * Apply reads these rules, so a change of them needs a new command format.
  */
-import { asObject, isObject, type JsonObject } from '../json.ts';
-import { speakerNamed } from '../roles.ts';
+import { asObject, isObject, type JsonObject } from '../base/json.ts';
+import { speakerNamed } from './roles.ts';
 
 /** Anthropic's blocks, and an item of OpenAI's Responses API. */
 const TOOL_CHANGES: readonly unknown[] = ['tool_addition', 'tool_removal', 'additional_tools'];

@@ -4,18 +4,18 @@
  * oldest first, except the window and the newest `tailKeep`: the present window never needs the archive. Messages that leave the
  * window later, and those that restore_messages brought back, are trimmed later. commands/archiving.ts applies the marks.
  */
-import type { ArchiveAck, CommandOf } from './commands.ts';
-import { incarnationOf, isVisible } from './context-record.ts';
-import type { ContextHeader } from './context-record.ts';
-import { answer, refuse } from './outcome.ts';
-import { indexedSeq } from './message-ids.ts';
-import { lacksCalls, LATER_CALLS_MAX } from './model-calls.ts';
-import type { Outcome } from './outcome.ts';
-import { countOf, firstOf, forEachSeq, gaps, holds, join, minus, within } from '../../base/seq-ranges.ts';
-import type { SeqRanges } from '../../base/seq-ranges.ts';
-import { listing } from './tables.ts';
-import type { Rows, Write } from './tables.ts';
-import { logRanges } from './window-state.ts';
+import type { ArchiveAck, CommandOf } from '../commands.ts';
+import { incarnationOf, isVisible } from '../context-record.ts';
+import type { ContextHeader } from '../context-record.ts';
+import { answer, refuse } from '../outcome.ts';
+import { indexedSeq } from '../message-ids.ts';
+import { lacksCalls, LATER_CALLS_MAX } from '../calls/model-calls.ts';
+import type { Outcome } from '../outcome.ts';
+import { countOf, firstOf, forEachSeq, gaps, holds, join, minus, within } from '../../../base/seq-ranges.ts';
+import type { SeqRanges } from '../../../base/seq-ranges.ts';
+import { listing } from '../tables.ts';
+import type { Rows, Write } from '../tables.ts';
+import { logRanges } from '../window-state.ts';
 
 /** Contexts in one command. */
 export const ACKS_MAX = 1000;

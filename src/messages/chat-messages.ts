@@ -3,9 +3,9 @@
  * `content`. Values keep the text that the client sent. Fields that no part stands for are kept in
  * CHAT_FIELDS, from which src/providers/chat-fields.ts reads them.
  */
-import { elementTexts, isObject, type JsonObject } from '../json.ts';
+import { elementTexts, isObject, type JsonObject } from '../base/json.ts';
 import { CHAT_FIELDS } from './part-types.ts';
-import { invalid } from '../validation.ts';
+import { invalid } from '../base/validation.ts';
 
 const REASONING_TEXTS = ['reasoning_content', 'reasoning'] as const;
 /** Of OpenRouter, LiteLLM and Gemini. They return with the reasoning. */

@@ -9,9 +9,9 @@
  *   `released` or later       only what the nodes still have  write the whole group again
  *   less than `released`      something that left the nodes   an operator decides
  */
-import { list, oneOf, record, row, STRING, UINT, UINT_OR_NONE } from '../../base/codec.ts';
-import type { ValueOf } from '../../base/codec.ts';
-import type { Rows, Write } from './tables.ts';
+import { list, oneOf, record, row, STRING, UINT, UINT_OR_NONE } from '../../../base/codec.ts';
+import type { ValueOf } from '../../../base/codec.ts';
+import type { Rows, Write } from '../tables.ts';
 
 /** The command format that brings positions, the journal and the grace. */
 export const POSITION_FORMAT = 9;
