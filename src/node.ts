@@ -12,7 +12,10 @@ import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './trans
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
-import { Bill, ContextService, DailySpend, Indexes, Listing, LongReads, messageExporter, Recall, Search, Tenants } from './service/index.ts';
+import { Bill, DailySpend, Indexes, Listing, Tenants } from './catalog/index.ts';
+import { ContextService, messageExporter } from './service/index.ts';
+import { LongReads } from './reads/index.ts';
+import { Recall, Search } from './search/index.ts';
 import { StreamServer } from './streams/index.ts';
 import { CompactionWebhook, Cooling, coolingReport, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle, type NodeArchive } from './jobs/index.ts';
 import type * as Models from './models/index.ts';

@@ -1,7 +1,7 @@
 /** The node's recall in the window, on a context in memory that only grows. */
 import { recallTurnOf, windowNow } from '../../src/contexts/index.ts';
-import { decodeLines, linesAnswer, needOf } from '../../src/service/search/in-window/need.ts';
-import { searchForWindow } from '../../src/service/search/in-window/passage-text.ts';
+import { decodeLines, linesAnswer, needOf } from '../../src/reads/recall-need.ts';
+import { searchForWindow } from '../../src/ranking/passage-text.ts';
 import type { MemoryRows } from '../../test/support/contexts-fixture.ts';
 import { count } from '../chats.ts';
 import type { Shown } from './conversation.ts';

@@ -2,7 +2,7 @@
 import { RoleKind, type ProjectionElement } from '../../src/contexts/index.ts';
 import { mergeSettings, parsePut } from '../../src/ingest/index.ts';
 import { shownRow } from '../../src/providers/index.ts';
-import { renderMessage } from '../../src/service/render.ts';
+import { renderMessage } from '../../src/queries/render.ts';
 import { append, MemoryRows, put } from '../../test/support/contexts-fixture.ts';
 import type { Setting, Subject } from './bill.ts';
 import { tokensOf, type Entry, type Shown } from './conversation.ts';

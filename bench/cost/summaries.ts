@@ -1,9 +1,10 @@
 /** The node's summariser on contexts in memory, with a dummy model whose calls are billed. */
-import { reportReader } from '../../src/service/index.ts';
+import { reportReader } from '../../src/prices/index.ts';
 import { Summariser, type SummariserOptions } from '../../src/models/summaries/summariser.ts';
-import type { Piece, Summaries } from '../../src/service/index.ts';
-import { pieceAnswer } from '../../src/service/summary-piece.ts';
-import { densityOf, withMark } from '../../src/service/summary-prompt.ts';
+import type { Piece } from '../../src/reads/index.ts';
+import type { Summaries } from '../../src/service/index.ts';
+import { pieceAnswer } from '../../src/reads/summary-piece.ts';
+import { densityOf, withMark } from '../../src/reads/summary-prompt.ts';
 import type { MemoryRows } from '../../test/support/contexts-fixture.ts';
 import { message } from '../chats.ts';
 

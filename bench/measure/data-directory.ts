@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { groupOf } from '../../src/base/context-id.ts';
 import type { Write } from '../../src/contexts/index.ts';
-import { Indexes } from '../../src/service/index.ts';
+import { Indexes } from '../../src/catalog/index.ts';
 import { TABLES } from '../../src/storage/disk-format.ts';
 import type { Storage } from '../../src/storage/index.ts';
 import { fastpaca } from '../subjects/fastpaca.ts';

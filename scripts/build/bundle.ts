@@ -6,7 +6,7 @@ import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build, type Plugin } from 'rolldown';
 import { consoleFiles, LIBRARIES } from '../../src/http/routes/console-files.ts';
-import { priceTableVersion } from '../../src/service/bill/price-table-version.ts';
+import { priceTableVersion } from '../../src/prices/price-table-version.ts';
 
 export const ROOT = join(import.meta.dirname, '../..');
 /** Optional addons, which ws and pg look for. */
@@ -31,7 +31,7 @@ export async function bundle(dir: string, options: Options): Promise<string[]> {
     'cli/src/installation.ts': "export * from '../../scripts/build/installation.ts';",
     'src/http/routes/console-files.ts': consoleModule(isExternal),
     ...(!isExternal('@pydantic/genai-prices') && {
-      'src/service/bill/price-table-version.ts': `export const priceTableVersion = () => '${priceTableVersion()}';`,
+      'src/prices/price-table-version.ts': `export const priceTableVersion = () => '${priceTableVersion()}';`,
     }),
     ...replaced,
   });

@@ -20,7 +20,8 @@ import {
   type Rows,
   type StoredRow,
 } from '../contexts/index.ts';
-import { policyText, renderMessage, type Prices } from '../service/index.ts';
+import { policyText, renderMessage } from '../queries/index.ts';
+import type { Prices } from '../prices/index.ts';
 
 const BATCH_ROWS = 5000;
 const BATCH_BYTES = 8 * 1024 * 1024;

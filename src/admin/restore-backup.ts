@@ -14,7 +14,7 @@ import { GROUP_COUNT } from '../base/constants.ts';
 import { messageOf, RestoreError } from '../base/errors.ts';
 import { countOf } from '../base/seq-ranges.ts';
 import { archivedRanges, encodeHeader, isCold, LIFE_FORMAT, trimmedRanges, withLoss, withUsedVersions, type ContextHeader } from '../contexts/index.ts';
-import { Prices } from '../service/index.ts';
+import { Prices } from '../prices/index.ts';
 import { Storage } from '../storage/index.ts';
 import { openIdentity, ownAddress, writeFounded } from '../transport/index.ts';
 import { ArchiveBatch } from './archive-batch.ts';

@@ -6,7 +6,7 @@ import type { JsonObject } from '../base/json.ts';
 import { Pacer } from './pacer.ts';
 import { LruCache } from '../base/lru-cache.ts';
 import { within } from '../base/pause.ts';
-import { contextNotFound } from '../service/index.ts';
+import { contextNotFound } from '../queries/index.ts';
 import type { AppUpstreams, Upstream } from '../models/index.ts';
 import type { Call, ModelCall } from './call.ts';
 import { chatCompletions } from './protocols/chat-completions.ts';

@@ -21,7 +21,7 @@ import { groupOf } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
 import { decodeHeader } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
-import { readGroups, readHostedGroups, type GroupRouter } from '../service/index.ts';
+import { readGroups, readHostedGroups, type GroupRouter } from '../catalog/index.ts';
 import type { Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import type { ArchiveControl, ArchiveStatus } from './archive-control.ts';

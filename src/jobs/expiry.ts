@@ -9,7 +9,7 @@ import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { decodeConfig, draftDueAt, encodeCommand, expiresAt, listAside, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
-import type { Indexes } from '../service/index.ts';
+import type { Indexes } from '../catalog/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { commandFormat } from './command-format.ts';

@@ -1,7 +1,7 @@
 /** Finds the contexts that may become cold. */
 import { groupOf } from '../base/context-id.ts';
 import { idleSince } from '../contexts/index.ts';
-import type { Indexes } from '../service/index.ts';
+import type { Indexes } from '../catalog/index.ts';
 import type { Storage } from '../storage/index.ts';
 import { headerOf } from './message-erasure.ts';
 

@@ -25,7 +25,7 @@ import {
 } from '../contexts/index.ts';
 import { packCommand } from '../ingest/index.ts';
 import type { Router } from '../replication/index.ts';
-import type { Indexes } from '../service/index.ts';
+import type { Indexes } from '../catalog/index.ts';
 import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 

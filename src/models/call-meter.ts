@@ -3,7 +3,7 @@ import { randomUUID } from 'node:crypto';
 import type { ApiError } from '../base/errors.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
 import { resultOf, withResult, type CallResult, type Usage } from '../contexts/index.ts';
-import { readCharge } from '../service/index.ts';
+import { readCharge } from '../prices/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { Upstream, UpstreamAnswer, UpstreamError } from './upstream.ts';
 

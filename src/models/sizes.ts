@@ -9,7 +9,7 @@
  * budget, and so it reaches the other nodes and outlasts a restart. Each tenant learns alone.
  */
 import { LruCache } from '../base/lru-cache.ts';
-import { loadPricePackage } from '../service/index.ts';
+import { loadPricePackage } from '../prices/index.ts';
 import { ModelList, type ListServer } from './model-list.ts';
 
 const SIZE_DEFAULT = 128_000;

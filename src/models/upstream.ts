@@ -9,7 +9,7 @@ import {
   type Endpoint,
   type SettingNames,
 } from '../config/upstream-settings.ts';
-import { reportReader, type ReportReader } from '../service/index.ts';
+import { reportReader, type ReportReader } from '../prices/index.ts';
 import { decompressed, type AnswerBody } from './answer-body.ts';
 import { createDispatcher, explainFailure, type ConnectionSettings } from './connection.ts';
 import { readRefusal, type Refusal } from './refusal.ts';

@@ -3,14 +3,11 @@
  * while the client reads, or as links.
  */
 import { Readable } from 'node:stream';
-import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, formatOf, findLargeTexts, findReferences, INLINE_BYTES, LargeTexts, LIFE_FORMAT, PIECE_BYTES, piecesOf, mediaTypeOf, plainId, type CommandOf, type LargeText, type Reply, type Rows } from '../contexts/index.ts';
+import { decodeCommand, decodePiece, decodeStoredAttachments, encodeCommand, formatOf, findLargeTexts, findReferences, INLINE_BYTES, LIFE_FORMAT, PIECE_BYTES, piecesOf, type CommandOf, type LargeText, type Reply } from '../contexts/index.ts';
 import { packCommand, unpackCommand, type LinkedAttachments, type MadeCommand } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
-import type { ReadAnswer, ReadVerb } from './queries.ts';
-import { accepted, notApplied } from './reply-errors.ts';
+import { withLinks, type ReadAnswer, type ReadVerb, accepted, notApplied } from '../queries/index.ts';
 
-const QUOTE = 0x22;
-const DATA_URL = /^data:([^,]*);base64,/;
 /** Refusals of a piece after which the write is judged again. */
 const NO_WRITES: ReadonlySet<string> = new Set(['context_not_found', 'context_tombstoned', 'context_purged', 'attachment_missing']);
 
@@ -155,32 +152,6 @@ export class Attachments {
     await this.access.propose(id, packCommand(encodeCommand({ type: 'put', context: id, settings: write.create, ifConfigRevision: 0, mustExist: false }, formatOf(command))));
     return true;
   }
-}
-
-/** A stored message as streams and listings show it. Throws what reading rows throws. */
-export function withTextsAndLinks(rows: Rows, id: string, stored: Uint8Array): Buffer {
-  const json = new LargeTexts(rows, id).inline(stored);
-  return withLinks(id, Buffer.from(json.buffer, json.byteOffset, json.length));
-}
-
-/** JSON text with a link in place of each string that holds a file. */
-export function withLinks(id: string, text: Buffer): Buffer {
-  const references = findReferences(text);
-  if (references.length === 0) return text;
-  const pieces: Buffer[] = [];
-  let copied = 0;
-  for (const { start, end, sha } of references) {
-    const open = text.lastIndexOf(QUOTE, start) + 1;
-    const [head = '', type] = DATA_URL.exec(text.toString('latin1', open, start)) ?? [];
-    const form = type === undefined ? '?base64' : type === mediaTypeOf(text.toString('latin1', open + head.length, start)) ? '' : `?type=${encodeURIComponent(type)}`;
-    pieces.push(text.subarray(copied, open), Buffer.from(`${attachmentPath(id, sha)}${form}`));
-    copied = end;
-  }
-  return Buffer.concat([...pieces, text.subarray(copied)]);
-}
-
-function attachmentPath(id: string, sha: string): string {
-  return `/v1/contexts/${encodeURIComponent(plainId(id))}/attachments/${sha}`;
 }
 
 function base64(content: Uint8Array): string {

@@ -1,13 +1,11 @@
 /** Operations on drafts: messages under way, which a writer adds to chunk by chunk. Streams read them from the replicas. */
-import { listDrafts, readDraft, type Command, type Reply, type Rows } from '../contexts/index.ts';
+import type { Command, Reply } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { ChunksRequest, DraftRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { Right } from '../base/rights.ts';
 import type { Urgency } from '../replication/index.ts';
-import type { Consistency, ReadAnswer } from './queries.ts';
-import { timestamp } from './render.ts';
-import { accepted } from './reply-errors.ts';
+import { type Consistency, type ReadAnswer, accepted } from '../queries/index.ts';
 import type { Written } from './write-window.ts';
 
 interface DraftServiceOptions {
@@ -67,15 +65,4 @@ export class DraftService {
   list(id: string, consistency: Consistency): Promise<ReadAnswer> {
     return this.options.read(id, consistency);
   }
-}
-
-/** Body of the answer of `list`. */
-export function renderDrafts(rows: Rows, context: string): Buffer {
-  const drafts = listDrafts(rows, context).open.flatMap((id) => {
-    const draft = readDraft(rows, context, id);
-    if (draft === null) return [];
-    const { offset, isStopped, ttlSeconds, updatedAt, metadataText } = draft;
-    return [`{"draft":${JSON.stringify(id)},"offset":${offset},"stop":${isStopped},"ttl_seconds":${ttlSeconds},"updated_at":"${timestamp(updatedAt)}","metadata":${Buffer.from(metadataText).toString()}}`];
-  });
-  return Buffer.from(`{"drafts":[${drafts.join(',')}]}\n`);
 }

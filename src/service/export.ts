@@ -2,9 +2,9 @@
  * Export of a range of messages as lines of JSON, read in slices. The first slice fixes the end of the range. Messages never
  * change, so later slices may be read at any time.
  */
-import { withLinks, type Attachments, type AttachmentForm } from './attachments.ts';
-import { decodeSlice } from './replica-reads.ts';
-import type { Consistency, MessageExport, MessagesQuery, ReadAnswer, SliceQuery } from './queries.ts';
+import { withLinks, type Consistency, type MessageExport, type MessagesQuery, type ReadAnswer, type SliceQuery } from '../queries/index.ts';
+import type { Attachments, AttachmentForm } from './attachments.ts';
+import { decodeSlice } from '../reads/index.ts';
 
 /** See ContextService.slice. */
 type ReadSlice = (id: string, query: SliceQuery, consistency: Consistency) => Promise<ReadAnswer & { isHere: boolean }>;

@@ -7,9 +7,8 @@ import { packCommand, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Attachments } from './attachments.ts';
-import type { ContextReads } from './reads.ts';
-import type { CopyQuery } from './queries.ts';
-import { accepted, notApplied } from './reply-errors.ts';
+import type { ContextReads } from '../reads/index.ts';
+import { type CopyQuery, accepted, notApplied } from '../queries/index.ts';
 
 /** A late piece of a file must not reach a fork that has had an erasure since. */
 const UNTOUCHED = { incarnation: 0, erasedVersion: 0 };

@@ -6,7 +6,7 @@ import { contextLost, joinRow, type ColdReads } from '../../archiver/index.ts';
 import { countOf } from '../base/seq-ranges.ts';
 import type { CommandOf, Reply } from '../contexts/index.ts';
 import { ApiError, PERMANENT_SECONDS } from '../base/errors.ts';
-import { notApplied } from './reply-errors.ts';
+import { notApplied } from '../queries/index.ts';
 
 type Restored = Omit<CommandOf<'restore_messages'>, 'type' | 'context'>;
 type Needed = Extract<Reply, { readonly code: 'rows_needed' }>;

@@ -19,10 +19,16 @@ import {
   type Reply,
 } from '../contexts/index.ts';
 import { CLAIM_BODY, decodeClaimToken, unpackCommand, type MadeCommand } from '../ingest/index.ts';
-import type { ReadAnswer, ReadVerb } from './queries.ts';
-import { accepted } from './reply-errors.ts';
-import { headOf, type Piece, type PieceQuery } from './summary-piece.ts';
-import { densityOf, lengthFor, promptOf, withMark, type Density } from './summary-prompt.ts';
+import { type ReadAnswer, type ReadVerb, type PieceQuery, accepted } from '../queries/index.ts';
+import {
+  headOf,
+  type Piece,
+  densityOf,
+  lengthFor,
+  promptOf,
+  withMark,
+  type Density,
+} from '../reads/index.ts';
 
 /** Characters of the summary so far, and of the new messages, whose tokens are counted. */
 const SAMPLE_CHARS = 1500;

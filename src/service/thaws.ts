@@ -7,7 +7,7 @@ import { repeatIfUnknown } from '../base/repeat-write.ts';
 import { COLD_FORMAT, encodeCommand, type Command, type Reply } from '../contexts/index.ts';
 import { packCommand } from '../ingest/index.ts';
 import type { Router, Urgency } from '../replication/index.ts';
-import { accepted, notApplied } from './reply-errors.ts';
+import { accepted, notApplied } from '../queries/index.ts';
 
 type Needed = Omit<Extract<Reply, { readonly code: 'image_needed' }>, 'ok' | 'code'>;
 

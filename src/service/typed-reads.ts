@@ -10,9 +10,8 @@ import type { JsonObject } from '../base/json.ts';
 import { DEFAULT_CONFIG, type Strategy } from '../contexts/index.ts';
 import type { ItemMessage } from '../providers/index.ts';
 import type { AttachmentForm, Attachments } from './attachments.ts';
-import type { Freshness } from './queries.ts';
-import type { ContextReads } from './reads.ts';
-import { decodeSettings } from './replica-reads.ts';
+import type { Freshness } from '../queries/index.ts';
+import { type ContextReads, decodeSettings } from '../reads/index.ts';
 
 export interface ContextInfo {
   readonly version: number;

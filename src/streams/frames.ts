@@ -3,7 +3,7 @@
  * subscribers.
  */
 import type { Rows } from '../contexts/index.ts';
-import { withTextsAndLinks } from '../service/index.ts';
+import { withTextsAndLinks } from '../queries/index.ts';
 
 export type FrameKind = 'message' | 'message_replaced' | 'message_removed' | 'rewound' | 'compaction' | 'context' | 'tombstoned' | 'purged' | 'reset' | 'gap';
 

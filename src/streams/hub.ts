@@ -10,7 +10,7 @@ import type { Shares } from '../access/index.ts';
 import { listDrafts, messageAt, tenantOf, type ContextEvent, type Rows } from '../contexts/index.ts';
 import { isStillNeeded, type ColdReads } from '../../archiver/index.ts';
 import { DraftFeed } from './draft-feed.ts';
-import { renderMessage } from '../service/index.ts';
+import { renderMessage } from '../queries/index.ts';
 import { Batch, compactionFrame, contextFrame, messageFrame, removedFrame, rewoundFrame, versionFrame, type Frame } from './frames.ts';
 import { LogReplay, type Chunk } from './replay.ts';
 import type { StreamRequest } from './request.ts';

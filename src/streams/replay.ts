@@ -6,7 +6,7 @@
 import { decodeCompaction, editAt, hadVersion, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
 import { ColdMiss, ColdPages, joinRow, TieredRows, type ArchivedMessage, type ColdNeed } from '../../archiver/index.ts';
-import { messageRow, renderMessage } from '../service/index.ts';
+import { messageRow, renderMessage } from '../queries/index.ts';
 import { compactionFrame, contextFrame, gapFrame, messageFrame, removedFrame, rewoundFrame, versionFrame } from './frames.ts';
 import type { Frame } from './frames.ts';
 

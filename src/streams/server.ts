@@ -9,7 +9,7 @@ import type { createConnection } from 'node:net';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { WebSocketServer, type WebSocket } from 'ws';
 import { isVisible, type ContextHeader } from '../contexts/index.ts';
-import { contextNotFound } from '../service/index.ts';
+import { contextNotFound } from '../queries/index.ts';
 import { webSocketRefusal } from '../base/base-urls.ts';
 import { groupOf } from '../base/context-id.ts';
 import { ApiError, stopping } from '../base/errors.ts';

@@ -14,7 +14,7 @@ import { checkOutRelease, RELEASES } from '../support/released.ts';
 import { KeptLog, MemoryBacklog } from '../support/memory-archive.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { append, created, user } from '../support/contexts-fixture.ts';
-import { renderMessage } from '../../src/service/index.ts';
+import { renderMessage } from '../../src/queries/index.ts';
 
 const WORD = 'zebrafinch';
 const SETUP = { migrate: true, clusterId: 'c' };

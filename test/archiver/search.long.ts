@@ -4,7 +4,7 @@ import { after, describe, test } from 'node:test';
 import type { ArchiveSearch, SearchHit, SearchQuery } from '../../archiver/search.ts';
 import { writeBatch } from '../../archiver/writer.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { Search } from '../../src/service/search/search.ts';
+import { Search } from '../../src/search/search.ts';
 import { openAccess } from '../support/archive-access.ts';
 import { until } from '../support/processes.ts';
 import { MemoryBacklog } from '../support/memory-archive.ts';

@@ -12,7 +12,8 @@ import {
   type CallResult,
   type ModelCall,
 } from '../../src/contexts/index.ts';
-import { Prices, renderMessage } from '../../src/service/index.ts';
+import { Prices } from '../../src/prices/index.ts';
+import { renderMessage } from '../../src/queries/index.ts';
 import { seededRandom } from '../raft/sim/clock.ts';
 
 export const MESSAGES_EACH = 10;

@@ -14,7 +14,7 @@ import {
   isNewest,
   type Command,
 } from '../../src/contexts/index.ts';
-import { policyText, renderMessage } from '../../src/service/index.ts';
+import { policyText, renderMessage } from '../../src/queries/index.ts';
 import { hasNumericKeys } from '../../src/storage/disk-format.ts';
 import * as fixture from '../support/contexts-fixture.ts';
 import { openTables } from './tables.ts';

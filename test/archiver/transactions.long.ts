@@ -5,7 +5,7 @@ import pg from 'pg';
 import { openPools } from '../../archiver/pool.ts';
 import { StaleProof, type GroupMove, type Proof } from '../../archiver/positions/ports.ts';
 import { PostgresStore } from '../../archiver/positions/store.ts';
-import { renderMessage } from '../../src/service/index.ts';
+import { renderMessage } from '../../src/queries/index.ts';
 import { KeptLog } from '../support/memory-archive.ts';
 import { PostgresServer } from '../support/postgres.ts';
 import { until } from '../support/processes.ts';

@@ -13,7 +13,7 @@ import { KeptLog, MemoryBacklog, type NewArchiveMessage } from '../support/memor
 import { append, created, user } from '../support/contexts-fixture.ts';
 import { freePort } from '../support/ports.ts';
 import { openDatabase } from '../support/postgres.ts';
-import { renderMessage } from '../../src/service/index.ts';
+import { renderMessage } from '../../src/queries/index.ts';
 import { openTables, sliceOf } from './tables.ts';
 
 const CLUSTER = 'cluster-1';

@@ -13,7 +13,7 @@ import type { ImportOptions } from '../../cli/src/import/index.ts';
 import { Plan } from '../../cli/src/import/plan.ts';
 import { readFile } from '../../cli/src/import/read-files.ts';
 import { Spool } from '../../cli/src/files/spool.ts';
-import { readReport } from '../../src/service/index.ts';
+import { readReport } from '../../src/prices/index.ts';
 import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { PartRole } from '../../src/contexts/index.ts';
 import { partType } from '../../src/messages/part-types.ts';

@@ -8,8 +8,10 @@ import { LargeAnswers, limitBodies } from '../../src/http/hooks/memory-limits.ts
 import { Ingest } from '../../src/ingest/index.ts';
 import type { ClientName } from '../../src/base/fair-queue.ts';
 import { ServiceThread } from '../../src/base/threads.ts';
-import { Listing, LongReads, Search } from '../../src/service/index.ts';
-import { TooLong } from '../../src/service/long-reads.ts';
+import { Listing } from '../../src/catalog/index.ts';
+import { LongReads } from '../../src/reads/index.ts';
+import { Search } from '../../src/search/index.ts';
+import { TooLong } from '../../src/reads/long-reads.ts';
 import { startApp } from '../support/http-double.ts';
 
 const [KiB, MiB] = [1024, 1024 * 1024];

@@ -13,7 +13,7 @@ import {
   usage,
   user,
 } from '../support/contexts-fixture.ts';
-import { readReport } from '../../src/service/index.ts';
+import { readReport } from '../../src/prices/index.ts';
 import { edit } from './models/edits.ts';
 
 const NOW = 1_700_000_000_000;

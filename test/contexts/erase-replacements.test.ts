@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CALL_FORMAT, type Command } from '../../src/contexts/index.ts';
-import { pieceAnswer, type Piece } from '../../src/service/summary-piece.ts';
+import { pieceAnswer, type Piece } from '../../src/reads/summary-piece.ts';
 import {
   append,
   assistant,

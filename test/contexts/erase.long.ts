@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { CALL_FORMAT, windowAt, type Command, type NewMessage } from '../../src/contexts/index.ts';
-import { replyError } from '../../src/service/reply-errors.ts';
+import { replyError } from '../../src/queries/reply-errors.ts';
 import { append, assistant, call, codeOf, compact, created, MemoryRows, message, policy, result, system, text, textOf, tool, user, type Part, projected } from '../support/contexts-fixture.ts';
 import { checkSums, erase, fork } from './models/edits.ts';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { projectView, windowAt, type NewMessage, type Policy } from '../../src/contexts/index.ts';
-import { pieceAnswer, type Piece } from '../../src/service/summary-piece.ts';
+import { pieceAnswer, type Piece } from '../../src/reads/summary-piece.ts';
 import {
   append,
   assistant,

@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { test } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
 import { timeOf } from '../../src/http/routes/time-range.ts';
-import { RecentSearch } from '../../src/service/index.ts';
+import { RecentSearch } from '../../src/search/index.ts';
 import { appFor } from '../support/http-double.ts';
 import { at, HI, list, play, range, startApi, talk, upTo, x } from './tables.ts';
 

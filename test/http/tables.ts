@@ -16,7 +16,7 @@ import type { ContextService } from '../../src/service/index.ts';
 import { isDeepStrictEqual } from 'node:util';
 import type { FastifyInstance } from 'fastify';
 import { messageExporter } from '../../src/service/export.ts';
-import { Bill, Indexes, Listing, Tenants } from '../../src/service/index.ts';
+import { Bill, Indexes, Listing, Tenants } from '../../src/catalog/index.ts';
 import type { OwnPrices } from '../../src/config/prices-file.ts';
 import { startApp } from '../support/http-double.ts';
 import { Mesh, until } from '../support/mesh.ts';

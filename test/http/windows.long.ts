@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fastify from 'fastify';
 import { parseClaim } from '../../src/ingest/claim-requests.ts';
-import { readReport } from '../../src/service/index.ts';
+import { readReport } from '../../src/prices/index.ts';
 import { COMPONENTS } from '../../src/http/routes/schemas.ts';
 import { Expiry } from '../../src/jobs/index.ts';
 import { LogDouble, operationsOf } from '../support/http-double.ts';

@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { decodeCommand, findReferences, type CommandOf } from '../../src/contexts/index.ts';
 import { linksIn } from '../../src/ingest/attachments.ts';
-import { withLinks } from '../../src/service/attachments.ts';
+import { withLinks } from '../../src/queries/attachment-links.ts';
 import { makeCommand, unpackCommand, type CommandRequest, type MadeCommand } from '../../src/ingest/ingest.ts';
 
 const REQUEST: CommandRequest = { kind: 'append', context: 'c', model: '', idempotencyKey: null, format: 1 };

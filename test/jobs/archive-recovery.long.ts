@@ -6,8 +6,8 @@ import { sumOf } from '../../archiver/index.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { encodeCommand } from '../../src/contexts/index.ts';
 import { ArchiveRecovery, type Cursor, type SurveyPage } from '../../src/jobs/archive-recovery.ts';
-import { ALL_GROUPS } from '../../src/service/all-groups.ts';
-import { renderMessage } from '../../src/service/index.ts';
+import { ALL_GROUPS } from '../../src/catalog/all-groups.ts';
+import { renderMessage } from '../../src/queries/index.ts';
 import { openTables } from '../archiver/tables.ts';
 import { Mesh } from '../support/mesh.ts';
 

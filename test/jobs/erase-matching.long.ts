@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { COMMAND_FORMAT, formatOf, metadataTerm, storedId } from '../../src/contexts/index.ts';
 import { Expiry } from '../../src/jobs/index.ts';
-import { Tenants } from '../../src/service/index.ts';
+import { Tenants } from '../../src/catalog/index.ts';
 import { ALONE, OneGroup } from '../service/listed-rows.ts';
 
 for (const tenant of ['', 'acme']) {

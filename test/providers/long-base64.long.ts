@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
-import { pieceAnswer } from '../../src/service/summary-piece.ts';
+import { pieceAnswer } from '../../src/reads/summary-piece.ts';
 import { append, created, message, policy, user } from '../support/contexts-fixture.ts';
 import { stored } from './simulation/store.ts';
 

@@ -1,7 +1,7 @@
 /** Claude's thinking stays in a window exactly while everything before it is as the model saw it. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import type { WindowQuery } from '../../src/service/queries.ts';
+import type { WindowQuery } from '../../src/queries/queries.ts';
 import { fork } from '../contexts/models/edits.ts';
 import { append, compact, MemoryRows, policy, put } from '../support/contexts-fixture.ts';
 import type { Fields } from './rules/json.ts';

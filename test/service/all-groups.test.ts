@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { ApiError } from '../../src/base/errors.ts';
 import { FairQueue } from '../../src/base/fair-queue.ts';
-import { readGroups, readInTurn } from '../../src/service/all-groups.ts';
+import { readGroups, readInTurn } from '../../src/catalog/all-groups.ts';
 
 const silent = (): Promise<string> => new Promise(() => {});
 const down = (): Promise<string> => Promise.reject(new ApiError('raft_unavailable', 'down'));

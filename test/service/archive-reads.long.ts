@@ -7,17 +7,17 @@ import { ColdPages, ColdReads } from '../../archiver/index.ts';
 import type { ArchiveRead, ArchiveReader, RangeQuery } from '../../archiver/reader.ts';
 import type { Command, NewMessage } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { LongReads } from '../../src/service/long-reads.ts';
+import { LongReads } from '../../src/reads/long-reads.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
-import { RenderCache } from '../../src/service/render-cache.ts';
-import { readThrough } from '../../src/service/reads.ts';
-import type { MessagesQuery, ReadVerb } from '../../src/service/queries.ts';
-import { read } from '../../src/service/replica-reads.ts';
+import { RenderCache } from '../../src/reads/render-cache.ts';
+import { readThrough } from '../../src/reads/reads.ts';
+import type { MessagesQuery, ReadVerb } from '../../src/queries/queries.ts';
+import { read } from '../../src/reads/replica-reads.ts';
 import { LogReplay } from '../../src/streams/replay.ts';
 import { created, MemoryRows, append, compact, message, policy, put, text, user } from '../support/contexts-fixture.ts';
 import { edit, edits, rewind, runRestoring } from '../contexts/models/edits.ts';
 import { anyMessage, commands } from '../contexts/models/windows.ts';
-import { renderMessage } from '../../src/service/index.ts';
+import { renderMessage } from '../../src/queries/index.ts';
 
 type Reader = Pick<ArchiveReader, 'readRange' | 'firstSeqAfter' | 'readImage' | 'findMarks'>;
 

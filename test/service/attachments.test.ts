@@ -8,9 +8,9 @@ import { ColdPages } from '../../archiver/index.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { Attachments } from '../../src/service/attachments.ts';
 import { fork } from '../../src/service/fork.ts';
-import { read } from '../../src/service/replica-reads.ts';
-import { RenderCache } from '../../src/service/render-cache.ts';
-import type { ReadVerb, WindowAnswer } from '../../src/service/queries.ts';
+import { read } from '../../src/reads/replica-reads.ts';
+import { RenderCache } from '../../src/reads/render-cache.ts';
+import type { ReadVerb, WindowAnswer } from '../../src/queries/queries.ts';
 import { append, MemoryRows, message, put, text, TOMBSTONE, user } from '../support/contexts-fixture.ts';
 
 const UNTOUCHED = { incarnation: 0, erasedVersion: 0 };

@@ -1,7 +1,7 @@
 /** Sums of costs when the cluster cannot give all of them, and when calls come between two pages. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Bill } from '../../src/service/bill/bill.ts';
+import { Bill } from '../../src/catalog/bill/bill.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 
 function open(changes: Partial<ConstructorParameters<typeof Bill>[0]> = {}, rows = new OneGroup()) {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DAY_MS } from '../../src/base/time.ts';
-import { DailySpend } from '../../src/service/index.ts';
+import { DailySpend } from '../../src/catalog/index.ts';
 import { until } from '../support/processes.ts';
 
 const USD = 1e9;

@@ -5,11 +5,11 @@ import { ColdPages } from '../../archiver/index.ts';
 import { RoleKind, type NewMessage } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { messageExporter } from '../../src/service/export.ts';
-import { RenderCache } from '../../src/service/render-cache.ts';
-import { decodeSlice, read } from '../../src/service/replica-reads.ts';
-import type { SliceQuery } from '../../src/service/queries.ts';
+import { RenderCache } from '../../src/reads/render-cache.ts';
+import { decodeSlice, read } from '../../src/reads/replica-reads.ts';
+import type { SliceQuery } from '../../src/queries/queries.ts';
 import { append as appending, created, MemoryRows } from '../support/contexts-fixture.ts';
-import type { Consistency } from '../../src/service/queries.ts';
+import type { Consistency } from '../../src/queries/queries.ts';
 
 const WHOLE = { fromSeq: 1, toSeq: null, afterVersion: null };
 

@@ -13,8 +13,9 @@ import {
   type Command,
   type Usage,
 } from '../../src/contexts/index.ts';
-import { Bill, type BillQuery } from '../../src/service/bill/bill.ts';
-import { readReport, type TimeRange } from '../../src/service/index.ts';
+import { Bill, type BillQuery } from '../../src/catalog/bill/bill.ts';
+import { readReport } from '../../src/prices/index.ts';
+import type { TimeRange } from '../../src/queries/index.ts';
 import { madeCall, REFUSED } from '../models/calls/made-call.ts';
 import { SEED } from '../support/seed.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';

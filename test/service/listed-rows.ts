@@ -1,7 +1,7 @@
 /** Rows in memory, all in group 0, for the scans of listings and erasures. */
 import type { Command, RowKey, Table } from '../../src/contexts/index.ts';
-import type { ListedRows } from '../../src/service/context-scan.ts';
-import { compareIds } from '../../src/service/cursor.ts';
+import type { ListedRows } from '../../src/catalog/context-scan.ts';
+import { compareIds } from '../../src/queries/cursor.ts';
 import { MemoryRows, put } from '../support/contexts-fixture.ts';
 
 type Range = Parameters<ListedRows['contexts']>[1];

@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { metadataTerm, storedId } from '../../src/contexts/index.ts';
-import { LIST_ORDERS, Listing, RecentSearch } from '../../src/service/index.ts';
-import type { ListQuery } from '../../src/service/queries.ts';
+import { LIST_ORDERS } from '../../src/queries/index.ts';
+import { Listing } from '../../src/catalog/index.ts';
+import { RecentSearch } from '../../src/search/index.ts';
+import type { ListQuery } from '../../src/queries/queries.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 
 const MANY = 2000;

@@ -7,15 +7,15 @@ import { decodeConfig, decodeHeader, metadataTerm, type Command, type ContextCon
 import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { compareIds, comparePositions, isPosition, readCursor, writeCursor } from '../../src/service/cursor.ts';
-import { Listing, PAGES_PER_CLIENT_MAX, PAGES_WAITING_PER_CLIENT_MAX } from '../../src/service/listing.ts';
-import type { ListingOptions } from '../../src/service/listing.ts';
-import { Indexes } from '../../src/service/index.ts';
+import { compareIds, comparePositions, isPosition, readCursor, writeCursor } from '../../src/queries/cursor.ts';
+import { Listing, PAGES_PER_CLIENT_MAX, PAGES_WAITING_PER_CLIENT_MAX } from '../../src/catalog/listing.ts';
+import type { ListingOptions } from '../../src/catalog/listing.ts';
+import { Indexes } from '../../src/catalog/index.ts';
 import { DamageError } from '../../src/storage/disk-format.ts';
 import { Storage } from '../../src/storage/storage.ts';
 import { newDirectory } from '../storage/stores.ts';
 import { append, MemoryRows, put, user } from '../support/contexts-fixture.ts';
-import type { ListQuery, ListSelection } from '../../src/service/queries.ts';
+import type { ListQuery, ListSelection } from '../../src/queries/queries.ts';
 import type { RequestHandler } from '../../src/transport/peer-network.ts';
 
 const CONF: ConfState = { voters: [1], votersOutgoing: [], learners: [], learnersNext: [], autoLeave: false };

@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { ColdPages } from '../../archiver/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { LongReads } from '../../src/service/long-reads.ts';
-import { RenderCache } from '../../src/service/render-cache.ts';
-import type { MessagesQuery, ReadVerb } from '../../src/service/queries.ts';
-import { read } from '../../src/service/replica-reads.ts';
+import { LongReads } from '../../src/reads/long-reads.ts';
+import { RenderCache } from '../../src/reads/render-cache.ts';
+import type { MessagesQuery, ReadVerb } from '../../src/queries/queries.ts';
+import { read } from '../../src/reads/replica-reads.ts';
 import { GROUP, Mesh, type MeshNode } from '../support/mesh.ts';
-import type { WindowQuery } from '../../src/service/queries.ts';
+import type { WindowQuery } from '../../src/queries/queries.ts';
 import { RequestKind } from '../../src/transport/peer-network.ts';
 
 const WINDOW: WindowQuery = { budgetTokens: null, full: true, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null };

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { calcPrice, waitForUpdate } from '@pydantic/genai-prices';
 import { parsePrices, readPricesFile } from '../../src/config/prices-file.ts';
 import { CACHE_PRESETS } from '../../src/ingest/savings.ts';
-import { Prices } from '../../src/service/bill/prices.ts';
+import { Prices } from '../../src/prices/prices.ts';
 import { newDirectory } from '../storage/stores.ts';
 
 const bundled = await Prices.load(new Map());

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { calcPrice, waitForUpdate, type PriceOptions } from '@pydantic/genai-prices';
 import { parsePrices } from '../../src/config/prices-file.ts';
-import { Prices } from '../../src/service/bill/prices.ts';
-import { readReport, type ReportFields } from '../../src/service/bill/report.ts';
+import { Prices } from '../../src/prices/prices.ts';
+import { readReport, type ReportFields } from '../../src/prices/report.ts';
 
 const bundled = await Prices.load(new Map());
 const timestamp = new Date('2026-12-01T12:00:00Z');

@@ -6,7 +6,7 @@ import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/index.ts';
 import type { ContextService } from '../../src/service/contexts.ts';
 import { GROUP, Mesh } from '../support/mesh.ts';
-import type { WindowQuery } from '../../src/service/queries.ts';
+import type { WindowQuery } from '../../src/queries/queries.ts';
 
 interface Window {
   readonly used_tokens: number;

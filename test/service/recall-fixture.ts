@@ -1,12 +1,13 @@
 /** Recall with its real scan and thread, over rows in memory. */
 import { ColdPages } from '../../archiver/index.ts';
 import { Encodings } from '../../src/ingest/index.ts';
-import { Listing, Recall } from '../../src/service/index.ts';
-import type { ReadVerb } from '../../src/service/queries.ts';
-import type { ContextReads } from '../../src/service/reads.ts';
-import { RenderCache } from '../../src/service/render-cache.ts';
-import { read } from '../../src/service/replica-reads.ts';
-import { Scanner } from '../../src/service/search/scan.ts';
+import { Listing } from '../../src/catalog/index.ts';
+import { Recall } from '../../src/search/index.ts';
+import type { ReadVerb } from '../../src/queries/queries.ts';
+import type { ContextReads } from '../../src/reads/reads.ts';
+import { RenderCache } from '../../src/reads/render-cache.ts';
+import { read } from '../../src/reads/replica-reads.ts';
+import { Scanner } from '../../src/search/scan.ts';
 import { append, message, text, type Part } from '../support/contexts-fixture.ts';
 import { ALONE, OneGroup } from './listed-rows.ts';
 

@@ -4,9 +4,9 @@ import { describe, test, type TestContext } from 'node:test';
 import fc from 'fast-check';
 import { ApiError } from '../../src/base/errors.ts';
 import { ServiceThread } from '../../src/base/threads.ts';
-import { find } from '../../src/service/search/find.ts';
-import { recallAnswer } from '../../src/service/search/recall/passages.ts';
-import { Terms } from '../../src/service/search/recall/terms.ts';
+import { find } from '../../src/search/find.ts';
+import { recallAnswer } from '../../src/ranking/passages.ts';
+import { Terms } from '../../src/ranking/terms.ts';
 import {
   append,
   message,

@@ -5,14 +5,14 @@ import fc from 'fast-check';
 import { ColdPages } from '../../archiver/index.ts';
 import { RoleKind, windowNow, type Command, type NewMessage } from '../../src/contexts/index.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
-import { RenderCache } from '../../src/service/render-cache.ts';
-import type { ReadVerb } from '../../src/service/queries.ts';
-import { read } from '../../src/service/replica-reads.ts';
+import { RenderCache } from '../../src/reads/render-cache.ts';
+import type { ReadVerb } from '../../src/queries/queries.ts';
+import { read } from '../../src/reads/replica-reads.ts';
 import { created, MemoryRows, append, policy, put, user } from '../support/contexts-fixture.ts';
 import { anyEdit, anyErasure } from '../contexts/models/edits.ts';
 import { CachingRows, commands } from '../contexts/models/windows.ts';
 import { GROUP, Mesh } from '../support/mesh.ts';
-import type { WindowQuery } from '../../src/service/queries.ts';
+import type { WindowQuery } from '../../src/queries/queries.ts';
 
 const WINDOW: WindowQuery = { budgetTokens: null, full: false, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null };
 

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { timestamp } from '../../src/service/render.ts';
+import { timestamp } from '../../src/queries/render.ts';
 import '../support/seed.ts';
 
 test('a timestamp is what toISOString gives', () => {

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { findById } from '../../src/service/context-scan.ts';
-import { TURN_MS_MAX, Turns } from '../../src/service/search/recall/turns.ts';
+import { findById } from '../../src/catalog/context-scan.ts';
+import { TURN_MS_MAX, Turns } from '../../src/search/recall/turns.ts';
 import { OneGroup } from './listed-rows.ts';
 
 function open(t: TestContext) {

@@ -5,7 +5,7 @@ import type { Queryable } from '../../archiver/postgres.ts';
 import { ArchiveReader } from '../../archiver/reader.ts';
 import { ArchiveSearch } from '../../archiver/search.ts';
 import { archiveErasure } from '../../src/contexts/index.ts';
-import { renderMessage } from '../../src/service/index.ts';
+import { renderMessage } from '../../src/queries/index.ts';
 import { KeptLog } from './memory-archive.ts';
 
 /** Connects on first use. `owner`: the cluster that has claimed the tables. */

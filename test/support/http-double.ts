@@ -16,7 +16,7 @@ import type { MessageName } from '../../src/ingest/ingest.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind } from '../../src/ingest/messages.ts';
 import type { Logger, LogFields } from '../../src/telemetry/log.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
-import type { Freshness, ListQuery, MessageExport, MessagesQuery, ReadAnswer, WindowAnswer, WindowQuery } from '../../src/service/queries.ts';
+import type { Freshness, ListQuery, MessageExport, MessagesQuery, ReadAnswer, WindowAnswer, WindowQuery } from '../../src/queries/queries.ts';
 import type { DraftApi, ExportApi, ListingApi, SearchApi, StoreApi, Written } from '../../src/service/index.ts';
 
 /** A call of the store, with the arguments that tests look at. */

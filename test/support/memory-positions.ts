@@ -6,7 +6,7 @@ import { applyToRecord, type ArchiveRecord } from '../../archiver/positions/reco
 import { GROUP_COUNT } from '../../src/base/constants.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { decodeCommand } from '../../src/contexts/index.ts';
-import { policyText, renderMessage } from '../../src/service/index.ts';
+import { policyText, renderMessage } from '../../src/queries/index.ts';
 import { MemoryRows } from './contexts-fixture.ts';
 import type { MeshNode } from './mesh.ts';
 

@@ -21,7 +21,7 @@ import { TOPOLOGY_GROUP } from '../../src/base/constants.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import type { ContextEvent } from '../../src/contexts/index.ts';
 import { Ingest } from '../../src/ingest/ingest.ts';
-import { LongReads } from '../../src/service/long-reads.ts';
+import { LongReads } from '../../src/reads/long-reads.ts';
 import { Machine } from '../../src/replication/machine.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
 import { Storage } from '../../src/storage/storage.ts';

@@ -6,7 +6,7 @@ import { describe, it, type TestContext } from 'node:test';
 import { IDLE_TICKS, Ticker } from '../../src/transport/timers.ts';
 import { Expiry } from '../../src/jobs/expiry.ts';
 import { Ingest } from '../../src/ingest/ingest.ts';
-import { LongReads } from '../../src/service/long-reads.ts';
+import { LongReads } from '../../src/reads/long-reads.ts';
 
 describe('ticker', () => {
   const counting = (isIdle: () => boolean): { ticker: Ticker; wakes: () => number } => {

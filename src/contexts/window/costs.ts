@@ -217,7 +217,7 @@ export interface CostPosition {
 
 export interface CostsQuery extends CostPosition {
   readonly limit: number;
-  /** The node that was asked will price the calls (src/service/costs.ts). */
+  /** The node that was asked will price the calls (src/reads/costs.ts). */
   readonly isPriced?: boolean;
   readonly withRefused?: boolean;
 }

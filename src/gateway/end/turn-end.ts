@@ -1,7 +1,7 @@
 /** Ends a turn: stores its answer with its record, or takes its question back. */
 import { ApiError } from '../../base/errors.ts';
 import type { Usage } from '../../contexts/index.ts';
-import { headOf } from '../../service/index.ts';
+import { headOf } from '../../reads/index.ts';
 import type { CallOutcome } from '../../models/index.ts';
 import type { Answer, Protocol } from '../protocols/protocol.ts';
 import { withReceipt, type PromptFacts } from './receipt.ts';

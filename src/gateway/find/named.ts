@@ -1,7 +1,8 @@
 /** Reads the conversation that a call names, waits for the answer before it, and plans. */
 import { ApiError } from '../../base/errors.ts';
 import { pause } from '../../base/pause.ts';
-import { contextNotFound, type ContextInfo } from '../../service/index.ts';
+import { contextNotFound } from '../../queries/index.ts';
+import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';

@@ -7,8 +7,8 @@ import { placeOfResponse } from '../../base/response-ids.ts';
 import { plainId } from '../../contexts/index.ts';
 import { splitMessages } from '../../ingest/index.ts';
 import { SPELLING } from '../../providers/index.ts';
+import type { Consistency } from '../../queries/index.ts';
 import type {
-  Consistency,
   ContextInfo,
   ContextService,
   Reading,

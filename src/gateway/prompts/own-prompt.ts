@@ -5,7 +5,7 @@
 import { dialectOf } from '../../messages/dialects.ts';
 import { listBytes, WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import { SUMMARY_PREFIX } from '../../service/index.ts';
+import { SUMMARY_PREFIX } from '../../reads/index.ts';
 import { CHARS_PER_TOKEN, sizedName } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
 import { itemsOf } from '../plan/history.ts';

@@ -6,7 +6,7 @@ import { asObject, isObject, listIn, parseOr, type JsonObject } from '../../base
 import { speakerNamed } from '../../messages/roles.ts';
 import { WireMessage, type MessageList } from '../../ingest/index.ts';
 import type { Medium } from '../../models/index.ts';
-import { SUMMARY_PREFIX } from '../../service/index.ts';
+import { SUMMARY_PREFIX } from '../../reads/index.ts';
 import { MARK } from './cache-marks.ts';
 import { stopReasonOf } from './openai.ts';
 

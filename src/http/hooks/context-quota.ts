@@ -3,7 +3,8 @@
  * room that is left, and close to the limit a single context. Nodes that create contexts at the
  * same moment can together exceed the limit by these.
  */
-import type { Consistency, StoreApi, TenantApi } from '../../service/index.ts';
+import type { Consistency } from '../../queries/index.ts';
+import type { StoreApi, TenantApi } from '../../service/index.ts';
 import { ApiError, nullOn } from '../../base/errors.ts';
 
 /** Nodes that can use up their shares at once without exceeding the limit. */

@@ -3,7 +3,7 @@ import { TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { closed } from '../../base/validation.ts';
 import type { AppSettings } from '../../config/apps-file.ts';
 import { ECHO } from '../../config/upstream-settings.ts';
-import { emptyAccount, renderSum, type Account } from '../../service/index.ts';
+import { emptyAccount, type Account, renderSum } from '../../catalog/index.ts';
 import { assertPrefix } from '../hooks/rights.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { PRICED_SUM } from './call-schemas.ts';

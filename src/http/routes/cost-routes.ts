@@ -3,7 +3,7 @@ import type { Grant } from '../../access/index.ts';
 import { coversPattern, scopeWithin } from '../../base/rights.ts';
 import { MISS_CAUSES, storedId } from '../../contexts/index.ts';
 import { closed, invalid, shorten } from '../../base/validation.ts';
-import { parseCostsCursor } from '../../service/index.ts';
+import { parseCostsCursor } from '../../reads/index.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { PRICED_SUM, RESULT } from './call-schemas.ts';
 import { FILTERS, PREFIX, storedPrefix, storedTerms } from './context-routes.ts';

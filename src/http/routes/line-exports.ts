@@ -6,7 +6,8 @@ import { Readable } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { FairQueue } from '../../base/fair-queue.ts';
-import type { Consistency, ExportQuery, MessageExport } from '../../service/index.ts';
+import type { Consistency, MessageExport } from '../../queries/index.ts';
+import type { ExportQuery } from '../../service/index.ts';
 import type { ApiRouteDeps } from '../operation.ts';
 
 const LINES_TYPE = 'application/x-ndjson';

@@ -4,7 +4,7 @@ import { TOOL_MEMBERS } from '../../messages/native-parts.ts';
 import { ID_BYTES_MAX, PART_TYPE_BYTES_MAX, PARTS_MAX, ROLE_BYTES_MAX, TOKEN_COUNT_MAX } from '../../messages/message-limits.ts';
 import { CHAT_MESSAGE_FIELDS, POLICIES, PUT_BODY } from '../../ingest/index.ts';
 import { closed } from '../../base/validation.ts';
-import type { Consistency, Freshness } from '../../service/index.ts';
+import type { Consistency, Freshness } from '../../queries/index.ts';
 import { OMISSIONS } from '../../providers/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
 import { JOB_NAMES, JOB_STATES } from '../../base/job.ts';

@@ -1,7 +1,7 @@
 /** The query parameters `since`, `until` and `day`. */
 import { DAY_MS, parseTime } from '../../base/time.ts';
 import { invalid, shorten } from '../../base/validation.ts';
-import type { TimeRange } from '../../service/index.ts';
+import type { TimeRange } from '../../queries/index.ts';
 
 export const TIME_RANGE = {
   since: { type: 'string', description: 'Only at or after this time: RFC 3339, or a day in UTC.' },

@@ -2,7 +2,8 @@
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { CLAIM_BODY, CLAIM_PATTERN, createSettings, parseClaim, parseFields } from '../../ingest/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import { assertCompatible, cacheTtlOf, readReport, SUMMARY_BODY, USAGE_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
+import { assertCompatible, cacheTtlOf, SUMMARY_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
+import { readReport, USAGE_BODY } from '../../prices/index.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { calibration, CONSISTENCY, CONTEXT, count, CREATE, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 

@@ -3,7 +3,7 @@ import { counted } from '../../base/amounts.ts';
 import { isObject, type JsonObject } from '../../base/json.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import { partText } from '../../messages/part-text.ts';
-import { headOf } from '../../service/index.ts';
+import { headOf } from '../../reads/index.ts';
 
 /** Answers name this model, so that no price of the requested one applies. */
 export const MODEL = 'echo';

@@ -7,7 +7,7 @@
 import { ApiError } from '../../base/errors.ts';
 import { LruCache } from '../../base/lru-cache.ts';
 import type { ContextConfig } from '../../contexts/index.ts';
-import { headOf } from '../../service/index.ts';
+import { headOf } from '../../reads/index.ts';
 import type { AppUpstreams } from '../app-upstreams.ts';
 import type { CallParts } from '../open-call.ts';
 import { persist } from '../persist.ts';

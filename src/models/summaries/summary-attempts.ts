@@ -12,7 +12,7 @@
  */
 import { createHash } from 'node:crypto';
 import { isBefore, type Position } from '../../contexts/index.ts';
-import type { Piece } from '../../service/index.ts';
+import type { Piece } from '../../reads/index.ts';
 import { partsOf } from './summary-check.ts';
 import type { Failure, Fault } from './summary-faults.ts';
 

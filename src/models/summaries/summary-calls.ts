@@ -1,8 +1,14 @@
 /** One call for a summary: its request, its record, and the meaning of its answer or error. */
 import { ApiError, stopping } from '../../base/errors.ts';
 import { within } from '../../base/pause.ts';
-import { headOf, lengthFor, MARK_TOKENS, promptOf } from '../../service/index.ts';
-import type { Density, Piece } from '../../service/index.ts';
+import {
+  headOf,
+  type Piece,
+  lengthFor,
+  MARK_TOKENS,
+  promptOf,
+  type Density,
+} from '../../reads/index.ts';
 import { brokenOff, CallMeter, completed, refused } from '../call-meter.ts';
 import { OpenCall, type CallParts } from '../open-call.ts';
 import { withoutQuotes } from '../refusal.ts';

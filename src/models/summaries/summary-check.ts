@@ -2,7 +2,7 @@
  * Judges a new summary by the terms that it keeps of the last one, and quotes messages that no
  * summary covers. Both need no model, no format and no list of a language's words.
  */
-import { headOf, UNSPACED } from '../../service/index.ts';
+import { headOf, UNSPACED } from '../../reads/index.ts';
 
 /** Share of the last summary's terms that the next one must have. A rewording keeps far more. */
 const KEPT_MIN = 0.5;

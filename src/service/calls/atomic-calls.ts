@@ -26,7 +26,7 @@ import {
 import type { ItemMessage } from '../../providers/index.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
 import type { Attachments } from '../attachments.ts';
-import { accepted, replyError } from '../reply-errors.ts';
+import { accepted, replyError } from '../../queries/index.ts';
 import type {
   Beginning,
   BeginOutcome,

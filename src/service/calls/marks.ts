@@ -4,8 +4,8 @@ import { groupOf } from '../../base/context-id.ts';
 import { findMarks, isCold, newestImage, type MarkHit } from '../../contexts/index.ts';
 import type { Machine } from '../../replication/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
-import { readGroups, readHostedGroups, type GroupRouter } from '../all-groups.ts';
-import type { Consistency } from '../queries.ts';
+import { readGroups, readHostedGroups, type GroupRouter } from '../../catalog/index.ts';
+import type { Consistency } from '../../queries/index.ts';
 
 /** Without the archive's answer, a request begins a new conversation. */
 const ARCHIVE_MS = 1000;

@@ -23,7 +23,7 @@ import {
   type Command,
 } from '../../../src/contexts/index.ts';
 import { Cooling } from '../../../src/jobs/cooling.ts';
-import { policyText, renderMessage } from '../../../src/service/index.ts';
+import { policyText, renderMessage } from '../../../src/queries/index.ts';
 import { KeptLog } from '../../support/memory-archive.ts';
 import { erase, modelStore, PostgresDown, writeSlice } from './postgres.ts';
 import type { Database, Tables } from './postgres.ts';

@@ -8,7 +8,7 @@ import fc from 'fast-check';
 import { decodeMessageRow, inWindow, PartRole, rowLinks, rowParts, windowAt, type Command, type ContextEvent } from '../../../src/contexts/index.ts';
 import { Cuts, versionOfSeq } from '../../../src/contexts/records/window-history.ts';
 import { PROVIDERS, renderFor } from '../../../src/providers/provider-formats.ts';
-import { renderMessage } from '../../../src/service/render.ts';
+import { renderMessage } from '../../../src/queries/render.ts';
 import { LogReplay } from '../../../src/streams/replay.ts';
 import { anyDraftCommand, at, DraftsModel, open } from './drafts.ts';
 import { anyEdit, anyErasure, checkWindow, current, erase, fork, Log, readable } from './edits.ts';

@@ -17,7 +17,7 @@ import { responses } from '../../../src/gateway/protocols/responses.ts';
 import { maskedAnswer } from '../../../src/gateway/relay/masked-answer.ts';
 import { Reply } from '../../../src/gateway/relay/reply.ts';
 import { UpstreamError, type UpstreamAnswer } from '../../../src/models/upstream.ts';
-import { reportReader } from '../../../src/service/index.ts';
+import { reportReader } from '../../../src/prices/index.ts';
 import { madeRequest } from '../turns/made-request.ts';
 
 const { signal } = new AbortController();

@@ -6,7 +6,7 @@ import { Attempts } from '../../../src/gateway/send/attempts.ts';
 import { chatCompletions } from '../../../src/gateway/protocols/chat-completions.ts';
 import { ModelSizes } from '../../../src/models/sizes.ts';
 import { readRefusal } from '../../../src/models/refusal.ts';
-import { SUMMARY_PREFIX } from '../../../src/service/index.ts';
+import { SUMMARY_PREFIX } from '../../../src/reads/index.ts';
 import { listOf, madeRequest, sentFields } from './made-request.ts';
 
 const HISTORY = Array.from({ length: 41 }, (_, i) => ({

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { losesMuch, withExcerpts } from '../../../src/models/summaries/summary-check.ts';
-import { densityOf, lengthFor, promptOf } from '../../../src/service/summary-prompt.ts';
+import { densityOf, lengthFor, promptOf } from '../../../src/reads/summary-prompt.ts';
 
 const TEXTS: Record<string, [last: string, reworded: string, refusal: string]> = {
   English: [

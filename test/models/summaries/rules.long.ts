@@ -11,7 +11,8 @@ import { SummaryJob } from '../../../src/models/summaries/summary-job.ts';
 import { SummaryRouter } from '../../../src/models/summaries/summary-router.ts';
 import { ModelSizes } from '../../../src/models/sizes.ts';
 import { UpstreamError, type Upstream } from '../../../src/models/upstream.ts';
-import { reportReader, type Piece } from '../../../src/service/index.ts';
+import { reportReader } from '../../../src/prices/index.ts';
+import type { Piece } from '../../../src/reads/index.ts';
 
 const HOUR_MS = 3_600_000;
 const PIECE = {

@@ -1,6 +1,6 @@
 /** Compares a window that has cache marks with the same window without them. */
 import assert from 'node:assert/strict';
-import type { WindowQuery } from '../../../src/service/queries.ts';
+import type { WindowQuery } from '../../../src/queries/queries.ts';
 import { isFields, type Value } from '../rules/json.ts';
 import type { Store } from './store.ts';
 

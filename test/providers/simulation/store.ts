@@ -8,9 +8,9 @@ import {
   type NewMessage,
 } from '../../../src/contexts/index.ts';
 import { PROVIDERS, type Provider } from '../../../src/providers/index.ts';
-import type { ReadVerb, WindowQuery } from '../../../src/service/queries.ts';
-import { RenderCache } from '../../../src/service/render-cache.ts';
-import { read } from '../../../src/service/replica-reads.ts';
+import type { ReadVerb, WindowQuery } from '../../../src/queries/queries.ts';
+import { RenderCache } from '../../../src/reads/render-cache.ts';
+import { read } from '../../../src/reads/replica-reads.ts';
 import { edit } from '../../contexts/models/edits.ts';
 import { append, MemoryRows, message, put, type Part } from '../../support/contexts-fixture.ts';
 import { requestIn, RULES } from '../rules/index.ts';

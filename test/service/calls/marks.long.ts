@@ -4,7 +4,8 @@ import { afterEach, beforeEach, test } from 'node:test';
 import { groupOf } from '../../../src/base/context-id.ts';
 import { RIGHTS } from '../../../src/base/rights.ts';
 import { findMarks } from '../../../src/contexts/index.ts';
-import type { Consistency, Ending } from '../../../src/service/index.ts';
+import type { Consistency } from '../../../src/queries/index.ts';
+import type { Ending } from '../../../src/service/index.ts';
 import { madeCall } from '../../models/calls/made-call.ts';
 import { GROUP, Mesh, until, type MeshNode } from '../../support/mesh.ts';
 

@@ -1,10 +1,7 @@
 /** An index changes no passage, so every replica gives the same ones. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  searchForWindow,
-  type LogSlice,
-} from '../../../src/service/search/in-window/passage-text.ts';
+import { searchForWindow, type LogSlice } from '../../../src/ranking/passage-text.ts';
 
 const TEXTS = [
   'The cars were painted red in 2023, for 2,500.00 euros.',

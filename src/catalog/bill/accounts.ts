@@ -1,0 +1,209 @@
+/** Lists of accounts: all tenants, or the applications of one, each with the kept sum of its calls. */
+import { ApiError } from '../../base/errors.ts';
+import type { FairQueue } from '../../base/fair-queue.ts';
+import { inTurns } from '../../base/in-turns.ts';
+import { ledgerName, storedId, tenantTerm } from '../../contexts/index.ts';
+import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
+import { readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
+import { GroupTerms, type ListedRows } from '../context-scan.ts';
+import { compareIds, type TimeRange } from '../../queries/index.ts';
+import { APP_FIELD, APP_TERM_START } from '../indexes/layout.ts';
+import type { CallFilter, GroupCalls } from './group-calls.ts';
+import type { LedgerSums } from './ledger-sums.ts';
+import { appsIn, tenantsIn, type NameSource } from './names.ts';
+import { type Run, addTo, noCalls, type Sum } from '../../prices/index.ts';
+
+const GROUPS_AT_ONCE = 4;
+
+export interface AccountsOptions {
+  readonly rows: ListedRows & NameSource['rows'];
+  readonly router: GroupRouter;
+  readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
+  readonly queue: FairQueue;
+  readonly readers: () => Promise<{ readonly calls: GroupCalls; readonly ledger: LedgerSums }>;
+  /** Of the wait for leaders. */
+  readonly timeoutMs: number;
+  readonly durationMsMax: number;
+}
+
+export interface Account {
+  readonly name: string;
+  /** Those that are not purged. */
+  contexts: number;
+  /** Failed calls of those contexts. */
+  failed: number;
+  /** With the calls that have no context. */
+  readonly sum: Sum;
+}
+
+interface Part {
+  readonly accounts: readonly Account[];
+}
+
+interface AccountsPage extends Part {
+  readonly hasMore: boolean;
+}
+
+interface PageQuery {
+  /** Null: no calls are summed. */
+  readonly range: TimeRange | null;
+  readonly limit: number;
+  readonly client: string;
+}
+
+type Query = PageQuery & ({ readonly after: string } | { readonly appsOf: string });
+type PartQuery = Query & { readonly groups: readonly number[] };
+
+/** An account, and the groups of this node that have its name. */
+interface Located {
+  readonly account: Account;
+  readonly groups: readonly number[];
+}
+
+export function emptyAccount(name: string): Account {
+  return { name, contexts: 0, failed: 0, sum: noCalls() };
+}
+
+export class Accounts {
+  readonly #options: AccountsOptions;
+  readonly #requests: PeerRequests<PartQuery, Part>;
+
+  constructor(options: AccountsOptions) {
+    this.#options = options;
+    this.#requests = new PeerRequests(options.network, RequestKind.accounts, (query, timeoutMs) =>
+      this.#partHere(query, performance.now() + timeoutMs),
+    );
+  }
+
+  /** By name. `after` '': from the first. Throws ApiError unless all groups were read. */
+  tenants(after: string, query: PageQuery): Promise<AccountsPage> {
+    return this.#page({ ...query, after });
+  }
+
+  /** By name. Throws ApiError unless all groups were read. */
+  async apps(tenant: string, query: PageQuery): Promise<AccountsPage> {
+    const { accounts, hasMore } = await this.#page({ ...query, appsOf: tenant });
+    return { accounts: accounts.map((each) => ({ ...each, name: appName(each) })), hasMore };
+  }
+
+  async #page(query: Query): Promise<AccountsPage> {
+    const deadline = performance.now() + this.#options.durationMsMax;
+    // One more shows whether there are others.
+    const asked = { ...query, limit: query.limit + 1 };
+    const parts = await readAllGroups(this.#options.router, deadline, {
+      here: (groups) => this.#partHere({ ...asked, groups }, deadline),
+      there: (node, groups, ms) => this.#requests.send(node, { ...asked, groups }, ms),
+    });
+    const byName = new Map<string, Account>();
+    for (const { name, contexts, failed, sum } of parts.flatMap(({ accounts }) => accounts)) {
+      const account = byName.get(name) ?? emptyAccount(name);
+      account.contexts += contexts;
+      account.failed += failed;
+      addTo(account.sum, sum);
+      byName.set(name, account);
+    }
+    const all = [...byName.values()].toSorted((a, b) => compareIds(a.name, b.name));
+    return { accounts: all.slice(0, query.limit), hasMore: all.length > query.limit };
+  }
+
+  #partHere(query: PartQuery, deadline: number): Promise<Part> {
+    const { router, queue, timeoutMs } = this.#options;
+    const { groups, client, range } = query;
+    const turn = queue.enter(() => client);
+    const barrierEnd = performance.now() + timeoutMs;
+    return readInTurn(router, { groups, turn, deadline: barrierEnd }, async () => {
+      const found = await this.#locate(query, deadline);
+      if (range !== null && 'appsOf' in query) await this.#addAppCalls(found, query.appsOf, range);
+      for (const located of found) {
+        assertBefore(deadline);
+        if (range !== null && 'after' in query) await this.#addTenantCalls(located, range);
+        if (range !== null) await this.#addLedger(located, query, range);
+      }
+      return { accounts: found.map(({ account }) => account) };
+    });
+  }
+
+  /** The first accounts, with the counts of their contexts. */
+  async #locate(query: PartQuery, deadline: number): Promise<Located[]> {
+    const { rows } = this.#options;
+    const found = new Map<string, { account: Account; groups: number[] }>();
+    await inTurns(query.groups, GROUPS_AT_ONCE, async (group) => {
+      assertBefore(deadline);
+      const source = { rows, group, limit: query.limit };
+      const names =
+        'after' in query ? tenantsIn(source, query.after) : appsIn(source, query.appsOf);
+      for (const name of await names) {
+        const located = found.get(name) ?? { account: emptyAccount(name), groups: [] };
+        located.account.contexts += GroupTerms.read(rows, group, [termOf(query, name)])?.count ?? 0;
+        located.groups.push(group);
+        found.set(name, located);
+      }
+    });
+    const sorted = [...found.values()].toSorted((a, b) =>
+      compareIds(a.account.name, b.account.name),
+    );
+    return sorted.slice(0, query.limit);
+  }
+
+  async #addTenantCalls({ account, groups }: Located, range: TimeRange): Promise<void> {
+    const { calls } = await this.#options.readers();
+    const sharesOf = await calls.open(groups, filterOf(account.name, range), 'day');
+    await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+      for (const { runs } of await sharesOf(group)) addRuns(account, runs);
+    });
+  }
+
+  /** One read of a group has the sums of all applications. */
+  async #addAppCalls(found: readonly Located[], tenant: string, range: TimeRange): Promise<void> {
+    const { calls } = await this.#options.readers();
+    const byName = new Map(found.map(({ account }) => [appName(account), account]));
+    const groups = [...new Set(found.flatMap((located) => located.groups))];
+    const sharesOf = await calls.open(groups, filterOf(tenant, range), `metadata.${APP_FIELD}`);
+    await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+      for (const share of await sharesOf(group)) {
+        while (calls.slices.isOver) await calls.slices.next();
+        const app = 'app' in share ? share.app : calls.appOf({ group, context: share.context });
+        const account = typeof app === 'string' ? byName.get(app) : undefined;
+        if (account !== undefined) addRuns(account, share.runs);
+      }
+    });
+  }
+
+  async #addLedger({ account, groups }: Located, query: Query, range: TimeRange): Promise<void> {
+    const { ledger, calls } = await this.#options.readers();
+    const name =
+      'after' in query ? ledgerName(account.name) : ledgerName(query.appsOf, appName(account));
+    for (const group of groups) {
+      while (calls.slices.isOver) await calls.slices.next();
+      for (const day of await ledger.days(group, { ...range, name })) addTo(account.sum, day);
+    }
+  }
+}
+
+/** Until a page is complete, applications have the names that `appsIn` gives them. */
+function appName({ name }: Account): string {
+  return JSON.parse(name) as string;
+}
+
+function termOf(query: Query, name: string): string {
+  return 'after' in query ? tenantTerm(name) : storedId(query.appsOf, `${APP_TERM_START}${name}]`);
+}
+
+function filterOf(tenant: string, range: TimeRange): CallFilter {
+  return { ...range, prefixes: [storedId(tenant, '')], ids: [], terms: [] };
+}
+
+function addRuns(account: Account, runs: readonly Run[]): void {
+  for (const run of runs) {
+    addTo(account.sum, run);
+    account.failed += run.failed;
+  }
+}
+
+function assertBefore(deadline: number): void {
+  if (performance.now() <= deadline) return;
+  throw new ApiError(
+    'timeout',
+    'The list took too long. Narrow the time range, or lower the limit.',
+  );
+}

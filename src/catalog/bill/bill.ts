@@ -1,0 +1,354 @@
+/** GET /v1/costs: sums of model calls over all groups, wherever their replicas are. */
+import { groupOf } from '../../base/context-id.ts';
+import { ApiError } from '../../base/errors.ts';
+import { inTurns } from '../../base/in-turns.ts';
+import { asObject } from '../../base/json.ts';
+import { DAY_MS, dayOf } from '../../base/time.ts';
+import type { OwnPrices } from '../../config/prices-file.ts';
+import {
+  indexedFields,
+  NANOS_PER_USD,
+  renderResult,
+  ledgerName,
+  metadataTerm,
+  plainId,
+  resultOf,
+  storedId,
+  tenantOf,
+  type Usage,
+} from '../../contexts/index.ts';
+import { FairQueue, type ClientName } from '../../base/fair-queue.ts';
+import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
+import { ALL_GROUPS, readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
+import { withPrices } from '../../reads/index.ts';
+import { readCursor, writeCursor, type Consistency, type TimeRange } from '../../queries/index.ts';
+import { Accounts, type AccountsOptions } from './accounts.ts';
+import { GroupCalls } from './group-calls.ts';
+import type { CallFilter, GroupCallsOptions, Share } from './group-calls.ts';
+import { LedgerSums, type LedgerQuery, type LedgerRows } from './ledger-sums.ts';
+import {
+  Prices,
+  ALL_TIME,
+  type Run,
+  addTo,
+  noCalls,
+  Sums,
+  type Part,
+  type RowPosition,
+  type RowsQuery,
+  type Sum,
+} from '../../prices/index.ts';
+
+/** The four groupings of one client run together. */
+const QUEUE = { what: 'sums of costs', running: 16, runningPerClient: 4 };
+const WAITING = { waiting: 128, waitingPerClient: 32 };
+const GROUPS_AT_ONCE = 4;
+/** A sum may take so many request timeouts. Its wait for leaders takes one. */
+const TIMEOUTS_MAX = 12;
+const METADATA = 'metadata.';
+const TOTAL_ONLY = { by: 'day', after: null, limit: 1 } as const;
+
+interface BillOptions extends GroupCallsOptions {
+  readonly rows: AccountsOptions['rows'] & LedgerRows;
+  readonly router: GroupRouter;
+  readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
+  readonly prices: OwnPrices;
+  readonly timeoutMs: number;
+}
+
+export interface BillQuery extends Omit<RowsQuery, 'after'> {
+  readonly filter: CallFilter;
+  /** The answer also has this tenant's calls without a context. null: it leaves them out. */
+  readonly ledgerTenant: string | null;
+  /** Only those of this application. */
+  readonly ledgerApp?: string | undefined;
+  readonly cursor: string | null;
+  readonly consistency: Consistency;
+}
+
+interface PartQuery extends RowsQuery, Pick<BillQuery, 'filter' | 'consistency'> {
+  readonly client: string;
+  readonly groups: readonly number[];
+  /** Its range is the one that was asked for, which later pages do not shorten. */
+  readonly ledger?: LedgerQuery;
+}
+
+export interface AppDay {
+  readonly tenant: string;
+  readonly app: string;
+  /** Days since the epoch. */
+  readonly day: number;
+}
+
+/** The record of a call that the store has not taken yet. */
+export interface WaitingCall {
+  readonly report: Usage;
+  readonly atMs: number;
+  readonly place:
+    | { readonly tenant: string; readonly app?: string | undefined }
+    | { readonly context: string };
+}
+
+interface Readers {
+  readonly calls: GroupCalls;
+  readonly ledger: LedgerSums;
+}
+
+/** Later pages end where the first did: new calls would move rows across the cursor. */
+type Cursor = RowPosition & { readonly until: number };
+
+export class Bill {
+  readonly accounts: Pick<Accounts, 'tenants' | 'apps'>;
+  readonly #options: BillOptions;
+  readonly #requests: PeerRequests<PartQuery, Part>;
+  readonly #queue = new FairQueue({ ...QUEUE, ...WAITING });
+  readonly #loadPrices: () => Promise<Prices>;
+  #readers: Promise<Readers> | null = null;
+
+  constructor(options: BillOptions) {
+    this.#options = options;
+    this.#loadPrices = Prices.loader(options.prices);
+    this.accounts = new Accounts({
+      ...options,
+      queue: this.#queue,
+      readers: () => this.#loadReaders(),
+      durationMsMax: TIMEOUTS_MAX * options.timeoutMs,
+    });
+    this.#requests = new PeerRequests(options.network, RequestKind.costs, (query, timeoutMs) =>
+      this.#partHere(query, performance.now() + timeoutMs),
+    );
+  }
+
+  /** The answer's body. Throws ApiError unless all groups were read. */
+  async page(
+    { cursor, ledgerTenant, ledgerApp, ...query }: BillQuery,
+    client: ClientName,
+  ): Promise<Buffer> {
+    const identity = [query.by, query.filter];
+    const after = cursor === null ? null : readCursor(cursor, identity, isCursor);
+    const filter = { ...query.filter, until: after?.until ?? query.filter.until };
+    const ledger = ledgerTenant !== null && {
+      ledger: ledgerQuery(ledgerName(ledgerTenant, ledgerApp), query.filter),
+    };
+    const asked = { ...query, ...ledger, filter, after, client: client() };
+    const parts = await this.#parts(asked, TIMEOUTS_MAX);
+    const sums = new Sums(asked);
+    for (const part of parts) sums.merge(part);
+    const rows = sums.page();
+    const last = rows.length > query.limit ? rows[query.limit - 1] : undefined;
+    const until = after?.until ?? sums.newestMs + 1;
+    const next = last && { key: last.key, nanos: last.nanos, input: last.input, until };
+    const answer = {
+      rows: rows.slice(0, query.limit).map((row) => ({ key: row.key, ...renderSum(row) })),
+      total: renderSum(sums.total),
+      ...(ledgerTenant !== null && { without_context: renderSum(sums.withoutContext) }),
+      unpriced_models: sums.unpricedModels,
+      next_cursor: next === undefined ? null : writeCursor(next, identity),
+    };
+    return Buffer.from(`${JSON.stringify(answer)}\n`);
+  }
+
+  /** The sum of a context on this node, with the model and the outcome of its last call. Undefined if it has no call. */
+  async ofContext(context: string): Promise<object | undefined> {
+    const found = await (
+      await this.#loadReaders()
+    ).calls.ofContext({ group: groupOf(context), context });
+    if (found === null) return undefined;
+    const sum = noCalls();
+    for (const run of found.runs) addTo(sum, run);
+    const result = resultOf(found.last.usage);
+    const last = { model: found.model || undefined, ...(result && renderResult(result)) };
+    return { total: renderSum(sum), last };
+  }
+
+  /** Prices the calls in the answer to a CostsQuery with `isPriced`. */
+  async priced(body: Buffer): Promise<Buffer> {
+    const prices = await this.#loadPrices();
+    return withPrices(body, ({ model, call }) => prices.usdOf(model, call));
+  }
+
+  /** Waits until the replicas that `spent` reads have all earlier writes. Throws ApiError. */
+  async catchUp(): Promise<void> {
+    const filter = { prefixes: [], ids: [], terms: [], ...ALL_TIME };
+    await this.#parts(
+      { ...TOTAL_ONLY, filter, client: 'daily limits', consistency: 'linearizable' },
+      1,
+    );
+  }
+
+  /** Billionths of a dollar, in contexts and in the ledger. Needs no quorum. Throws ApiError. */
+  async spent(of: AppDay): Promise<number> {
+    return nanosIn(await this.#parts(dayQuery(of), 1));
+  }
+
+  /** As `spent`, in the groups of this node. */
+  async spentHere(of: AppDay): Promise<number> {
+    const { router, indexes } = this.#options;
+    // A starting node has its indexes before it serves their groups.
+    const groups = ALL_GROUPS.filter((group) => router.hosts(group) || indexes?.of(group));
+    return nanosIn([await this.#sumGroups({ ...dayQuery(of), groups }, this.#after(TIMEOUTS_MAX))]);
+  }
+
+  /** The amount that these records will add to `spent`. It omits those of other nodes' contexts. */
+  async spentUnbilled(
+    { tenant, app, day }: AppDay,
+    records: Iterable<WaitingCall>,
+  ): Promise<number> {
+    const prices = await this.#loadPrices();
+    const { calls } = await this.#loadReaders();
+    const isOwn = (place: WaitingCall['place']): boolean => {
+      if ('tenant' in place) return place.tenant === tenant && place.app === app;
+      const { context } = place;
+      const group = groupOf(context);
+      if (tenantOf(context) !== tenant || !this.#options.router.hosts(group)) return false;
+      return calls.appOf({ group, context }) === app;
+    };
+    // A copy, because the queue reorders its records meanwhile.
+    const own = [...records].filter(({ atMs, place }) => dayOf(atMs) === day && isOwn(place));
+    let nanos = 0;
+    for (const { report: usage, atMs: stampMs } of own) {
+      while (calls.slices.isOver) await calls.slices.next();
+      nanos += prices.nanosOf(usage.details?.model ?? '', { usage, stampMs, ttlSeconds: 0 }) ?? 0;
+    }
+    return nanos;
+  }
+
+  /** `peerTimeouts`: the request timeouts that other nodes may take. */
+  #parts(query: Omit<PartQuery, 'groups'>, peerTimeouts: number): Promise<Part[]> {
+    const deadline = this.#after(TIMEOUTS_MAX);
+    return readAllGroups(this.#options.router, this.#after(peerTimeouts), {
+      here: (groups) => this.#partHere({ ...query, groups }, deadline),
+      there: (node, groups, ms) => this.#requests.send(node, { ...query, groups }, ms),
+    });
+  }
+
+  #after(timeouts: number): number {
+    return performance.now() + timeouts * this.#options.timeoutMs;
+  }
+
+  #loadReaders(): Promise<Readers> {
+    this.#readers ??= this.#loadPrices().then((prices) => {
+      const calls = new GroupCalls(this.#options, prices);
+      return { calls, ledger: new LedgerSums(this.#options.rows, prices, calls.slices) };
+    });
+    return this.#readers;
+  }
+
+  #partHere(query: PartQuery, deadline: number): Promise<Part> {
+    const { router, timeoutMs } = this.#options;
+    const { groups, consistency, client } = query;
+    const barrierEnd = consistency === 'stale' ? null : performance.now() + timeoutMs;
+    const turn = this.#queue.enter(() => client);
+    return readInTurn(router, { groups, turn, deadline: barrierEnd }, () =>
+      this.#sumGroups(query, deadline),
+    );
+  }
+
+  async #sumGroups(query: PartQuery, deadline: number): Promise<Part> {
+    const { groups, filter, by } = query;
+    const { calls, ledger } = await this.#loadReaders();
+    const sums = new Sums(query);
+    const keyOf = keyReader(by, (id) => calls.configOf(groupOf(id), id)?.metadataText ?? null);
+    const sharesOf = await calls.open(groups, filter, by);
+    await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+      if (performance.now() > deadline) throw tooLong();
+      for (const share of await sharesOf(group)) {
+        // Only between contexts, because another group may trim the rows meanwhile.
+        while (calls.slices.isOver) await calls.slices.next();
+        for (const run of share.runs) {
+          if (run.calls === 0) continue;
+          sums.add(keyOf(run, share), run);
+          sums.count(run);
+          sums.newestMs = Math.max(sums.newestMs, run.newestMs);
+          if (run.unpriced > 0 && run.model !== '') sums.addUnpriced(run.model);
+        }
+      }
+      sums.trim();
+      if (query.ledger === undefined) return;
+      for (const day of await ledger.days(group, query.ledger)) {
+        sums.countWithoutContext(day);
+        for (const model of day.unpricedModels) sums.addUnpriced(model);
+      }
+    });
+    return sums.part();
+  }
+}
+
+function dayQuery({ tenant, app, day }: AppDay): Omit<PartQuery, 'groups'> {
+  const range = { since: day * DAY_MS, until: (day + 1) * DAY_MS };
+  const terms = [storedId(tenant, metadataTerm('app', app) ?? '')];
+  return {
+    ...TOTAL_ONLY,
+    filter: { prefixes: [storedId(tenant, '')], ids: [], terms, ...range },
+    ledger: ledgerQuery(ledgerName(tenant, app), range),
+    client: `daily limit ${tenant} ${app}`,
+    consistency: 'stale',
+  };
+}
+
+/** An unmeasured call counts as the mean priced one, or abandoned streams would reach no limit. */
+function nanosIn(parts: readonly Part[]): number {
+  const sum: Sum = noCalls();
+  for (const { total, withoutContext } of parts) {
+    addTo(sum, total);
+    addTo(sum, withoutContext);
+  }
+  const { calls, nanos, unpriced, unmeasured = 0 } = sum;
+  const priced = calls - unpriced - unmeasured;
+  return priced > 0 ? nanos + unmeasured * (nanos / priced) : nanos;
+}
+
+function ledgerQuery(name: string, { since, until }: TimeRange): LedgerQuery {
+  return { name, since, until };
+}
+
+function keyReader(
+  by: string,
+  metadataOf: (context: string) => Uint8Array | null,
+): (run: Run, share: Share) => string | null {
+  if (by === 'model') return ({ model }) => model || null;
+  if (by === 'day') {
+    const texts: Record<number, string> = {};
+    return ({ oldestMs }) =>
+      (texts[dayOf(oldestMs)] ??= new Date(oldestMs).toISOString().slice(0, 10));
+  }
+  const field = by.slice(METADATA.length);
+  let last = { context: '', key: null as string | null };
+  return (_, share) => {
+    if ('app' in share) return share.app;
+    const { context } = share;
+    if (by === 'context') return plainId(context);
+    if (context !== last.context) {
+      last = { context, key: indexedFields(metadataOf(context)).get(field) ?? null };
+    }
+    return last.key;
+  };
+}
+
+export function renderSum(sum: Sum): object {
+  const { calls, input, cached, written, output, nanos, unpriced, unmeasured = 0 } = sum;
+  return {
+    calls,
+    input_tokens: input,
+    cached_tokens: cached,
+    cache_write_tokens: written,
+    output_tokens: output,
+    usd: unpriced + unmeasured > 0 ? null : nanos / NANOS_PER_USD,
+    priced_usd: nanos / NANOS_PER_USD,
+    unpriced_calls: unpriced,
+    unmeasured_calls: unmeasured,
+  };
+}
+
+function isCursor(value: unknown): value is Cursor {
+  const { key, nanos, input, until } = asObject(value);
+  const hasNumbers = [nanos, input, until].every((field) => typeof field === 'number');
+  return hasNumbers && (key === null || typeof key === 'string');
+}
+
+function tooLong(): ApiError {
+  return new ApiError(
+    'timeout',
+    'Summing the costs took too long. Narrow the time range, or add a prefix or a metadata filter.',
+  );
+}

@@ -1,0 +1,136 @@
+/**
+ * Reads and prices a ledger in one group: the calls without a context. The sums of each
+ * day are cached, so a sum reads the ledger's index, and only the spans of days with new calls.
+ */
+import { decoded } from '../../base/codec.ts';
+import { LruCache } from '../../base/lru-cache.ts';
+import type { TimeSlices } from '../../base/time-slices.ts';
+import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
+import {
+  LEDGER_ROW,
+  ledgerSpans,
+  type LedgerEntry,
+  type LedgerSpan,
+  type Rows,
+} from '../../contexts/index.ts';
+import type { Storage } from '../../storage/index.ts';
+import type { TimeRange } from '../../queries/index.ts';
+import { type PricedCall, type Prices, noCalls, type Sum } from '../../prices/index.ts';
+
+/** Cached days, of about 170 bytes each. A ledger's year in all groups has 93,440. */
+const DAYS_MAX = 300_000;
+
+export type LedgerRows = Pick<Storage, 'get' | 'rows'>;
+
+/** A day counts whole if the range has a part of it. */
+export interface LedgerQuery extends TimeRange {
+  /** See `ledgerName`. */
+  readonly name: string;
+}
+
+interface DaySum extends Sum {
+  /** Days since the epoch. */
+  readonly day: number;
+  unpricedModels: readonly string[];
+}
+
+const NO_MODELS: readonly string[] = [];
+
+export class LedgerSums {
+  readonly #rows: LedgerRows;
+  readonly #prices: Prices;
+  readonly #slices: TimeSlices;
+  /** By group, span and name. Sums share the days: never change one. */
+  readonly #cache = new LruCache<readonly DaySum[]>(DAYS_MAX, (days) => days.length + 1);
+
+  constructor(rows: LedgerRows, prices: Prices, slices: TimeSlices) {
+    this.#rows = rows;
+    this.#prices = prices;
+    this.#slices = slices;
+  }
+
+  async days(group: number, query: LedgerQuery): Promise<DaySum[]> {
+    const get: Rows['get'] = (table, name, key) => this.#rows.get(group, table, name, key);
+    const found: DaySum[] = [];
+    for (const span of ledgerSpans({ get }, query.name)) {
+      if (!overlaps(query, span.firstDay, span.endDay)) continue;
+      while (this.#slices.isOver) await this.#slices.next();
+      const days = await this.#daysOf(group, query.name, span);
+      found.push(...days.filter(({ day }) => overlaps(query, day, day + 1)));
+    }
+    return found;
+  }
+
+  async #daysOf(group: number, name: string, span: LedgerSpan): Promise<readonly DaySum[]> {
+    const { firstDay, endDay } = span;
+    const key = `${group} ${firstDay} ${name}`;
+    const cached = this.#cache.get(key);
+    if (cached?.reduce((sum, { calls }) => sum + calls, 0) === span.calls) return cached;
+    const range = { gte: firstDay, lt: endDay, limit: endDay - firstDay };
+    const days: DaySum[] = [];
+    for (const { key: day, value } of await this.#rows.rows(group, 'ledger', name, range)) {
+      while (this.#slices.isOver) await this.#slices.next();
+      days.push(this.#sumOf(day, decoded(LEDGER_ROW.decode(value), 'a row of the ledger').entries));
+    }
+    this.#cache.keep(key, days);
+    return days;
+  }
+
+  #sumOf(day: number, entries: readonly LedgerEntry[]): DaySum {
+    const sum: DaySum = { day, unpricedModels: NO_MODELS, ...noCalls() };
+    for (const entry of entries) {
+      const { model, calls } = entry;
+      sum.calls += calls;
+      sum.input += entry.inputTokens;
+      sum.cached += entry.cachedTokens;
+      sum.written += entry.cacheWriteTokens;
+      sum.output += entry.outputTokens;
+      if (entry.sizeClass === 0) {
+        sum.unmeasured = (sum.unmeasured ?? 0) + calls;
+        continue;
+      }
+      const nanos =
+        entry.chargedNanos ?? this.#prices.nanosOf(model, averageCall(day, entry), calls);
+      if (nanos !== null) {
+        sum.nanos += nanos;
+        continue;
+      }
+      sum.unpriced += calls;
+      if (model === '' || sum.unpricedModels.includes(model)) continue;
+      sum.unpricedModels = sum.unpricedModels.concat(model);
+    }
+    return sum;
+  }
+}
+
+function overlaps({ since, until }: TimeRange, firstDay: number, endDay: number): boolean {
+  if (since !== null && since >= endDay * DAY_MS) return false;
+  return until === null || until > firstDay * DAY_MS;
+}
+
+/** The ledger has no time of day, so the call is one at noon in UTC. */
+function averageCall(day: number, entry: LedgerEntry): PricedCall {
+  const { provider, model, tier, calls } = entry;
+  const passes = entry.passes.map((pass) => ({
+    model: pass.model,
+    units: pass.units.map(({ name, count }) => ({ name, count: count / calls })),
+  }));
+  const details = {
+    calibrate: false,
+    step: 0,
+    model,
+    cacheWriteTokens: entry.cacheWriteTokens / calls,
+    refused: false,
+    billing: { id: '', provider, tier, isNewest: false, isAside: true, passes },
+  };
+  const usage = {
+    version: 0,
+    inputTokens: entry.inputTokens / calls,
+    outputTokens: entry.outputTokens / calls,
+    cachedTokens: entry.cachedTokens / calls,
+    toolTokens: 0,
+    details,
+  };
+  const ttlSeconds = entry.hasHourCache ? HOUR_SECONDS : 0;
+  return { usage, stampMs: day * DAY_MS + DAY_MS / 2, ttlSeconds };
+}

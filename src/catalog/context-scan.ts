@@ -1,0 +1,200 @@
+/**
+ * Finds the contexts of a page in groups on this node. In id order it reads a few rows of each group, and more only of those that
+ * run out. For the orders by time, see time-order.ts.
+ * Contexts outside the prefix may be another user's: they are neither read nor counted.
+ */
+import { decodeListedHeader, decodeTerm, lastMessageAt, plainId, type ListedHeader, type TermRow } from '../contexts/index.ts';
+import { decoded } from '../base/codec.ts';
+import type { IdRange, Storage } from '../storage/index.ts';
+import { compareIds, type Position, type ListSelection } from '../queries/index.ts';
+import { inTurns } from '../base/in-turns.ts';
+import { TimeSlices } from '../base/time-slices.ts';
+
+/** Rows read for one page: if a filter matches few of them, the page ends early. */
+const SCAN_ROWS_MAX = 10_000;
+/** Groups read at a time: enough to keep a disk busy, few enough to leave threads to the writer. */
+const GROUPS_AT_ONCE = 8;
+/** Rows of one read of one group. */
+const READ_ROWS_MAX = 64;
+/** Rows of one read when all that match are needed. */
+const MATCHING_ROWS = 256;
+/** Synchronous reads by metadata in one turn of the event loop. An append needs several turns. */
+const SLICE_MS = 0.5;
+
+/** Rows of the groups on this node, current to the last applied entry. */
+export type ListedRows = Pick<Storage, 'contexts' | 'contextsOfTerm' | 'get'>;
+
+export interface ScanQuery extends ListSelection {
+  readonly after: Position | null;
+  readonly limit: number;
+}
+
+export interface Found {
+  readonly positions: readonly Position[];
+  /** The groups were read up to here; null: to their end. */
+  readonly through: Position | null;
+}
+
+/** Rows of one group that are read and not yet listed. */
+interface GroupScan {
+  readonly group: number;
+  /** null: all contexts of the group. */
+  readonly terms: GroupTerms | null;
+  found: { readonly id: string; readonly isListed: boolean }[];
+  after: string | null;
+  /** Rows of the next read. */
+  limit: number;
+  isEnded: boolean;
+}
+
+/** The first contexts of the query after `query.after`, in id order. */
+export async function findById(rows: ListedRows, groups: readonly number[], query: ScanQuery): Promise<Found> {
+  const { after, limit, prefix, terms } = query;
+  const first = Math.min(READ_ROWS_MAX, Math.ceil((limit * 1.5) / groups.length) + 2);
+  const scans: GroupScan[] = [];
+  const slices = terms.length === 0 ? null : new TimeSlices(SLICE_MS);
+  await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+    while (slices?.isOver) await slices.next();
+    let own = terms.length === 0 ? null : GroupTerms.read(rows, group, terms);
+    // Pages end differently for each term, which would show which is rarer outside the prefix.
+    if (own !== null && terms.length > 1 && plainId(prefix) !== '') own = (await own.rarestWithin(prefix, READ_ROWS_MAX)).match;
+    scans.push({ group, terms: own, found: [], after: after?.id ?? null, limit: first, isEnded: own === null && terms.length > 0 });
+  });
+  const compare = (a: string, b: string): number => (query.descending ? compareIds(b, a) : compareIds(a, b));
+  const positions: Position[] = [];
+  let through: Position | null = null;
+  let seen = 0;
+  for (;;) {
+    await inTurns(scans.filter(({ found, isEnded }) => found.length === 0 && !isEnded), GROUPS_AT_ONCE, async (scan) => {
+      while (slices?.isOver) await slices.next();
+      await readMore(rows, scan, query);
+    });
+    // Up to the first id at which the rows of a group run out, all ids are known.
+    const known = scans.flatMap(({ found, isEnded }) => (isEnded ? [] : (found.at(-1)?.id ?? []))).reduce<string | null>((least, id) => (least === null || compare(id, least) < 0 ? id : least), null);
+    const next = scans.flatMap(({ found }) => found.splice(0, known === null ? found.length : found.findLastIndex(({ id }) => compare(id, known) <= 0) + 1));
+    for (const { id, isListed } of next.sort((a, b) => compare(a.id, b.id))) {
+      if (positions.length === limit || seen++ === SCAN_ROWS_MAX) return { positions, through };
+      through = { time: 0, id };
+      if (isListed) positions.push(through);
+    }
+    if (known === null) return { positions, through: null };
+  }
+}
+
+async function readMore(rows: ListedRows, scan: GroupScan, { prefix, descending, status }: ScanQuery): Promise<void> {
+  const { group, terms, after, limit } = scan;
+  const range = { ...(after === null ? {} : { after }), prefix, descending, limit };
+  if (terms === null) {
+    const read = await rows.contexts(group, range);
+    scan.found = read.map(({ context, header }) => ({ id: context, isListed: hasStatus(decoded(decodeListedHeader(header)), status) }));
+  } else {
+    const ids = await terms.contexts(range);
+    scan.found = ids.map((id) => ({ id, isListed: terms.hasOthers(id) && hasStatus(headerOf(rows, group, id), status) }));
+  }
+  scan.after = scan.found.at(-1)?.id ?? after;
+  scan.isEnded = scan.found.length < limit;
+  // A second read means that the filter matches little, or that this group has most of the page.
+  scan.limit = Math.min(READ_ROWS_MAX, limit * 4);
+}
+
+/** Contexts, with their headers where those were read already. Purged and missing ones may be among them. */
+export type Candidates = readonly { readonly context: string; readonly header?: Uint8Array }[];
+
+/** All contexts of a group with the prefix and the terms, some at a time. */
+export async function* contextsWithin(rows: ListedRows, group: number, { prefix, terms }: Pick<ListSelection, 'prefix' | 'terms'>): AsyncGenerator<Candidates> {
+  let match = GroupTerms.read(rows, group, terms);
+  if (match === null && terms.length > 0) return;
+  if (match !== null && terms.length > 1 && plainId(prefix) !== '') ({ match } = await match.rarestWithin(prefix, MATCHING_ROWS));
+  for (let from: { after?: string } = {}; ; ) {
+    const range = { ...from, prefix, limit: MATCHING_ROWS };
+    const read: Candidates = match === null ? await rows.contexts(group, range) : (await match.contexts(range)).map((context) => ({ context }));
+    yield read.filter(({ context }) => match?.hasOthers(context) !== false);
+    const last = read[MATCHING_ROWS - 1];
+    if (last === undefined) return;
+    from = { after: last.context };
+  }
+}
+
+/** Contexts of one group that have all terms of a query, by the rarest of them. */
+export class GroupTerms {
+  readonly group: number;
+  private readonly rows: ListedRows;
+  private readonly rarest: TermRow & { readonly term: string };
+  private readonly others: readonly (TermRow & { readonly term: string })[];
+
+  private constructor(rows: ListedRows, group: number, [rarest, ...others]: readonly [GroupTerms['rarest'], ...GroupTerms['others']]) {
+    this.rows = rows;
+    this.group = group;
+    this.rarest = rarest;
+    this.others = others;
+  }
+
+  /** null if no context of the group has all terms. */
+  static read(rows: ListedRows, group: number, terms: readonly string[]): GroupTerms | null {
+    const found: GroupTerms['rarest'][] = [];
+    for (const term of terms) {
+      const bytes = rows.get(group, 'metadata', term, '');
+      if (bytes === undefined) return null;
+      found.push({ term, ...decoded(decodeTerm(bytes)) });
+    }
+    const [rarest, ...others] = found.sort((a, b) => a.count - b.count);
+    return rarest === undefined ? null : new GroupTerms(rows, group, [rarest, ...others]);
+  }
+
+  /** Contexts that have the rarest term. */
+  get count(): number {
+    return this.rarest.count;
+  }
+
+  /** Those in a range of ids, in order. */
+  async contexts({ after, prefix, descending = false, limit }: IdRange & { readonly prefix: string }): Promise<readonly string[]> {
+    const { contexts, term } = this.rarest;
+    if (contexts === null) return this.rows.contextsOfTerm(this.group, term, { ...(after === undefined ? {} : { after }), prefix, descending, limit });
+    const compare = (a: string, b: string): number => (descending ? compareIds(b, a) : compareIds(a, b));
+    return contexts.filter((id) => id.startsWith(prefix) && (after === undefined || compare(id, after) > 0)).sort(compare).slice(0, limit);
+  }
+
+  /** The same terms by the one that is rarest within a prefix, and up to `max` of its contexts there. */
+  async rarestWithin(prefix: string, max: number): Promise<{ match: GroupTerms; ids: readonly string[] }> {
+    const range = { prefix, descending: false };
+    if (plainId(prefix) === '' || this.others.length === 0) return { match: this, ids: await this.contexts({ ...range, limit: max }) };
+    const terms = [this.rarest, ...this.others].sort((a, b) => compareIds(a.term, b.term));
+    const matches = terms.map((first) => new GroupTerms(this.rows, this.group, [first, ...terms.filter((term) => term !== first)]));
+    // Growing reads of all terms, so that a common one costs little more than the rarest.
+    for (let limit = Math.min(max, READ_ROWS_MAX); ; limit = Math.min(max, limit * 4)) {
+      const found = await Promise.all(matches.map(async (match) => ({ match, ids: await match.contexts({ ...range, limit }) })));
+      const fewest = found.reduce((a, b) => (b.ids.length < a.ids.length ? b : a));
+      if (fewest.ids.length < limit || limit === max) return fewest;
+    }
+  }
+
+  /** Whether a context has all terms. */
+  has(id: string): boolean {
+    return this.hasTerm(id, this.rarest) && this.hasOthers(id);
+  }
+
+  /** Whether a context has the other terms too. */
+  hasOthers(id: string): boolean {
+    return this.others.every((term) => this.hasTerm(id, term));
+  }
+
+  private hasTerm(id: string, { term, contexts }: GroupTerms['rarest']): boolean {
+    return contexts?.includes(id) ?? this.rows.get(this.group, 'metadata', term, id) !== undefined;
+  }
+}
+
+export function headerOf(rows: ListedRows, group: number, id: string): ListedHeader | null {
+  const row = rows.get(group, 'header', id, '');
+  return row === undefined ? null : decoded(decodeListedHeader(row));
+}
+
+/** The time by which `order` sorts. None is after `updatedAt`. */
+export function timeOf(header: ListedHeader, order: ListSelection['order']): number {
+  if (order === 'last_message_at') return lastMessageAt(header);
+  return order === 'created_at' ? header.createdAt : header.updatedAt;
+}
+
+/** `status` null: any that readers see. */
+export function hasStatus(header: ListedHeader | null, status: ListSelection['status']): header is ListedHeader {
+  return header !== null && (status === null ? header.status === 'active' || header.status === 'tombstoned' : header.status === status);
+}

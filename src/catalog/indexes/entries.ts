@@ -1,0 +1,120 @@
+/** Derives the entry of a context from its rows. */
+import { decoded } from '../../base/codec.ts';
+import {
+  aheadTokens,
+  billedCalls,
+  decodeConfig,
+  decodeHeader,
+  expiresAt,
+  idleSince,
+  incarnationOf,
+  indexedFields,
+  isLost,
+  isVisible,
+  lacksCalls,
+  lastMessageAt,
+  needsCompaction,
+} from '../../contexts/index.ts';
+import type { ContextConfig, ContextHeader, ModelCall, Rows } from '../../contexts/index.ts';
+import type { Storage } from '../../storage/index.ts';
+import { ALL_TIME, readRuns, Runs, type Pricing } from '../../prices/index.ts';
+import { APP_FIELD, appScope, type Entry, type IndexedCalls } from './layout.ts';
+
+const NO_CALLS: IndexedCalls = {
+  from: 0,
+  end: 0,
+  corrected: 0,
+  incarnation: 0,
+  revision: -1,
+  runs: [],
+};
+
+/** A context as of now, read past the cache. Use it in the same turn of the event loop. */
+export interface StoredContext {
+  readonly id: string;
+  readonly header: ContextHeader;
+  readonly rows: Rows;
+}
+
+/** The indexed entry of a context, and the calls that were applied since. */
+export interface Known {
+  readonly entry: Entry | null;
+  readonly added: readonly ModelCall[];
+}
+
+/** Null if there is none, or it was purged. */
+export function readContext(
+  storage: Pick<Storage, 'get'>,
+  group: number,
+  id: string,
+): StoredContext | null {
+  const get: Rows['get'] = (table, owner, key) => storage.get(group, table, owner, key);
+  const row = get('header', id, '');
+  const header = row === undefined ? null : decoded(decodeHeader(row));
+  if (header === null || header.status === 'purged') return null;
+  const config = () => decodeConfig(get('config', id, '')) ?? undefined;
+  return { id, header, rows: { get, header: () => header, config } };
+}
+
+export function hasCalls(context: StoredContext | null): context is StoredContext {
+  return isVisible(context?.header) && context.header.costKeys !== undefined;
+}
+
+/** The entry without its calls, and the name of the context's application. */
+export function describe({ id, header, rows }: StoredContext): { entry: Entry; app: string } {
+  const config = rows.config(id) ?? null;
+  const app = indexedFields(config?.metadataText ?? null).get(APP_FIELD);
+  const { updatedAt } = header;
+  const endsAt = expiresAt(header, config);
+  const entry: Entry = {
+    status: isVisible(header) ? header.status : 'copying',
+    app: app === undefined ? '' : appScope(app),
+    updatedAt,
+    creationAge: updatedAt - header.createdAt,
+    messageAge: updatedAt - lastMessageAt(header),
+    idle: isVisible(header) && header.cold?.phase !== 'cold' ? idleSince(header) : -1,
+    expiry: Number.isFinite(endsAt) ? endsAt : -1,
+    work: config !== null && hasWork(config, header) ? 0 : -1,
+    calls: NO_CALLS,
+    ...(isLost(header) && { isLost: true }),
+  };
+  return { entry, app: app ?? '' };
+}
+
+/** Whether the archiver, the webhook or the summaries look for the context after an election. */
+function hasWork(config: ContextConfig, header: ContextHeader): boolean {
+  if (header.callMarks === undefined && lacksCalls(header)) return true;
+  if (header.status !== 'active') return false;
+  if (needsCompaction(config, header.window.tokens, header)) return true;
+  return header.summary !== undefined && aheadTokens({ config, header }) !== null;
+}
+
+/** Reads no call if the known ones are all. */
+export async function sumCalls(
+  { id, header, rows }: StoredContext,
+  { entry, added }: Known,
+  pricing: Pricing,
+): Promise<IndexedCalls> {
+  const { from = 0, end = 0 } = header.costKeys ?? {};
+  const corrected = header.callMarks?.corrected ?? 0;
+  const incarnation = incarnationOf(header);
+  const isContinued =
+    entry !== null &&
+    entry.updatedAt - entry.creationAge === header.createdAt &&
+    entry.calls.from === from &&
+    entry.calls.end > from &&
+    entry.calls.end + added.length === end &&
+    entry.calls.corrected === corrected &&
+    entry.calls.incarnation === incarnation &&
+    [-1, header.configRevision].includes(entry.calls.revision);
+  if (isContinued && added.length === 0) return entry.calls;
+  const calls = billedCalls(rows, id);
+  if (isContinued) {
+    const runs = new Runs(entry.calls.runs);
+    for (const call of added) runs.addCall(call, calls.modelOf(call), pricing.prices);
+    return { ...entry.calls, end, runs: runs.all };
+  }
+  const { runs, usesSettings } = await readRuns(calls, ALL_TIME, pricing);
+  const revision = usesSettings ? header.configRevision : -1;
+  return { from, end, corrected, incarnation, revision, runs };
+}

@@ -1,0 +1,163 @@
+/** The indexes of one replica: builds them, follows its changed contexts, and reads their rows. */
+import type { TimeSlices } from '../../base/time-slices.ts';
+import type { ModelCall } from '../../contexts/index.ts';
+import type { DerivedRange, DerivedRow, DerivedRows, Storage } from '../../storage/index.ts';
+import { type Prices, lacksModel } from '../../prices/index.ts';
+import { describe, hasCalls, readContext, sumCalls, type Known } from './entries.ts';
+import { IndexBatch, type ContextCounts } from './index-batch.ts';
+import { ENTRIES, ENTRY_ROW, positionOf, QUEUES, SUMMARY_KEY, SUMMARY_ROW } from './layout.ts';
+
+const BATCH_CONTEXTS = 256;
+const READ_ROWS_MAX = 512;
+/** Calls of one context that wait in memory. With more, all of its calls are read again. */
+const ADDED_CALLS_MAX = 1000;
+
+/** Shared by the groups of a node. */
+export interface IndexParts {
+  readonly storage: Pick<Storage, 'get' | 'contexts'>;
+  /** Checksum of all that the rows depend on besides the state. */
+  readonly basis: number;
+  readonly loadPrices: () => Promise<Prices>;
+  readonly slices: TimeSlices;
+  readonly mayWrite: () => boolean;
+}
+
+export class GroupIndex {
+  readonly rows: DerivedRows;
+  counts: ContextCounts = { hot: 0, cold: 0, lost: 0 };
+  /** Every change before this time, in milliseconds since the epoch, is indexed. */
+  currentAt = 0;
+  readonly #group: number;
+  readonly #parts: IndexParts;
+  readonly #added = new Map<string, ModelCall[]>();
+  /** Cache of `earliest`, until the next write. */
+  readonly #earliest = new Map<string, Promise<number>>();
+  #prices: Prices | null = null;
+  #turn: Promise<unknown> = Promise.resolve();
+
+  constructor(group: number, rows: DerivedRows, parts: IndexParts) {
+    this.#group = group;
+    this.rows = rows;
+    this.#parts = parts;
+  }
+
+  /** False unless the stored rows are complete, and have this node's basis. */
+  load(): boolean {
+    const summary = SUMMARY_ROW.decode(this.rows.get(SUMMARY_KEY));
+    if (summary?.basis !== this.#parts.basis) return false;
+    this.counts = { hot: summary.hot, cold: summary.cold, lost: summary.lost ?? 0 };
+    return true;
+  }
+
+  /** Fills empty rows. The summary comes last, so an interrupted build counts for nothing. */
+  async build(): Promise<void> {
+    const { storage, mayWrite } = this.#parts;
+    for (let from = {}; mayWrite();) {
+      const page = await storage.contexts(this.#group, { ...from, limit: BATCH_CONTEXTS });
+      const contexts = page.map(({ context }) => context);
+      const isComplete = page.length < BATCH_CONTEXTS;
+      await this.#index(contexts, { isNew: true, isComplete });
+      if (isComplete) return;
+      from = { after: contexts.at(-1) };
+    }
+  }
+
+  /** Indexes all earlier changes; false if the node may not write. A failure voids the rows. */
+  update(): Promise<boolean> {
+    return this.exclusively(async () => {
+      const startedAt = Date.now();
+      const changed = [...this.rows.changed];
+      try {
+        while (changed.length > 0) {
+          if (!this.#parts.mayWrite()) return false;
+          await this.#index(changed.splice(-BATCH_CONTEXTS), { isNew: false, isComplete: true });
+        }
+      } catch (error) {
+        this.rows.discard();
+        throw error;
+      }
+      this.currentAt = startedAt;
+      return true;
+    });
+  }
+
+  /** Runs `work` while the rows do not change. */
+  exclusively<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(work);
+    this.#turn = result.then(ignore, ignore);
+    return result;
+  }
+
+  noteCall(context: string, call: ModelCall): void {
+    const added = this.#added.get(context) ?? [];
+    if (added.length < ADDED_CALLS_MAX && !lacksModel(call)) added.push(call);
+    this.#added.set(context, added);
+  }
+
+  known(context: string): Known {
+    const entry = ENTRY_ROW.decode(this.rows.get(ENTRIES + context));
+    return { entry, added: this.#added.get(context) ?? [] };
+  }
+
+  /** All rows of a range, in pages that grow from `limit` on. */
+  async *pages(range: DerivedRange): AsyncGenerator<readonly DerivedRow[]> {
+    for (let rest = range; ;) {
+      const page = await this.rows.scan(rest);
+      yield page;
+      const last = page[rest.limit - 1];
+      if (last === undefined) return;
+      const limit = Math.min(READ_ROWS_MAX, rest.limit * 4);
+      rest = { ...rest, limit, [range.descending ? 'below' : 'above']: last.key };
+    }
+  }
+
+  /** The first time in a queue; infinite if it is empty. */
+  earliest(queue: keyof typeof QUEUES): Promise<number> {
+    const read = async (): Promise<number> => {
+      const [first] = await this.rows.scan({ prefix: QUEUES[queue], limit: 1 });
+      return first === undefined ? Infinity : positionOf(first.key).time;
+    };
+    const time = this.#earliest.get(queue) ?? read();
+    this.#earliest.set(queue, time);
+    return time;
+  }
+
+  async #index(
+    contexts: readonly string[],
+    { isNew, isComplete }: Record<'isNew' | 'isComplete', boolean>,
+  ): Promise<void> {
+    const { slices, basis } = this.#parts;
+    const batch = new IndexBatch(this.rows, this.counts);
+    for (const context of contexts) {
+      while (slices.isOver) await slices.next();
+      await this.#derive(context, batch, isNew);
+    }
+    const rows = batch.rows();
+    const { lost, ...counts } = batch.counts;
+    const summary = { basis, ...counts, ...(lost > 0 && { lost }) };
+    if (isComplete) rows.set(SUMMARY_KEY, SUMMARY_ROW.encode(summary));
+    await this.rows.write(rows);
+    this.counts = batch.counts;
+    this.#earliest.clear();
+  }
+
+  async #derive(id: string, batch: IndexBatch, isNew: boolean): Promise<void> {
+    const { storage, slices, loadPrices } = this.#parts;
+    const context = readContext(storage, this.#group, id);
+    const prices = this.#prices;
+    if (prices === null && hasCalls(context)) {
+      this.#prices = await loadPrices();
+      return this.#derive(id, batch, isNew);
+    }
+    const known = isNew ? { entry: null, added: [] } : this.known(id);
+    this.#added.delete(id);
+    this.rows.take(id);
+    if (context === null) return batch.replace(id, { before: known.entry, after: null, app: '' });
+    const { entry, app } = describe(context);
+    const isBilled = prices !== null && hasCalls(context);
+    const calls = isBilled ? await sumCalls(context, known, { prices, slices }) : entry.calls;
+    batch.replace(id, { before: known.entry, after: { ...entry, calls }, app });
+  }
+}
+
+function ignore(): void {}

@@ -1,0 +1,196 @@
+/**
+ * Keys and values of a group's indexes. A list has a row for each of its contexts, whose key ends
+ * in a time and the id. Lists of a tenant have its plain ids.
+ *
+ *   M                          summary: what the rows were derived with, and counts of contexts
+ *   e  id                      entry: all that the other rows have of this context
+ *   c  tenant scope time id    list by creation
+ *   u  tenant scope time id    list by last change and by last message; the value says by which
+ *   d  tenant time id          list by the days of calls, except the day of the last change
+ *   i  time id                 list of contexts with rows on the nodes, by `idleSince`
+ *   t  time id                 list by expiry
+ *   w  time id                 list of contexts with work for a new leader; the time is 0
+ *   s  tenant span app         sums of an application's calls in SPAN_DAYS days
+ *
+ * Every cold context leaves an entry and about four rows of lists, so each byte counts. No erasure
+ * compacts these rows: they must have no content, and no metadata but the application's name.
+ */
+import { hash } from 'node:crypto';
+import {
+  BOOL,
+  list,
+  oneOf,
+  record,
+  row,
+  STRING,
+  UINT,
+  UINT_OR_NONE,
+  withTrailing,
+} from '../../base/codec.ts';
+import type { Codec, ValueOf } from '../../base/codec.ts';
+import { DAY_MS, dayOf } from '../../base/time.ts';
+import { metadataTerm, plainId, storedId, tenantOf } from '../../contexts/index.ts';
+import type { Run } from '../../prices/index.ts';
+import type { Position } from '../../queries/index.ts';
+
+/** Raise it with any change to these rows, or to how calls are priced: nodes then rebuild them. */
+export const LAYOUT_VERSION = 3;
+export const APP_FIELD = 'app';
+export const SUMMARY_KEY = 'M';
+export const ENTRIES = 'e';
+export const QUEUES = { idle: 'i', expiry: 't', work: 'w' } as const;
+/** Further scopes are the results of `appScope`. No scope begins with another. */
+export const SCOPES = { all: '*', deleted: '!' } as const;
+export const ORDER_BITS = { created_at: 0, updated_at: 1, last_message_at: 2 } as const;
+export const DELETED_BIT = 4;
+export type TimeOrder = keyof typeof ORDER_BITS;
+
+const SPAN_DAYS = 16;
+const APP_SCOPE_LENGTH = 7;
+export const APP_TERM_START = `["${APP_FIELD}",`;
+/** Of seven bits each, so that a key is text. */
+export const TIME_LENGTH = 7;
+const TIME_MAX = 128 ** TIME_LENGTH - 1;
+
+/** A sum, which absurd reports or prices can take beyond the safe integers. */
+const AMOUNT: Codec<number> = {
+  write(writer, value) {
+    const isSmall = value >= 0 && Number.isSafeInteger(value + 1);
+    writer.uint(isSmall ? value + 1 : 0);
+    if (!isSmall) writer.double(value);
+  },
+  read(reader) {
+    const stored = reader.uint();
+    return stored === 0 ? reader.double() : stored - 1;
+  },
+};
+
+const RUN: Codec<Run> = record({
+  model: STRING,
+  oldestMs: UINT,
+  newestMs: UINT,
+  calls: UINT,
+  input: AMOUNT,
+  cached: AMOUNT,
+  written: AMOUNT,
+  output: AMOUNT,
+  nanos: AMOUNT,
+  unpriced: UINT,
+  unmeasured: UINT,
+  failed: UINT,
+});
+
+/** The runs of a context, and the fields of the header for which they hold. */
+const CALLS = record({
+  from: UINT,
+  end: UINT,
+  corrected: UINT,
+  incarnation: UINT,
+  /** Of the settings; -1 if no call has its model from them. */
+  revision: UINT_OR_NONE,
+  runs: list(RUN),
+});
+export interface IndexedCalls extends ValueOf<typeof CALLS> {}
+
+const BASE_ENTRY = record({
+  status: oneOf('active', 'tombstoned', 'copying'),
+  /** The scope of its application, or ''. */
+  app: STRING,
+  updatedAt: UINT,
+  /** Milliseconds before `updatedAt`. */
+  creationAge: AMOUNT,
+  messageAge: AMOUNT,
+  /** Its times in QUEUES; -1: it is not listed there. */
+  idle: UINT_OR_NONE,
+  expiry: UINT_OR_NONE,
+  work: UINT_OR_NONE,
+  calls: CALLS,
+});
+/** Only lost contexts have `isLost`, so that all other rows are those of earlier releases. */
+const ENTRY = withTrailing(BASE_ENTRY, 'isLost', BOOL);
+export interface Entry extends ValueOf<typeof ENTRY> {}
+export const ENTRY_ROW = row(ENTRY);
+
+/** `app`: its name, if the key has a scope. `hasOverflowed`: the runs are not exact. */
+export const SUMS_ROW = row(record({ app: STRING, hasOverflowed: BOOL, runs: list(RUN) }));
+export const SUMMARY_ROW = row(
+  withTrailing(record({ basis: UINT, hot: UINT, cold: UINT }), 'lost', UINT),
+);
+
+export function appScope(name: string): string {
+  return scopeOfTerm(metadataTerm(APP_FIELD, name) ?? '') ?? '';
+}
+
+/** Null unless the stored term names an application. */
+export function scopeOfTerm(stored: string): string | null {
+  const term = plainId(stored);
+  if (!term.startsWith(APP_TERM_START)) return null;
+  return hash('sha256', term, 'base64url').slice(0, APP_SCOPE_LENGTH);
+}
+
+export function orderList(order: TimeOrder, tenant: string, scope: string): string {
+  return `${order === 'created_at' ? 'c' : 'u'}${storedId(tenant, '')}${scope}`;
+}
+
+export function callDayList(tenant: string): string {
+  return `d${tenant}\0`;
+}
+
+export function sumsPrefix(tenant: string): string {
+  return `s${tenant}\0`;
+}
+
+export function spanKey(ms: number, offset = 0): string {
+  return timeKey(Math.floor(dayOf(ms) / SPAN_DAYS) + offset);
+}
+
+/** A bound just below the keys of the span; undefined for the first one. */
+export function beforeSpan(ms: number): string | undefined {
+  return dayOf(ms) < SPAN_DAYS ? undefined : `${spanKey(ms, -1)}~`;
+}
+
+export function timeKey(time: number): string {
+  const digits: number[] = [];
+  let rest = Math.floor(Math.min(Math.max(time, 0), TIME_MAX));
+  for (let i = 0; i < TIME_LENGTH; i++) {
+    digits.unshift(rest % 128);
+    rest = Math.floor(rest / 128);
+  }
+  return String.fromCharCode(...digits);
+}
+
+/** Of the key of a list's row, without the list's prefix. */
+export function positionOf(key: string): Position {
+  let time = 0;
+  for (let i = 0; i < TIME_LENGTH; i++) time = time * 128 + key.charCodeAt(i);
+  return { time, id: key.slice(TIME_LENGTH) };
+}
+
+/** The keys of a context in all lists, each with the bits of the listings that skip it. */
+export function listRows(context: string, entry: Entry | null): Map<string, number> {
+  const rows = new Map<string, number>();
+  if (entry === null) return rows;
+  for (const queue of ['idle', 'expiry', 'work'] as const) {
+    if (entry[queue] >= 0) rows.set(QUEUES[queue] + timeKey(entry[queue]) + context, 0);
+  }
+  if (entry.status === 'copying') return rows;
+  const { updatedAt, creationAge, messageAge } = entry;
+  const tenant = tenantOf(context);
+  const at = (time: number): string => timeKey(time) + plainId(context);
+  const created = at(updatedAt - creationAge);
+  const updated = at(updatedAt);
+  const status = entry.status === 'active' ? 0 : DELETED_BIT;
+  for (const scope of [SCOPES.all, entry.app, entry.status === 'active' ? '' : SCOPES.deleted]) {
+    if (scope === '') continue;
+    rows.set(orderList('created_at', tenant, scope) + created, status);
+    const changes = orderList('updated_at', tenant, scope);
+    rows.set(changes + updated, messageAge === 0 ? status : status | ORDER_BITS.last_message_at);
+    if (messageAge > 0)
+      rows.set(changes + at(updatedAt - messageAge), status | ORDER_BITS.updated_at);
+  }
+  for (const { oldestMs } of entry.calls.runs) {
+    const day = dayOf(oldestMs);
+    if (day !== dayOf(updatedAt)) rows.set(callDayList(tenant) + at(day * DAY_MS), 0);
+  }
+  return rows;
+}

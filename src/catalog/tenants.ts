@@ -1,0 +1,284 @@
+/** Operations on many contexts of a tenant: counting all, and erasing all or those of a filter. */
+import {
+  decodeConfig,
+  decodeListedHeader,
+  DEFERRED_TABLES,
+  isIdleBefore,
+  mayHaveHadTerms,
+  storedId,
+  storedTerms,
+  tenantOf,
+  tenantTerm,
+  updatedBeforePurge,
+} from '../contexts/index.ts';
+import type { Storage } from '../storage/index.ts';
+import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
+import { decoded } from '../base/codec.ts';
+import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
+import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
+import { GroupTerms, headerOf, type Found, type ListedRows } from './context-scan.ts';
+import type { Position, ListSelection } from '../queries/index.ts';
+import type { IndexReader } from './indexes/indexes.ts';
+import { findByTime } from './time-order.ts';
+import { inTurns } from '../base/in-turns.ts';
+
+/** Contexts of each group that one round of an erasure purges, and purges at a time. */
+const IDS_PER_GROUP = 32;
+const PURGES_AT_ONCE = 16;
+const GROUPS_AT_ONCE = 8;
+/** Rows of one read of one group. */
+const READ_ROWS = 128;
+
+type Rows = ListedRows & Pick<Storage, 'listed'>;
+
+interface TenantsOptions {
+  readonly rows: Rows;
+  readonly indexes?: IndexReader;
+  readonly router: GroupRouter;
+  readonly archive?: {
+    /** No erasure can complete until an operator acts. */
+    readonly isUnusable: boolean;
+    /** It may have conversations that the nodes do not know. */
+    readonly isUnchecked: boolean;
+  };
+  readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
+  readonly purge: (id: string) => Promise<unknown>;
+  readonly purgeIdle: (id: string, updatedBefore: number) => Promise<boolean>;
+  readonly timeoutMs: number;
+}
+
+interface Filter extends Pick<ListSelection, 'prefix' | 'terms'> {
+  /** Only apply decides by it. */
+  readonly updatedBefore?: number;
+}
+
+interface CensusQuery {
+  /** '': the contexts without a tenant, which need a filter. */
+  readonly tenant: string;
+  /** Absent: all contexts of the tenant. */
+  readonly filter?: Filter | undefined;
+  /** Also find `ids` and `isPurging`. */
+  readonly isForErasure: boolean;
+  /** Also find `expired`, which reads all expiries since the last sweep. */
+  readonly withExpired?: boolean;
+}
+
+interface Census {
+  /** Contexts that are not purged; with a filter, only those in `ids`. */
+  readonly count: number;
+  /** Stored ids of some of them. */
+  readonly ids: readonly string[];
+  /** A replica or the archive may still have rows of a purged one. */
+  readonly isPurging: boolean;
+  /** Some that may have matched, and whose bytes wait for a sweep. */
+  readonly expired?: readonly string[];
+}
+
+type CensusRequest = CensusQuery & { readonly groups: readonly number[] };
+
+interface ErasureProgress {
+  /** Nothing is left on any replica. */
+  readonly complete: boolean;
+  /** Contexts that are not purged yet; with a filter, a lower bound. */
+  readonly contexts: number;
+  /** Contexts that this call purged. */
+  readonly purged: number;
+}
+
+export class Tenants {
+  readonly #options: TenantsOptions;
+  readonly #requests: PeerRequests<CensusRequest, Census>;
+
+  constructor(options: TenantsOptions) {
+    this.#options = options;
+    this.#requests = new PeerRequests(options.network, RequestKind.census, (request, timeoutMs) =>
+      this.#censusHere(request, performance.now() + timeoutMs),
+    );
+  }
+
+  /** Contexts that are not purged. Throws ApiError. */
+  async count(tenant: string): Promise<number> {
+    return (await this.#census({ tenant, isForErasure: false })).count;
+  }
+
+  /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
+  async erase(tenant: string, filter?: Filter): Promise<ErasureProgress> {
+    const query = { tenant, filter, isForErasure: true };
+    let census = await this.#census(query);
+    let purged = 0;
+    const end = performance.now() + this.#options.timeoutMs;
+    while (census.ids.length > 0 && performance.now() < end) {
+      await inTurns(census.ids, PURGES_AT_ONCE, async (id) => {
+        if (performance.now() >= end) return;
+        // An unfinished fork that is cancelled meanwhile leaves no header.
+        if (await this.#purge(id, filter).catch(nullOn('context_not_found'))) purged += 1;
+      });
+      census = await this.#census(query);
+    }
+    // At the start of the wait and at its end, not with each poll.
+    if (census.count === 0 && (purged > 0 || !census.isPurging)) census = await this.#hasten(query);
+    const { isUnusable = false, isUnchecked = false } = this.#options.archive ?? {};
+    if (census.count === 0 && isUnusable) {
+      const message = `The nodes have purged their copies, but the archive may still have content. ${ARCHIVE_UNUSABLE}`;
+      throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
+    }
+    const complete = census.count === 0 && !census.isPurging && !isUnchecked;
+    return { complete, contexts: census.count, purged };
+  }
+
+  /** False if a write has saved the context. */
+  async #purge(id: string, filter: Filter | undefined): Promise<boolean> {
+    const { purge, purgeIdle } = this.#options;
+    if (filter?.updatedBefore !== undefined) return purgeIdle(id, filter.updatedBefore);
+    await purge(id);
+    return true;
+  }
+
+  /** Makes matching expiries part of the erasure. */
+  async #hasten(query: CensusQuery): Promise<Census> {
+    const { expired = [], ...census } = await this.#census({ ...query, withExpired: true });
+    const end = performance.now() + this.#options.timeoutMs;
+    await inTurns(expired, PURGES_AT_ONCE, async (id) => {
+      if (performance.now() >= end) return;
+      // The time 0 spares a context that was restored meanwhile: fingerprints can match by chance.
+      await this.#options.purgeIdle(id, 0).catch(nullOn('context_not_found'));
+    });
+    return { ...census, isPurging: census.isPurging || expired.length > 0 };
+  }
+
+  async #census(query: CensusQuery): Promise<Census> {
+    const deadline = performance.now() + this.#options.timeoutMs;
+    const parts = await readAllGroups(this.#options.router, deadline, {
+      here: (groups) => this.#censusHere({ ...query, groups }, deadline),
+      there: (node, groups, ms) => this.#requests.send(node, { ...query, groups }, ms),
+    });
+    return {
+      count: parts.reduce((sum, { count }) => sum + count, 0),
+      ids: parts.flatMap(({ ids }) => ids),
+      expired: parts.flatMap(({ expired = [] }) => expired),
+      isPurging: parts.some(({ isPurging }) => isPurging),
+    };
+  }
+
+  #censusHere(request: CensusRequest, deadline: number): Promise<Census> {
+    const { tenant, filter, groups, isForErasure, withExpired = false } = request;
+    const { rows, router } = this.#options;
+    const sought: Filter = filter ?? { prefix: storedId(tenant, ''), terms: [] };
+    const { terms } = sought;
+    // Unlike the headers, a tenant's term names no purged contexts.
+    const indexed = terms.length === 0 && tenant !== '' ? [tenantTerm(tenant)] : terms;
+    const { updatedBefore } = sought;
+    const find = (group: number): Promise<string[]> =>
+      updatedBefore === undefined
+        ? unpurged(rows, group, { ...sought, terms: indexed })
+        : longestIdle(this.#options, group, { ...sought, updatedBefore });
+    return readHostedGroups(router, { groups, deadline }, async () => {
+      const census = { count: 0, ids: [] as string[], expired: [] as string[], isPurging: false };
+      await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
+        const all = filter === undefined ? (GroupTerms.read(rows, group, indexed)?.count ?? 0) : 0;
+        const ids = isForErasure ? await find(group) : [];
+        census.count += Math.max(all, ids.length);
+        census.ids.push(...ids);
+        // In the order of the stages, so that a context that moves on meanwhile is still found.
+        for (const table of withExpired ? DEFERRED_TABLES : []) {
+          const stage = { group, table, limit: READ_ROWS };
+          census.expired.push(...(await findPurged(rows, stage, sought)));
+        }
+        if (!isForErasure || census.isPurging) return;
+        const purging = await findPurged(rows, { group, table: 'purging', limit: 1 }, sought);
+        if (purging.length > 0) census.isPurging = true;
+      });
+      return census;
+    });
+  }
+}
+
+/** The first matching contexts of a group, with tombstoned ones and unfinished forks. */
+async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): Promise<string[]> {
+  const index = GroupTerms.read(rows, group, terms);
+  if (index === null && terms.length > 0) return [];
+  const ids: string[] = [];
+  for (let from: { after?: string } = {}; ;) {
+    const range = { ...from, prefix, descending: false, limit: READ_ROWS };
+    const read =
+      index === null
+        ? (await rows.contexts(group, range)).map(({ context, header }) => ({
+            id: context,
+            matches: decoded(decodeListedHeader(header)).status !== 'purged',
+          }))
+        : (await index.contexts(range)).map((id) => ({
+            id,
+            matches: hasTerms(rows.get(group, 'config', id, ''), id, terms),
+          }));
+    ids.push(...read.filter(({ matches }) => matches).map(({ id }) => id));
+    const last = read[READ_ROWS - 1];
+    if (last === undefined || ids.length >= IDS_PER_GROUP) return ids.slice(0, IDS_PER_GROUP);
+    from = { after: last.id };
+  }
+}
+
+/** The first matching contexts of a group by their last change, so that younger ones are not read. */
+async function longestIdle(
+  sources: Pick<TenantsOptions, 'rows' | 'indexes'>,
+  group: number,
+  { prefix, terms, updatedBefore: timeMs }: Required<Filter>,
+): Promise<string[]> {
+  const get = sources.rows.get.bind(sources.rows, group);
+  const matches = (id: string): boolean => {
+    const header = headerOf(sources.rows, group, id);
+    if (!header || !isIdleBefore({ get }, id, { header, timeMs })) return false;
+    return hasTerms(get('config', id, ''), id, terms);
+  };
+  const query = { prefix, terms, status: null, order: 'updated_at', descending: false } as const;
+  for (let after: Position | null = null; ;) {
+    const page: Found = await findByTime(sources, [group], {
+      ...query,
+      after,
+      limit: IDS_PER_GROUP,
+    });
+    const ids = page.positions.flatMap(({ id, time }) => (time < timeMs && matches(id) ? id : []));
+    after = page.through;
+    if (ids.length > 0 || after === null || after.time >= timeMs) return ids;
+  }
+}
+
+/** Before LIFE_FORMAT, a purged unfinished fork stayed in the index, and its id can be reused. */
+function hasTerms(config: Uint8Array | undefined, id: string, terms: readonly string[]): boolean {
+  if (config === undefined) return false;
+  const own = storedTerms(tenantOf(id), decoded(decodeConfig(config)).metadataText);
+  return terms.every((term) => own.has(term));
+}
+
+interface Stage {
+  readonly group: number;
+  readonly table: 'purging' | (typeof DEFERRED_TABLES)[number];
+  /** The search ends with the read that reaches it. */
+  readonly limit: number;
+}
+
+/** Purged contexts in this stage that may have matched. */
+async function findPurged(
+  rows: Rows,
+  { group, table, limit }: Stage,
+  { prefix, terms, updatedBefore }: Filter,
+): Promise<string[]> {
+  const matches = (id: string): boolean => {
+    const row = id.startsWith(prefix) ? rows.get(group, table, id, '') : undefined;
+    if (row === undefined || !mayHaveHadTerms(row, terms)) return false;
+    const header = headerOf(rows, group, id);
+    // `purging` also lists contexts of which only some messages are erased.
+    if (header?.status !== 'purged') return false;
+    return updatedBefore === undefined || updatedBeforePurge(header) < updatedBefore;
+  };
+  // Ids without a tenant begin at a space.
+  let after = prefix || ' ';
+  const found = [after].filter(matches);
+  while (found.length < limit) {
+    const ids = await rows.listed(group, table, { after, limit: READ_ROWS });
+    found.push(...ids.filter(matches));
+    const last = ids[READ_ROWS - 1];
+    if (last?.startsWith(prefix) !== true) break;
+    after = last;
+  }
+  return found;
+}

@@ -1,0 +1,24 @@
+/** Prices of model calls: reads a provider's usage, and turns it into dollars and sums. */
+export { readCharge } from './charges.ts';
+export { priceTableVersion } from './price-table-version.ts';
+export { loadPricePackage, type PricedCall, Prices } from './prices.ts';
+export { readReport, type ReportReader, reportReader, USAGE_BODY } from './report.ts';
+export {
+  ALL_TIME,
+  isCut,
+  lacksModel,
+  meets,
+  type Pricing,
+  readRuns,
+  type Run,
+  Runs,
+} from './runs.ts';
+export {
+  addTo,
+  noCalls,
+  type Part,
+  type RowPosition,
+  type RowsQuery,
+  type Sum,
+  Sums,
+} from './sums.ts';

@@ -1,0 +1,244 @@
+/**
+ * Prices of model calls: the upstream's charge, else the operator's price, else that bundled with
+ * genai-prices. The package finds a model, and prices its rare units such as searches and audio.
+ * Tokens are priced here, because its arithmetic takes many times as long as reading a call.
+ */
+import type { ConditionalPrice, ModelInfo, PriceVariant } from '@pydantic/genai-prices';
+import { LruCache } from '../base/lru-cache.ts';
+import { DAY_MS, HOUR_SECONDS } from '../base/time.ts';
+import type { OwnPrices, Rate, Rates } from '../config/prices-file.ts';
+import {
+  chargeOf,
+  isMeasured,
+  isRefused,
+  NANOS_PER_USD,
+  type ModelCall,
+  type Pass,
+  type Usage,
+} from '../contexts/index.ts';
+import { providerId, type PricePackage, type Units } from './read-usage.ts';
+
+const MODELS_MAX = 10_000;
+const WITH_PROVIDER = /^([^/:]+)[/:](.+)$/;
+/** Ollama's tags, and OpenRouter's free variants: the table would take them for the maker's API. */
+const TAG = /:(?:free|latest|[\d.]+[bm]\b.*)$/;
+/** Programs reach other providers through the packages of these two, which then give their name. */
+const PROTOCOLS: readonly string[] = ['openai', 'anthropic'];
+/** Servers that run on the user's own machines. The maker's price does not apply. */
+const LOCAL = /^(?:ollama|llama[-_]?cpp|lm[-_]?studio|(?:hosted_)?vllm)/;
+const TOKEN_RATE = /^(?:(?:input|output|cache_read|cache_write(?:_1h)?)_mtok|requests_kcount)$/;
+
+interface Period {
+  readonly covers: (ms: number) => boolean;
+  readonly rates: Rates;
+}
+
+/** In each list, the first period that covers a time applies. */
+interface PriceList {
+  readonly own: readonly Period[];
+  readonly listed: readonly Period[];
+  /** Rates of the tier, which replace those of `listed`. */
+  readonly ofTier: readonly Period[];
+}
+
+/** Texts are '' where the report does not say. */
+interface Product {
+  readonly model: string;
+  readonly provider: string;
+  readonly tier: string;
+}
+
+export type PricedCall = Pick<ModelCall, 'usage' | 'stampMs' | 'ttlSeconds'>;
+
+/** The table has a megabyte, so it is loaded when needed. It is never updated over the network. */
+export function loadPricePackage(): Promise<PricePackage> {
+  return import('@pydantic/genai-prices');
+}
+
+export class Prices {
+  readonly #own: OwnPrices;
+  readonly #package: PricePackage;
+  readonly #lists = new LruCache<PriceList>(MODELS_MAX, () => 1);
+
+  private constructor(own: OwnPrices, pricePackage: PricePackage) {
+    this.#own = own;
+    this.#package = pricePackage;
+  }
+
+  static async load(own: OwnPrices): Promise<Prices> {
+    return new Prices(own, await loadPricePackage());
+  }
+
+  /** Loads at the first call. */
+  static loader(own: OwnPrices): () => Promise<Prices> {
+    let prices: Promise<Prices> | undefined;
+    return () => (prices ??= Prices.load(own));
+  }
+
+  /** null if the product had no known price at that time. */
+  ratesOf(product: Product, ms: number): Rates | null {
+    const key = `${product.provider}\n${product.tier}\n${product.model}`;
+    let list = this.#lists.get(key);
+    if (list === undefined) this.#lists.keep(key, (list = this.#find(product)));
+    const ratesIn = (periods: readonly Period[]) => periods.find(({ covers }) => covers(ms))?.rates;
+    const [own, listed, ofTier] = [ratesIn(list.own), ratesIn(list.listed), ratesIn(list.ofTier)];
+    return own ?? (ofTier === undefined ? listed : { ...listed, ...ofTier }) ?? null;
+  }
+
+  /** The cost of one call, as the API and the archive show it; null if it is unknown. */
+  usdOf(model: string, call: PricedCall): number | null {
+    if (isRefused(call.usage)) return 0;
+    const nanos = isMeasured(call.usage) ? this.nanosOf(model, call) : null;
+    return nanos === null ? null : nanos / NANOS_PER_USD;
+  }
+
+  /** Billionths of a dollar for `count` such calls; null if the price is unknown. */
+  nanosOf(model: string, { usage, stampMs, ttlSeconds }: PricedCall, count = 1): number | null {
+    const charged = chargeOf(usage);
+    if (charged !== undefined) return charged * count;
+    const { provider = '', tier = '', passes = [] } = usage.details?.billing ?? {};
+    let micros = 0;
+    for (const pass of passes.length > 0 ? passes : [null]) {
+      const rates = this.ratesOf({ model: pass?.model || model, provider, tier }, stampMs);
+      if (rates === null) return null;
+      const units = unitsOf(usage, pass, ttlSeconds);
+      micros += (pass && this.#rareMicros(rates, units)) ?? tokenMicros(rates, units);
+    }
+    return Math.round(micros * 1000 * count);
+  }
+
+  /** Null unless one of the units has a rate that only the package knows how to apply. */
+  #rareMicros(rates: Rates, units: Units): number | null {
+    const isCounted = (rate: string): boolean =>
+      rate.endsWith('_hours') || rate.replace(/_mtok$/, '_tokens').replace(/_kcount$/, '') in units;
+    if (!Object.keys(rates).some((rate) => !TOKEN_RATE.test(rate) && isCounted(rate))) return null;
+    const models = [{ id: 'm', match: { equals: 'm' }, prices: rates } as ModelInfo];
+    const provider = { id: '', name: '', api_pattern: '', models };
+    try {
+      return (this.#package.calcPrice(units, 'm', { provider })?.total_price ?? 0) * 1e6;
+    } catch {
+      // The counts contradict each other, or do not say how much of the audio was cached.
+      return null;
+    }
+  }
+
+  #find({ model, provider, tier }: Product): PriceList {
+    const name = model.trim().toLowerCase();
+    const { listed, isOwnModel } = this.#listed(name, provider);
+    const bare = WITH_PROVIDER.exec(name)?.[2] ?? name;
+    const names = [...(provider === '' ? [] : [`${provider}/${name}`]), name, bare];
+    const patterns = [...this.#own.keys()]
+      .filter((own) => own.endsWith('*') && names.some((each) => each.startsWith(own.slice(0, -1))))
+      .toSorted((a, b) => b.length - a.length);
+    const own = [...names, listed?.id.toLowerCase() ?? '', ...patterns]
+      .flatMap((key) => this.#own.get(key)?.toReversed() ?? [])
+      .map(({ sinceMs, rates }) => ({ covers: (ms: number) => ms >= sinceMs, rates }));
+    const isOfTier = ({ when }: PriceVariant) => Object.values(when).every((is) => is === tier);
+    const variants = isOwnModel ? (listed?.price_variants?.filter(isOfTier) ?? []) : [];
+    return { own, listed: listed ? periodsOf(listed) : [], ofTier: variants.map(periodOf) };
+  }
+
+  /**
+   * Also reads `provider/model`, `provider:model`, and the names of Gemini's API and Bedrock.
+   * `isOwnModel`: false if the provider resells the model, and so lacks its maker's tiers.
+   */
+  #listed(name: string, provider: string): { listed?: ModelInfo; isOwnModel?: boolean } {
+    if (LOCAL.test(provider)) return {};
+    const isKnown =
+      provider !== '' && this.#package.findProvider({ providerId: provider })?.id === provider;
+    const mayBeAnother = !isKnown || PROTOCOLS.includes(provider);
+    const found =
+      (isKnown ? this.#findAt(provider, name) : null) ??
+      (mayBeAnother ? this.#findByName(name) : null);
+    if (found === null) return {};
+    return { listed: found.model, isOwnModel: found.provider.models.includes(found.model) };
+  }
+
+  #findAt(provider: string, name: string) {
+    const [, prefix, rest = ''] = WITH_PROVIDER.exec(name) ?? [];
+    // OpenRouter's prices stand under the maker's name, so another prefix is not dropped.
+    const isPrefixed =
+      prefix === 'models' || (prefix && providerId(this.#package, prefix) === provider);
+    return this.#entry(name, provider) ?? (isPrefixed ? this.#entry(rest, provider) : null);
+  }
+
+  #findByName(name: string) {
+    const [, prefix, rest = ''] = WITH_PROVIDER.exec(name) ?? [];
+    const isBedrock = /^[a-z-]+\.[a-z]/.test(name);
+    const found =
+      (prefix === undefined ? null : this.#entry(rest, prefix)) ??
+      (isBedrock ? this.#entry(name, 'aws') : null) ??
+      this.#entry(name.replace(/^models\//, ''));
+    return found?.model.id.endsWith(TAG.exec(name)?.[0] ?? '') ? found : null;
+  }
+
+  #entry(name: string, provider?: string) {
+    return this.#package.calcPrice(
+      {},
+      name,
+      provider === undefined ? {} : { providerId: provider },
+    );
+  }
+}
+
+function tokenMicros(rates: Rates, units: Units): number {
+  const { input_tokens: size = 0, output_tokens: output = 0 } = units;
+  const { cache_read_tokens: cached = 0, cache_write_tokens: written = 0 } = units;
+  const { cache_write_1h_tokens: hour = 0 } = units;
+  const { input_mtok: input, cache_write_mtok: write = input } = rates;
+  return (
+    (size - cached - written) * rateAt(input, size) +
+    cached * rateAt(rates.cache_read_mtok ?? input, size) +
+    (written - hour) * rateAt(write, size) +
+    hour * rateAt(rates.cache_write_1h_mtok ?? write, size) +
+    output * rateAt(rates.output_mtok, size) +
+    1000 * rateAt(rates.requests_kcount, size)
+  );
+}
+
+function rateAt(rate: Rate | undefined, inputTokens: number): number {
+  if (typeof rate !== 'object') return rate ?? 0;
+  let [start, price] = [-1, rate.base];
+  for (const tier of rate.tiers) {
+    if (inputTokens > tier.start && tier.start > start) ({ start, price } = tier);
+  }
+  return price;
+}
+
+/** In the table, the last period that covers a time applies, and else the first. */
+function periodsOf({ prices }: ModelInfo): Period[] {
+  const all: ConditionalPrice[] = Array.isArray(prices) ? prices : [{ prices }];
+  const fallback = all.slice(0, 1).map((first): ConditionalPrice => ({ prices: first.prices }));
+  return [...all.toReversed(), ...fallback].map(periodOf);
+}
+
+function periodOf({ constraint, prices }: ConditionalPrice): Period {
+  return { covers: coverOf(constraint), rates: prices as Rates };
+}
+
+function coverOf(constraint: ConditionalPrice['constraint']): Period['covers'] {
+  if (constraint === undefined) return () => true;
+  if (constraint.type === 'start_date') {
+    const sinceMs = Date.parse(constraint.start_date);
+    return (ms) => ms >= sinceMs;
+  }
+  const ofDay = (time: string): number => Date.parse(`1970-01-02T${time}`) % DAY_MS;
+  const start = ofDay(constraint.start_time);
+  const length = (ofDay(constraint.end_time) - start + DAY_MS) % DAY_MS;
+  return (ms) => (ms - start + DAY_MS) % DAY_MS < length;
+}
+
+/** Counts by the names of their rates. `pass` null: the call has only its own counts. */
+function unitsOf(usage: Usage, pass: Pass | null, ttlSeconds: number): Record<string, number> {
+  const units: Record<string, number> = {};
+  if (pass === null) {
+    units['input_tokens'] = usage.inputTokens;
+    units['output_tokens'] = usage.outputTokens;
+    units['cache_read_tokens'] = usage.cachedTokens;
+    units['cache_write_tokens'] = usage.details?.cacheWriteTokens ?? 0;
+  } else for (const { name, count } of pass.units) units[name] = count;
+  // If the report does not tell the lifetime of its cache writes, the context's applies.
+  if (ttlSeconds >= HOUR_SECONDS)
+    units['cache_write_1h_tokens'] ??= units['cache_write_tokens'] ?? 0;
+  return units;
+}

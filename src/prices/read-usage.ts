@@ -1,0 +1,231 @@
+/**
+ * Reader of usage objects, as providers and frameworks write them. The extractors of genai-prices
+ * read the providers' shapes. This file adds the frameworks' shapes, and what a provider charges
+ * beside the counts that the package reads.
+ */
+import type * as GenaiPrices from '@pydantic/genai-prices';
+import { isObject, type JsonObject } from '../base/json.ts';
+import { respelled } from '../messages/gemini-spelling.ts';
+
+export type PricePackage = typeof GenaiPrices;
+type Extractor = GenaiPrices.UsageExtractor;
+
+/** Counts by the names of genai-prices. Each includes its more specific ones. */
+export type Units = Readonly<Record<string, number>>;
+
+/** One pass of a model over a prompt. `model`: '' for that of the call. */
+export interface ReadPass {
+  readonly model: string;
+  readonly units: Units;
+}
+
+/** The APIs that other servers imitate. */
+const COMMON_APIS = [
+  ['openai', 'chat'],
+  ['openai', 'responses'],
+  ['anthropic', 'default'],
+  ['google', 'default'],
+  ['aws', 'default'],
+] as const;
+
+/** For each unit, the paths whose counts add up to it. */
+const OTHER_SHAPES: readonly Readonly<Record<string, string>>[] = [
+  // LangChain. Its package for OpenAI puts the tier before some names.
+  {
+    input_tokens: 'input_tokens',
+    output_tokens: 'output_tokens',
+    cache_read_tokens: ['', 'flex_', 'priority_']
+      .map((tier) => `input_token_details.${tier}cache_read`)
+      .join(' '),
+    cache_write_tokens: 'input_token_details.cache_creation',
+    cache_write_5m_tokens: 'input_token_details.ephemeral_5m_input_tokens',
+    cache_write_1h_tokens: 'input_token_details.ephemeral_1h_input_tokens',
+    input_audio_tokens: 'input_token_details.audio',
+    output_audio_tokens: 'output_token_details.audio',
+    output_reasoning_tokens: 'output_token_details.reasoning',
+  },
+  // The AI SDK, and the Agents SDK for JavaScript.
+  {
+    input_tokens: 'inputTokens inputTokens.total',
+    output_tokens: 'outputTokens outputTokens.total',
+    cache_read_tokens:
+      'inputTokenDetails.cacheReadTokens inputTokens.cacheRead inputTokensDetails.cached_tokens',
+    cache_write_tokens:
+      'inputTokenDetails.cacheWriteTokens inputTokens.cacheWrite inputTokensDetails.cache_write_tokens',
+  },
+  // Mastra, and the AI SDK 5.
+  {
+    input_tokens: 'inputTokens promptTokens',
+    output_tokens: 'outputTokens completionTokens',
+    cache_read_tokens: 'cachedInputTokens promptTokensDetails.cachedTokens',
+    cache_write_tokens: 'cacheCreationInputTokens',
+  },
+  // Pydantic AI has the names of genai-prices.
+  Object.fromEntries(
+    `input output cache_read cache_write cache_write_5m cache_write_1h input_audio output_audio
+      cache_audio_read input_image output_image output_reasoning`
+      .split(/\s+/)
+      .map((name) => `${name}_tokens`)
+      .concat('web_searches', 'audio_seconds')
+      .map((name) => [name, name]),
+  ),
+  // Codex, DeepSeek, and servers that put the cached tokens beside OpenAI's counts.
+  {
+    input_tokens: 'input_tokens prompt_tokens',
+    output_tokens: 'output_tokens completion_tokens',
+    cache_read_tokens: 'cached_input_tokens cached_tokens prompt_cache_hit_tokens',
+    cache_write_tokens: 'cache_write_tokens',
+    cache_write_1h_tokens: 'cache_write_1h_tokens',
+  },
+  // LiteLLM adds Anthropic's cache to OpenAI's counts, which include it.
+  {
+    input_tokens: 'prompt_tokens',
+    output_tokens: 'completion_tokens',
+    cache_read_tokens: 'cache_read_input_tokens',
+    cache_write_tokens: 'cache_creation_input_tokens',
+    cache_write_1h_tokens:
+      'prompt_tokens_details.cache_creation_token_details.ephemeral_1h_input_tokens',
+  },
+  // Ollama's own API.
+  { input_tokens: 'prompt_eval_count', output_tokens: 'eval_count' },
+];
+
+const OTHER_EXTRACTORS = OTHER_SHAPES.map((shape): Extractor => {
+  const mappings = Object.entries(shape).flatMap(([dest, paths]) =>
+    paths.split(' ').map((path) => ({ dest, path: path.split('.'), required: false })),
+  );
+  return { api_flavor: 'default', model_path: 'model', root: 'usage', mappings };
+});
+
+/** Passes that Anthropic lists in `iterations` and leaves out of its other counts. */
+const SIDE_PASSES: readonly unknown[] = ['compaction', 'advisor_message'];
+
+/**
+ * The id in genai-prices of a provider's name or URL. An unknown name stays, and of an unknown URL
+ * only the host: the rest may hold a key.
+ */
+export function providerId({ findProvider }: PricePackage, given: string): string {
+  const name = given.trim().toLowerCase();
+  if (/^https?:\/\//.test(name)) {
+    return findProvider({ providerApiUrl: name })?.id ?? URL.parse(name)?.host ?? '';
+  }
+  // Frameworks add the API or the model's maker: `azure.responses`, `vertex.anthropic.messages`.
+  const [head = ''] = name.split('.');
+  const spellings = [head.replace(/^azure.*/, 'azure'), head.replace(/[-_]?ai$/, ''), `${head}ai`];
+  const isProtocol = head.includes('compatible');
+  const found = spellings.map((providerId) => findProvider({ providerId })).find(Boolean);
+  return isProtocol || found === undefined ? head : found.id;
+}
+
+/** The passes of a call, its own first. Empty if the object counts nothing, null if it is unknown. */
+export function readUsage(
+  prices: PricePackage,
+  provider: string,
+  usage: JsonObject,
+): ReadPass[] | null {
+  const { raw, iterations } = usage;
+  // The extractors would skip such a count, or the whole shape.
+  if (Object.entries(usage).some(isBadCount)) return null;
+  const inner = isObject(raw) ? readUsage(prices, provider, completed(raw, usage)) : null;
+  const side = (Array.isArray(iterations) ? iterations : [])
+    .filter(isObject)
+    .filter(({ type }) => SIDE_PASSES.includes(type));
+  const passes = [usage, ...side].map((pass, i) => ({
+    model: i > 0 && typeof pass['model'] === 'string' ? pass['model'] : '',
+    units: unitsOf(prices, provider, pass),
+  }));
+  // A `raw` in a shape of its own may be read only in part.
+  const isLacking = (name: string) => !inner?.[0]?.units[name] && passes[0]?.units[name];
+  if (inner?.[0] && !['input_tokens', 'cache_read_tokens'].some(isLacking)) return inner;
+  if (passes.some(({ units }) => sizeOf(units) > 0)) return passes;
+  // The Agents SDK counts its requests, also one that told no usage.
+  return hasCount({ ...usage, requests: 0 }) ? null : [];
+}
+
+/** From a stream of Anthropic, LangChain keeps the provider's object without its two main counts. */
+function completed(raw: JsonObject, outer: JsonObject): JsonObject {
+  const { cache_read_input_tokens: read, cache_creation_input_tokens: written } = raw;
+  if (read === undefined || 'input_tokens' in raw || !('input_token_details' in outer)) return raw;
+  const input_tokens = Number(outer['input_tokens']) - Number(read) - Number(written ?? 0);
+  return { ...raw, input_tokens, output_tokens: outer['output_tokens'] };
+}
+
+/** The reading with the most units. Of equal ones, the provider's own extractor wins. */
+function unitsOf(prices: PricePackage, provider: string, given: JsonObject): Units {
+  const extractorsOf = (id: string) => prices.findProvider({ providerId: id })?.extractors ?? [];
+  const extractors = [
+    // Cohere's `tokens` include those that it does not charge.
+    ...extractorsOf(provider).filter(({ api_flavor }) => api_flavor !== 'tokens'),
+    ...COMMON_APIS.flatMap(([id, api]) => extractorsOf(id).filter((of) => of.api_flavor === api)),
+    ...OTHER_EXTRACTORS,
+  ];
+  const usage =
+    'prompt_token_count' in given ? JSON.parse(respelled(JSON.stringify(given))) : given;
+  let best: Units = {};
+  for (const extractor of new Set(extractors)) {
+    if (!mayRead(extractor, usage)) continue;
+    const units = extract(prices, extractor, usage);
+    if (sizeOf(units) > sizeOf(best) && (units['input_tokens'] || !best['input_tokens']))
+      best = units;
+  }
+  if ('promptTokenCount' in usage) return withOtherModels(best, usage);
+  const { input_tokens: input = 0, output_tokens: output = 0 } = best;
+  // Some count thinking only in the total, or beside an output that is too small to include it.
+  const thinking = best['output_reasoning_tokens'] ?? 0;
+  const least = thinking > output ? input + output + thinking : 0;
+  const total = Math.max(least, Number(usage.total_tokens ?? usage.totalTokens) || 0);
+  return input > 0 && total > input + output ? { ...best, output_tokens: total - input } : best;
+}
+
+/**
+ * Google ADK gives every model's usage in Gemini's shape. It adds cache writes, and has the
+ * thinking of OpenAI's models both in the answer's tokens and beside them.
+ */
+function withOtherModels(units: Units, usage: JsonObject): Units {
+  const { input_tokens: input = 0, output_tokens: output = 0 } = units;
+  const once = output - (units['output_reasoning_tokens'] ?? 0);
+  const { totalTokenCount: total, cacheCreationInputTokens: written } = usage;
+  return {
+    ...units,
+    ...(once > 0 && total === input + once && { output_tokens: once }),
+    ...(typeof written === 'number' && written > 0 && { cache_write_tokens: written }),
+  };
+}
+
+/** False if `extract` would find nothing. The package says so by an exception, which is slow. */
+function mayRead({ root, mappings }: Extractor, usage: JsonObject): boolean {
+  if (Array.isArray(root) && root.length > 1) return true;
+  const has = ({ path }: Extractor['mappings'][number]): boolean => {
+    const first = Array.isArray(path) ? path[0] : path;
+    return typeof first !== 'string' || first in usage;
+  };
+  return mappings.some(has);
+}
+
+/** Empty if the object has another shape. */
+function extract(prices: PricePackage, extractor: Extractor, usage: JsonObject): Units {
+  // The root is a path in the whole response.
+  const [first, ...below] = [extractor.root].flat();
+  const root = ['usage', ...(first === 'usage' ? below : [])];
+  const extractors = [{ ...extractor, root, api_flavor: 'default' }];
+  const provider = { id: '', name: '', api_pattern: '', models: [], extractors };
+  try {
+    // Anthropic's extractor needs the output, which the start of a stream may lack.
+    return prices.extractUsage(provider, { usage: { output_tokens: 0, ...usage } }).usage as Units;
+  } catch {
+    return {};
+  }
+}
+
+function sizeOf(units: Units): number {
+  return Object.values(units).filter((count) => count > 0).length;
+}
+
+function isBadCount([name, value]: [string, unknown]): boolean {
+  return /tokens?(?:_?count)?$/i.test(name) && (typeof value === 'string' || Number(value) < 0);
+}
+
+function hasCount(value: unknown): boolean {
+  if (typeof value === 'object' && value !== null) return Object.values(value).some(hasCount);
+  return typeof value !== 'boolean' && Math.abs(Number(value)) > 0;
+}

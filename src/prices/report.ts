@@ -1,0 +1,281 @@
+/** The body of POST …/usage, and the report that the log stores of it. */
+import { createHash } from 'node:crypto';
+import { isObject, type JsonObject } from '../base/json.ts';
+import { parseTime } from '../base/time.ts';
+import { closed, invalid, shorten, type ValueOf } from '../base/validation.ts';
+import { USAGE_TOKENS_MAX, type Pass, type Usage } from '../contexts/index.ts';
+import { loadPricePackage } from './prices.ts';
+import { providerId, readUsage, type PricePackage, type ReadPass } from './read-usage.ts';
+
+const NAME_CHARS_MAX = 256;
+const URL_CHARS_MAX = 2048;
+const TOKENS = { type: 'integer', minimum: 0, maximum: USAGE_TOKENS_MAX } as const;
+const NAME = { type: ['string', 'null'] } as const;
+const COUNTS = [
+  'input_tokens',
+  'output_tokens',
+  'cached_tokens',
+  'cache_write_tokens',
+  'cache_write_1h_tokens',
+] as const;
+/** The units that every stored call has as fields. */
+const PLAIN_UNIT = /^(input|output|cache_read|cache_write)_tokens$/;
+/** Ollama draws its ids from a thousand numbers. The Agents SDK has a constant for a missing id. */
+const REPEATING_ID = /^(chatcmpl-\d{1,3}|FAKE_ID|__fake_id__)$/;
+/** Claude Code's transcripts tell who served a call only by the start of its id. */
+const ID_STARTS = Object.entries({ msg_bdrk_: 'aws', msg_vrtx_: 'google', 'gen-': 'openrouter' });
+
+const FIELDS = {
+  version: {
+    type: 'integer',
+    minimum: 0,
+    description: 'Version of the window that was sent; absent: the newest, and a bill only.',
+  },
+  id: {
+    ...NAME,
+    description:
+      'Names the call. Of reports with one id, that with the most tokens counts. Above 256 characters, an id is stored as its hash, and the other names are cut off.',
+  },
+  provider: {
+    ...NAME,
+    description: 'Name of the provider that served the call, or the URL that was called.',
+  },
+  model: { ...NAME, description: 'Model of this call; absent: that of the context.' },
+  service_tier: { ...NAME, description: 'Tier that served the call, such as flex or batch.' },
+  usage: {
+    type: ['object', 'null'],
+    additionalProperties: true,
+    description: 'Usage object of the provider or framework, in place of the counts of tokens.',
+  },
+  input_tokens: { ...TOKENS, minimum: 1, description: 'Including cached tokens.' },
+  output_tokens: { ...TOKENS, description: 'Tokens of the answer, including thinking.' },
+  cached_tokens: { ...TOKENS, description: 'Cached tokens among input_tokens.' },
+  cache_write_tokens: {
+    ...TOKENS,
+    description: 'Tokens among input_tokens that were written to the prompt cache.',
+  },
+  cache_write_1h_tokens: {
+    ...TOKENS,
+    description:
+      'Tokens among cache_write_tokens that are cached for one hour. Absent: all, if the context uses such a cache.',
+  },
+  tool_tokens: { ...TOKENS, description: 'Tokens of tool definitions among the input, if known.' },
+  at: {
+    type: 'string',
+    description:
+      'Time of the call, in RFC 3339; absent or in the future: now. A call that is reported after one with a later version gets the time of that one.',
+  },
+  calibrate: {
+    type: 'boolean',
+    description: 'false: a bill only, which says nothing about the size of the window.',
+  },
+  refused: {
+    type: 'boolean',
+    description:
+      'true: the provider refused the window as too long, and input_tokens is the size that its error names. The next window normally fits. It is no bill.',
+  },
+  step: {
+    type: 'integer',
+    minimum: 0,
+    maximum: 1_000_000,
+    description: 'Number of a further call of the same answer, from 1. It is a bill only.',
+  },
+} as const;
+
+export const USAGE_BODY = {
+  ...closed(FIELDS, []),
+  examples: [{ version: 83, input_tokens: 5120 }],
+} as const;
+export type ReportFields = ValueOf<typeof USAGE_BODY>;
+
+/** `isAside`: see budget.ts. Throws ApiError invalid_request, with `path`. */
+export async function readReport(fields: ReportFields, isAside = false): Promise<Usage> {
+  const given = fields.provider || ID_STARTS.find(([start]) => fields.id?.startsWith(start))?.[1];
+  if (!given && !fields.usage)
+    return reportOf(fields, { provider: '', passes: countedPass(fields) }, isAside);
+  return (await reportReader(given ?? ''))(fields, isAside);
+}
+
+export type ReportReader = (fields: Omit<ReportFields, 'provider'>, isAside: boolean) => Usage;
+
+/** As `readReport`, for many reports of one provider. Finding a provider by its URL is slow. */
+export async function reportReader(nameOrUrl: string): Promise<ReportReader> {
+  const prices = await loadPricePackage();
+  const named = nameIn(providerId(prices, nameOrUrl.slice(0, URL_CHARS_MAX)));
+  return (fields, isAside) => {
+    // Only OpenRouter writes that field. Programs reach it through OpenAI's packages.
+    const provider = 'is_byok' in rawOf(fields) ? 'openrouter' : named;
+    return reportOf(fields, { provider, passes: passesOf(prices, provider, fields) }, isAside);
+  };
+}
+
+function reportOf(
+  fields: ReportFields,
+  { provider, passes }: { provider: string; passes: ReadPass[] },
+  isAside: boolean,
+): Usage {
+  const { version, tool_tokens: toolTokens = 0, step = 0, refused = false, at } = fields;
+  const sum = (unit: string): number =>
+    passes.reduce((all, { units }) => all + (units[unit] ?? 0), 0);
+  const inputTokens = sum('input_tokens');
+  assertConsistent(fields, { hasPasses: passes.length > 0, inputTokens });
+  const isWindow = version !== undefined && step === 0 && inputTokens > 0;
+  const details = {
+    calibrate: fields.calibrate !== false && isWindow && isOnePass(fields, passes),
+    step,
+    model: nameIn(fields.model),
+    cacheWriteTokens: sum('cache_write_tokens'),
+    refused,
+    ...timeOfCall(at),
+  };
+  const billing = {
+    id: storedId(fields.id ?? '', inputTokens),
+    provider,
+    tier: nameIn(fields.service_tier || rawOf(fields)['service_tier']),
+    isNewest: version === undefined,
+    isAside,
+    passes: storedPasses(passes),
+  };
+  const usage = {
+    version: version ?? 0,
+    inputTokens,
+    outputTokens: sum('output_tokens'),
+    cachedTokens: sum('cache_read_tokens'),
+    toolTokens,
+  };
+  if (Math.max(inputTokens, usage.outputTokens) > USAGE_TOKENS_MAX) {
+    throw invalid('usage', `usage counts more than ${USAGE_TOKENS_MAX} tokens.`);
+  }
+  // A report is stored in its shortest form.
+  const { passes: stored, ...names } = billing;
+  const hasBilling = stored.length > 0 || Object.values(names).some(Boolean);
+  if (hasBilling) return { ...usage, details: { ...details, billing } };
+  const { calibrate, ...others } = details;
+  const isPlain = calibrate && at === undefined && !Object.values(others).some(Boolean);
+  return isPlain ? usage : { ...usage, details };
+}
+
+/** Throws ApiError invalid_request. */
+function assertConsistent(
+  fields: ReportFields,
+  { hasPasses, inputTokens }: { hasPasses: boolean; inputTokens: number },
+): void {
+  const { version, tool_tokens: toolTokens = 0, step = 0, refused = false } = fields;
+  if (!hasPasses && (!fields.id || refused)) {
+    throw invalid(
+      fields.usage ? 'usage' : 'input_tokens',
+      'The report counts no tokens. Send input_tokens or usage, or only an id for a call of unknown size.',
+    );
+  }
+  if (toolTokens > inputTokens) {
+    throw invalid('tool_tokens', 'tool_tokens are part of input_tokens and cannot exceed them.');
+  }
+  if (refused && (fields.calibrate === false || step > 0 || version === undefined)) {
+    throw invalid(
+      'refused',
+      'refused reports the size of a window, while step, calibrate: false and a missing version report a bill only. Send one or the other.',
+    );
+  }
+}
+
+/** Whether the counts are those of one window. The counts of several passes, or of a search, are more. */
+function isOnePass(fields: ReportFields, passes: readonly ReadPass[]): boolean {
+  const [only, other] = passes;
+  const { iterations } = rawOf(fields);
+  const hasLoop = Array.isArray(iterations) && iterations.length > 1;
+  if (only === undefined || other !== undefined || hasLoop) return false;
+  return !only.units['web_searches'] && !only.units['input_tool_tokens'];
+}
+
+function passesOf(prices: PricePackage, provider: string, fields: ReportFields): ReadPass[] {
+  const { usage } = fields;
+  if (!usage) return countedPass(fields);
+  const count = COUNTS.find((name) => fields[name] !== undefined);
+  if (count !== undefined) throw invalid(count, `Send either usage or ${count}, not both.`);
+  const passes = readUsage(prices, provider, usage);
+  if (passes !== null) return passes.map(consistent);
+  throw invalid(
+    'usage',
+    `usage has no counts of tokens that the store knows, or one is negative or a string. It has ${shorten(Object.keys(usage).join(', '))}. Send the provider's own usage object, or input_tokens and output_tokens.`,
+  );
+}
+
+function countedPass(fields: ReportFields): ReadPass[] {
+  const { input_tokens: input, cached_tokens: cached = 0, cache_write_1h_tokens: hour } = fields;
+  const { output_tokens: output = 0, cache_write_tokens: written = hour ?? 0 } = fields;
+  if (input === undefined) {
+    if (output + cached + written === 0) return [];
+    throw invalid('input_tokens', 'input_tokens is missing: the other counts need it.');
+  }
+  const advice =
+    'are part of input_tokens. If the provider reports them separately, as Anthropic does, send the sum as input_tokens.';
+  if (cached > input) throw invalid('cached_tokens', `cached_tokens ${advice}`);
+  if (cached + written > input) {
+    throw invalid('cache_write_tokens', `cache_write_tokens and cached_tokens ${advice}`);
+  }
+  if ((hour ?? 0) > written) {
+    throw invalid('cache_write_1h_tokens', 'cache_write_1h_tokens are part of cache_write_tokens.');
+  }
+  const units = {
+    input_tokens: input,
+    output_tokens: output,
+    cache_read_tokens: cached,
+    cache_write_tokens: written,
+    ...(hour !== undefined && { cache_write_1h_tokens: hour }),
+  };
+  return [{ model: '', units }];
+}
+
+/** Whole tokens, with no part above its sum. Nobody can correct what a provider has answered. */
+function consistent({ model, units }: ReadPass): ReadPass {
+  const count = (name: string): number => Math.round(units[`${name}_tokens`] ?? 0);
+  const cached = Math.min(count('cache_read'), count('input'));
+  const byLifetime = count('cache_write_5m') + count('cache_write_1h');
+  const written = Math.min(Math.max(count('cache_write'), byLifetime), count('input') - cached);
+  const hour = Math.min(count('cache_write_1h'), written);
+  // Frameworks write zeros for the lifetimes that a provider did not tell.
+  const { cache_write_5m_tokens: _, cache_write_1h_tokens: __, ...others } = units;
+  const whole = {
+    input_tokens: count('input'),
+    output_tokens: count('output'),
+    cache_read_tokens: cached,
+    cache_write_tokens: written,
+    ...(byLifetime > 0 && { cache_write_1h_tokens: hour }),
+  };
+  return { model: nameIn(model), units: { ...others, ...whole } };
+}
+
+/** Empty if the fields of the call say all. A zero stays only to say that no write lasts an hour. */
+function storedPasses(passes: readonly ReadPass[]): Pass[] {
+  const stored = passes.map(({ model, units }) => ({
+    model,
+    units: Object.entries(units)
+      .filter(([name, count]) => (name.includes('_1h_') ? units['cache_write_tokens'] : count))
+      .map(([name, count]) => ({ name, count })),
+  }));
+  const isPlain =
+    stored.length === 1 && stored[0]?.units.every(({ name }) => PLAIN_UNIT.test(name));
+  return isPlain ? [] : stored;
+}
+
+/** The provider's own object, which a framework keeps in `raw`. */
+function rawOf({ usage }: ReportFields): JsonObject {
+  return isObject(usage?.['raw']) ? rawOf({ usage: usage['raw'] }) : (usage ?? {});
+}
+
+function storedId(id: string, inputTokens: number): string {
+  if (REPEATING_ID.test(id)) return `${id}/${inputTokens}`;
+  // Gateways wrap the provider's id in a long one, which may differ in any place.
+  return id.length > NAME_CHARS_MAX ? createHash('sha256').update(id).digest('hex') : id;
+}
+
+function nameIn(value: unknown): string {
+  return typeof value === 'string' ? value.slice(0, NAME_CHARS_MAX).toWellFormed() : '';
+}
+
+function timeOfCall(at: string | undefined): { atMs?: number } {
+  if (at === undefined) return {};
+  const atMs = parseTime(at) ?? -1;
+  if (atMs >= 0) return { atMs };
+  throw invalid('at', 'at must be a time from 1970 on, with its zone: 2026-01-05T09:30:00Z.');
+}

@@ -1,0 +1,149 @@
+/** Sums of model calls by a key, and the order of a bill's rows. */
+import { ApiError } from '../base/errors.ts';
+import { compareIds } from '../queries/index.ts';
+
+/** Rows that are held for one answer, by the size of their JSON: about 70,000. */
+const SIZE_MAX = 10 * 1024 * 1024;
+const ROW_BYTES = 130;
+const UNPRICED_MODELS_MAX = 100;
+
+export interface Sum {
+  calls: number;
+  input: number;
+  cached: number;
+  written: number;
+  output: number;
+  /** Of the calls with a price. */
+  nanos: number;
+  /** Calls without a price. */
+  unpriced: number;
+  /** Calls of unknown size. Absent if there are none. */
+  unmeasured?: number;
+}
+
+export interface Row extends Sum {
+  /** null: the calls have no model, or their contexts lack the metadata field. */
+  readonly key: string | null;
+}
+
+export type RowPosition = Pick<Row, 'key' | 'nanos' | 'input'>;
+
+export interface RowsQuery {
+  /** `day`, `model`, `context` or `metadata.KEY`. */
+  readonly by: string;
+  readonly after: RowPosition | null;
+  readonly limit: number;
+}
+
+/** The sums of some groups, as nodes send them. */
+export interface Part {
+  readonly rows: readonly Row[];
+  readonly total: Sum;
+  readonly withoutContext: Sum;
+  readonly unpricedModels: readonly string[];
+  /** Time of the newest call. */
+  readonly newestMs: number;
+}
+
+export function noCalls(): Sum {
+  return { calls: 0, input: 0, cached: 0, written: 0, output: 0, nanos: 0, unpriced: 0 };
+}
+
+export class Sums {
+  readonly total = noCalls();
+  readonly withoutContext = noCalls();
+  newestMs = 0;
+  readonly #query: RowsQuery;
+  readonly #unpricedModels = new Set<string>();
+  #rows = new Map<string | null, Row>();
+  #size = 0;
+
+  constructor(query: RowsQuery) {
+    this.#query = query;
+  }
+
+  /** Throws ApiError invalid_request if there are too many keys. */
+  add(key: string | null, sum: Sum): void {
+    let row = this.#rows.get(key);
+    if (row === undefined) {
+      if (this.#query.by !== 'context') this.#reserve(key ?? '');
+      this.#rows.set(key, (row = { key, ...noCalls() }));
+    }
+    addTo(row, sum);
+  }
+
+  count(sum: Sum): void {
+    addTo(this.total, sum);
+  }
+
+  countWithoutContext(sum: Sum): void {
+    addTo(this.withoutContext, sum);
+  }
+
+  addUnpriced(model: string): void {
+    if (this.#unpricedModels.size < UNPRICED_MODELS_MAX) this.#unpricedModels.add(model);
+  }
+
+  merge({ rows, total, withoutContext, unpricedModels, newestMs }: Part): void {
+    for (const row of rows) this.add(row.key, row);
+    for (const model of unpricedModels) this.addUnpriced(model);
+    this.count(total);
+    this.countWithoutContext(withoutContext);
+    this.newestMs = Math.max(this.newestMs, newestMs);
+  }
+
+  /** Call between groups. A context has one group, so its row is final and may miss the page. */
+  trim(): void {
+    const { by, limit } = this.#query;
+    if (by !== 'context' || this.#rows.size <= 2 * limit) return;
+    this.#rows = new Map(this.page().map((row) => [row.key, row]));
+  }
+
+  /** The rows of the page in order, and one more if there are others. */
+  page(): Row[] {
+    const { by, after, limit } = this.#query;
+    const compare = by === 'day' ? compareKeys : compareCosts;
+    const rows = [...this.#rows.values()];
+    const later = after === null ? rows : rows.filter((row) => compare(row, after) > 0);
+    return later.toSorted(compare).slice(0, limit + 1);
+  }
+
+  part(): Part {
+    const { total, withoutContext, newestMs, unpricedModels } = this;
+    return { rows: [...this.#rows.values()], total, withoutContext, unpricedModels, newestMs };
+  }
+
+  get unpricedModels(): string[] {
+    return [...this.#unpricedModels].toSorted(compareIds);
+  }
+
+  #reserve(key: string): void {
+    this.#size += ROW_BYTES + Buffer.byteLength(key);
+    if (this.#size <= SIZE_MAX) return;
+    throw new ApiError(
+      'invalid_request',
+      `The calls have more than ${this.#rows.size} values to sum by. Narrow the time range, or add a prefix or a metadata filter.`,
+      { path: 'by' },
+    );
+  }
+}
+
+export function addTo(sum: Sum, more: Sum): void {
+  sum.calls += more.calls;
+  sum.input += more.input;
+  sum.cached += more.cached;
+  sum.written += more.written;
+  sum.output += more.output;
+  sum.nanos += more.nanos;
+  sum.unpriced += more.unpriced;
+  if (more.unmeasured) sum.unmeasured = (sum.unmeasured ?? 0) + more.unmeasured;
+}
+
+function compareKeys(a: RowPosition, b: RowPosition): number {
+  if (a.key === null || b.key === null) return Number(a.key === null) - Number(b.key === null);
+  return compareIds(a.key, b.key);
+}
+
+function compareCosts(a: RowPosition, b: RowPosition): number {
+  return b.nanos - a.nanos || b.input - a.input || compareKeys(a, b);
+}

@@ -1,0 +1,206 @@
+/** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
+import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage, RecallTurn } from '../contexts/index.ts';
+import type { CacheTtl, Provider } from '../providers/index.ts';
+
+export type Consistency = 'linearizable' | 'stale';
+/** With `afterVersion`, any state of the context that has at least this version. */
+export type Freshness = Consistency | { readonly afterVersion: number };
+
+/** A read's answer. `appliedIndex` is set for stale reads (header X-Applied-Index). */
+export interface ReadAnswer extends Pick<ReadResult, 'mayHaveAttachments'> {
+  readonly body: Buffer;
+  readonly appliedIndex: number | null;
+}
+
+export interface WindowSelection extends ProjectionQuery {
+  /** Refuse with `conflict` unless the context is at this version. */
+  readonly ifVersion: number | null;
+  /** Null: the present version. */
+  readonly atVersion: number | null;
+  /** With atVersion: a later revision of the settings; absent: the one under which the version was made. */
+  readonly revision?: number;
+  /** Replaces the context's dialect. */
+  readonly dialect?: string | undefined;
+  readonly uiSteps?: boolean | undefined;
+  /** Messages that were spelt for the format keep their spelling. */
+  readonly asSpelt?: boolean;
+  /** Set by the replica that reads, after an answer with `needs`. */
+  readonly recalled?: Recalled;
+}
+
+export interface WindowQuery extends WindowSelection {
+  /** Format of the messages; null: as stored. */
+  readonly provider: Provider | null;
+  /** Lifetime of the marks for the provider's prompt cache; absent: no marks. */
+  readonly cacheTtl?: CacheTtl | undefined;
+  /** Adds the seqs of the questions. */
+  readonly turns?: boolean;
+  /** As in MessagesQuery. */
+  readonly asItems?: boolean;
+  /** If-None-Match values as sent, or null. */
+  readonly ifNoneMatch: string | null;
+}
+
+export interface ExplainQuery extends WindowSelection, ExplainedPage {
+  /** Also lists the parts that this format leaves out. */
+  readonly provider?: Provider | null;
+}
+
+export interface CompactionsQuery {
+  readonly fromVersion: number;
+  readonly limit: number;
+}
+
+export type WindowAnswer = ReadAnswer & ReadResult;
+
+export interface TailQuery {
+  /** Large texts keep their stand-ins, for Attachments.renderTail. They then do not count towards the size of the page. */
+  readonly withStandIns?: boolean;
+  /** Newest messages to skip. */
+  readonly offset: number;
+  readonly limit: number;
+  /** Ignores later messages. */
+  readonly toSeq?: number | null;
+}
+
+export interface MessagesQuery {
+  readonly fromSeq: number;
+  /** null: to the end. */
+  readonly toSeq: number | null;
+  /** Only messages with a higher version; null: all. */
+  readonly afterVersion: number | null;
+  /** Removed messages too. */
+  readonly all?: boolean;
+  /** The messages of branches too. */
+  readonly withBranches?: boolean | undefined;
+  /** With `all`: of former contents only those that were replaced before this version. */
+  readonly replacedBefore?: number;
+  /** Parts as OpenAI items, whatever client wrote them. */
+  readonly asItems?: boolean;
+  readonly limit: number;
+}
+
+/** Milliseconds since the epoch; null: no bound. */
+export interface TimeRange {
+  readonly since: number | null;
+  /** The first time outside the range. */
+  readonly until: number | null;
+}
+
+export const LIST_ORDERS = ['id', 'created_at', 'updated_at', 'last_message_at'] as const;
+
+/** Which contexts a listing has, and in which order. */
+export interface ListSelection {
+  /** Of stored ids, so it names the tenant too; '' for all without a tenant. */
+  readonly prefix: string;
+  readonly status: ContextStatus | null;
+  /** Metadata terms (metadataTerm), all of which a context must have. */
+  readonly terms: readonly string[];
+  readonly order: (typeof LIST_ORDERS)[number];
+  readonly descending: boolean;
+}
+
+export interface ListQuery extends ListSelection {
+  readonly limit: number;
+  /** A next_cursor as sent, or null for the first page. */
+  readonly cursor: string | null;
+  /** Show the newest message of each context. */
+  readonly lastMessage: boolean;
+  readonly preview?: boolean;
+}
+
+/** A range of messages, one JSON object a line. */
+export interface MessageExport {
+  readonly appliedIndex: number | null;
+  /** Whole lines. Throws if the rest cannot be read: the HTTP answer must then not look complete. */
+  readonly slices: AsyncIterable<Buffer>;
+}
+
+/** A read as it is sent to a node that hosts the context's group. */
+export type ReadVerb =
+  | { readonly verb: 'get' }
+  /** Settings and their revision in the form of decodeSettings, for read-modify-write. */
+  | { readonly verb: 'settings' }
+  /** One current message, by seq or, if that is 0, by the client's id. */
+  | { readonly verb: 'message'; readonly seq: number; readonly id: string }
+  | ({ readonly verb: 'tail' } & TailQuery)
+  | { readonly verb: 'messages'; readonly query: MessagesQuery }
+  /** A slice of an export, in the form of decodeSlice. */
+  | { readonly verb: 'slice'; readonly query: SliceQuery }
+  /** Messages for the recall of a window, in the form of decodeLines. */
+  | { readonly verb: 'lines'; readonly query: LinesQuery }
+  | { readonly verb: 'window'; readonly query: WindowQuery }
+  | { readonly verb: 'explain'; readonly query: ExplainQuery }
+  | { readonly verb: 'compactions'; readonly query: CompactionsQuery }
+  /** The next piece of a summary, as the JSON of a Piece. */
+  | { readonly verb: 'piece'; readonly query: PieceQuery }
+  | { readonly verb: 'costs'; readonly query: CostsQuery }
+  /** The next command of a fork. */
+  | { readonly verb: 'copy'; readonly query: CopyQuery }
+  | { readonly verb: 'drafts' }
+  /** A piece of an attachment, in the form of decodePiece; empty if there is none. */
+  | { readonly verb: 'attachment'; readonly sha: string; readonly piece: number }
+  /** Which of these attachments the context has, in the form of decodeStoredAttachments. */
+  | { readonly verb: 'stored_attachments'; readonly shas: readonly string[] };
+
+/** As ForkQuery; the metadata are JSON text. */
+export type CopyQuery = Omit<ForkQuery, 'metadata'> & { readonly metadata: string | null };
+
+export interface SliceQuery extends Omit<MessagesQuery, 'limit'> {
+  /** Last seq of the whole export, once known. */
+  readonly lastSeq: number | null;
+  /** The messages may be read again soon, unlike those of an export. */
+  readonly isCached?: boolean;
+}
+
+export interface ReadResult {
+  readonly body: Buffer;
+  /** Window reads: the strong ETag; otherwise ''. */
+  readonly etag: string;
+  /** Window reads: the client has this version; the body is empty. */
+  readonly notModified: boolean;
+  /** The body may refer to attachments. */
+  readonly mayHaveAttachments?: boolean;
+  /** Window reads: the context has not recorded the lifetime of these cache marks. */
+  readonly hasNewMarks?: boolean;
+  /** Reads of a window and its explanation: the body is empty, and the read must be repeated with these passages. */
+  readonly needs?: RecallNeed;
+}
+
+export interface PieceQuery {
+  /** Counted tokens of the new messages; null: what the budget leaves beside the text so far. */
+  readonly tokens: number | null;
+  readonly keepRatio: number;
+  /** Replaces files by notes. */
+  readonly shorten: boolean;
+}
+
+export interface RecallNeed extends Pick<RecallTurn, 'seq' | 'shown' | 'tokens'> {
+  /** Equal keys have equal passages. */
+  readonly key: string;
+  /** Changes whenever a message that is stored already does. */
+  readonly state: string;
+  readonly question: string;
+  /** Null unless messages have changed since the version of the read. */
+  readonly atVersion: number | null;
+}
+
+export interface Passages {
+  /** '' if nothing matches. */
+  readonly text: string;
+  readonly tokens: number;
+  /** Of the messages that it quotes, ascending. */
+  readonly seqs: readonly number[];
+  /** All earlier messages were searched. */
+  readonly isComplete: boolean;
+}
+
+export interface Recalled extends Passages {
+  readonly key: string;
+}
+
+export interface LinesQuery {
+  readonly fromSeq: number;
+  readonly toSeq: number;
+  readonly atVersion: number | null;
+}

@@ -1,0 +1,149 @@
+/** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
+import { parseExact } from '../base/exact-json.ts';
+import { decoded } from '../base/codec.ts';
+import { CALIBRATION_ONE, NO_BUDGET, decodeMessageRow, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
+import { savingsJson, tokenizerOf } from '../ingest/index.ts';
+import { itemsOfMessage, type ItemMessage } from '../providers/index.ts';
+
+/** RFC 3339 in UTC with milliseconds. */
+export function timestamp(ms: number): string {
+  const at = new Date(ms);
+  const year = at.getUTCFullYear();
+  // Only for odd years: toISOString is slow enough to show in the CPU time of a turn.
+  if (!(year >= 1000 && year <= 9999)) return at.toISOString();
+  const time = `${two(at.getUTCHours())}:${two(at.getUTCMinutes())}:${two(at.getUTCSeconds())}.${String(at.getUTCMilliseconds()).padStart(3, '0')}`;
+  return `${year}-${two(at.getUTCMonth() + 1)}-${two(at.getUTCDate())}T${time}Z`;
+}
+
+function two(value: number): string {
+  return value < 10 ? `0${value}` : `${value}`;
+}
+
+export function messageRow(bytes: Uint8Array): MessageRow {
+  return decoded(decodeMessageRow(bytes), 'a message row');
+}
+
+/** JSON of a message. `seq` null: a message of a replacement. `kept`: indices of the parts to show; null: all. */
+export function renderMessage(seq: number | null, row: MessageRow, kept: readonly number[] | null = null, tokens = row.tokens): Buffer {
+  const { bytes, partsStart } = row;
+  const id = row.idEnd > row.idStart ? ['"id":', bytes.subarray(row.idStart, row.idEnd), ','] : [];
+  const shown = new Set(kept);
+  const parts = kept === null ? [] : rowParts(row).filter((_, index) => shown.has(index));
+  return joinText([
+    seq === null ? `{"version":${row.version},` : `{"seq":${seq},"version":${row.version},`,
+    ...id,
+    '"role":',
+    bytes.subarray(row.roleStart, row.roleEnd),
+    ',"parts":',
+    ...(kept === null ? [bytes.subarray(partsStart, row.partsEnd)] : ['[', ...parts.flatMap(({ start, end }, i) => [i === 0 ? '' : ',', bytes.subarray(partsStart + start, partsStart + end)]), ']']),
+    `,"token_count":${tokens},"metadata":`,
+    bytes.subarray(row.metadataStart, row.metadataEnd),
+    `,"inserted_at":"${timestamp(row.stampMs)}"${wasEdited(row) ? `,"edited_at":"${timestamp(row.edit.stampMs)}"` : ''}${row.isErased === true ? ',"erased":true' : ''}}`,
+  ]);
+}
+
+/** An answer with `messages`, with their parts as OpenAI items. Only this one parses the text of clients. */
+export function withItems(body: Buffer): Buffer {
+  const answer = parseExact(body.toString()) as { readonly messages: readonly ItemMessage[] };
+  const messages = answer.messages.map((message) => ({ ...message, parts: itemsOfMessage(message, { isPlain: true }) }));
+  return Buffer.from(`${JSON.stringify({ ...answer, messages })}\n`);
+}
+
+/** The JSON object with one more field. A `value` that is a string must be ASCII. */
+export function withField(object: Uint8Array, name: string, value: Uint8Array | string): Buffer {
+  return joinText([object.subarray(0, -1), `,"${name}":`, value, '}']);
+}
+
+/** Concatenates JSON text and ASCII strings: faster than a Buffer for each string. */
+function joinText(pieces: readonly (string | Uint8Array)[]): Buffer {
+  let length = 0;
+  for (const piece of pieces) length += piece.length;
+  const text = Buffer.allocUnsafe(length);
+  let at = 0;
+  for (const piece of pieces) {
+    if (typeof piece === 'string') text.write(piece, at, 'latin1');
+    else text.set(piece, at);
+    at += piece.length;
+  }
+  return text;
+}
+
+/** A policy as JSON text. */
+export function policyText(policy: Policy): string {
+  const config = {
+    ...(policy.strategy === 'manual' ? {} : { limit: policy.limit }),
+    ...(policy.strategy === 'skip_parts' ? { skip_kinds: policy.skipKinds } : {}),
+    ...(policy.strategy === 'manual' ? {} : { target_ratio: policy.targetRatio }),
+    pin: policy.pin,
+    pin_first_messages: policy.pinsFirstMessages,
+    recall_tokens: policy.recallTokens,
+    ...(policy.savings === undefined ? {} : savingsJson(policy.savings)),
+    instructions: policy.summary?.instructions || undefined,
+    summary_tokens: policy.summary?.tokens || undefined,
+  };
+  return JSON.stringify({ strategy: policy.strategy, config });
+}
+
+/** Provider tokens for a counted token. */
+export function calibrationRatio(calibration: number): number {
+  return calibration / CALIBRATION_ONE;
+}
+
+function usageText(usage: Usage | null): string {
+  if (usage === null) return 'null';
+  const { version, inputTokens, outputTokens, cachedTokens, toolTokens } = usage;
+  return `{"version":${version},"input_tokens":${inputTokens},"output_tokens":${outputTokens},"cached_tokens":${cachedTokens},"tool_tokens":${toolTokens}}`;
+}
+
+/** Empty for a listed model, whose tokenizer is certain. */
+function tokenizerField(model: string): string {
+  const tokenizer = tokenizerOf(model);
+  return tokenizer.source === 'listed' ? '' : `,"tokenizer":${JSON.stringify(tokenizer)}`;
+}
+
+/** Empty unless the gateway has fitted the context to its model. */
+function fitField({ fit, givenBudget }: ContextConfig): string {
+  if (fit === undefined) return '';
+  const { model, size, learntAt, budget } = fit;
+  return `,"model_fit":${JSON.stringify({ model, size: size || null, learnt_at: learntAt === 0 ? null : timestamp(learntAt), budget, is_budget_set: givenBudget !== NO_BUDGET })}`;
+}
+
+/** Empty unless the context has met settings of its application. */
+function appField({ app }: ContextConfig): string {
+  if (app === undefined) return '';
+  const follows = [app.followsTtl && 'ttl_seconds', app.followsPolicy && 'policy', app.hasUpstream && 'upstream'].filter(Boolean);
+  return `,"app":${JSON.stringify({ name: app.name, follows })}`;
+}
+
+/** The context as `GET /v1/contexts/:id` returns it. */
+export function renderContext(id: string, config: ContextConfig, header: ContextHeader, needsCompaction: boolean): Buffer {
+  const text = (value: unknown): string => JSON.stringify(value);
+  const { forkedFrom } = header;
+  return Buffer.concat([
+    Buffer.from(
+      `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.givenBudget || config.tokenBudget}${fitField(config)}${appField(config)},"trigger_ratio":${config.triggerRatio},` +
+        `"policy":${policyText(config.policy)},"model":${config.model === '' ? 'null' : text(config.model) + tokenizerField(config.model)}${config.dialect ? `,"dialect":${text(config.dialect)}` : ''},"metadata":`,
+    ),
+    config.metadataText,
+    Buffer.from(
+      `,"ttl_seconds":${config.ttlSeconds === 0 ? 'null' : config.ttlSeconds},"version":${header.version},"config_revision":${header.configRevision},"last_seq":${header.lastSeq},"message_count":${header.lastSeq - header.removedCount},"archived_seq":${header.archivedSeq},"trimmed_seq":${header.trimmedSeq},` +
+        `"used_tokens":${usedTokens(header.window.tokens, header)},"needs_compaction":${needsCompaction},` +
+        `"calibration":${calibrationRatio(header.calibration)},"fixed_tokens":${header.fixedTokens},"last_usage":${usageText(header.lastUsage)},` +
+        (header.checksumKey === undefined ? '' : `"checksum_key":${text(header.checksumKey)},`) +
+        `"created_at":"${timestamp(header.createdAt)}","updated_at":"${timestamp(header.updatedAt)}"${header.erasing ? ',"erasing":true' : ''}${header.imported === undefined ? '' : `,"imported_seq":${header.imported.seq}`}${forkedFrom === null ? '' : `,"forked_from":${text({ ...forkedFrom, id: plainId(forkedFrom.id) })}`}}`,
+    ),
+  ]);
+}
+
+/** A row that must exist by the context's header. */
+export function storedRow(rows: Rows, id: string, table: 'message' | 'replacement', key: number): Uint8Array {
+  const row = rows.get(table, id, key);
+  if (row === undefined) throw new Error(`${table} ${key} of context ${JSON.stringify(id)} is missing from storage`);
+  return row;
+}
+
+const COMMA = Buffer.from(',');
+
+export function joined(page: readonly Uint8Array[]): Uint8Array[] {
+  return page.flatMap((message, i) => (i === 0 ? [message] : [COMMA, message]));
+}

@@ -1,0 +1,85 @@
+/** Parser of the slices that a scan gives to its thread. A line is one of `renderMessage`. */
+import { parseExactly } from '../messages/message-texts.ts';
+import { speakerNamed, type Speaker } from '../messages/roles.ts';
+import type { TimeRange } from '../queries/index.ts';
+
+const LINE_END = 0x0a;
+const SEQ_KEY = '{"seq":';
+const ROLE_KEY = '"role":"';
+const PARTS_KEY = '"parts":';
+const PLAIN_PARTS = /"parts":\[\{"type": ?"text", ?"text": ?("[^"\\]*(?:\\.[^"\\]*)*")\}\]/y;
+const TIME_KEY = '"inserted_at":"';
+
+export interface Slice {
+  /** One message a line, oldest first. */
+  readonly lines: Uint8Array;
+  readonly range?: TimeRange | undefined;
+}
+
+export interface StoredMessage {
+  readonly seq: number;
+  readonly role: string;
+  readonly inserted_at: string;
+  readonly branch?: true;
+  readonly parts: readonly unknown[];
+}
+
+/** Offsets of the lines within the range. */
+export function lineStarts({ lines, range }: Slice): number[] {
+  const starts: number[] = [];
+  const bytes = bufferOf(lines);
+  for (let at = 0; at < bytes.length; at = bytes.indexOf(LINE_END, at) + 1) starts.push(at);
+  const { since = null, until = null } = range ?? {};
+  if (since === null && until === null) return starts;
+  return starts.filter((start) => {
+    const time = Date.parse(timeOf(lineAt(bytes, start)));
+    return time >= (since ?? -Infinity) && time < (until ?? Infinity);
+  });
+}
+
+/** Each line is decoded alone, so that ASCII stays one byte a letter. */
+export function lineAt(lines: Buffer, start: number): string {
+  return lines.toString('utf8', start, lines.indexOf(LINE_END, start));
+}
+
+export function linesOf(slice: Slice): string[] {
+  const bytes = bufferOf(slice.lines);
+  return lineStarts(slice).map((start) => lineAt(bytes, start));
+}
+
+/** A Buffer arrives on a thread as a Uint8Array. */
+export function bufferOf(lines: Uint8Array): Buffer {
+  return Buffer.from(lines.buffer, lines.byteOffset, lines.length);
+}
+
+export function messageOf(line: string): StoredMessage {
+  return parseExactly(line) as StoredMessage;
+}
+
+/** The message's own time follows all text of clients. */
+export function timeOf(line: string): string {
+  const start = line.lastIndexOf(TIME_KEY) + TIME_KEY.length;
+  return line.slice(start, line.indexOf('"', start));
+}
+
+export function seqOf(line: string): number {
+  return Number(line.slice(SEQ_KEY.length, line.indexOf(',')));
+}
+
+export function speakerOf(line: string): Speaker {
+  const start = line.indexOf(ROLE_KEY) + ROLE_KEY.length;
+  return speakerNamed(line.slice(start, line.indexOf('"', start)));
+}
+
+/** The JSON of the parts, and perhaps some of the metadata. */
+export function partsOf(line: string): string {
+  return line.slice(line.indexOf(PARTS_KEY) + PARTS_KEY.length, line.lastIndexOf('"token_count":'));
+}
+
+/** The text of a message that has one text part and no more, without parsing the line; else null. */
+export function plainTextOf(line: string): string | null {
+  PLAIN_PARTS.lastIndex = line.indexOf(PARTS_KEY);
+  const json = PLAIN_PARTS.exec(line)?.[1];
+  if (json === undefined) return null;
+  return json.includes('\\') ? (JSON.parse(json) as string) : json.slice(1, -1);
+}

@@ -1,0 +1,16 @@
+/** Reads of one context: finds a replica, adds archived messages, and renders the answer. */
+export { parseCostsCursor, withPrices } from './costs.ts';
+export { LongReads } from './long-reads.ts';
+export { ContextReads, type ContextReadsOptions } from './reads.ts';
+export { decodeSettings, decodeSlice } from './replica-reads.ts';
+export { headOf, type Piece } from './summary-piece.ts';
+export {
+  type Density,
+  densityOf,
+  lengthFor,
+  MARK_TOKENS,
+  promptOf,
+  SUMMARY_PREFIX,
+  UNSPACED,
+  withMark,
+} from './summary-prompt.ts';

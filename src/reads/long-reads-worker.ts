@@ -1,0 +1,111 @@
+/**
+ * Worker thread of long-reads.ts. It runs reads over rows of the main thread: it sends a question and sleeps until the
+ * answer has arrived, which makes the rows available to synchronous code.
+ */
+import { receiveMessageOnPort, type MessagePort } from 'node:worker_threads';
+import type { ArchivedMessage, ColdSource } from '../../archiver/index.ts';
+import { decodeConfig, decodeHeader, type ContextConfig, type ContextHeader, type RowKey, type Rows, type Table } from '../contexts/index.ts';
+import { serveRequests } from '../base/threads.ts';
+import type { ReadResult, ReadVerb } from '../queries/index.ts';
+import { RenderCache } from './render-cache.ts';
+import { read } from './replica-reads.ts';
+
+export interface LongRead {
+  readonly id: string;
+  readonly verb: ReadVerb;
+  /** Settings and header at the start of the read, which shows the context as it was then. */
+  readonly config: Uint8Array;
+  readonly header: Uint8Array;
+  readonly port: MessagePort;
+  /** Set to 1 by the main thread once an answer is sent. */
+  readonly signal: Int32Array;
+}
+
+export type LongAnswer = Omit<ReadResult, 'body'> & { readonly body: Uint8Array };
+
+/** Questions and the type of their answers. */
+interface Questions {
+  /** The row, and those that follow it in steps of `step`, as far as one answer goes; none if it does not exist. */
+  row: { readonly ask: { readonly table: Table; readonly key: RowKey; readonly step: 1 | -1 }; readonly answer: readonly Uint8Array[] };
+  cold: { readonly ask: { readonly seq: number; readonly to: number; readonly bytesMax: number }; readonly answer: ArchivedMessage | null };
+  seqAfter: { readonly ask: { readonly version: number; readonly to: number }; readonly answer: number };
+}
+
+export type Question = { [Name in keyof Questions]: { readonly name: Name } & Questions[Name]['ask'] }[keyof Questions];
+/** `failed`: the main thread has the error. */
+export type Answer = { readonly value: Questions[keyof Questions]['answer'] } | { readonly failed: true };
+
+/** The main thread answers within milliseconds; this only ends a read that a bug has stopped. */
+const ANSWER_TIMEOUT_MS = 60_000;
+
+class RemoteRows implements Rows, ColdSource {
+  private readonly request: LongRead;
+  private readonly contextConfig: ContextConfig;
+  private readonly contextHeader: ContextHeader;
+  private readonly known = new Map<string, Uint8Array | undefined>();
+  private lastSeq: number;
+
+  constructor(request: LongRead) {
+    const config = decodeConfig(request.config);
+    const header = decodeHeader(request.header);
+    if (config === null || header === null) throw new Error('a header or config row does not decode');
+    this.request = request;
+    this.contextConfig = config;
+    this.contextHeader = header;
+    this.lastSeq = header.lastSeq + 1;
+  }
+
+  config(): ContextConfig {
+    return this.contextConfig;
+  }
+
+  header(): ContextHeader {
+    return this.contextHeader;
+  }
+
+  get(table: Table, _context: string, key: RowKey): Uint8Array | undefined {
+    const name = `${table} ${key}`;
+    if (!this.known.has(name)) {
+      const isMessage = table === 'message' && typeof key === 'number';
+      const step = isMessage && key < this.lastSeq ? -1 : 1;
+      if (isMessage) this.lastSeq = key;
+      this.known.set(name, undefined);
+      for (const [i, row] of this.ask('row', { table, key, step }).entries()) this.known.set(isMessage ? `${table} ${key + i * step}` : name, row);
+    }
+    return this.known.get(name);
+  }
+
+  message(seq: number, { to, bytesMax }: { readonly to: number; readonly bytesMax: number }): ArchivedMessage | null {
+    return this.ask('cold', { seq, to, bytesMax });
+  }
+
+  /** `get` returns the rows of archived messages. */
+  nearby(seq: number, to: number): never {
+    throw new Error(`message ${seq} of ${to} archived ones was not served`);
+  }
+
+  seqAfter(version: number, to: number): number {
+    return this.ask('seqAfter', { version, to });
+  }
+
+  private ask<Name extends keyof Questions>(name: Name, question: Questions[Name]['ask']): Questions[Name]['answer'] {
+    const { port, signal } = this.request;
+    Atomics.store(signal, 0, 0);
+    port.postMessage({ name, ...question });
+    // The wakeup for the previous answer may arrive only now, if the main thread was preempted before it.
+    while (Atomics.load(signal, 0) === 0) {
+      if (Atomics.wait(signal, 0, 0, ANSWER_TIMEOUT_MS) === 'timed-out') throw new Error('the main thread does not serve rows');
+    }
+    const answer = receiveMessageOnPort(port)?.message as Answer | undefined;
+    if (answer === undefined || 'failed' in answer) throw new Error('the rows could not be read');
+    return answer.value;
+  }
+}
+
+serveRequests(async (request: LongRead): Promise<{ value: LongAnswer; transfer: ArrayBuffer[] }> => {
+  const rows = new RemoteRows(request);
+  const answer = read(rows, request.id, request.verb, { fetched: rows, cache: new RenderCache() });
+  // A short answer is a view of a shared pool, which cannot be transferred.
+  const body = answer.body.length === answer.body.buffer.byteLength ? answer.body : new Uint8Array(answer.body);
+  return { value: { ...answer, body }, transfer: [body.buffer as ArrayBuffer] };
+});

@@ -1,0 +1,292 @@
+/** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
+import { TieredRows, type ColdSource } from '../../archiver/index.ts';
+import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
+import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
+import { firstWhere } from '../base/binary-search.ts';
+import { idTextOf, type MessageName } from '../ingest/index.ts';
+import { ApiError } from '../base/errors.ts';
+import { forkMarker } from '../providers/index.ts';
+import { costsAnswer } from './costs.ts';
+import { renderDrafts } from './open-drafts.ts';
+import { joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextNotFound, messageNotFound, replyError } from '../queries/index.ts';
+import type { RenderCache } from './render-cache.ts';
+import { linesAnswer } from './recall-need.ts';
+import { pieceAnswer } from './summary-piece.ts';
+import { compactionsAnswer, explainAnswer, hasNewMarks, windowAnswer } from './windows.ts';
+
+/** A page ends before its messages exceed this. */
+const PAGE_BYTES_MAX = 32 * 1024 * 1024;
+/** Bounds of a slice, which is read in one turn of the event loop. */
+const SLICE_BYTES_MAX = 256 * 1024;
+const SLICE_MESSAGES_MAX = 256;
+
+interface ReadSources {
+  /** Messages fetched from the archive for this read. */
+  readonly fetched: ColdSource;
+  readonly cache: RenderCache;
+}
+
+/** Throws ApiError, and ColdMiss if `fetched` lacks a message. */
+export function read(rows: Rows, id: string, verb: ReadVerb, sources: ReadSources): ReadResult {
+  const config = rows.config(id);
+  const header = rows.header(id);
+  if (config === undefined || header === undefined) throw contextNotFound(id);
+  const result = readVerb(rows, id, verb, { config, header, ...sources });
+  return header.mayHaveAttachments ? { ...result, mayHaveAttachments: true } : result;
+}
+
+function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetched, cache }: ReadSources & Pick<ForkSource, 'config' | 'header'>): ReadResult {
+  const log: Log = { rows, id, header, fetched, cache, removals: new Removals(rows, id), texts: new LargeTexts(rows, id) };
+  switch (verb.verb) {
+    case 'message':
+      return plain(one(log, verb));
+    case 'get':
+      return plain(Buffer.concat([renderContext(id, config, header, needsCompaction(config, header.window.tokens, header)), LINE_END]));
+    case 'settings':
+      return plain(encodeSettings(config, header.configRevision));
+    case 'tail':
+      return plain(tail(log, verb));
+    case 'messages':
+      return plain(messages(log, verb.query));
+    case 'slice':
+      return plain(slice(log, verb.query));
+    case 'lines':
+      return plain(linesAnswer(new TieredRows(rows, fetched), id, verb.query));
+    case 'window': {
+      const answer = windowAnswer(new TieredRows(rows, fetched), id, header, verb.query, cache);
+      return hasNewMarks(header, verb.query) ? { ...answer, hasNewMarks: true } : answer;
+    }
+    case 'explain':
+      return explainAnswer(new TieredRows(rows, fetched), id, header, verb.query);
+    case 'compactions':
+      return plain(compactionsAnswer(rows, id, verb.query));
+    case 'piece':
+      return plain(pieceAnswer({ rows: new TieredRows(rows, fetched), context: id, header, config }, verb.query));
+    case 'costs':
+      return plain(costsAnswer(rows, id, verb.query));
+    case 'copy':
+      return plain(copyAnswer({ rows: new TieredRows(rows, fetched), id, header, config }, verb.query));
+    case 'drafts':
+      return plain(renderDrafts(rows, id));
+    case 'attachment':
+      return plain(attachmentPiece(rows, id, verb));
+    case 'stored_attachments':
+      return plain(Buffer.from(encodeStoredAttachments(storedAttachments(rows, id, verb.shas))));
+  }
+}
+
+function encodeSettings(config: ContextConfig, revision: number): Buffer {
+  const head = Buffer.alloc(8);
+  head.writeDoubleBE(revision);
+  return Buffer.concat([head, encodeConfig(config)]);
+}
+
+export function decodeSettings(body: Buffer): { config: ContextConfig; revision: number } {
+  const config = decodeConfig(body.subarray(8));
+  if (config === null) throw new Error('settings do not decode');
+  return { config, revision: body.readDoubleBE(0) };
+}
+
+function plain(body: Buffer): ReadResult {
+  return { body, etag: '', notModified: false };
+}
+
+interface Log extends ReadSources {
+  readonly rows: Rows;
+  readonly id: string;
+  readonly header: ContextHeader;
+  readonly removals: Removals;
+  readonly texts: LargeTexts;
+}
+
+interface Page {
+  readonly page: Uint8Array[];
+  /** Messages, without their former contents. */
+  readonly count: number;
+  /** Set if the page has one message and lacks those of its contents that were replaced before this version. */
+  readonly nextReplacedBefore?: number;
+}
+
+/** JSON of the messages in `ranges`, as many as `bytesMax` allows and at least one. `isAll`: with former contents. Throws ColdMiss. */
+function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAll = false, replacedBefore = Infinity, withStandIns = false } = {}): Page {
+  const { rows, id, header, fetched } = log;
+  const tiered = new TieredRows(rows, fetched);
+  const page: Uint8Array[] = [];
+  let count = 0;
+  let bytes = 0;
+  for (let i = 0; i < ranges.length; i += 2) {
+    const end = ranges[i + 1] ?? 0;
+    for (let seq = ranges[i] ?? 0; seq < end; seq++) {
+      const cold = isTrimmed(header, seq) ? tiered.archived(id, seq, { to: Math.min(end - 1, header.trimmedSeq), bytesMax: bytesMax - bytes }) : undefined;
+      if (cold === null) return { page, count };
+      const stored = cold?.body ?? renderMessage(seq, messageRow(storedRow(rows, id, 'message', seq)));
+      const whole = withStandIns ? stored : log.texts.inline(stored);
+      const message = holds(header.branches ?? [], seq) ? withField(whole, 'branch', 'true') : whole;
+      const shown: Page = isAll ? pastAndPresent({ ...log, rows: tiered }, seq, { message, replacedBefore, bytesMax: bytesMax - bytes }) : { page: [message], count: 1 };
+      if (shown.nextReplacedBefore !== undefined) return count === 0 ? shown : { page, count };
+      for (const { length } of shown.page) bytes += length;
+      if (bytes > bytesMax && page.length > 0) return { page, count };
+      for (const content of shown.page) page.push(content);
+      count++;
+    }
+  }
+  return { page, count };
+}
+
+interface PastInput {
+  /** JSON of the newest content. */
+  readonly message: Uint8Array;
+  readonly replacedBefore: number;
+  readonly bytesMax: number;
+}
+
+/** A message after its newest former contents, as many as fit and at least one; those that are not current say since when. Throws ColdMiss. */
+function pastAndPresent({ rows, id, removals, texts }: Log, seq: number, { message, replacedBefore, bytesMax }: PastInput): Page {
+  const removedAt = removals.versionOf(seq);
+  const present = removedAt === 0 ? message : withField(message, 'replaced_at_version', `${removedAt}`);
+  const contents = [present];
+  let bytes = present.length;
+  for (const { row, replacedAt } of formerMessages(rows, id, seq, replacedBefore)) {
+    const content = withField(texts.inline(renderMessage(seq, row)), 'replaced_at_version', `${replacedAt}`);
+    bytes += content.length;
+    if (bytes > bytesMax && contents.length > 1) return { page: contents.reverse(), count: 1, nextReplacedBefore: replacedAt + 1 };
+    contents.push(content);
+  }
+  return { page: contents.reverse(), count: 1 };
+}
+
+/** Throws ColdMiss. */
+function one({ rows, id, header, fetched, texts }: Log, message: MessageName): Buffer {
+  const tiered = new TieredRows(rows, fetched);
+  const seq = message.seq === 0 ? seqOfId(tiered, id, idTextOf(message)) : message.seq;
+  const found = currentMessage(tiered, id, seq);
+  if (found === null) throw messageNotFound(header.lastSeq);
+  return Buffer.concat([texts.inline(renderMessage(seq, found.row)), LINE_END]);
+}
+
+function tail(log: Log, { offset, limit, toSeq = null, withStandIns = false }: TailQuery): Buffer {
+  const newest = log.removals.lastCurrent(Math.min(toSeq ?? Infinity, log.header.lastSeq) + 1, offset + limit);
+  const ranges = countOf(newest) <= offset ? [] : within(newest, 1, lastOf(newest, offset));
+  const [from = 0, end = 0] = ranges;
+  // Trimmed messages are read from the archive, even if they are cached.
+  const cached = ranges.length === 2 && from > log.header.trimmedSeq ? log.cache.messages(log.rows, log.id, log.header, { from, to: end - 1 }) : null;
+  if (cached !== null && (withStandIns || log.texts.find(cached).length === 0)) return Buffer.concat([MESSAGES, cached, Buffer.from(']}\n')]);
+  const { page, count } = rendered(log, ranges, { withStandIns });
+  // Clients add the limit to the offset, so after a short page they would skip messages.
+  if (count < countOf(ranges)) {
+    throw new ApiError('payload_too_large', `${limit} messages from offset ${offset} are more than ${PAGE_BYTES_MAX} bytes. Ask for a smaller limit.`);
+  }
+  return Buffer.concat([MESSAGES, ...joined(page), Buffer.from(']}\n')]);
+}
+
+function messages(log: Log, query: MessagesQuery): Buffer {
+  const { header } = log;
+  const isAll = query.all === true;
+  const first = Math.max(1, query.afterVersion === null ? query.fromSeq : Math.max(query.fromSeq, firstSeqAfter(log, query.afterVersion)));
+  const end = Math.min(query.toSeq ?? header.lastSeq, header.lastSeq) + 1;
+  const more = isAll ? firstOf(first < end ? [first, end] : [], query.limit + 1) : firstShown(log, { ...query, first, end }, query.limit + 1);
+  const { page, count, nextReplacedBefore } = rendered(log, firstOf(more, query.limit), { isAll, replacedBefore: query.replacedBefore ?? Infinity });
+  const older = nextReplacedBefore === undefined ? '' : `,"next_replaced_before":${nextReplacedBefore}`;
+  const next = firstOf(more, count + 1).at(-1) ?? 0;
+  const body = Buffer.concat([MESSAGES, ...joined(page), Buffer.from(`],"version":${header.version},"next_seq":${count > 0 && count < countOf(more) ? next - 1 : 'null'}${older}}\n`)]);
+  return query.asItems === true ? withItems(body) : body;
+}
+
+interface Selection extends Pick<MessagesQuery, 'withBranches'> {
+  readonly first: number;
+  readonly end: number;
+}
+
+/** The first `count` messages from `first` up to, not including, `end`. */
+function firstShown({ header, removals }: Log, { first, end, withBranches }: Selection, count: number): SeqRanges {
+  const current = removals.firstCurrent(first, end, count);
+  if (withBranches !== true || header.branches === undefined) return current;
+  return firstOf(union(current, within(header.branches, first, end)), count);
+}
+
+const MESSAGES = Buffer.from('{"messages":[');
+function attachmentPiece(rows: Rows, id: string, { sha, piece }: Extract<ReadVerb, { verb: 'attachment' }>): Buffer {
+  const attachment = readAttachment(rows, id, sha);
+  if (!isReadable(attachment)) return Buffer.alloc(0);
+  const content = rows.get('attachmentPiece', id, pieceKey(sha, piece));
+  return content === undefined ? Buffer.alloc(0) : Buffer.from(encodePiece({ bytes: attachment.bytes, content }));
+}
+
+/** The next command of a fork. Throws ColdMiss, and ApiError message_not_found. */
+function copyAnswer(source: ForkSource, { metadata, ...query }: CopyQuery): Buffer {
+  const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkMarker(query.to));
+  if ('ok' in command) throw replyError(source.id, command);
+  return Buffer.from(encodeCommand(command));
+}
+
+/** f64 last seq of the export, f64 next seq (0: none), then one message a line. */
+function slice(log: Log, query: SliceQuery): Buffer {
+  const { header } = log;
+  const last = query.lastSeq ?? Math.min(query.toSeq ?? header.lastSeq, header.lastSeq);
+  if (last > header.lastSeq) throw new ApiError('raft_unavailable', `This replica has messages up to ${header.lastSeq}, not yet ${last}. Retry.`);
+  const first = Math.max(query.fromSeq, query.afterVersion === null ? 1 : firstSeqAfter(log, query.afterVersion));
+  const more = firstShown(log, { ...query, first, end: last + 1 }, SLICE_MESSAGES_MAX + 1);
+  // The cache has only current messages.
+  const isCached = query.isCached === true && within(header.branches ?? [], first, last + 1).length === 0;
+  const { page, count } = slicePage(log, firstOf(more, SLICE_MESSAGES_MAX), isCached);
+  const head = Buffer.alloc(16);
+  head.writeDoubleBE(last);
+  head.writeDoubleBE(count > 0 && count < countOf(more) ? (firstOf(more, count + 1).at(-1) ?? 0) - 1 : 0, 8);
+  return asLines(head, page);
+}
+
+/** `isCached`: a page that reaches the newest message goes through the cache of `tail`. Throws ColdMiss. */
+function slicePage(log: Log, ranges: SeqRanges, isCached: boolean): Page {
+  const { id, header, cache, texts } = log;
+  const [from = 0, end = 0] = ranges;
+  const isNewest = isCached && ranges.length === 2 && from > header.trimmedSeq && end > header.lastSeq;
+  const cached = isNewest ? cache.cachedMessages(id, from, end - 1) : null;
+  const bytes = (page: readonly Uint8Array[]): number => page.reduce((sum, { length }) => sum + length, 0);
+  if (cached !== null && bytes(cached) <= SLICE_BYTES_MAX && cached.every((message) => texts.find(message).length === 0)) return { page: cached, count: cached.length };
+  const read = rendered(log, ranges, { bytesMax: SLICE_BYTES_MAX });
+  // The cache has the stand-ins of large texts.
+  if (isNewest && read.count === end - from && texts.bytesRead === 0 && bytes(read.page) <= SLICE_BYTES_MAX) cache.keepMessages(id, from, read.page);
+  return read;
+}
+
+const LINE_END = Buffer.from('\n');
+
+/** Replaces the line breaks of the messages by spaces. JSON strings contain none, so they only stand between tokens. */
+function asLines(head: Buffer, messages: readonly Uint8Array[]): Buffer {
+  const body = Buffer.alloc(messages.reduce((sum, { length }) => sum + length + 1, head.length));
+  const ends: number[] = [];
+  body.set(head);
+  let at = head.length;
+  for (const message of messages) {
+    body.set(message, at);
+    at += message.length;
+    ends.push(at++);
+  }
+  for (const byte of [0x0a, 0x0d]) {
+    for (let i = body.indexOf(byte, head.length); i !== -1; i = body.indexOf(byte, i)) body[i] = 0x20;
+  }
+  for (const end of ends) body[end] = 0x0a;
+  return body;
+}
+
+export function decodeSlice(body: Buffer): { lastSeq: number; nextSeq: number | null; lines: Buffer } {
+  const next = body.readDoubleBE(8);
+  return { lastSeq: body.readDoubleBE(0), nextSeq: next === 0 ? null : next, lines: body.subarray(16) };
+}
+
+/** Smallest seq of a message with a higher version, by binary search: versions ascend with seqs. Throws ColdMiss. */
+function firstSeqAfter({ rows, id, header, fetched }: Log, version: number): number {
+  if (version > header.version ? version < (header.skipTo ?? 0) : !hadVersion(rows, id, version)) {
+    throw new ApiError('conflict', `after_version is ${version}, which this context lost when it was restored from a backup or salvaged. Read its messages from the beginning.`, { expected: version, found: header.version });
+  }
+  if (version >= header.version) return header.lastSeq + 1;
+  // The archive cannot search a log with holes.
+  if (header.lost !== undefined) return firstWhere(1, header.lastSeq + 1, (seq) => versionOfSeq(rows, id, seq) > version);
+  const hot = header.trimmedSeq + 1;
+  const hotVersion = hot > header.lastSeq ? header.version + 1 : messageRow(storedRow(rows, id, 'message', hot)).version;
+  if (hot > 1 && version < hotVersion - 1) {
+    const seq = fetched.seqAfter(version, header.trimmedSeq);
+    if (seq < hot) return seq;
+  }
+  return firstWhere(hot, header.lastSeq + 1, (seq) => messageRow(storedRow(rows, id, 'message', seq)).version > version);
+}

@@ -1,0 +1,100 @@
+/**
+ * The one scan of logs, for `find`, the recent search and recall. It reads the slices of an export,
+ * newest first, which every replica serves from hot storage or the archive. Threads search them.
+ */
+import { FairQueue, type ClientName } from '../base/fair-queue.ts';
+import type { Freshness } from '../queries/index.ts';
+import { type ContextReads, decodeSlice } from '../reads/index.ts';
+import { SearchThreads } from '../ranking/index.ts';
+
+/** The seqs of a slice double after each slice below this size. */
+const SMALL_SLICE_BYTES = 96 * 1024;
+/** The most messages that a slice has. */
+export const SPAN_MAX = 256;
+
+/** The fields of a context's JSON that a scan needs. */
+export interface LogInfo {
+  readonly version: number;
+  readonly last_seq: number;
+  readonly message_count: number;
+}
+
+/** Position of a scan in one log. */
+export interface LogScan {
+  readonly id: string;
+  readonly freshness: Freshness;
+  readonly client: ClientName;
+  /** The newest seq that is not searched yet; 0 at the end. */
+  toSeq: number;
+  /** Seqs of the next slice. */
+  span: number;
+  /** Keeps the newest slice in the replica's cache. */
+  isCached?: boolean;
+}
+
+/** A scan from the newest message of `info`, a state of the context that is fresh enough. */
+export function scanOf(info: LogInfo, { freshness, ...start }: Omit<LogScan, 'toSeq'>): LogScan {
+  return {
+    ...start,
+    freshness: freshnessAfter(info, freshness),
+    toSeq: info.message_count === 0 ? 0 : info.last_seq,
+  };
+}
+
+/** For the reads that follow the one of `info`. It saves a barrier for each. */
+export function freshnessAfter({ version }: LogInfo, freshness: Freshness): Freshness {
+  return freshness === 'stale' ? freshness : { afterVersion: version };
+}
+
+export class Scanner {
+  readonly reads: ContextReads;
+  readonly timeoutMs: number;
+  /**
+   * Entered for each slice, so that a long scan does not delay a short one. A recall reads four
+   * contexts at a time, to overlap the waits for the archive.
+   */
+  readonly #queue = new FairQueue({
+    what: 'searches',
+    running: 8,
+    runningPerClient: 4,
+    waiting: 1024,
+    waitingPerClient: 256,
+  });
+  readonly #threads: SearchThreads;
+
+  constructor(reads: ContextReads, timeoutMs: number, threads = new SearchThreads(timeoutMs)) {
+    this.reads = reads;
+    this.#threads = threads;
+    this.timeoutMs = timeoutMs;
+  }
+
+  ask: SearchThreads['ask'] = (name, input, size) => this.#threads.ask(name, input, size);
+
+  /**
+   * The next slice: one message a line, oldest first. It is empty if the step has only found the
+   * right span. Throws what reads throw, and ApiError overloaded.
+   */
+  async step(scan: LogScan): Promise<Uint8Array> {
+    const { id, freshness, client, toSeq, isCached = false } = scan;
+    const fromSeq = Math.max(1, toSeq - scan.span + 1);
+    const query = {
+      fromSeq,
+      toSeq,
+      afterVersion: null,
+      lastSeq: null,
+      isCached,
+      withBranches: true,
+    };
+    const leave = await this.#queue.enterWithin(this.timeoutMs, client);
+    const read = this.reads.read(id, { verb: 'slice', query }, freshness, client);
+    const { lines, nextSeq } = decodeSlice((await read.finally(leave)).body);
+    if (nextSeq !== null) {
+      // Slices ascend, so a full one lacks the newest messages of its range.
+      scan.span = Math.min(nextSeq - fromSeq, Math.ceil((toSeq - fromSeq) / 2));
+      return new Uint8Array();
+    }
+    scan.toSeq = fromSeq - 1;
+    if (lines.length < SMALL_SLICE_BYTES) scan.span = Math.min(SPAN_MAX, scan.span * 2);
+    return lines;
+  }
+}
