@@ -18,6 +18,8 @@ export async function isUpToDate(owner: string, parts: UpToDateParts): Promise<b
   if (groups === null) return false;
   const found = await store.read(owner);
   if (found.owner !== owner || (found.cluster?.step ?? 0) < step) return false;
+  // A repair moves the position first, and repeats older erasures later.
+  if (found.groups.some(({ repair }) => repair !== null)) return false;
   return groups.every(({ group, acked }) => !precedes(found.groups[group] ?? NO_POSITION, acked));
 }
 
@@ -27,17 +29,20 @@ export function ackedHere({ groups, hosts, groupRows }: UpToDateParts['node']): 
     .map((group) => ({ group, acked: archiveState(groupRows(group)).acked }));
 }
 
-/** Waits for no more members than it needs. Null if no replica of some group answers. */
+/** Null if no replica of some group answers. */
 async function ackedInCluster({ node, cluster }: UpToDateParts): Promise<AckedGroup[] | null> {
-  const known = ackedHere(node);
-  const isComplete = () => new Set(known.map(({ group }) => group)).size === GROUP_COUNT;
-  if (isComplete()) return known;
-  const completed = Promise.withResolvers<void>();
+  const own = ackedHere(node);
+  if (own.length === GROUP_COUNT) return own;
+  const known = [...own];
+  const answersByGroup = () => [...Map.groupBy(known, ({ group }) => group).values()];
+  const majorities = Promise.withResolvers<void>();
   const answers = cluster.askAcked().map(async (answer) => {
     known.push(...(await answer));
-    if (isComplete()) completed.resolve();
+    // One replica may lag, and the third may be dead.
+    const withMajority = answersByGroup().filter(({ length }) => length >= 2);
+    if (withMajority.length === GROUP_COUNT) majorities.resolve();
   });
-  await Promise.race([completed.promise, Promise.all(answers)]);
+  await Promise.race([majorities.promise, Promise.all(answers)]);
   // A later answer may name a write that the database gets only after it is read.
-  return isComplete() ? [...known] : null;
+  return answersByGroup().length === GROUP_COUNT ? [...known] : null;
 }
