@@ -5,7 +5,7 @@ import type { LruCache } from '../base/lru-cache.ts';
 import type { CallParts, Upstream } from '../models/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
 import type { Call, ModelCall } from './call.ts';
-import type { Checkpoint } from './find/trail.ts';
+import type { Checkpoint } from './find/fingerprints.ts';
 import type { OmissionMemory } from './omit/memory.ts';
 import type { Sender } from './send/sender.ts';
 

@@ -16,7 +16,7 @@ import { attemptOf, type PlannedTurn, type Replay } from '../find/finding.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { refusedBytes } from '../plan/budgets.ts';
 import { withReturning } from '../plan/copies.ts';
-import type { WritePlan } from '../plan/named.ts';
+import type { WritePlan } from '../plan/log-changes.ts';
 import { settingsFor } from '../plan/settings.ts';
 
 /** Of a request whose program keeps the history. */

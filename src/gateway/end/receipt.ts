@@ -45,7 +45,7 @@ export interface Receipt {
   readonly leftOut?: { readonly texts: number; readonly files: number } | undefined;
   /** The contents that the next request for this model leaves out. */
   readonly omitted?: (SearchState & { readonly model: string }) | undefined;
-  /** A digest of the history up to here, while the log equals that of its program (find/trail.ts). */
+  /** A digest of the history up to here, while the log equals that of its program (find/fingerprints.ts). */
   readonly chain?: string | undefined;
   /** Messages of the answer. */
   readonly count: number;

@@ -6,7 +6,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { receiptOf } from '../end/receipt.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { itemsOf } from '../plan/history.ts';
-import { overlapAfter, type AnchoredRequest } from '../plan/in-app.ts';
+import { overlapAfter, type AnchoredRequest } from '../plan/rewind-or-fork.ts';
 import type { Found } from './finding.ts';
 
 /** Messages searched before an answer, for its question or the previous answer. */

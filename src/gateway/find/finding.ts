@@ -4,7 +4,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, Ending, OpenDraft, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
 import { keyOf, type Receipt } from '../end/receipt.ts';
-import type { LogEnd, WritePlan } from '../plan/named.ts';
+import type { LogEnd, WritePlan } from '../plan/log-changes.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
 /** The next one is asked for only if the one before could not be stored. */

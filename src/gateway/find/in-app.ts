@@ -19,16 +19,22 @@ import type { App, ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
 import { markAnswered, markStored } from '../plan/copied.ts';
-import { planAfter, planOpening, type AppPlan } from '../plan/in-app.ts';
-import { keyedAnswer, SEARCHED_MAX } from '../plan/named.ts';
+import { planAfter, planOpening, type AppPlan } from '../plan/rewind-or-fork.ts';
+import { keyedAnswer, SEARCHED_MAX } from '../plan/log-changes.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
-import { answerSameQuestion, ownerOf, questionOf, sourcesOf, twinsOf } from './evidence.ts';
-import type { Anchor, Candidate } from './evidence.ts';
+import {
+  answerSameQuestion,
+  ownerOf,
+  questionOf,
+  sourcesOf,
+  twinsOf,
+} from './match-conversation.ts';
+import type { Anchor, Candidate } from './match-conversation.ts';
 import { fork, joinFamily, NEAR_MESSAGES, rootOf } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
-import { besideMark, marksIn, Trail } from './trail.ts';
+import { besideMark, marksIn, Trail } from './fingerprints.ts';
 
 /** The conversations of one scope are in every eighth group, so that a search asks only those. */
 const GROUP_STRIDE = 8;

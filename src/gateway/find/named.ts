@@ -6,7 +6,7 @@ import type { ContextInfo } from '../../service/index.ts';
 import type { ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
-import { isSideRequest, planTurn, type TurnRequest } from '../plan/named.ts';
+import { isSideRequest, planTurn, type TurnRequest } from '../plan/log-changes.ts';
 import { fork } from './family.ts';
 import { isBusy, type Findings, type Found } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';

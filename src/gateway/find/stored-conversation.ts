@@ -15,7 +15,7 @@ import type {
   StoredMessage,
   WindowFormat,
 } from '../../service/index.ts';
-import { isSystem, PROMPT_MAX, promptOf, type LogEnd } from '../plan/named.ts';
+import { isSystem, PROMPT_MAX, promptOf, type LogEnd } from '../plan/log-changes.ts';
 import type { Answer, Window } from '../protocols/protocol.ts';
 import { receiptOf } from '../end/receipt.ts';
 

@@ -1,10 +1,10 @@
 /** Marks the messages of a request that another conversation has, so that statistics count them once. */
 import { COPY_MARK } from '../../contexts/index.ts';
 import type { MarkHit } from '../../service/index.ts';
-import { promptEdits, promptOf, type LogEnd } from './named.ts';
+import { promptEdits, promptOf, type LogEnd } from './log-changes.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
-import { overlapAfter, type AnchoredRequest } from './in-app.ts';
-import { besideMark, type Step } from '../find/trail.ts';
+import { overlapAfter, type AnchoredRequest } from './rewind-or-fork.ts';
+import { besideMark, type Step } from '../find/fingerprints.ts';
 
 /** Marks the history up to the newest answer that a model has given to exactly that history. */
 export function markAnswered(

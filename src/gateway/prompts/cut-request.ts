@@ -14,7 +14,7 @@ import { loneTaskMax, tasksAmong, TASKS_SHARE, tokensOf } from '../../contexts/i
 import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
-import { isSystem, promptOf } from '../plan/named.ts';
+import { isSystem, promptOf } from '../plan/log-changes.ts';
 
 /** Of the budget. It is below the window's quarter, because bytes only estimate tokens. */
 const OPENING_SHARE = 0.2;

@@ -9,7 +9,7 @@ import { SUMMARY_PREFIX } from '../../reads/index.ts';
 import { CHARS_PER_TOKEN, sizedName } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
 import { itemsOf } from '../plan/history.ts';
-import { isSystem, promptOf } from '../plan/named.ts';
+import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
 import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
 import type { Window } from '../protocols/protocol.ts';

@@ -7,7 +7,7 @@ import type { JsonObject } from '../../base/json.ts';
 import type { MessageList, RequestParts, WireMessage } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { itemsOf } from '../plan/history.ts';
-import { isSystem } from '../plan/named.ts';
+import { isSystem } from '../plan/log-changes.ts';
 import { withValidMarks } from './cache-marks.ts';
 import type { Window } from './protocol.ts';
 

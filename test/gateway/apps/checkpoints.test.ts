@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { lazyMap } from '../../../src/gateway/lazy-map.ts';
 import { LruCache } from '../../../src/base/lru-cache.ts';
-import { Trail, type Checkpoint } from '../../../src/gateway/find/trail.ts';
+import { Trail, type Checkpoint } from '../../../src/gateway/find/fingerprints.ts';
 import { messages as protocol } from '../../../src/gateway/protocols/messages.ts';
 import '../../support/seed.ts';
 import { madeRequest } from '../turns/made-request.ts';

@@ -1,8 +1,8 @@
 /** What a request changes after its anchor, which is `A1`. A word's first letter is its role; `c` is a call and `r` its result. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { planAfter } from '../../../src/gateway/plan/in-app.ts';
-import { promptOf } from '../../../src/gateway/plan/named.ts';
+import { planAfter } from '../../../src/gateway/plan/rewind-or-fork.ts';
+import { promptOf } from '../../../src/gateway/plan/log-changes.ts';
 import { messagesOf } from './words.ts';
 
 function planOf(stored: string, sent: string, mayWrite: boolean): string {

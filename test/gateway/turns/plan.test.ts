@@ -10,7 +10,7 @@ import {
   type Plan,
   type TurnRequest,
   type WritePlan,
-} from '../../../src/gateway/plan/named.ts';
+} from '../../../src/gateway/plan/log-changes.ts';
 import { responses } from '../../../src/gateway/protocols/responses.ts';
 import { withReceipt } from '../../../src/gateway/end/receipt.ts';
 import type { ItemMessage } from '../../../src/providers/index.ts';

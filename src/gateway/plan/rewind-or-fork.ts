@@ -9,7 +9,7 @@
 import type { StoredMessage } from '../../service/index.ts';
 import { copiesAmong } from './copies.ts';
 import { itemsOf, overlapFrom } from './history.ts';
-import { promptEdits, promptOf, type LogEnd, type Plan, type WritePlan } from './named.ts';
+import { promptEdits, promptOf, type LogEnd, type Plan, type WritePlan } from './log-changes.ts';
 import { echoPlaces } from '../end/receipt.ts';
 import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
 

@@ -1,8 +1,12 @@
 /** The marks of a history, and the conversation that they single out. A word's first letter is its role. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { answerSameQuestion, ownerOf, twinsOf } from '../../../src/gateway/find/evidence.ts';
-import { Trail, type Step } from '../../../src/gateway/find/trail.ts';
+import {
+  answerSameQuestion,
+  ownerOf,
+  twinsOf,
+} from '../../../src/gateway/find/match-conversation.ts';
+import { Trail, type Step } from '../../../src/gateway/find/fingerprints.ts';
 
 const said = (role: string, text: string) => ({ role, parts: [{ type: 'text', text }] });
 /** `A1*32` has 32 characters. */

@@ -2,8 +2,8 @@
 import type { ItemMessage } from '../../providers/index.ts';
 import type { MarkHit } from '../../service/index.ts';
 import { itemsOf } from '../plan/history.ts';
-import type { LogEnd } from '../plan/named.ts';
-import { besideMark, type Step } from './trail.ts';
+import type { LogEnd } from '../plan/log-changes.ts';
+import { besideMark, type Step } from './fingerprints.ts';
 
 /** Conversations with an equal history that one call tries. */
 const TWINS_MAX = 4;

@@ -13,7 +13,7 @@ import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import { namedId } from '../plan/item-references.ts';
-import { promptOf } from '../plan/named.ts';
+import { promptOf } from '../plan/log-changes.ts';
 
 const MARK_CHARS = 22;
 const CHAIN_CHARS = 8;
