@@ -14,15 +14,15 @@ export type Respond = (status: number, headers: OutgoingHttpHeaders) => ServerRe
 export interface Call {
   readonly api: ModelApi;
   readonly client: ClientName;
-  /** '': none. */
+  /** The caller's tenant; '' if there is none. */
   readonly tenant: string;
-  /** Of the application in its URL. */
+  /** The application that the URL names. */
   readonly appName?: string;
   /** That application's own model server, as of the call's arrival. */
   readonly endpoint?: Endpoint | undefined;
   /** Null for a GET. */
   readonly body: ModelBody | null;
-  /** Those of the request that the upstream gets. */
+  /** Headers of the request that the upstream gets. */
   readonly headers: Readonly<Record<string, string>>;
   /** Parameters of the request that the upstream gets, as they were written. */
   readonly query: readonly string[];
@@ -51,13 +51,18 @@ export interface Turn {
   readonly destination: Destination;
   /** The id of the response that the request goes on from. */
   readonly previous: string | null;
-  /** `new`: all its messages are. `whole`: it has the whole history. `any`: the log must tell. */
+  /**
+   * The messages that the request has. `new`: only new ones. `whole`: the whole history. `any`:
+   * either, as a comparison with the log shows.
+   */
   readonly mode: 'new' | 'whole' | 'any';
-  /** Its application, user and session, as metadata. Its conversation gets those that it lacks. */
+  /**
+   * The call's application, user and session, as metadata. Its context gets those that it lacks.
+   */
   readonly owner: Readonly<Record<string, string>>;
-  /** It may go on in a conversation of another user. */
+  /** The call may continue a conversation of another user. */
   readonly isShared: boolean;
-  /** By `Fastpaca-Task`; null without that header. */
+  /** Whether `Fastpaca-Task` declares a side request; null without that header. */
   readonly isAside: boolean | null;
   readonly settings: {
     readonly token_budget?: number;
@@ -68,7 +73,7 @@ export interface Turn {
   readonly apps?: Pick<Apps, 'of'>;
   /** When a request with its own history is cut: `never`, once the model has shown that it is too long, or also above the budget. */
   readonly cuts: 'never' | 'ifTooLong' | 'aboveBudget';
-  /** Its application has `if_store_fails: "answer"`. */
+  /** The call's application has `if_store_fails: "answer"`. */
   readonly answersUnstored: boolean;
   readonly isRetry: boolean;
   readonly idempotencyKey: string | null;
@@ -85,13 +90,13 @@ export type ModelCall = Call & Turn;
 
 /** The application of a call whose conversation is yet to be found. */
 export interface App {
-  /** Conversations of different scopes never meet. */
+  /** A request matches only conversations of its own scope. */
   readonly scope: string;
   /** The scope without the user. */
   readonly anonymousScope: string;
-  /** Whose Idempotency-Key the call has. */
+  /** The caller to whom the Idempotency-Key belongs. */
   readonly caller: string;
-  /** Of a new context. */
+  /** The metadata of a new context. */
   readonly metadata: Readonly<Record<string, string>>;
   /** The store may refuse the call for a limit, so the model must wait for it. */
   readonly isLimited: boolean;

@@ -55,7 +55,7 @@ export class Exchange {
     // The model would be paid for an answer that the program does not get.
     if (destination.app.isLimited) return false;
     if (!this.#storeWait.isBounded && this.#parts.mayRefuseWrites()) return false;
-    // It may have its answer already.
+    // The answer to a retry may be stored already.
     if (isRetry) return false;
     if (cuts !== 'ifTooLong') return cuts === 'never';
     if (this.#parts.omissions.hasScope(destination.app.scope)) return false;

@@ -29,10 +29,10 @@ const TOTAL_FACTOR = 6;
 const LAST_WRITES_MS = 1500;
 const CHECKPOINTS_MAX = 4096;
 
-type OfUpstream = 'upstream' | 'sender' | 'pacer' | 'trails' | 'omissions';
+type OfUpstream = 'upstream' | 'sender' | 'pacer' | 'checkpoints' | 'omissions';
 
 export interface GatewayOptions extends Omit<GatewayParts, OfUpstream | 'later'> {
-  /** One for each API. That of OpenAI's serves Anthropic's too if it is alone. */
+  /** One upstream for each API. If OpenAI's is the only one, it serves Anthropic's API too. */
   readonly upstreams: readonly Upstream[];
   readonly appUpstreams?: AppUpstreams;
   readonly callsMax: number;
@@ -167,11 +167,11 @@ export class Gateway {
 }
 
 function partsAt(upstream: Upstream, options: Omit<GatewayParts, OfUpstream>): GatewayParts {
-  const trails: GatewayParts['trails'] = new LruCache(CHECKPOINTS_MAX, () => 1);
+  const checkpoints: GatewayParts['checkpoints'] = new LruCache(CHECKPOINTS_MAX, () => 1);
   return {
     ...options,
     upstream,
-    trails,
+    checkpoints,
     sender: new Sender(upstream),
     pacer: new Pacer(),
     omissions: new OmissionMemory(),

@@ -3,7 +3,7 @@
  * routes and no storage. Its folders are the steps of a call, which exchange.ts runs:
  *
  *   protocols/   read the request in its API
- *   find/        find its conversation, as its URL says
+ *   find/        find its conversation, by its name or by the request's history
  *   plan/        decide what it changes there
  *   begin/       store its question, with the first command
  *   prompts/     leave its messages as they came, cut them, or put a window in their place

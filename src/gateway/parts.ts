@@ -17,7 +17,7 @@ export interface GatewayParts extends CallParts {
   readonly sender: Sender;
   readonly pacer: Pacer;
   readonly omissions: OmissionMemory;
-  readonly trails: LruCache<Checkpoint>;
+  readonly checkpoints: LruCache<Checkpoint>;
   /** A disk is low, or a group may lack its quorum. */
   readonly mayRefuseWrites: () => boolean;
 }

@@ -31,7 +31,7 @@ export function findingsOf(running: RunningCall): Findings {
   return findNamed(running, destination.context);
 }
 
-/** `meter`: for a turn. Throws ApiError. */
+/** Carries out the first finding that can be stored. `meter` measures a turn. Throws ApiError. */
 export async function beginCall(
   running: RunningCall,
   findings: Findings,

@@ -19,7 +19,7 @@ import { withReturning } from '../plan/copies.ts';
 import type { WritePlan } from '../plan/log-changes.ts';
 import { settingsFor } from '../plan/settings.ts';
 
-/** Of a request whose program keeps the history. */
+/** The history of a request whose program keeps it, and sends it with each call. */
 export type OwnHistory = NonNullable<PlannedTurn['own']> &
   Pick<Receipt, 'tooLongAt' | 'held'> & { readonly count: number };
 
@@ -27,11 +27,11 @@ export type OwnHistory = NonNullable<PlannedTurn['own']> &
 export interface OpenTurn
   extends
     Pick<Begun, 'version' | 'countedTokens' | 'usedTokens'>,
-    Pick<PlannedTurn, 'kind' | 'conversation' | 'marksOf'> {
+    Pick<PlannedTurn, 'kind' | 'conversation' | 'fingerprintsOf'> {
   readonly open: OpenCall;
   /** The call has made its context. */
   readonly isCreated: boolean;
-  /** Members of its response that are ours. */
+  /** Members of the response that the gateway sets. */
   readonly members: JsonObject;
   readonly question: Ending['takeBack'];
   readonly budget: number;
@@ -48,7 +48,7 @@ export interface OpenTurn
   readonly own?: OwnHistory | undefined;
 }
 
-/** Null: the context has changed, and nothing is stored. Throws ApiError. */
+/** Stores the question. Null if the context has changed, and nothing is stored. Throws ApiError. */
 export async function beginTurn(
   { parts, call, abort }: RunningCall,
   planned: PlannedTurn,
@@ -115,14 +115,14 @@ export async function beginTurn(
       echo: ownPlaces(plan.echo, info),
     },
     key: turn.key,
-    previous: planned.previous && handedOn(planned.previous),
+    previous: planned.previous && carriedOver(planned.previous),
     recording,
     own: ownHistoryOf(call, planned, { isRequestWhole, recording }),
-    marksOf: planned.marksOf,
+    fingerprintsOf: planned.fingerprintsOf,
   };
 }
 
-function handedOn({ request, freshCount, omitted }: Receipt): OpenTurn['previous'] {
+function carriedOver({ request, freshCount, omitted }: Receipt): OpenTurn['previous'] {
   return { request, freshCount, omitted };
 }
 

@@ -7,7 +7,7 @@ import type { Answer, Protocol } from '../protocols/protocol.ts';
 import { withReceipt, type PromptFacts } from './receipt.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 
-/** They fit the default limit of a message in any script. */
+/** A text of this length fits the default size limit of a message, in any script. */
 const PLAIN_CHARS_MAX = 100_000;
 
 interface End {
@@ -40,7 +40,7 @@ function store(
   { outcome: { status }, report, facts }: End,
 ): Promise<void> {
   const isComplete = status === 'completed';
-  const { marks = [], chain } = (answer && turn.marksOf?.(answer.messages)) ?? {};
+  const { marks = [], chain } = (answer && turn.fingerprintsOf?.(answer.messages)) ?? {};
   const receipt = { ...turn.receipt, ...facts, isComplete };
   const messages = answer === null ? [] : withReceipt(answer, { ...receipt, chain });
   if (answer === null || messages.length === 0) {
@@ -56,7 +56,7 @@ function store(
   });
 }
 
-/** For an answer that is beyond the limits of messages. */
+/** Fallback for an answer that exceeds the limits of messages: the beginning of its text. */
 function textOnly({ messages, head: { id } }: Answer): Answer {
   const texts = messages.flatMap(({ parts }) =>
     parts.filter(({ type }) => /^(?:output_)?text$/.test(String(type))),

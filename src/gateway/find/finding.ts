@@ -1,4 +1,8 @@
-/** The results of the search for a call's conversation, and the steps that all URLs share in it. */
+/**
+ * Results of the search for a call's conversation. named.ts searches if the call names one, and
+ * in-app.ts if only its history can tell. Both yield findings, which begin/begin.ts carries out.
+ * A turn is a call whose question and answer are stored; its plan says how the log changes.
+ */
 import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, Ending, OpenDraft, StoredMessage } from '../../service/index.ts';
@@ -7,13 +11,13 @@ import { keyOf, type Receipt } from '../end/receipt.ts';
 import type { LogEnd, WritePlan } from '../plan/log-changes.ts';
 import type { StoredConversation } from './stored-conversation.ts';
 
-/** The next one is asked for only if the one before could not be stored. */
+/** Findings in order of preference. The search resumes only if one could not be stored. */
 export type Findings = AsyncGenerator<PlannedTurn | Aside | Replay, void, void>;
 
 /** A conversation as it was read. */
 export interface Found {
   readonly conversation: StoredConversation;
-  /** Null: it does not exist. */
+  /** Null if the context does not exist yet. */
   readonly info: ContextInfo | null;
   readonly log: LogEnd;
 }
@@ -21,50 +25,50 @@ export interface Found {
 export interface PlannedTurn extends Found {
   readonly kind: 'turn';
   readonly plan: WritePlan;
-  /** Of the request. */
+  /** All messages of the request. */
   readonly messages: readonly ItemMessage[];
-  /** An open draft that gives way. */
+  /** The draft of this call's first attempt, which the retry replaces. */
   readonly replaces?: OpenDraft | undefined;
-  /** The version when the request arrived, if it has waited since. */
+  /** The context's version when the request arrived. It may have waited since. */
   readonly arrivalVersion?: number;
-  /** Replaces the context's, or that which the request names for a new one. */
+  /** Metadata that replaces the context's, or the default of a new context. */
   readonly metadata?: JsonObject;
-  /** Of the answer that the request goes on from. */
+  /** The receipt of the answer that the request continues. */
   readonly previous?: Receipt | undefined;
-  /** Absent if the store keeps the history. */
+  /** Set if the model gets the request's own history, and not the context's window. */
   readonly own?: {
-    /** The log then has just the request's messages. */
+    /** After the plan, the log has exactly the request's messages. */
     readonly isExact: boolean;
-    /** The one whose window tells how much of the request fits. */
+    /** The conversation whose window tells how much of the request fits. */
     readonly conversation: StoredConversation;
   };
-  /** Absent unless later requests find the conversation by this answer. */
-  readonly marksOf?:
+  /** Computes the index keys of the model's answer. Absent if the call names its conversation. */
+  readonly fingerprintsOf?:
     | ((answer: readonly ItemMessage[]) => Pick<Ending, 'marks'> & Pick<Receipt, 'chain'>)
     | undefined;
-  /** The call can do without this conversation. */
+  /** The conversation was matched, not named. If it is gone, the search continues. */
   readonly isGuess?: boolean;
-  /** Of the settings, if they were read without a barrier. */
+  /** The revision of the settings, if they came from a stale read. The write checks it. */
   readonly ifRevision?: number;
 }
 
-/** A call that is billed in its conversation, and not stored. */
+/** A side request, such as for a title: billed to the conversation, but not stored in its log. */
 export interface Aside extends Pick<PlannedTurn, 'conversation' | 'info' | 'metadata' | 'isGuess'> {
   readonly kind: 'aside';
 }
 
-/** The request was answered already, and this message ends the answer. */
+/** A retry of a request that was answered already. `last` ends the stored answer. */
 export interface Replay extends Pick<Found, 'conversation'> {
   readonly kind: 'replay';
   readonly last: StoredMessage;
 }
 
-/** Names a call in its draft. Equal bodies with different keys are different calls. */
+/** Identifies a call in its draft. Equal bodies with different keys are different calls. */
 export function attemptOf(call: Turn): string {
   return call.body.digest + (keyOf(call) ?? '');
 }
 
-/** Whether another call is under way. A retry takes the place of its first attempt. */
+/** Whether another call is writing an answer. A retry's own first attempt does not count. */
 export function isBusy(drafts: readonly OpenDraft[], call: Turn): boolean {
   const isFirstAttempt = call.isRetry && drafts[0]?.metadata['request'] === attemptOf(call);
   return drafts.length > (isFirstAttempt ? 1 : 0);

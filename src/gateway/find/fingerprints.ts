@@ -1,11 +1,17 @@
 /**
- * The digests by which a request finds its conversation. Each answer leaves three marks, and a
- * later request that has this answer computes the same ones:
+ * Fingerprints: the hashes by which a request finds its conversation. The store, which calls them
+ * marks, indexes a conversation's first answer and its newest ones by them. A later request with
+ * such an answer computes the same. There are three, because programs change their histories:
  *
- *   exact   the system prompt and all messages up to the answer's end
- *   said    the answer alone, with as many answers before it as make it telling
- *   asked   all messages before the answer, for programs that rewrite or only name it;
- *           or the id of its last item, while these messages are too few to tell
+ *   fingerprint    hashes                                  still matches if the program
+ *   exact          the system prompt, the messages         changes nothing
+ *                  before the answer, and the answer
+ *   answerOnly     the answer                              drops or rewrites older messages
+ *   beforeAnswer   the messages before the answer,         rewrites the answer, or sends
+ *                  without the system prompt               only its id
+ *
+ * Messages are hashed by their keys (plan/history.ts), so their JSON layout does not matter.
+ * Fingerprints are stored: a change to what is hashed loses the existing conversations.
  */
 import { createHash, hash, type Hash } from 'node:crypto';
 import type { LruCache } from '../../base/lru-cache.ts';
@@ -15,33 +21,38 @@ import { itemsOf } from '../plan/history.ts';
 import { namedId } from '../plan/item-references.ts';
 import { promptOf } from '../plan/log-changes.ts';
 
-const MARK_CHARS = 22;
+const FINGERPRINT_CHARS = 22;
 const CHAIN_CHARS = 8;
-/** Shorter answers, such as "Done.", and shorter histories are equal in many conversations. */
-const TELLING = { answerChars: 32, historyChars: 64 };
-const SAID_ANSWERS_MAX = 4;
-/** A request is looked up by so many of its newest answers, and by its first. */
+/** Minimum lengths. Shorter texts, such as "Done.", are equal in many conversations. */
+const DISTINCTIVE = { answerChars: 32, historyChars: 64 };
+/** `answerOnly` joins a short answer with those before it, up to this many in all. */
+const JOINED_ANSWERS_MAX = 4;
+/** A request is looked up by this many of its newest answers, and by its first. */
 const NEWEST_MAX = 3;
-/** So many answers follow a checkpoint, because programs move the cache marks between them. */
+/** Answers after a checkpoint. Programs move `cache_control` among them, which changes bytes. */
 const UNSETTLED = 2;
 const ROLE = 'assistant: ';
 const ITEM = 'item: ';
 
-export interface Marks {
+export interface Fingerprints {
   readonly exact: string;
-  /** Null if they would not be telling. */
-  readonly said: string | null;
-  readonly asked: string | null;
-  /** After a prefill: as `said`, for the model's own words. */
-  readonly rest?: string | null;
-  /** The history is long enough for `exact` to tell whose it is. */
-  readonly isTelling: boolean;
-  /** As `exact`, without the system prompt. A receipt has it while the log equals the program's history. */
+  /** Null if the answer is too short, even when joined with earlier ones. */
+  readonly answerOnly: string | null;
+  /** Hashes the id of the answer's last item if the history is short; null without an id. */
+  readonly beforeAnswer: string | null;
+  /** `answerOnly` of the model's own words, if the request supplied the answer's beginning. */
+  readonly afterPrefill?: string | null;
+  /** The history is long enough that an `exact` match is unlikely to be a coincidence. */
+  readonly isDistinctive: boolean;
+  /**
+   * Hash of the history and the answer, without the system prompt. It is not indexed: the answer's
+   * receipt keeps it for as long as the log equals the program's history.
+   */
   readonly chain: string;
 }
 
-/** An answer in a request. */
-export interface Step extends Marks {
+/** An earlier answer in the request's history: consecutive messages of the assistant. */
+export interface SentAnswer extends Fingerprints {
   /** Index of the message after it. */
   readonly end: number;
 }
@@ -53,98 +64,111 @@ interface Run {
   end: number;
 }
 
-interface Said {
+interface AnswerDigest {
   readonly digest: string;
   readonly chars: number;
 }
 
-/** A trail just before an answer. A request with the same bytes up to there reads only the rest. */
+/**
+ * Cached state of a hasher just before an answer. A large request that has the same bytes up to
+ * there resumes from it, and parses only its later messages.
+ */
 export interface Checkpoint {
-  readonly steps: readonly Step[];
+  readonly answers: readonly SentAnswer[];
   readonly history: Hash;
   readonly chars: number;
-  readonly said: Said[];
+  readonly recent: AnswerDigest[];
 }
 
-interface Earlier {
+interface CheckpointLookup {
   readonly cache: LruCache<Checkpoint>;
   readonly api: string;
-  /** See ModelRequest. */
+  /** Digests of the request's bytes before each of its last messages, newest first. */
   readonly prefixes: readonly string[];
 }
 
-export class Trail {
-  /** Newest first. */
-  readonly steps: Step[] = [];
+/** Computes the fingerprints of the answers in a request, and then those of the model's reply. */
+export class HistoryHasher {
+  /** The answers to look up, newest first. */
+  readonly answers: SentAnswer[] = [];
   readonly #scope: string;
   readonly #prompt: string;
   #history = createHash('sha256');
   #chars = 0;
   /** The newest answers, oldest first. */
-  #said: Said[] = [];
-  /** The answer's first words, if they end the request, and the trail before them. */
-  readonly #prefill?: { readonly parts: ItemMessage['parts']; readonly before: Trail };
+  #recent: AnswerDigest[] = [];
+  /** A prefill is a request's last message if it begins the answer. `before` hashes all others. */
+  readonly #prefill?: { readonly parts: ItemMessage['parts']; readonly before: HistoryHasher };
 
-  /** `scope`: marks of different scopes never meet. */
-  constructor(scope: string, messages: readonly ItemMessage[], earlier?: Earlier) {
+  /** `scope` is part of every fingerprint, so requests never match across scopes. */
+  constructor(scope: string, messages: readonly ItemMessage[], lookup?: CheckpointLookup) {
     const prompt = promptOf(messages);
     this.#scope = scope;
     this.#prompt = hash('sha256', JSON.stringify(itemsOf(prompt).map(({ key }) => key)));
-    const unread = earlier && this.#resume(earlier);
+    const unread = lookup && this.#resume(lookup);
     const runs = runsOf(messages, unread ? messages.length - unread : prompt.length);
-    const answers = runs.filter(({ isAnswer }) => isAnswer);
-    // The steps of the checkpoint need the answers before them.
-    const recent = answers.slice(1 - UNSETTLED - NEWEST_MAX - SAID_ANSWERS_MAX);
-    const settled = runs[runs.findIndex((run) => run === answers.at(-UNSETTLED)) - 1];
+    const answerRuns = runs.filter(({ isAnswer }) => isAnswer);
+    // Older answers get no fingerprints, unless the checkpoint or `answerOnly` may need them.
+    const recentRuns = answerRuns.slice(1 - UNSETTLED - NEWEST_MAX - JOINED_ANSWERS_MAX);
+    const settled = runs[runs.findIndex((run) => run === answerRuns.at(-UNSETTLED)) - 1];
     for (const run of runs) {
-      if (run === answers[0] || recent.includes(run)) this.#addStep(run);
+      if (run === answerRuns[0] || recentRuns.includes(run)) this.#addSentAnswer(run);
       else this.#add(run.keys);
-      if (earlier && run === settled) this.#keep(earlier, messages.length - run.end);
+      if (lookup && run === settled) this.#saveCheckpoint(lookup, messages.length - run.end);
     }
-    const [newest] = this.steps;
+    const [newest] = this.answers;
     if (newest?.end !== messages.length || runs.at(-1)?.keys.length !== 1) return;
-    // A prefill is no rewritten answer.
-    this.steps[0] = { ...newest, asked: null };
-    const before = new Trail(scope, messages.slice(0, -1));
+    // A prefill must not match a stored answer to the same history, as a rewritten one would.
+    this.answers[0] = { ...newest, beforeAnswer: null };
+    const before = new HistoryHasher(scope, messages.slice(0, -1));
     this.#prefill = { parts: messages.at(-1)?.parts ?? [], before };
   }
 
-  /** The marks of the answer to the whole request. Call it once. */
-  answeredBy(messages: readonly ItemMessage[]): Marks {
+  /** The fingerprints of the model's answer to this request. It advances the hash: call it once. */
+  answeredBy(messages: readonly ItemMessage[]): Fingerprints {
     const id = messages.at(-1)?.id;
     const keys = runsOf(messages, 0).flatMap((run) => run.keys);
     const own = this.#addAnswer(keys, id === undefined ? undefined : `${ITEM}${id}`);
     const [first] = messages;
     if (this.#prefill === undefined || first === undefined) return own;
     const joined = messages.with(0, { ...first, parts: [...this.#prefill.parts, ...first.parts] });
-    return { ...this.#prefill.before.answeredBy(joined), rest: own.said, chain: own.chain };
+    return {
+      ...this.#prefill.before.answeredBy(joined),
+      afterPrefill: own.answerOnly,
+      chain: own.chain,
+    };
   }
 
-  /** Goes on from the newest checkpoint, and returns the number of messages after it. */
-  #resume({ cache, api, prefixes }: Earlier): number | undefined {
+  /** Resumes from the newest cached checkpoint, and returns the number of messages after it. */
+  #resume({ cache, api, prefixes }: CheckpointLookup): number | undefined {
     for (const [i, prefix] of prefixes.entries()) {
-      const start = cache.get(this.#mark(api, this.#prompt + prefix));
+      const start = cache.get(this.#fingerprint(api, this.#prompt + prefix));
       if (start === undefined) continue;
-      this.steps.push(...start.steps);
+      this.answers.push(...start.answers);
       this.#history = start.history.copy();
       this.#chars = start.chars;
-      this.#said = start.said;
+      this.#recent = start.recent;
       return i + 1;
     }
     return undefined;
   }
 
-  #keep({ cache, api, prefixes }: Earlier, unread: number): void {
+  #saveCheckpoint({ cache, api, prefixes }: CheckpointLookup, unread: number): void {
     const prefix = prefixes[unread - 1];
     if (prefix === undefined) return;
     const history = this.#history.copy();
-    const checkpoint = { steps: [...this.steps], history, chars: this.#chars, said: this.#said };
-    cache.keep(this.#mark(api, this.#prompt + prefix), checkpoint);
+    const checkpoint = {
+      answers: [...this.answers],
+      history,
+      chars: this.#chars,
+      recent: this.#recent,
+    };
+    cache.keep(this.#fingerprint(api, this.#prompt + prefix), checkpoint);
   }
 
-  #addStep({ keys, end }: Run): void {
-    const count = this.steps.unshift({ ...this.#addAnswer(keys), end });
-    if (count > NEWEST_MAX + 1) this.steps.splice(NEWEST_MAX, 1);
+  #addSentAnswer({ keys, end }: Run): void {
+    const count = this.answers.unshift({ ...this.#addAnswer(keys), end });
+    if (count > NEWEST_MAX + 1) this.answers.splice(NEWEST_MAX, 1);
   }
 
   #add(keys: readonly string[]): void {
@@ -154,61 +178,75 @@ export class Trail {
     }
   }
 
-  #addAnswer(keys: readonly string[], item = keys.findLast((key) => key.startsWith(ITEM))): Marks {
-    const asking = this.#isTelling ? this.#digest : item;
-    const asked = asking === undefined ? null : this.#mark('asked', asking);
+  #addAnswer(
+    keys: readonly string[],
+    item = keys.findLast((key) => key.startsWith(ITEM)),
+  ): Fingerprints {
+    const before = this.#isDistinctive ? this.#digest : item;
+    const beforeAnswer = before === undefined ? null : this.#fingerprint('asked', before);
     this.#add(keys);
     const chars = keys.reduce(
       (sum, key) => sum + key.length - (key.startsWith(ROLE) ? ROLE.length : 0),
       0,
     );
-    const said = { digest: hash('sha256', JSON.stringify(keys)), chars };
-    this.#said = [...this.#said.slice(1 - SAID_ANSWERS_MAX), said];
+    const newest = { digest: hash('sha256', JSON.stringify(keys)), chars };
+    this.#recent = [...this.#recent.slice(1 - JOINED_ANSWERS_MAX), newest];
     const digest = this.#digest;
     return {
-      exact: this.#mark('exact', this.#prompt + digest),
-      said: this.#saidMark(),
-      asked,
-      isTelling: this.#isTelling,
+      exact: this.#fingerprint('exact', this.#prompt + digest),
+      answerOnly: this.#answerOnlyFingerprint(),
+      beforeAnswer,
+      isDistinctive: this.#isDistinctive,
       chain: digest.slice(0, CHAIN_CHARS),
     };
   }
 
-  #saidMark(): string | null {
+  #answerOnlyFingerprint(): string | null {
     let digests = '';
     let chars = 0;
-    for (const said of this.#said.toReversed()) {
-      digests += said.digest;
-      chars += said.chars;
-      if (chars >= TELLING.answerChars) return this.#mark('said', digests);
+    for (const answer of this.#recent.toReversed()) {
+      digests += answer.digest;
+      chars += answer.chars;
+      if (chars >= DISTINCTIVE.answerChars) return this.#fingerprint('said', digests);
     }
     return null;
   }
 
-  get #isTelling(): boolean {
-    return this.#chars >= TELLING.historyChars;
+  get #isDistinctive(): boolean {
+    return this.#chars >= DISTINCTIVE.historyChars;
   }
 
   get #digest(): string {
     return this.#history.copy().digest('base64url');
   }
 
-  #mark(kind: string, digest: string): string {
-    return hash('sha256', `${kind} ${digest} ${this.#scope}`, 'base64url').slice(0, MARK_CHARS);
+  #fingerprint(kind: string, digest: string): string {
+    return hash('sha256', `${kind} ${digest} ${this.#scope}`, 'base64url').slice(
+      0,
+      FINGERPRINT_CHARS,
+    );
   }
 }
 
-/** The store keeps the first three. */
-export function marksIn({ exact, said, asked, rest = null }: Marks): string[] {
-  return [said, asked, rest, exact].filter((mark) => mark !== null);
+/** The fingerprints as keys of the index. The store keeps the first three of an answer. */
+export function indexKeysOf({
+  exact,
+  answerOnly,
+  beforeAnswer,
+  afterPrefill = null,
+}: Fingerprints): string[] {
+  return [answerOnly, beforeAnswer, afterPrefill, exact].filter((key) => key !== null);
 }
 
-/** The only mark of an exchange that is stored without its history. No request goes on there. */
-export function besideMark({ exact, said, asked, chain }: Marks): string {
-  return `+${asked ?? exact}${said ?? chain}`;
+/**
+ * The only index key of a detached exchange: one that is stored without its history (in-app.ts). It
+ * equals no fingerprint, so no request continues that conversation.
+ */
+export function detachedKeyOf({ exact, answerOnly, beforeAnswer, chain }: Fingerprints): string {
+  return `+${beforeAnswer ?? exact}${answerOnly ?? chain}`;
 }
 
-/** Reasoning has no keys, because programs drop it. */
+/** Groups messages into answers and the runs between them. Skips reasoning: programs drop it. */
 function runsOf(messages: readonly ItemMessage[], from: number): Run[] {
   const runs: Run[] = [];
   for (const [index, message] of messages.slice(from).entries()) {

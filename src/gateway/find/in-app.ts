@@ -1,10 +1,25 @@
 /**
- * Finds the conversation of a call at an application's URL, and plans. The call waits for no
- * other, and a wrong guess costs only a copy:
+ * Finds the conversation of a call at an application's URL. Such a request names none, but it
+ * repeats earlier answers, which the store has indexed (fingerprints.ts). The first rule that
+ * applies decides:
  *
- *   1. a conversation that ends with the request's history goes on
- *   2. else the one that its answers single out goes on, is rewound by one exchange, or is forked
- *   3. else it begins one, in the family that has its history
+ *   1. A conversation ends with exactly the request's history: append to it.
+ *   2. The request's answers point to a single conversation (match-conversation.ts): append to
+ *      it, rewind it by one exchange, or fork it (plan/rewind-or-fork.ts).
+ *   3. Otherwise store the whole request in a new conversation.
+ *
+ * Three requests of one chat, with questions Q and answers A of ordinary length:
+ *
+ *   request     lookup                      result                            log of C afterwards
+ *   Q1          no answer to look up        rule 3: create C                  Q1 A1
+ *   Q1 A1 Q2    A1 is in C, and ends it     rule 1: append                    Q1 A1 Q2 A2
+ *   Q1 A1 Q3    A1 is in C, before Q2 A2    rule 2: rewind to A1, append      Q1 A1 Q3 A3
+ *
+ * In the third, the user has edited Q2. Had two exchanges followed A1, C would stay as it is, and
+ * Q3 would go to a fork of it. The fork names C as its `root_context`: they are one family.
+ *
+ * The model gets the request's own history, so a missed match costs only a second copy of the
+ * messages. For the same reason, a call never waits for another one in its conversation.
  */
 import { hash, randomUUID } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
@@ -18,31 +33,35 @@ import type { MarkHit, StoredMessage } from '../../service/index.ts';
 import type { App, ModelCall } from '../call.ts';
 import { keyOf, receiptOf } from '../end/receipt.ts';
 import type { RunningCall } from '../parts.ts';
-import { markAnswered, markStored } from '../plan/copied.ts';
-import { planAfter, planOpening, type AppPlan } from '../plan/rewind-or-fork.ts';
-import { keyedAnswer, SEARCHED_MAX } from '../plan/log-changes.ts';
+import { markCopied } from '../plan/copies.ts';
+import { markStored, planAfter, planOpening, type AppPlan } from '../plan/rewind-or-fork.ts';
+import { SEARCHED_MAX } from '../plan/log-changes.ts';
+import { keyedAnswer } from '../plan/retries.ts';
 import type { SentMessage } from '../protocols/spelling.ts';
 import {
+  anchorAtQuestion,
   answerSameQuestion,
-  ownerOf,
-  questionOf,
-  sourcesOf,
-  twinsOf,
+  exactMatches,
+  longestHistoryMatches,
+  newestRecorded,
+  uniqueMatch,
+  type Anchor,
+  type Candidate,
 } from './match-conversation.ts';
-import type { Anchor, Candidate } from './match-conversation.ts';
 import { fork, joinFamily, NEAR_MESSAGES, rootOf } from './family.ts';
 import { isBusy } from './finding.ts';
 import type { Findings, Found, PlannedTurn, Replay } from './finding.ts';
 import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
-import { besideMark, marksIn, Trail } from './fingerprints.ts';
+import { detachedKeyOf, indexKeysOf, HistoryHasher } from './fingerprints.ts';
 
 /** The conversations of one scope are in every eighth group, so that a search asks only those. */
 const GROUP_STRIDE = 8;
-/** A request that meets another one in its conversation is copied whole up to so many messages. */
+/** Most messages of a request that are copied when its conversation is busy. */
 const COPIED_MAX = 32;
+/** Plans that a call makes for its match before it treats that conversation as busy. */
 const TRIES_MAX = 3;
 
-/** A conversation as it was read for one of its anchors. */
+/** A conversation as read around one anchor. `last` is the stored message at the anchor's seq. */
 interface Anchored extends Found {
   readonly anchor: Anchor;
   readonly last: StoredMessage;
@@ -53,9 +72,9 @@ export class AppSearch {
   readonly #call: ModelCall;
   readonly #app: App;
   readonly #messages: readonly SentMessage[];
-  readonly #trail: Trail;
+  readonly #hasher: HistoryHasher;
   readonly #firstGroup: number;
-  /** The stored answers of the request, once they were looked for. */
+  /** Index hits of all the request's fingerprints. Empty until the full lookup. */
   #hits: readonly MarkHit[] = [];
 
   /** Throws ApiError invalid_request. */
@@ -65,102 +84,123 @@ export class AppSearch {
     this.#app = app;
     this.#running = running;
     this.#messages = protocol.messagesOf(body);
-    const earlier = { cache: running.parts.trails, api: protocol.path, prefixes: body.prefixes };
-    this.#trail = new Trail(app.scope, this.#messages, earlier);
+    const lookup = {
+      cache: running.parts.checkpoints,
+      api: protocol.path,
+      prefixes: body.prefixes,
+    };
+    this.#hasher = new HistoryHasher(app.scope, this.#messages, lookup);
     this.#firstGroup = groupOf(app.scope) % GROUP_STRIDE;
   }
 
-  /** Throws ApiError. */
+  /** Yields plans in order of preference; the last is a new conversation. Throws ApiError. */
   async *find(): Findings {
     try {
-      yield* this.#call.isAside ? this.#findBilled() : this.#findStored();
+      yield* this.#call.isAside ? this.#findForAside() : this.#findForTurn();
     } catch (error) {
-      // The request has its history, so it can do without a conversation that only the archive has.
+      // A match is only in the archive, which cannot be read. A new conversation will do.
       nullIfUnreadable(error);
     }
-    if (!this.#call.isAside) return yield this.#openingInFamily();
-    const conversation = this.#conversation(this.#newContext('aside'));
+    if (!this.#call.isAside) return yield this.#newInFamily();
+    const conversation = this.#conversation(this.#newContextId('aside'));
     yield { kind: 'aside', conversation, info: null, metadata: this.#app.metadata };
   }
 
-  /** The conversation in whose bill a side request counts. */
-  async *#findBilled(): Findings {
-    const { steps } = this.#trail;
-    const owner = await this.#ownerAmong(await this.#find(steps.flatMap(marksIn), 'linearizable'));
-    const found = owner && (await this.#read(owner));
+  /** Finds the conversation to which a side request, such as for a title, is billed. */
+  async *#findForAside(): Findings {
+    const { answers } = this.#hasher;
+    const match = await this.#confirmedMatch(
+      await this.#lookUp(answers.flatMap(indexKeysOf), 'linearizable'),
+    );
+    const found = match && (await this.#read(match));
     if (found !== null) yield { kind: 'aside', ...found, isGuess: true };
   }
 
-  async *#findStored(): Findings {
-    const { steps } = this.#trail;
-    const [newest] = steps;
+  /** Rules 1 and 2. */
+  async *#findForTurn(): Findings {
+    const { answers } = this.#hasher;
+    const [newest] = answers;
     if (newest === undefined) return;
-    // Nearly all calls end here, without asking a leader.
-    const known = (await this.#find([newest.exact], 'stale')).filter(({ isLast }) => isLast);
-    // Without a quorum a barrier fails cleanly, whereas the fate of a command stays unknown.
-    const twins = this.#running.parts.mayRefuseWrites() ? [] : twinsOf(newest, known);
-    const local = (await this.#append(twins, 'stale').next().catch(nullIfRefused))?.value;
-    // Only the command of a turn checks all that was read.
+    // Fast path for nearly all calls: rule 1 from stale reads, without asking a leader.
+    const known = (await this.#lookUp([newest.exact], 'stale')).filter(({ isLast }) => isLast);
+    // It is skipped if writes may be refused. Without a quorum a linearizable read fails cleanly,
+    // whereas the outcome of a write stays unknown.
+    const matches = this.#running.parts.mayRefuseWrites() ? [] : exactMatches(newest, known);
+    const local = (await this.#appendTo(matches, 'stale').next().catch(nullIfRefused))?.value;
+    // Stale reads are safe only for a turn, whose write checks the version and the revision.
     if (local?.kind === 'turn' && local.info !== null)
       yield { ...local, ifRevision: local.info.config_revision };
-    yield* this.#append(twins);
+    // The replica may have been behind: try the same matches with linearizable reads.
+    yield* this.#appendTo(matches);
 
-    const marks = [...steps.flatMap(marksIn), ...steps.map(besideMark)];
-    const hits = await this.#find(marks, 'linearizable');
+    // Full lookup, by every fingerprint.
+    const keys = [...answers.flatMap(indexKeysOf), ...answers.map(detachedKeyOf)];
+    const hits = await this.#lookUp(keys, 'linearizable');
     this.#hits = hits;
-    const owner = await this.#ownerAmong(hits);
-    yield* this.#append(twinsOf(newest, hits).filter(({ context }) => context !== owner?.context));
-    if (owner !== null) yield* this.#goOn(owner);
+    const match = await this.#confirmedMatch(hits);
+    yield* this.#appendTo(
+      exactMatches(newest, hits).filter(({ context }) => context !== match?.context),
+    );
+    if (match !== null) yield* this.#continueIn(match);
     else if (hits.length === 0) await this.#claimAnonymous();
   }
 
-  /** The chat may have begun before its user signed in. Erasing that user must find the beginning. */
+  /**
+   * Gives the user's id to the anonymous conversation in which the chat began before the sign-in,
+   * so that erasing the user erases it too. It must be the only one with exactly this history, and
+   * end with it. The call itself still begins a new conversation.
+   */
   async #claimAnonymous(): Promise<void> {
     const { user_id, session_id } = this.#call.owner;
-    // A single answer may be a greeting that visitors share.
-    if (!user_id || (this.#trail.steps.length < 2 && !session_id)) return;
+    // Without a session, one answer is no proof: it may be a greeting that all visitors get.
+    if (!user_id || (this.#hasher.answers.length < 2 && !session_id)) return;
     const search = new AppSearch(this.#running, { ...this.#app, scope: this.#app.anonymousScope });
-    const marks = search.#trail.steps.slice(0, 1).map(({ exact }) => exact);
-    const [hit, other] = await search.#find(marks, 'linearizable');
+    const keys = search.#hasher.answers.slice(0, 1).map(({ exact }) => exact);
+    const [hit, other] = await search.#lookUp(keys, 'linearizable');
     if (!hit?.isLast || other !== undefined) return;
     if ((await this.#conversation(hit.context).info())?.metadata['user_id']) return;
     const claim = () => this.#running.parts.store.patchMetadata(hit.context, { user_id });
     await repeatIfUnknown(claim).catch(nullOn('context_purged', 'context_tombstoned'));
   }
 
-  /** An answer that speaks for a conversation alone, and is not borne out by it, does not count. */
-  async #ownerAmong(hits: readonly MarkHit[], tries = 2): Promise<Candidate | null> {
-    const owner = ownerOf(this.#trail.steps, hits);
-    if (owner === null || (await this.#isBorneOut(owner))) return owner;
-    const others = hits.filter(({ context }) => context !== owner.context);
-    return tries > 1 ? this.#ownerAmong(others, tries - 1) : null;
+  /** The unique match, if confirmed. Otherwise tries once more, without that conversation. */
+  async #confirmedMatch(hits: readonly MarkHit[], tries = 2): Promise<Candidate | null> {
+    const match = uniqueMatch(this.#hasher.answers, hits);
+    if (match === null || (await this.#isConfirmedByLog(match))) return match;
+    const others = hits.filter(({ context }) => context !== match.context);
+    return tries > 1 ? this.#confirmedMatch(others, tries - 1) : null;
   }
 
-  async #isBorneOut(owner: Candidate): Promise<boolean> {
-    if (owner.isSure) return true;
-    const found = await this.#read(owner, NEAR_MESSAGES);
+  /**
+   * A match by the text of one answer counts if the log has the same question before that answer.
+   * It also counts if the request has no other answer and the log ends with this one, because an
+   * append removes nothing.
+   */
+  async #isConfirmedByLog(match: Candidate): Promise<boolean> {
+    if (match.isConfirmed) return true;
+    const found = await this.#read(match, NEAR_MESSAGES);
     if (found === null) return false;
     const { log, anchor, last } = found;
     const stored = log.messages.filter(({ seq }) => seq <= anchor.seq);
-    const sent = this.#messages.slice(0, anchor.step.end);
+    const sent = this.#messages.slice(0, anchor.answer.end);
     if (answerSameQuestion(stored, sent)) return true;
-    const onlyAppends = this.#trail.steps.length === 1 && log.messages.at(-1) === last;
-    // Programs open their chats with a welcome that a model may have said too.
+    const onlyAppends = this.#hasher.answers.length === 1 && log.messages.at(-1) === last;
+    // But a program's fixed welcome may equal the model's first answer in an unrelated chat.
     const mayBeWelcome =
       !sent.some(({ role }) => role === 'user') && stored.filter(receiptOf).length === 1;
     return onlyAppends && !mayBeWelcome;
   }
 
-  #find(marks: readonly string[], consistency: Consistency) {
+  #lookUp(keys: readonly string[], consistency: Consistency) {
     const length = GROUP_COUNT / GROUP_STRIDE;
     const groups = Array.from({ length }, (_, i) => this.#firstGroup + i * GROUP_STRIDE);
-    return this.#running.parts.store.marks.find({ groups, marks }, consistency);
+    return this.#running.parts.store.marks.find({ groups, marks: keys }, consistency);
   }
 
-  /** Those of them that end with the request's newest answer. */
-  async *#append(twins: readonly Candidate[], how?: Consistency): Findings {
-    for (const twin of twins) {
-      const found = await this.#read(twin, 0, how);
+  /** Rule 1: yields an append for each match that ends with its anchor, or a replay for a retry. */
+  async *#appendTo(matches: readonly Candidate[], how?: Consistency): Findings {
+    for (const match of matches) {
+      const found = await this.#read(match, 0, how);
       if (found === null) continue;
       const earlier = this.#earlierAnswer(found);
       if (earlier !== null) return yield earlier;
@@ -170,29 +210,37 @@ export class AppSearch {
     }
   }
 
-  /** Ends if the conversation no longer has any of the anchors. */
-  async *#goOn(first: Candidate): Findings {
-    let owner = first;
+  /**
+   * Rule 2. Reads and plans again after a fork, and whenever a plan could not be stored. Ends
+   * without a plan if the conversation no longer has any of the anchors.
+   */
+  async *#continueIn(first: Candidate): Findings {
+    let match = first;
     for (let tries = 1; ; tries++) {
-      const found = await this.#read(owner);
+      const found = await this.#read(match);
       if (found === null) return;
       const earlier = this.#earlierAnswer(found);
       if (earlier !== null) return yield earlier;
-      // A request with a later answer of the conversation returns to a way that it has.
-      const isKnown = owner.anchors.some(({ seq }) => seq > found.anchor.seq);
-      const isOfChat = isKnown || 'session_id' in this.#call.owner;
+      // Unrelated chats may share a first answer, such as a cached greeting, so family.ts limits
+      // the branches from it. A request is exempt if it has a session, or an answer that the
+      // conversation had after the anchor.
+      const isKnownBranch = match.anchors.some(({ seq }) => seq > found.anchor.seq);
+      const isSameChat = isKnownBranch || 'session_id' in this.#call.owner;
       const request = this.#requestIn(found);
-      if (!isOfChat && !(await joinFamily(this.#running, found, request)))
-        return yield this.#opening(this.#messagesFor(null));
+      if (!isSameChat && !(await joinFamily(this.#running, found, request)))
+        return yield this.#newConversation(this.#messagesFor(null));
       const drafts = await found.conversation.openDrafts();
-      if (isBusy(drafts, this.#call) || tries > TRIES_MAX) return yield this.#openingBeside(found);
+      if (isBusy(drafts, this.#call) || tries > TRIES_MAX) return yield this.#newDetached(found);
       const plan = planAfter(found.log, request);
-      if (plan.kind === 'branch') owner = await this.#fork(found, plan.atSeq);
+      if (plan.kind === 'branch') match = await this.#fork(found, plan.atSeq);
       else yield { ...this.#turnIn(found, plan), replaces: drafts[0] };
     }
   }
 
-  /** Reads the log from the first anchor that is still current, and `before` messages more. */
+  /**
+   * Reads the log from the first anchor that has not been removed, and `before` older messages.
+   * Null if there is no such anchor within SEARCHED_MAX messages of the end.
+   */
   async #read({ context, anchors }: Candidate, before = 0, how?: Consistency) {
     const conversation = this.#conversation(context);
     const info = await conversation.info(how);
@@ -200,36 +248,41 @@ export class AppSearch {
     for (const hit of anchors) {
       const count = info.last_seq - hit.seq + 1;
       if (count < 1 || count > SEARCHED_MAX) continue;
-      const isBeside = this.#hits.some(({ mark }) => mark === besideMark(hit.step));
-      const log = await conversation.logEnd(count + (isBeside ? NEAR_MESSAGES : before));
-      const anchor = isBeside ? questionOf(hit, log, this.#messages) : hit;
+      const isDetached = this.#hits.some(({ mark }) => mark === detachedKeyOf(hit.answer));
+      const log = await conversation.logEnd(count + (isDetached ? NEAR_MESSAGES : before));
+      const anchor = isDetached ? anchorAtQuestion(hit, log, this.#messages) : hit;
       const last = log.messages.find(({ seq }) => seq === anchor?.seq);
       if (anchor && last) return { conversation, info, log, anchor, last };
     }
     return null;
   }
 
-  /** The request's messages, as this conversation would store them. Null: a new one. */
+  /**
+   * The request's messages to store in `context` (null: a new one). Those that another conversation
+   * has recorded are marked as copies.
+   */
   #messagesFor(context: string | null): readonly SentMessage[] {
     const elsewhere = this.#hits.filter((hit) => hit.context !== context);
-    return markAnswered(this.#messages, this.#trail.steps, elsewhere);
+    const recorded = newestRecorded(this.#hasher.answers, elsewhere);
+    return recorded ? markCopied(this.#messages, 0, recorded.end) : this.#messages;
   }
 
-  #requestIn({ conversation, anchor: { seq, step } }: Anchored) {
+  #requestIn({ conversation, anchor: { seq, answer } }: Anchored) {
     const mayWrite = this.#call.rights.includes('write');
-    return { messages: this.#messagesFor(conversation.context), seq, end: step.end, mayWrite };
+    return { messages: this.#messagesFor(conversation.context), seq, end: answer.end, mayWrite };
   }
 
+  /** The complete answer to an earlier attempt with the same Idempotency-Key, if there is one. */
   #earlierAnswer({ conversation, log }: Found): Replay | null {
     const key = keyOf(this.#call);
-    const last = key && keyedAnswer(log, key, this.#call.body.digest);
+    const last = key && keyedAnswer(log.messages, key, this.#call.body.digest);
     return last && receiptOf(last)?.isComplete ? { kind: 'replay', conversation, last } : null;
   }
 
   #turnIn(found: Anchored, plan: AppPlan): PlannedTurn {
     const { conversation, anchor, last } = found;
     const previous = receiptOf(last);
-    const hasHistory = previous?.chain === anchor.step.chain;
+    const hasHistory = previous?.chain === anchor.answer.chain;
     return {
       kind: 'turn',
       ...found,
@@ -237,62 +290,64 @@ export class AppSearch {
       messages: this.#messages,
       previous,
       own: { isExact: hasHistory && plan.hasPrompt, conversation },
-      marksOf: marking(this.#trail, hasHistory),
+      fingerprintsOf: fingerprinting(this.#hasher, hasHistory),
       isGuess: true,
     };
   }
 
-  /** A fork leaves out removed messages, so the anchor may have another seq there. */
+  /** Forks, and finds the anchor in the fork. Its seq may differ: forks omit removed messages. */
   async #fork(found: Anchored, atSeq: number) {
     const { conversation, anchor, last } = found;
-    const id = this.#newContext(`fork of ${conversation.context}`);
+    const id = this.#newContextId(`fork of ${conversation.context}`);
     await fork(this.#running, found, { id, atSeq });
     // The first attempt of this call may have added its answer.
-    const count = this.#messages.length - anchor.step.end + NEAR_MESSAGES;
+    const count = this.#messages.length - anchor.answer.end + NEAR_MESSAGES;
     const copy = (await this.#conversation(id).logEnd(count)).messages.findLast(
       (each) =>
         each.inserted_at === last.inserted_at &&
         isDeepStrictEqual(receiptOf(each), receiptOf(last)),
     );
-    return { context: id, anchors: copy ? [{ ...anchor, seq: copy.seq }] : [], isSure: true };
+    return { context: id, anchors: copy ? [{ ...anchor, seq: copy.seq }] : [], isConfirmed: true };
   }
 
   /**
-   * Another call is under way in the conversation. A copy of a long history for each such call would
-   * grow with the square, so only its own exchange is stored. The next request brings that back.
+   * Stores the turn in a new conversation of the family, because the matched one is busy. A short request
+   * is copied whole. Copies of a long one would grow quadratically, so only its new exchange is
+   * stored, detached from the history. The chat's next request repeats that exchange, and so adds
+   * it to the original conversation.
    */
-  #openingBeside(found: Anchored) {
+  #newDetached(found: Anchored) {
     const { conversation, log, last } = found;
     const messages = markStored(log, this.#requestIn(found));
     const metadata = { ...this.#app.metadata, root_context: rootOf(found) };
-    if (messages.length <= COPIED_MAX) return this.#opening(messages, { metadata });
-    const newest = this.#trail.steps.find(({ end }) => end < messages.length);
-    return this.#opening(messages.slice(newest?.end), {
+    if (messages.length <= COPIED_MAX) return this.#newConversation(messages, { metadata });
+    const newest = this.#hasher.answers.find(({ end }) => end < messages.length);
+    return this.#newConversation(messages.slice(newest?.end), {
       metadata: { ...metadata, continues: plainId(conversation.context) },
       previous: receiptOf(last),
       own: { isExact: false, conversation },
-      marksOf: markingBeside(this.#trail),
+      fingerprintsOf: fingerprintingDetached(this.#hasher),
     });
   }
 
-  /** A history that several families have had joins none. */
-  async #openingInFamily() {
-    const reads = sourcesOf(this.#trail.steps, this.#hits).map(async (context) => {
+  /** Rule 3. The new conversation joins the family that has had its history, if only one has. */
+  async #newInFamily() {
+    const reads = longestHistoryMatches(this.#hasher.answers, this.#hits).map(async (context) => {
       const conversation = this.#conversation(context);
       return rootOf({ conversation, info: await conversation.info() });
     });
     const [root, other] = new Set(await Promise.all(reads));
     const metadata = { ...this.#app.metadata, root_context: other ? undefined : root };
-    return this.#opening(this.#messagesFor(null), { metadata });
+    return this.#newConversation(this.#messagesFor(null), { metadata });
   }
 
-  /** Stores the messages in a conversation of their own. */
-  async #opening(
+  /** Plans a new conversation for the messages. A retry reuses that of its first attempt. */
+  async #newConversation(
     messages: readonly SentMessage[],
     changes: Partial<PlannedTurn> = {},
   ): Promise<PlannedTurn | Replay> {
-    const conversation = this.#conversation(this.#newContext(''));
-    // Only a key names a context that may exist: that of the first attempt.
+    const conversation = this.#conversation(this.#newContextId(''));
+    // The context can exist already only if its id derives from an Idempotency-Key.
     const info = this.#call.idempotencyKey === null ? null : await conversation.info();
     const log = info === null ? EMPTY_LOG : await conversation.logEnd(1);
     const found = { conversation, info, log };
@@ -308,7 +363,7 @@ export class AppSearch {
       replaces: draft,
       metadata: this.#app.metadata,
       own: { isExact: true, conversation },
-      marksOf: marking(this.#trail, true),
+      fingerprintsOf: fingerprinting(this.#hasher, true),
       ...changes,
     };
   }
@@ -317,8 +372,8 @@ export class AppSearch {
     return new StoredConversation(this.#running.parts.store, context, this.#call.client);
   }
 
-  /** The same for each attempt of a call with a key. */
-  #newContext(purpose: string): string {
+  /** An id in one of the scope's groups. All attempts with one Idempotency-Key get the same. */
+  #newContextId(purpose: string): string {
     const app = this.#app;
     const key = this.#call.idempotencyKey;
     const seed = key === null ? randomUUID() : `${app.scope} ${app.caller} ${key} ${purpose}`;
@@ -331,14 +386,14 @@ export class AppSearch {
   }
 }
 
-/** Outside the class, so that a call that waits for its model keeps no message. */
-function marking(trail: Trail, hasHistory: boolean): PlannedTurn['marksOf'] {
+/** A closure made in the class would keep all messages in memory while the model answers. */
+function fingerprinting(hasher: HistoryHasher, hasHistory: boolean): PlannedTurn['fingerprintsOf'] {
   return (answer) => {
-    const marks = trail.answeredBy(answer);
-    return { marks: marksIn(marks), chain: hasHistory ? marks.chain : undefined };
+    const own = hasher.answeredBy(answer);
+    return { marks: indexKeysOf(own), chain: hasHistory ? own.chain : undefined };
   };
 }
 
-function markingBeside(trail: Trail): PlannedTurn['marksOf'] {
-  return (answer) => ({ marks: [besideMark(trail.answeredBy(answer))] });
+function fingerprintingDetached(hasher: HistoryHasher): PlannedTurn['fingerprintsOf'] {
+  return (answer) => ({ marks: [detachedKeyOf(hasher.answeredBy(answer))] });
 }

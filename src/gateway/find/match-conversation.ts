@@ -1,84 +1,126 @@
-/** Weighs the marks that a request has found. Where they do not single out a conversation, it begins one. */
+/**
+ * Rules that choose a conversation from the index hits of a request's fingerprints. They are pure:
+ * in-app.ts does the lookups. A hit names a fingerprint (`mark`), a context, and the seq of the
+ * stored answer.
+ */
 import type { ItemMessage } from '../../providers/index.ts';
 import type { MarkHit } from '../../service/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import type { LogEnd } from '../plan/log-changes.ts';
-import { besideMark, type Step } from './fingerprints.ts';
+import { detachedKeyOf, type SentAnswer } from './fingerprints.ts';
 
-/** Conversations with an equal history that one call tries. */
-const TWINS_MAX = 4;
+const EXACT_MATCHES_MAX = 4;
+/** A shorter question may occur inside another one by chance. */
 const WRAPPED_CHARS_MIN = 8;
 
-/** An answer of the request, and the last message of the stored answer that it may be. */
+/** A point where request and log line up: an answer of the request, and its last seq in the log. */
 export interface Anchor {
-  readonly step: Step;
+  readonly answer: SentAnswer;
   readonly seq: number;
 }
 
 export interface Candidate {
   readonly context: string;
-  /** The likeliest first. */
+  /** Ordered by the request's answers, newest first. */
   readonly anchors: readonly Anchor[];
-  /** False: only the words of one answer speak for it, and a program may have them from elsewhere. */
-  readonly isSure: boolean;
+  /**
+   * False if only the text of one answer matched. The program may have that text from elsewhere,
+   * such as a cache, so the stored log must confirm the match.
+   */
+  readonly isConfirmed: boolean;
 }
 
 /**
- * Conversations that have had exactly this history, those that still end with it first. The request
- * may go on in any that does: if that is another chat's, that chat finds this one's.
+ * Conversations that have had exactly the history up to this answer, first those that still end
+ * with it. The request may be appended to any that does, even another chat's: the two are equal, so
+ * the other chat will then continue in this one's.
  */
-export function twinsOf(step: Step, hits: readonly MarkHit[]): Candidate[] {
-  const equal = hits.filter(({ mark }) => mark === step.exact);
+export function exactMatches(answer: SentAnswer, hits: readonly MarkHit[]): Candidate[] {
+  const equal = hits.filter(({ mark }) => mark === answer.exact);
   return equal
     .toSorted((a, b) => Number(b.isLast) - Number(a.isLast))
-    .slice(0, TWINS_MAX)
-    .map(({ context, seq }) => ({ context, anchors: [{ step, seq }], isSure: true }));
+    .slice(0, EXACT_MATCHES_MAX)
+    .map(({ context, seq }) => ({ context, anchors: [{ answer, seq }], isConfirmed: true }));
 }
 
-/** The one conversation that the request is of. Only that may be rewound or forked for it. */
-export function ownerOf(steps: readonly Step[], hits: readonly MarkHit[]): Candidate | null {
-  const found = steps.map((step) =>
-    firstHits([step.isTelling ? step.exact : null, step.said, step.asked], hits)
+/**
+ * The single conversation that the request's answers point to; null if none or several do. Only
+ * this one may be rewound or forked for the request.
+ *
+ * Each answer counts with the first of `exact` (if distinctive), `answerOnly` and `beforeAnswer`
+ * that has hits. The newest answer with hits gives the candidates. Each older answer narrows them
+ * down, and is ignored if it would leave none.
+ */
+export function uniqueMatch(
+  answers: readonly SentAnswer[],
+  hits: readonly MarkHit[],
+): Candidate | null {
+  const hitsByAnswer = answers.map((answer) =>
+    firstHits(
+      [answer.isDistinctive ? answer.exact : null, answer.answerOnly, answer.beforeAnswer],
+      hits,
+    )
       .toSorted((a, b) => b.seq - a.seq)
-      .map((hit) => ({ ...hit, step })),
+      .map((hit) => ({ ...hit, answer })),
   );
   let contexts = new Set<string>();
-  for (const each of found) {
+  for (const each of hitsByAnswer) {
     const own = new Set(each.map(({ context }) => context));
     const common = contexts.size === 0 ? own : new Set([...own].filter((id) => contexts.has(id)));
     if (common.size > 0) contexts = common;
   }
   const [context, other] = contexts;
   if (context === undefined || other !== undefined) return null;
-  const anchors = found.flat().filter((hit) => hit.context === context);
-  const agreeing = new Set(anchors.map(({ step }) => step));
-  const hasHistory = anchors.some(({ mark, step }) => mark !== step.said);
-  return { context, anchors, isSure: hasHistory || agreeing.size > 1 };
+  const anchors = hitsByAnswer.flat().filter((hit) => hit.context === context);
+  const agreeing = new Set(anchors.map(({ answer }) => answer));
+  const hasHistory = anchors.some(({ mark, answer }) => mark !== answer.answerOnly);
+  return { context, anchors, isConfirmed: hasHistory || agreeing.size > 1 };
 }
 
-/** The conversations that have had the longest part of the request's history. */
-export function sourcesOf(steps: readonly Step[], hits: readonly MarkHit[]): string[] {
-  const telling = steps.filter(({ isTelling }) => isTelling);
-  const marks = telling.flatMap((step) => [step.exact, besideMark(step), step.asked]);
-  return firstHits(marks, hits).map(({ context }) => context);
+/** Conversations that have had the longest distinctive beginning of the request's history. */
+export function longestHistoryMatches(
+  answers: readonly SentAnswer[],
+  hits: readonly MarkHit[],
+): string[] {
+  const distinctive = answers.filter(({ isDistinctive }) => isDistinctive);
+  const keys = distinctive.flatMap((answer) => [
+    answer.exact,
+    detachedKeyOf(answer),
+    answer.beforeAnswer,
+  ]);
+  return firstHits(keys, hits).map(({ context }) => context);
+}
+
+/** The request's newest answer that the store has recorded with the same history. */
+export function newestRecorded(answers: readonly SentAnswer[], hits: readonly MarkHit[]) {
+  const keys = new Set(hits.map(({ mark }) => mark));
+  return answers.find((answer) => keys.has(answer.exact) || keys.has(detachedKeyOf(answer)));
 }
 
 /**
- * For a step whose own answer was stored beside the conversation: the anchor is another call's
- * answer, such as a guardrail's. Returns their common question, if the log still has it.
+ * Moves an anchor back to its question. This is needed if the request's answer was stored detached:
+ * the log then has the answer of a concurrent call in its place, such as a guardrail's. Undefined
+ * if the log lacks that question.
  */
-export function questionOf({ step, seq }: Anchor, log: LogEnd, sent: readonly ItemMessage[]) {
+export function anchorAtQuestion(
+  { answer, seq }: Anchor,
+  log: LogEnd,
+  sent: readonly ItemMessage[],
+) {
   const stored = upToQuestion(log.messages.filter((message) => message.seq < seq));
-  const asked = upToQuestion(sent.slice(0, step.end));
+  const asked = upToQuestion(sent.slice(0, answer.end));
   if (!answerSameQuestion(stored, asked)) return undefined;
-  return { step: { ...step, end: asked.length }, seq: stored.at(-1)?.seq ?? 0 };
+  return { answer: { ...answer, end: asked.length }, seq: stored.at(-1)?.seq ?? 0 };
 }
 
 function upToQuestion<T extends ItemMessage>(messages: readonly T[]): T[] {
   return messages.slice(0, messages.findLastIndex(({ role }) => role !== 'assistant') + 1);
 }
 
-/** Whether both histories end with an answer to the same question. A program may wrap it, as in documents. */
+/**
+ * Whether both histories have the same last question. One may contain the other, because programs
+ * wrap a question, for example in retrieved documents.
+ */
 export function answerSameQuestion(a: readonly ItemMessage[], b: readonly ItemMessage[]): boolean {
   const [shorter = '', longer = ''] = [a, b]
     .map(lastQuestionOf)
@@ -94,8 +136,8 @@ function lastQuestionOf(messages: readonly ItemMessage[]): string {
   return key.replace(/^user: /, '');
 }
 
-/** The hits of the first mark that has any. */
-function firstHits(marks: readonly (string | null)[], hits: readonly MarkHit[]): MarkHit[] {
-  const first = marks.find((own) => hits.some(({ mark }) => mark === own));
+/** The hits of the first key that has any. */
+function firstHits(keys: readonly (string | null)[], hits: readonly MarkHit[]): MarkHit[] {
+  const first = keys.find((own) => hits.some(({ mark }) => mark === own));
   return hits.filter(({ mark }) => mark === first);
 }

@@ -1,4 +1,8 @@
-/** Reads the conversation that a call names, waits for the answer before it, and plans. */
+/**
+ * Plans a call whose context is known: by its URL, a header or a previous response, or as a new id.
+ * Turns of one conversation run one at a time, so it first waits for an answer that is being
+ * written. If a plan cannot be stored, it reads the log and plans again.
+ */
 import { ApiError } from '../../base/errors.ts';
 import { pause } from '../../base/pause.ts';
 import { contextNotFound } from '../../queries/index.ts';
@@ -13,7 +17,7 @@ import { EMPTY_LOG, StoredConversation } from './stored-conversation.ts';
 
 /** Messages that are read beyond the number of those in the request. */
 const SLACK = 16;
-/** A turn waits so long for the answer before it. */
+/** Longest wait of a turn for the answer before it. */
 const WAIT_MS_MAX = 60_000;
 const POLL_MS = 100;
 
@@ -76,7 +80,8 @@ export async function* findNamed(running: RunningCall, context: string): Finding
 /** Null if the context is still to be created. */
 async function readInfo(call: ModelCall, conversation: StoredConversation) {
   const info = await conversation.info();
-  const isMissing = info === null ? call.destination.kind === 'stored' : isOfAnother(info, call);
+  const isMissing =
+    info === null ? call.destination.kind === 'stored' : belongsToAnother(info, call);
   if (isMissing) throw contextNotFound(conversation.context);
   return info;
 }
@@ -99,7 +104,8 @@ async function waitForAnswer(
   }
 }
 
-function isOfAnother({ metadata }: ContextInfo, { owner, isShared }: ModelCall): boolean {
+/** Whether the context has another application or user than the call, and is not shared. */
+function belongsToAnother({ metadata }: ContextInfo, { owner, isShared }: ModelCall): boolean {
   const differs = (name: string) =>
     name in owner && !['', owner[name]].includes(String(metadata[name] ?? ''));
   return !isShared && (differs('app') || differs('user_id'));

@@ -10,11 +10,11 @@ import type { Receipt } from '../end/receipt.ts';
 type Request = Pick<ModelCall, 'protocol' | 'body'>;
 type TenantRequest = Request & Pick<ModelCall, 'tenant' | 'headers'>;
 
-/** The end of a turn's first attempts. */
+/** The outcome of a turn's earlier attempts. */
 export interface FitCause {
-  /** One was too long, by any bound. */
+  /** An attempt was refused as too long, by the model or by another limit. */
   readonly wasRefused?: boolean;
-  /** That bound was the model's. */
+  /** The limit was the model's own. */
   readonly isOfModel?: boolean;
 }
 
@@ -25,13 +25,13 @@ export const CHARS_PER_TOKEN = 4;
 const MODEL_CHARS_MAX = 256;
 /** A budget that differs by less than this share stays, so that instructions with a date change none. */
 const SLACK = 0.02;
-/** A provider that shortens the history itself gets so many budgets of it. */
+/** Factor on the budget if the provider shortens the history itself. */
 const EDITED_FACTOR = 4;
 const BUDGET_MAX = 100_000_000;
 /** The size of these models includes room for an answer, which their input may never use. */
 const KEEPS_ROOM = { models: /(?:^|\/)gpt-[5-9]/, fromSize: 400_000, tokens: 128_000 };
 
-/** `info` null: the context does not exist. */
+/** The size of the request's model, and the budget for it. `info` is null for a new context. */
 export async function fitOf(
   request: TenantRequest,
   info: ContextInfo | null,
@@ -90,7 +90,10 @@ function storedFit(info: ContextInfo | null): ModelFit | null {
   return { model, size: size ?? 0, learntAt: at === null ? 0 : Date.parse(at), budget };
 }
 
-/** `fixedTokens`: of the context. Once it has learnt them, its windows count the tools themselves. */
+/**
+ * The budget for a model of this size. Once a context has learnt its `fixedTokens`, its windows
+ * count the tools themselves.
+ */
 export function budgetWithin(
   size: number,
   { protocol, body }: Request,

@@ -1,4 +1,9 @@
-/** Finds the messages that a turn stores a second time, so that an erasure of one reaches both. */
+/**
+ * Messages that a turn stores a second time. Within a conversation, a copy is paired with its
+ * original, so that erasing one erases both. A copy from another conversation is marked, so that
+ * statistics count the message once.
+ */
+import { COPY_MARK } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
 import { itemsOf } from './history.ts';
@@ -8,7 +13,19 @@ type Copies = TurnWrite['copies'];
 /** A message to append. One that is made of a stored message has its seq, which appends ignore. */
 export type NewMessage = ItemMessage & Partial<Pick<StoredMessage, 'seq' | 'inserted_at'>>;
 
-/** Its files are links, which appends resolve. */
+/** Marks the messages from index `from` to before `end` as copies from another conversation. */
+export function markCopied<T extends ItemMessage>(
+  messages: readonly T[],
+  from: number,
+  end: number,
+): T[] {
+  return messages.map((message, index) => {
+    if (index < from || index >= end) return message;
+    return { ...message, metadata: { ...message.metadata, [COPY_MARK]: true } };
+  });
+}
+
+/** A stored message as one to append. Its files stay links, which the append resolves. */
 export function copyOf({ id, role, parts, metadata, seq, inserted_at }: StoredMessage): NewMessage {
   return {
     role,
@@ -38,8 +55,8 @@ interface Earlier {
 }
 
 /**
- * Adds the messages that return, as when a program goes back to an earlier branch. Words that the
- * log still has are left out: the removed message may be the original of that one.
+ * Adds pairs for removed messages that return, as when a program goes back to an earlier branch. A
+ * text that the log still has is not paired: the removed message may be that one's original.
  */
 export function withReturning(
   copies: Copies,

@@ -13,9 +13,10 @@ const WORK_FACTOR = 64;
 
 /** One text, call or result. */
 export interface Item {
+  /** The item's content in a normal form. Items with equal keys count as the same. */
   readonly key: string;
   readonly isAnswer: boolean;
-  /** Of a call or a result. */
+  /** The id that pairs a tool call with its result. */
   readonly callId: unknown;
   /** Index of its message. */
   readonly owner: number;
@@ -75,7 +76,7 @@ export interface Overlap {
  * Whether a request has only new messages, though the program has written some for the assistant:
  * it opens with the result of an open call, or it ends with the first words of the next answer.
  */
-export function goesOn(log: readonly Item[], sent: readonly Item[]): boolean {
+export function hasOnlyNew(log: readonly Item[], sent: readonly Item[]): boolean {
   const [first] = sent;
   if (first === undefined || first.isAnswer) return false;
   if (first.callId !== undefined)
@@ -84,7 +85,7 @@ export function goesOn(log: readonly Item[], sent: readonly Item[]): boolean {
   return isPrefilled && !log.some(({ key }) => key === first.key);
 }
 
-/** For a request that has only new messages. Those that end the log without an answer are a retry. */
+/** Overlap of a request with only new messages. Those that end the log unanswered are a retry. */
 export function overlapOfNew(log: readonly Item[], sent: readonly Item[]): Overlap {
   const answered = log.findLastIndex(({ isAnswer }) => isAnswer) + 1;
   let from = Math.max(answered, log.length - sent.length);
@@ -96,20 +97,21 @@ export function overlapOfNew(log: readonly Item[], sent: readonly Item[]): Overl
   return { kept: log.length, known: 0 };
 }
 
-/** For a request that begins at the item `from` of the log. All after their first difference goes. */
+/** Overlap of a request that begins at the log's item `from`. It ends at their first difference. */
 export function overlapFrom(log: readonly Item[], sent: readonly Item[], from: number): Overlap {
   return common(log, sent, { kept: from, known: 0 });
 }
 
 /**
- * For a request with an answer. Null if its history is not in the log as a whole: only a search of
- * the whole log then tells, by `overlapOfChanged`.
+ * Overlap of a request whose history, up to its newest answer, is an unbroken part of the log. Null
+ * if it is not: `overlapOfChanged` must then search the whole log.
  */
 export function overlapOfTail(log: readonly Item[], sent: readonly Item[]): Overlap | null {
   const { end, length, known } = bestMatch(log, sent);
   return length === known ? common(log, sent, { kept: end, known }) : null;
 }
 
+/** Overlap of a request whose program has edited or shortened its history. */
 export function overlapOfChanged(log: readonly Item[], sent: readonly Item[]): Overlap {
   const { end, length, known } = bestMatch(log, sent);
   const start = end - known;

@@ -7,7 +7,6 @@
  *   plan      rewind to 3, and append "Cancel it"
  */
 import { isDirective } from '../../messages/directives.ts';
-import { ApiError } from '../../base/errors.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import { invalid } from '../../base/validation.ts';
@@ -17,10 +16,11 @@ import type { Turn } from '../call.ts';
 import { copiesAmong, copyOf } from './copies.ts';
 import * as history from './history.ts';
 import { itemId, namedId } from './item-references.ts';
+import { earlierAnswer, type Attempt } from './retries.ts';
 import { echoPlaces, receiptOf, type RepeatedFields } from '../end/receipt.ts';
 import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
 
-/** A history that begins further back is not found. */
+/** Most messages at a log's end that are searched for a request's history. */
 export const SEARCHED_MAX = 50_000;
 export const PROMPT_MAX = 64;
 
@@ -28,31 +28,24 @@ export const PROMPT_MAX = 64;
 export interface LogEnd {
   /** The system messages that open the log. */
   readonly prompt: readonly StoredMessage[];
-  /** The newest of the others. */
+  /** The newest messages after the prompt. */
   readonly messages: readonly StoredMessage[];
-  /** They are all others. */
+  /** `messages` reaches back to the prompt. */
   readonly isWhole: boolean;
 }
 
-export interface TurnRequest {
+export interface TurnRequest extends Attempt {
   readonly messages: readonly SentMessage[];
   readonly mode: Turn['mode'];
   /** The last message of the response that the request goes on from. */
   readonly afterSeq: number | null;
-  /** If the log has gone on from there in another way, the request gets a fork. */
+  /** The request gets a fork if the log continues differently after `afterSeq`. */
   readonly mayBranch: boolean;
-  /** Digests of the request and of its Idempotency-Key. */
-  readonly digest: string;
-  readonly key: string | undefined;
-  /** It has a key, or says that it repeats an earlier request. */
-  readonly isRetry: boolean;
-  /** The log's last seq when the request arrived. */
-  readonly arrivalSeq: number;
 }
 
 export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messages' | 'copies'> {
   readonly kind: 'write';
-  /** So many of the last `messages` are taken back if the model refuses them. */
+  /** The number of last `messages` that are taken back if the model refuses them. */
   readonly questionCount: number;
   /** The tools and instructions that an earlier answer has stored. */
   readonly echo: RepeatedFields;
@@ -60,7 +53,7 @@ export interface WritePlan extends Pick<TurnWrite, 'edits' | 'rewindTo' | 'messa
   readonly needsWindow?: boolean;
   /** The request leaves out messages in the middle of the log. The model must not get them back. */
   readonly isOwnHistory?: boolean;
-  /** Messages of the request after its system prompt. Null unless it has all that the log then has. */
+  /** The request's messages after its prompt, counted. Null unless it has the whole new log. */
   readonly wholeCount: number | null;
 }
 
@@ -79,7 +72,7 @@ export type Plan =
 
 /** Throws ApiError: invalid_request, idempotency_conflict. */
 export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
-  const earlier = earlierAnswer(stored, request);
+  const earlier = earlierAnswer(stored.messages, request);
   if (earlier !== undefined && receiptOf(earlier)?.isComplete === true)
     return { kind: 'replay', last: earlier };
   const log = withoutBrokenAnswer(stored, earlier);
@@ -112,42 +105,19 @@ export function planTurn(stored: LogEnd, request: TurnRequest): Plan {
   };
 }
 
-/** The retry of an answer that broke off takes its place. `earlier`: the end of that answer. */
+/** Drops an incomplete answer that ends with `earlier`, so that its retry replaces it. */
 function withoutBrokenAnswer(log: LogEnd, earlier: StoredMessage | undefined): LogEnd {
   const isNewest = earlier !== undefined && earlier === log.messages.at(-1);
   const count = isNewest ? (receiptOf(earlier)?.count ?? 0) : 0;
   return count > 0 ? { ...log, messages: log.messages.slice(0, -count) } : log;
 }
 
-/** A program that always sends its history, and now sends none, asks for something else, such as a title. */
+/** Whether a program that always sends its history now sends none, as when it asks for a title. */
 export function isSideRequest(log: LogEnd, { messages, digest, isRetry }: TurnRequest): boolean {
   const sent = history.itemsOf(messages.filter((message) => !isSystem(message)));
   if (sent.some(({ isAnswer }) => isAnswer)) return false;
   if (isRetry && receiptOf(log.messages.at(-1))?.request === digest) return false;
   return history.itemsOf(log.messages).some(({ key }, i) => key !== sent[i]?.key);
-}
-
-/** The last message of the answer to another attempt. Without a key, only the newest answer can be that. */
-function earlierAnswer(log: LogEnd, request: TurnRequest): StoredMessage | undefined {
-  const { digest, key, isRetry, arrivalSeq } = request;
-  if (key !== undefined) return keyedAnswer(log, key, digest);
-  const newest = log.messages.at(-1);
-  const receipt = receiptOf(newest);
-  if (newest === undefined || receipt?.request !== digest) return undefined;
-  // A question was taken back since that answer, and the retry is that question's.
-  if (newest.seq < arrivalSeq) return undefined;
-  // A retry can overtake its first attempt, which then finds an answer that is newer than itself.
-  const wasOvertaken = receipt.isRetry === true && newest.seq > arrivalSeq;
-  return isRetry || wasOvertaken ? newest : undefined;
-}
-
-export function keyedAnswer({ messages }: LogEnd, key: string, digest: string) {
-  const keyed = messages.findLast((message) => receiptOf(message)?.key === key);
-  if (keyed === undefined || receiptOf(keyed)?.request === digest) return keyed;
-  throw new ApiError(
-    'idempotency_conflict',
-    'This Idempotency-Key was used with another request. Use a new key for each call.',
-  );
 }
 
 interface Resolved {
@@ -180,7 +150,7 @@ function withReferencesResolved(log: LogEnd, sent: readonly SentMessage[]): Reso
   return { sent: filled, isFilledIn };
 }
 
-/** Null unless the log has gone on from the previous response otherwise than the request does. */
+/** Plans a fork if log and request continue differently after the previous response. */
 function planBranch(log: LogEnd, sent: readonly ItemMessage[], request: TurnRequest): Plan | null {
   const { afterSeq, mayBranch } = request;
   if (afterSeq === null || !mayBranch) return null;
@@ -192,16 +162,16 @@ function planBranch(log: LogEnd, sent: readonly ItemMessage[], request: TurnRequ
 }
 
 interface Shared {
-  /** The log keeps so many of its `messages`. */
+  /** The number of the log's `messages` that stay. */
   readonly keptCount: number;
-  /** So many of the request's first messages are stored. */
+  /** The number of the request's first messages that are stored already. */
   readonly knownCount: number;
   /** The request has every message that the log keeps. */
   readonly hasAllKept: boolean;
   readonly hasGap: boolean;
 }
 
-/** Null if only a search of the whole log tells. */
+/** Compares log and request. Null if more of the log must be read first. */
 function sharedMessages(
   log: LogEnd,
   messages: readonly ItemMessage[],
@@ -222,7 +192,7 @@ function sharedMessages(
   return { keptCount: log.messages.length, knownCount: knownCount + repeated, hasAllKept, hasGap };
 }
 
-/** So many of the first messages of `sent` are among `stored`. */
+/** Counts the first messages of `sent` that are among `stored`. */
 function repeatedCount(stored: readonly ItemMessage[], sent: readonly ItemMessage[]): number {
   const nameOf = (message: ItemMessage) => itemId(message) ?? JSON.stringify(message.parts);
   const names = new Set(stored.map(nameOf));
@@ -248,13 +218,13 @@ function overlapOf(
   const tail = mode === 'whole' ? null : history.overlapOfTail(stored, sent);
   if (tail !== null && !isBack) return tail;
   if (!isSearched(log)) return null;
-  if (mode === 'any' && history.goesOn(stored, sent)) return { kept: stored.length, known: 0 };
+  if (mode === 'any' && history.hasOnlyNew(stored, sent)) return { kept: stored.length, known: 0 };
   if (mode === 'whole' || (isBack && history.opensLog(stored, sent)))
     return history.overlapFrom(stored, sent, 0);
   return tail ?? history.overlapOfChanged(stored, sent);
 }
 
-/** An answer that broke off may have been taken from the messages that were read. */
+/** Whether the log was read as far as a search goes, less an incomplete answer that was dropped. */
 function isSearched({ isWhole, messages }: LogEnd): boolean {
   return isWhole || messages.length >= SEARCHED_MAX - MESSAGES_MAX;
 }
@@ -266,7 +236,10 @@ interface Comparison extends Shared {
   readonly messages: readonly ItemMessage[];
 }
 
-/** The request's system prompt fits into the places of the stored one. Without one, the stored one holds. */
+/**
+ * Plans a turn whose system prompt has no more messages than the stored one, which is edited in
+ * place. A request without a prompt leaves it as it is.
+ */
 function withSamePlaces(comparison: Comparison): WritePlan {
   const { stored, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
   const added = messages.slice(knownCount);
@@ -301,7 +274,10 @@ export function promptEdits(
   });
 }
 
-/** The log only grows at its end. To put messages before its first, the plan stores all others again. */
+/**
+ * Plans a turn whose system prompt has more messages than the stored one. A log grows only at its
+ * end, so all other messages are stored again after the prompt.
+ */
 function withLongerPrompt(comparison: Comparison): WritePlan | ReadMore {
   const { stored, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
   if (!stored.isWhole && stored.messages.length <= MESSAGES_MAX)

@@ -1,19 +1,20 @@
 /**
  * Decides what a request at an application's URL changes in the conversation that has one of its
- * answers, the anchor. What the program did to the messages before that answer changes nothing:
+ * answers, the anchor. Only the system prompt and the messages after the anchor are compared. If
+ * the log has others there, one exchange is rewound; more, or no right to write, means a fork:
  *
  *   log       1 "Hi"   2 "Hello"   3 "A title?"   4 "Greetings"
  *   request              "Hello"     "Book it"
  *   plan      rewind to the anchor 2, and append "Book it"
  */
 import type { StoredMessage } from '../../service/index.ts';
-import { copiesAmong } from './copies.ts';
+import { copiesAmong, markCopied } from './copies.ts';
 import { itemsOf, overlapFrom } from './history.ts';
 import { promptEdits, promptOf, type LogEnd, type Plan, type WritePlan } from './log-changes.ts';
 import { echoPlaces } from '../end/receipt.ts';
 import { withSpelling, type SentMessage } from '../protocols/spelling.ts';
 
-/** More steps are work that a rewind should not hide. */
+/** Most answers in an exchange that is rewound. A longer tool loop is kept, by a fork. */
 const STEPS_MAX = 4;
 
 export interface AnchoredRequest {
@@ -24,18 +25,18 @@ export interface AnchoredRequest {
 }
 
 export interface AppPlan extends WritePlan {
-  /** The log then has the request's system prompt. */
+  /** After the plan, the log has the request's system prompt. */
   readonly hasPrompt: boolean;
 }
 
-/** For a conversation that has no messages. */
+/** Plans the first turn of a conversation: all messages are appended. */
 export function planOpening(messages: readonly SentMessage[]): AppPlan {
   const unchanged = { edits: [], rewindTo: null, copies: [], echo: {}, wholeCount: null };
   const added = { messages: messages.map(withSpelling), questionCount: messages.length };
   return { kind: 'write', ...unchanged, ...added, hasPrompt: true };
 }
 
-/** `log` has all messages from the anchor on. */
+/** Plans a turn after its anchor. `log` must have all messages from the anchor on. */
 export function planAfter(
   log: LogEnd,
   request: AnchoredRequest & { readonly mayWrite: boolean },
@@ -61,7 +62,17 @@ export function planAfter(
   };
 }
 
-/** The last message that log and request share, and those that only the one or the other has. */
+/** The request's messages, with those that this log already has marked as copies. */
+export function markStored(log: LogEnd, request: AnchoredRequest): readonly SentMessage[] {
+  const { messages } = request;
+  const prompt = promptOf(messages);
+  const hasPrompt =
+    prompt.length === log.prompt.length && promptEdits(log.prompt, prompt).length === 0;
+  const { added } = overlapAfter(log, request);
+  return markCopied(messages, hasPrompt ? 0 : prompt.length, messages.length - added.length);
+}
+
+/** Compares after the anchor: `removed` is only in the log, `added` only in the request. */
 export function overlapAfter(log: LogEnd, request: AnchoredRequest) {
   const later = log.messages.filter(({ seq }) => seq > request.seq);
   const sent = request.messages.slice(request.end);
@@ -76,7 +87,7 @@ export function overlapAfter(log: LogEnd, request: AnchoredRequest) {
   return { keptSeq, removed, added };
 }
 
-/** One question with its answer, which may take a few steps with tools. */
+/** Whether the messages are at most one question and its answer, which may use tools. */
 function isOneExchange(messages: readonly StoredMessage[]): boolean {
   const items = itemsOf(messages);
   const steps = items.filter(({ isAnswer }, i) => isAnswer && items[i - 1]?.isAnswer !== true);

@@ -1,4 +1,8 @@
-/** All that the gateway knows of a model API. No other file names a member, an event or a header of one. */
+/**
+ * The interface through which the steps of a call read and write a model API: its requests,
+ * responses, events and errors. It is not the only place that knows an API. Code that compares or
+ * cuts messages reads their parts, such as `item_reference`, and pass-on.ts reads `usage`.
+ */
 import type { JsonObject } from '../../base/json.ts';
 import type { MessageList, RequestParts } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
@@ -96,7 +100,7 @@ export interface Protocol extends Vendor {
   usageRequestOf(request: JsonObject): JsonObject;
   /** The messages and the members that a window replaces. */
   withWindow(request: RequestParts, window: Window): RequestParts;
-  /** The same for a request whose messages are not stored, and follow the window. Only an API with `previous` has it. */
+  /** As `withWindow`, but the messages are not stored, and follow the window. Needs `previous`. */
   afterWindow?(request: RequestParts, window: Window): RequestParts;
   /** Mends the messages that a cut has left of a request. Absent: they are valid as they are. */
   validCut?(choice: Choice, request: RequestParts): MessageList;

@@ -1,10 +1,10 @@
-/** A trail that goes on from an earlier request has the digests of one that reads all messages. */
+/** A hasher that resumes from a checkpoint has the fingerprints of one that reads all messages. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { lazyMap } from '../../../src/gateway/lazy-map.ts';
 import { LruCache } from '../../../src/base/lru-cache.ts';
-import { Trail, type Checkpoint } from '../../../src/gateway/find/fingerprints.ts';
+import { HistoryHasher, type Checkpoint } from '../../../src/gateway/find/fingerprints.ts';
 import { messages as protocol } from '../../../src/gateway/protocols/messages.ts';
 import '../../support/seed.ts';
 import { madeRequest } from '../turns/made-request.ts';
@@ -31,9 +31,9 @@ function check(
     read.add(i);
     return message;
   });
-  const resumed = new Trail(scope, watched, { cache, api: '', prefixes: body.prefixes });
-  const whole = new Trail(scope, messages);
-  assert.deepEqual(resumed.steps, whole.steps);
+  const resumed = new HistoryHasher(scope, watched, { cache, api: '', prefixes: body.prefixes });
+  const whole = new HistoryHasher(scope, messages);
+  assert.deepEqual(resumed.answers, whole.answers);
   assert.deepEqual(resumed.answeredBy(ANSWER), whole.answeredBy(ANSWER));
   return read.size;
 }

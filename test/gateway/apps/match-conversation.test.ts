@@ -1,12 +1,12 @@
-/** The marks of a history, and the conversation that they single out. A word's first letter is its role. */
+/** The fingerprints of a history, and the conversation that they single out. A word's first letter is its role. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   answerSameQuestion,
-  ownerOf,
-  twinsOf,
+  uniqueMatch,
+  exactMatches,
 } from '../../../src/gateway/find/match-conversation.ts';
-import { Trail, type Step } from '../../../src/gateway/find/fingerprints.ts';
+import { HistoryHasher, type SentAnswer } from '../../../src/gateway/find/fingerprints.ts';
 
 const said = (role: string, text: string) => ({ role, parts: [{ type: 'text', text }] });
 /** `A1*32` has 32 characters. */
@@ -18,50 +18,55 @@ function messagesOf(words: string) {
   });
 }
 const newestOf = (words: string, scope = '') =>
-  new Trail(scope, messagesOf(`${words} Q`)).steps[0] ?? assert.fail();
+  new HistoryHasher(scope, messagesOf(`${words} Q`)).answers[0] ?? assert.fail();
 
 // prettier-ignore
-const SHARED: [name: string, one: string, other: string, marks: string][] = [
-  ['equal histories', 'S Q1*60 A1*32', 'S Q1*60 A1*32 Q2', 'exact said asked chain'],
-  ['another system prompt', 'S1 Q1*60 A1*32', 'S2 Q1*60 A1*32', 'said asked chain'],
-  ['another question', 'Q1*60 A1*32', 'Q2*60 A1*32', 'said'],
-  ['an answer one character too short to tell', 'Q1 A1*31', 'Q2 A1*31', ''],
-  ['a rewritten answer', 'Q1*58 A1', 'Q1*58 A2', 'asked'],
-  ['a history one character too short to tell', 'Q1*57 A1', 'Q1*57 A2', ''],
-  ['four short answers', 'Q1 A0 Q A1*8 Q A2*8 Q A3*8 Q A4*8', 'Q2 A1*8 Q A2*8 Q A3*8 Q A4*8', 'said'],
+const SHARED: [name: string, one: string, other: string, fingerprints: string][] = [
+  ['equal histories', 'S Q1*60 A1*32', 'S Q1*60 A1*32 Q2', 'exact answerOnly beforeAnswer chain'],
+  ['another system prompt', 'S1 Q1*60 A1*32', 'S2 Q1*60 A1*32', 'answerOnly beforeAnswer chain'],
+  ['another question', 'Q1*60 A1*32', 'Q2*60 A1*32', 'answerOnly'],
+  ['an answer one character too short', 'Q1 A1*31', 'Q2 A1*31', ''],
+  ['a rewritten answer', 'Q1*58 A1', 'Q1*58 A2', 'beforeAnswer'],
+  ['a history one character too short', 'Q1*57 A1', 'Q1*57 A2', ''],
+  ['four short answers', 'Q1 A0 Q A1*8 Q A2*8 Q A3*8 Q A4*8', 'Q2 A1*8 Q A2*8 Q A3*8 Q A4*8', 'answerOnly'],
   ['five short answers', 'Q1 A0*7 Q A1*7 Q A2*7 Q A3*7 Q A4*7', 'Q2 A0*7 Q A1*7 Q A2*7 Q A3*7 Q A4*7', ''],
   ['a short answer after different ones', 'Q A1*32 Q A', 'Q A2*32 Q A', ''],
 ];
 
-for (const [name, one, other, marks] of SHARED) {
-  test(`the marks that are shared with ${name}`, () => {
+for (const [name, one, other, fingerprints] of SHARED) {
+  test(`the fingerprints that are shared with ${name}`, () => {
     const [a, b] = [newestOf(one), newestOf(other)];
-    const names = ['exact', 'said', 'asked', 'chain'] as const;
-    assert.equal(names.filter((mark) => a[mark] !== null && a[mark] === b[mark]).join(' '), marks);
+    const names = ['exact', 'answerOnly', 'beforeAnswer', 'chain'] as const;
+    assert.equal(
+      names.filter((mark) => a[mark] !== null && a[mark] === b[mark]).join(' '),
+      fingerprints,
+    );
   });
 }
 
-test('a request is looked up by its three newest answers and its first, with the marks that they left', () => {
+test('a request is looked up by its three newest answers and its first, with the fingerprints that they left', () => {
   const turns = Array.from({ length: 12 }, (_, i) => `Q${i} A${i}*8`);
   const messages = messagesOf(`S ${turns.join(' ')} Q`);
   const left = [25, 23, 21, 3].map((end) => ({
-    ...new Trail('', messages.slice(0, end - 1)).answeredBy(messages.slice(end - 1, end)),
+    ...new HistoryHasher('', messages.slice(0, end - 1)).answeredBy(messages.slice(end - 1, end)),
     end,
   }));
-  assert.deepEqual(new Trail('', messages).steps, left);
+  assert.deepEqual(new HistoryHasher('', messages).answers, left);
 });
 
-test('an answer of several messages is one step, which ends with the last', () => {
-  const marks = new Trail('', messagesOf('Q')).answeredBy(messagesOf('A1 A2*32'));
-  assert.deepEqual(new Trail('', messagesOf('Q A1 A2*32 Q')).steps, [{ ...marks, end: 3 }]);
-  assert.notEqual(newestOf('Q A1 A3*32').exact, marks.exact);
+test('an answer of several messages counts once, and ends with the last', () => {
+  const fingerprints = new HistoryHasher('', messagesOf('Q')).answeredBy(messagesOf('A1 A2*32'));
+  assert.deepEqual(new HistoryHasher('', messagesOf('Q A1 A2*32 Q')).answers, [
+    { ...fingerprints, end: 3 },
+  ]);
+  assert.notEqual(newestOf('Q A1 A3*32').exact, fingerprints.exact);
 });
 
-const stepOf = (n: number, isTelling = true): Step => ({
+const answerOf = (n: number, isDistinctive = true): SentAnswer => ({
   exact: `exact${n}`,
-  said: `said${n}`,
-  asked: `asked${n}`,
-  isTelling,
+  answerOnly: `said${n}`,
+  beforeAnswer: `asked${n}`,
+  isDistinctive,
   chain: '',
   end: n,
 });
@@ -73,7 +78,7 @@ const hitsOf = (words: string) =>
   });
 
 // prettier-ignore
-const OWNERS: [name: string, hits: string, owner: string | null][] = [
+const MATCHES: [name: string, hits: string, match: string | null][] = [
   ['a history', 'a:exact2:4', 'a at 4'],
   ['the words of one answer', 'a:said2:4', 'perhaps a at 4'],
   ['the same words twice, the newer first', 'a:said2:4 a:said2:8', 'perhaps a at 8,4'],
@@ -86,22 +91,25 @@ const OWNERS: [name: string, hits: string, owner: string | null][] = [
   ['an older history of another conversation', 'a:said2:4 b:exact1:2', 'perhaps a at 4'],
 ];
 
-for (const [name, hits, expected] of OWNERS) {
-  test(`the owner by ${name}`, () => {
-    const owner = ownerOf([stepOf(2), stepOf(1)], hitsOf(hits));
-    const seqs = owner?.anchors.map(({ seq }) => seq);
-    assert.equal(owner && `${owner.isSure ? '' : 'perhaps '}${owner.context} at ${seqs}`, expected);
+for (const [name, hits, expected] of MATCHES) {
+  test(`the match by ${name}`, () => {
+    const match = uniqueMatch([answerOf(2), answerOf(1)], hitsOf(hits));
+    const seqs = match?.anchors.map(({ seq }) => seq);
+    assert.equal(
+      match && `${match.isConfirmed ? '' : 'perhaps '}${match.context} at ${seqs}`,
+      expected,
+    );
   });
 }
 
-test('a short history has no owner', () => {
-  assert.equal(ownerOf([stepOf(1, false)], hitsOf('a:exact1:2')), null);
+test('a short history has no unique match', () => {
+  assert.equal(uniqueMatch([answerOf(1, false)], hitsOf('a:exact1:2')), null);
 });
 
 test('a call tries four equal histories, first those that end there', () => {
   const hits = hitsOf('x:said1:2! a:exact1:2 b:exact1:2 c:exact1:2 d:exact1:2 e:exact1:2!');
   assert.equal(
-    twinsOf(stepOf(1), hits)
+    exactMatches(answerOf(1), hits)
       .map(({ context }) => context)
       .join(''),
     'eabc',
