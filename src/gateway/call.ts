@@ -51,14 +51,9 @@ export interface Turn {
   readonly destination: Destination;
   /** The id of the response that the request goes on from. */
   readonly previous: string | null;
-  /**
-   * The messages that the request has. `new`: only new ones. `whole`: the whole history. `any`:
-   * either, as a comparison with the log shows.
-   */
+  /** Its messages: only `new` ones, the `whole` history, or `any`, which the log must decide. */
   readonly mode: 'new' | 'whole' | 'any';
-  /**
-   * The call's application, user and session, as metadata. Its context gets those that it lacks.
-   */
+  /** Application, user and session, as metadata. The context gets those that it lacks. */
   readonly owner: Readonly<Record<string, string>>;
   /** The call may continue a conversation of another user. */
   readonly isShared: boolean;

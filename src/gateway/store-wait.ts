@@ -3,13 +3,13 @@ import { within } from '../base/pause.ts';
 import { isStoreFailure } from '../models/index.ts';
 import type { RunningCall } from './parts.ts';
 
-/** All waits together. It outlasts most elections. */
+/** Limit of all waits of one call together. It outlasts most elections. */
 const WAIT_MS = 1500;
-/** The same while the node knows of a low disk or a missing quorum. */
+/** The limit while the node knows of a low disk or a missing quorum. */
 const TROUBLED_WAIT_MS = 500;
 
 export class StoreWait {
-  /** False: the call waits for the store, and fails with it. */
+  /** Whether waits time out. If not, the call waits for the store, and fails with it. */
   readonly isBounded: boolean;
   readonly #parts: RunningCall['parts'];
   #waitedMs = 0;

@@ -26,7 +26,7 @@ type AttemptedTurn = OpenTurn & { readonly attempts: Attempts; readonly omission
 
 interface Unstored {
   readonly kind: 'unstored';
-  /** For the program. Absent: it gets its answer. */
+  /** The error that the program gets in place of its answer, if any. */
   readonly error?: ApiError;
 }
 
@@ -34,7 +34,7 @@ interface Unstored {
 export type Start = AttemptedTurn | OpenAside | Unstored;
 
 export class StoredCall {
-  /** Of the answer. */
+  /** Headers that the gateway adds to the answer. */
   readonly headers: OutgoingHttpHeaders = {};
   readonly #running: RunningCall;
   /** Ends the call of the model. */
@@ -53,7 +53,7 @@ export class StoredCall {
     this.#storeWait = storeWait;
   }
 
-  /** Before the model is asked. Throws ApiError. */
+  /** Begins the call in the store before the model is asked. Throws ApiError. */
   async begin(): Promise<Start | Replay> {
     const beginning = this.#begin(findingsOf(this.#running));
     const start = (await this.#storeWait.wait(beginning)) ?? this.#giveUp();

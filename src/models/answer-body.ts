@@ -38,7 +38,7 @@ export async function decompressed({ headers, body }: RawAnswer): Promise<Answer
   const isRaw = decoders[0] === zlib.createInflate && first % 16 !== ZLIB_METHOD;
   if (isRaw) decoders[0] = zlib.createInflateRaw;
   const steps = decoders.flatMap((decoder) => [decoder(), bounded()]);
-  // Its reader gets the error from the last step.
+  // An error reaches the body's reader through the last step.
   pipeline([body, ...steps], () => undefined);
   return withReaders(steps.at(-1) ?? body);
 }

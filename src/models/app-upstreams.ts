@@ -45,7 +45,7 @@ export class AppUpstreams {
     );
   }
 
-  /** Those that the file names now, each with its applications. */
+  /** The upstreams that the file of applications names now, each with its applications. */
   async inUse(): Promise<Map<Upstream, string[]>> {
     const users = new Map<Upstream, string[]>();
     for (const name of [EVERY_APP, ...this.#apps.names()]) {

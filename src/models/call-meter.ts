@@ -13,16 +13,16 @@ export interface MeterParts {
 }
 
 export interface MeteredCall {
-  /** Begins the call's id. That is ours, because some servers repeat theirs. */
+  /** Prefix of the call's id. The store makes that id, because some servers repeat theirs. */
   readonly prefix: string;
-  /** As requested. */
+  /** The model as the request names it. */
   readonly model: string;
-  /** Its prompt is not the window of a context. */
+  /** The call's prompt is not the window of a context. */
   readonly isAside: boolean;
 }
 
 export interface CallOutcome extends Pick<CallResult, 'status' | 'isRefused' | 'error'> {
-  /** As much of the upstream's response as has come. It has the usage. */
+  /** The part of the upstream's response that has arrived, with its usage. */
   readonly response: JsonObject;
 }
 
@@ -90,7 +90,7 @@ export class CallMeter {
     return read(isAside ? fields : { ...fields, version: 0 }, isAside);
   }
 
-  /** `version`: of the window that was sent; null if it was none, or not whole. */
+  /** The call's record. `version` is the window's if a whole one was sent, else null. */
   async report({ response, ...outcome }: CallOutcome, version: number | null): Promise<Usage> {
     const { isAside } = this.#call;
     const { model, service_tier: tier, usage } = response;

@@ -11,7 +11,7 @@ const UNREADABLE = /^(?:Z_|ERR__|ZSTD_)/;
 const TOO_LARGE = 'UND_ERR_RES_EXCEEDED_MAX_SIZE';
 const PROXY_REFUSAL = /^Proxy (?:response|Authentication Required) \((\d{3})\)/;
 
-/** By the error's code. The first that matches applies. */
+/** Advice for a connection error, by its code. The first match applies. */
 const remediesFor = ({ url }: SettingNames): readonly (readonly [RegExp, string])[] => [
   [
     /SELF_SIGNED|^UNABLE_TO_(?:GET_ISSUER|VERIFY_LEAF)|^CERT_UNTRUSTED/,

@@ -9,11 +9,11 @@ export interface ContentRefusal {
   readonly kind: 'content';
   /** `file`: of any medium. `any`: a filter has objected to a text or a file. */
   readonly subject: Medium | 'file' | 'reasoning' | 'brokenCall' | 'any';
-  /** How many of them the server takes, if it says so. */
+  /** The most such contents that the server takes, if it says so. */
   readonly countMax: number | null;
   /** The index of the message that it names. A proxy may count otherwise than the request. */
   readonly index: number | null;
-  /** They may have a file's URL or id. */
+  /** The error's text, which may name a file's URL or id. */
   readonly words: string;
 }
 

@@ -6,15 +6,15 @@ import { ApiError } from '../base/errors.ts';
 import type { ChunkWrite } from '../service/index.ts';
 import { joinChunks } from './joined-chunks.ts';
 
-/** Between two writes, and so the text that a crash can lose. */
+/** Time between writes while nobody follows the draft. A crash can lose that much text. */
 const UNFOLLOWED_MS = 2000;
-/** Those writes fall on multiples of this on the wall clock, so that many drafts share one sync. */
+/** Heartbeats are aligned to this grid of the wall clock, so that many drafts share one sync. */
 const GRID_MS = 500;
 const FOLLOWED_MS = 100;
 const NO_LINES = Buffer.alloc(0);
 
 interface DraftWriterOptions {
-  /** Later chunks are left out. The answer is stored all the same. */
+  /** Limit of the draft. Chunks beyond it are dropped, but the answer is still stored. */
   readonly bytesMax: number;
   /** Resolves to whether somebody has asked for a stop. */
   readonly write: (chunks: ChunkWrite) => Promise<boolean>;
@@ -32,7 +32,7 @@ export class DraftWriter {
   /** Chunks that no write has had yet, and the offset of the first. */
   #chunks: string[] = [];
   #offset = 0;
-  /** A write whose fate is unknown. It must be repeated as it was. */
+  /** A write whose outcome is unknown. It must be repeated unchanged. */
   #unconfirmed: ChunkWrite | null = null;
 
   constructor(options: DraftWriterOptions) {

@@ -38,7 +38,7 @@ type Failure = Error & { readonly status: number };
 export class ModelList {
   readonly #upstream: ListServer;
   readonly #now: () => number;
-  /** They outlast a failure. */
+  /** The last list that was read. A failed read leaves it in place. */
   #models: readonly ListedModel[] = [];
   #failure: Failure | null = null;
   /** The read under way, and a bounded wait for it. */

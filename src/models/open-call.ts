@@ -17,8 +17,12 @@ import { DraftWriter } from './draft-writer.ts';
 import { persist } from './persist.ts';
 import { isStoreFailure, warnUnrecorded, type UnbilledCalls } from './unbilled-calls.ts';
 
-const OF_FORM: readonly ErrorCode[] = ['invalid_request', 'invalid_json', 'payload_too_large'];
-/** Of a call that has cost nothing, or whose record is elsewhere. */
+const REJECTED_MESSAGE_CODES: readonly ErrorCode[] = [
+  'invalid_request',
+  'invalid_json',
+  'payload_too_large',
+];
+/** The outcome of a call that has cost nothing, or whose record is elsewhere. */
 const CANCELLED: CallOutcome = { status: 'failed', isRefused: true, error: null, response: {} };
 
 export interface CallParts extends MeterParts {
@@ -95,7 +99,7 @@ export class OpenCall {
     this.release();
   }
 
-  /** Stores the record of a call aside. */
+  /** Ends a side request: stores only its record. */
   async end(outcome: CallOutcome): Promise<void> {
     await this.endWith(await this.meter.report(outcome, null), {});
   }
@@ -160,8 +164,8 @@ export class OpenCall {
     try {
       return await persist(() => this.#writes.end(ending));
     } catch (error) {
-      const isOfForm = error instanceof ApiError && OF_FORM.includes(error.code);
-      if (!isOfForm || plainer === undefined) throw error;
+      const isRejected = error instanceof ApiError && REJECTED_MESSAGE_CODES.includes(error.code);
+      if (!isRejected || plainer === undefined) throw error;
       const fields = { type: 'answer_stored_as_text', code: error.code };
       this.#parts.logger.warn(
         fields,
@@ -172,7 +176,7 @@ export class OpenCall {
     }
   }
 
-  /** If this end fails too, the call expires and is recorded as lost. */
+  /** Ends the call without an answer. If that fails too, it expires and is recorded as lost. */
   async #settle(ending: Ending): Promise<{ wasLost: boolean }> {
     try {
       return await persist(() => this.#writes.end(ending));

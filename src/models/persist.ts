@@ -5,14 +5,14 @@ import { ApiError } from '../base/errors.ts';
 const ATTEMPTS = 5;
 const PAUSE_MS = 1000;
 
-/** `write` must change nothing the second time. */
+/** Retries `write` after transient errors. It must be idempotent. */
 export async function persist<T>(write: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try {
       return await write();
     } catch (error) {
-      const isPassing = error instanceof ApiError && error.status >= 429;
-      if (!isPassing || attempt === ATTEMPTS) throw error;
+      const isTransient = error instanceof ApiError && error.status >= 429;
+      if (!isTransient || attempt === ATTEMPTS) throw error;
       await sleep(PAUSE_MS, null, { ref: false });
     }
   }

@@ -10,11 +10,11 @@ export interface TooLong {
   /** The tokens that the server takes, and those that it counted; each if it says so. */
   readonly limit: number | null;
   readonly sent: number | null;
-  /** False: the bound is a key's rate or a proxy's, or it may pass. Then it teaches nothing. */
+  /** The limit is the model's size. A key's rate, a proxy's limit or a passing error is not. */
   readonly isOfModel: boolean;
-  /** The words that say all this. They are a user's if the request has them too. */
+  /** The matched text of the error. If the request has it too, it may be a quote of the user. */
   readonly words: string;
-  /** Its code says so too, which no user can write. */
+  /** The error's code says so too. Unlike the text, it cannot be a quote. */
   readonly hasCode: boolean;
 }
 
@@ -27,7 +27,7 @@ export type Refusal =
   | { readonly kind: 'unknownField'; readonly field: 'stream_options' | 'max_tokens' }
   /** Thinking is signed for other messages than those before it. */
   | { readonly kind: 'staleThinking' }
-  /** Of this request. */
+  /** The server refuses this request, for no known reason. */
   | { readonly kind: 'refused' }
   /** Other requests would fail too. */
   | { readonly kind: 'outage' };
@@ -43,7 +43,7 @@ const CHARS_MAX = 4096;
 const DEPTH_MAX = 8;
 /** Members in which validators repeat the request. */
 const QUOTING = new Set(['input', 'body', 'request', 'messages', 'failed_generation']);
-/** The same within a text that Python has printed. */
+/** The request as repeated within a text that Python has printed. */
 const QUOTED = /(?:'input':|input_value=).*/s;
 
 /** llama.cpp, whose slots share one context. */
@@ -69,7 +69,7 @@ const INPUT_TOO_LONG = anyOf(
   /too many (?:input )?tokens|token limit|more than max tokens|exceed max message tokens/,
 );
 
-/** Each has a number, in the order in which they are believed. */
+/** Patterns for the server's limit, in order of precedence. `#` stands for the number. */
 const LIMITS = [
   /\bn_ctx\W{1,4}#/,
   /# maximum context length/,
@@ -85,7 +85,7 @@ const SENT = [
   /(?:token count(?: of)?|input length|input|request) \(?#/,
 ].map(withNumber);
 
-/** `status`: 200 for an error within an answer. `text`: the body, or the JSON of that error. */
+/** Classifies an error by its body or JSON. `status` is 200 for an error within an answer. */
 export function readRefusal(status: number, text: string): Refusal {
   const body = parseOr(text, text);
   const words = ownWordsOf(body);

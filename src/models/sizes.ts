@@ -1,5 +1,5 @@
 /**
- * How many tokens each model of the upstream takes. In the order in which they are believed:
+ * The size of each model of the upstream, in tokens. Its sources, in order of precedence:
  *
  *   learnt    a refusal states it, or the model has taken no more than that
  *   listed    the upstream's list of models has it
@@ -21,7 +21,7 @@ const LEARNT_MS = 3_600_000;
 const MODELS_MAX = 10_000;
 
 export interface SizeKey {
-  /** '': none. */
+  /** The caller's tenant; '' if there is none. */
   readonly tenant: string;
   readonly model: string;
   /** Tells apart requests that may get other sizes of one model. '' or absent: the usual one. */
@@ -56,15 +56,15 @@ export type Observation =
 
 interface Model {
   learnt: Learnt | null;
-  /** Its size in the list, and when that last changed. */
+  /** The size in the upstream's list of models, and when it last changed. */
   listed: number | null;
   changedAt: number;
-  /** Its size in the bundled prices; undefined until that was looked up. */
+  /** The size in the bundled prices; undefined until it was looked up. */
   catalogued?: number | null;
   /** The most tokens of a call that has succeeded. */
   largest: number;
   /** A shortfall that counts only if another one follows. */
-  doubted: Shortfall | null;
+  unconfirmed: Shortfall | null;
 }
 
 export class ModelSizes {
@@ -80,8 +80,8 @@ export class ModelSizes {
   }
 
   /**
-   * `kept`: what a context has of this model. `mayShrink` false: a smaller size that other calls
-   * have shown does not apply to it. Never rejects.
+   * The model's size. `kept` is the learnt size that a context has stored. Without `mayShrink`, a
+   * smaller size that other calls have shown does not apply. Never rejects.
    */
   async of(key: SizeKey, kept: Learnt | null = null, { mayShrink = true } = {}): Promise<Size> {
     await this.list.refresh();
@@ -133,7 +133,7 @@ export class ModelSizes {
   #took(model: Model, tokens: number): void {
     this.list.noteAnswer();
     model.largest = Math.max(model.largest, tokens);
-    if (model.doubted !== null && tokens >= model.doubted.sent) model.doubted = null;
+    if (model.unconfirmed !== null && tokens >= model.unconfirmed.sent) model.unconfirmed = null;
     const learnt = this.#learntOf(model);
     if (learnt !== null && tokens > learnt.tokens) this.#learn(model, tokens);
   }
@@ -143,15 +143,18 @@ export class ModelSizes {
     this.#learn(model, tokens);
   }
 
-  /** Against other evidence only the second counts: a provider's search can overflow any request. */
+  /**
+   * Learns from a refusal that named no size. One that contradicts other evidence counts only when
+   * it recurs, because a provider's search results can overflow any request.
+   */
   #refused(model: Model, { taken, sent }: Shortfall, answerTokens: number): void {
     // `sent` is a rough estimate, unless the request was fitted to a learnt size.
     const hasTakenMore =
       model.largest >= (this.#learntOf(model) === null ? ESTIMATE_ERROR : 1) * sent;
     const isSaidToTakeMore = (model.listed ?? model.catalogued ?? 0) >= 2 * (sent + answerTokens);
     model.largest = hasTakenMore ? taken : Math.max(model.largest, taken);
-    if (model.doubted === null && (hasTakenMore || isSaidToTakeMore)) {
-      model.doubted = { taken, sent };
+    if (model.unconfirmed === null && (hasTakenMore || isSaidToTakeMore)) {
+      model.unconfirmed = { taken, sent };
     } else if (model.largest >= Math.max(sent / 2, 2 * SIZE_MIN)) {
       // The server may count the room for the answer too.
       this.#learn(model, model.largest + answerTokens);
@@ -160,9 +163,9 @@ export class ModelSizes {
 
   /** The tokens that a model has read are its size if it reads about as many of a larger request. */
   #truncated(model: Model, { taken, sent }: Shortfall): void {
-    const before = model.doubted;
+    const before = model.unconfirmed;
     const most = Math.max(taken, before?.taken ?? 0);
-    model.doubted = { taken, sent };
+    model.unconfirmed = { taken, sent };
     if (before === null || before.sent >= sent || most > 2 * Math.min(taken, before.taken)) return;
     this.#learn(model, model.largest < before.sent ? Math.max(model.largest, most) : most);
   }
@@ -183,7 +186,7 @@ export class ModelSizes {
     const name = `${key.tenant} ${key.route ?? ''} ${key.model}`;
     let model = this.#models.get(name);
     if (model === undefined) {
-      model = { learnt: null, listed, changedAt: 0, largest: 0, doubted: null };
+      model = { learnt: null, listed, changedAt: 0, largest: 0, unconfirmed: null };
       this.#models.keep(name, model);
     } else if (model.listed !== listed) {
       model.listed = listed;

@@ -40,7 +40,7 @@ interface Options {
 
 export class UnbilledCalls {
   readonly #options: Options;
-  /** By tag, in the order of their next attempts. */
+  /** Records by tag, in the order of their next attempts. */
   readonly #records = new Map<number, UnbilledCall>();
   #isClosed = false;
   #fileChanges = Promise.resolve();

@@ -21,10 +21,10 @@ const ERROR_CODE = /^[\w.-]{1,64}$/;
 const RETRY_AFTER_MS_MAX = 3_600_000;
 /** A shorter key is a placeholder, and may be part of any word. */
 const SECRET_CHARS_MIN = 5;
-/** For a request that names none. */
+/** The API version for a request that names none. */
 const ANTHROPIC_VERSION = '2023-06-01';
 
-/** Its message has no text of the upstream, which may quote a key or a conversation. */
+/** An upstream's error. The message omits its text, which may quote a key or a conversation. */
 export class UpstreamError extends Error {
   /** 0: no answer came. 200: the error was within an answer. */
   readonly status: number;
@@ -53,7 +53,7 @@ export class UpstreamError extends Error {
   }
 }
 
-/** For an error that came with status 200, in place of an answer or within its stream. */
+/** Wraps an error that came with status 200, in place of an answer or within its stream. */
 export function errorWithin(error: JsonObject, { mayHaveWorked = false } = {}): UpstreamError {
   const body = JSON.stringify(error);
   return new UpstreamError('the upstream answered with an error', {
@@ -89,9 +89,9 @@ interface SentBody {
 }
 
 interface Sending {
-  /** Absent: the upstream's own. */
+  /** The API of the request. Defaults to the upstream's. */
   readonly api?: ModelApi;
-  /** Null: a GET. */
+  /** The body; null for a GET. */
   readonly body: SentBody | null;
   readonly headers?: Readonly<Record<string, string>>;
   /** Parameters as they stand in a URL. Those of the upstream's own URL replace them. */
@@ -103,7 +103,7 @@ export type UpstreamSettings = Endpoint &
   ConnectionSettings & {
     /** The API of the calls that the store makes by itself. Absent: OpenAI's. */
     readonly api?: ModelApi;
-    /** Absent: the variables of that API. */
+    /** Names of the settings, for error messages. Defaults to the variables of that API. */
     readonly names?: SettingNames;
   };
 
@@ -117,7 +117,6 @@ export class Upstream {
   /** The longest silence. */
   readonly timeoutMs: number;
   readonly api: ModelApi;
-  /** Of its settings, for advice. */
   readonly names: SettingNames;
   readonly sizes: ModelSizes;
   readonly #base: URL;

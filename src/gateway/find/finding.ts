@@ -1,7 +1,6 @@
 /**
- * Results of the search for a call's conversation. named.ts searches if the call names one, and
- * in-app.ts if only its history can tell. Both yield findings, which begin/begin.ts carries out.
- * A turn is a call whose question and answer are stored; its plan says how the log changes.
+ * Results of the search for a call's conversation, by its name (named.ts) or its history
+ * (in-app.ts). begin/begin.ts carries them out. A turn is a call whose messages are stored.
  */
 import type { JsonObject } from '../../base/json.ts';
 import type { ItemMessage } from '../../providers/index.ts';

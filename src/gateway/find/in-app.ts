@@ -257,10 +257,7 @@ export class AppSearch {
     return null;
   }
 
-  /**
-   * The request's messages to store in `context` (null: a new one). Those that another conversation
-   * has recorded are marked as copies.
-   */
+  /** The messages to store in `context` (null: a new one), with copies from others marked. */
   #messagesFor(context: string | null): readonly SentMessage[] {
     const elsewhere = this.#hits.filter((hit) => hit.context !== context);
     const recorded = newestRecorded(this.#hasher.answers, elsewhere);

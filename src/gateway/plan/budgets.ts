@@ -90,10 +90,7 @@ function storedFit(info: ContextInfo | null): ModelFit | null {
   return { model, size: size ?? 0, learntAt: at === null ? 0 : Date.parse(at), budget };
 }
 
-/**
- * The budget for a model of this size. Once a context has learnt its `fixedTokens`, its windows
- * count the tools themselves.
- */
+/** The budget for a size. A context that has learnt its `fixedTokens` counts the tools itself. */
 export function budgetWithin(
   size: number,
   { protocol, body }: Request,

@@ -236,10 +236,7 @@ interface Comparison extends Shared {
   readonly messages: readonly ItemMessage[];
 }
 
-/**
- * Plans a turn whose system prompt has no more messages than the stored one, which is edited in
- * place. A request without a prompt leaves it as it is.
- */
+/** Plans a turn whose prompt fits the stored one's places. Without one, the stored one stays. */
 function withSamePlaces(comparison: Comparison): WritePlan {
   const { stored, prompt, messages, keptCount, knownCount, hasAllKept } = comparison;
   const added = messages.slice(knownCount);

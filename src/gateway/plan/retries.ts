@@ -13,10 +13,7 @@ export interface Attempt {
   readonly arrivalSeq: number;
 }
 
-/**
- * The last message of the answer to another attempt of this request. With a key, any answer in
- * `messages` may be that; without one, only the newest.
- */
+/** The end of the answer to another attempt. Without a key, only the newest answer can be it. */
 export function earlierAnswer(
   messages: readonly StoredMessage[],
   request: Attempt,

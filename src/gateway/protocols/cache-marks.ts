@@ -12,7 +12,7 @@ const MARKS_MAX = 4;
 type Holder = Record<string, unknown>;
 
 interface Request {
-  /** Its members other than the messages. */
+  /** The request's members other than the messages. */
   readonly others: JsonObject;
   readonly isPrompt: (message: JsonObject) => boolean;
 }

@@ -32,7 +32,7 @@ export interface Content {
   readonly kind: Medium | 'text' | 'reasoning' | 'brokenCall';
   /** The text, or a file's address, id or data. It is the same wherever the content stands. */
   readonly value: string;
-  /** Of its message. */
+  /** Index of its message. */
   readonly index: number;
 }
 
@@ -108,7 +108,7 @@ function withNotes(message: JsonObject, drops: Drops): JsonObject | null {
   );
 }
 
-/** Of a message, a call or a result. */
+/** Replaces the dropped contents of a message, a call or a result with notes. */
 function holderWithNotes(holder: JsonObject, drops: Drops): JsonObject {
   const changed = { ...holder };
   for (const name of HOLDERS) {

@@ -96,7 +96,7 @@ function firstChoice({
   return Array.isArray(choices) ? choices.find(isObject) : undefined;
 }
 
-/** Of a message, or of the output of a call. */
+/** The texts of a message, or of a call's output. */
 function textsOf({ content, output }: JsonObject): string[] {
   const parts: unknown[] = [content ?? output].flat();
   return parts

@@ -27,7 +27,7 @@ export function maskedAnswer(answer: UpstreamAnswer): UpstreamAnswer {
     },
     flush: (done) => done(null, mask(held)),
   });
-  // Its reader gets the error.
+  // An error reaches the reader of the masked body.
   pipeline(answer.body, masking, () => undefined);
   return { ...answer, body: withReaders(masking) };
 }

@@ -20,7 +20,7 @@ import { EventRelay, eventText, objectIn, type EventRelayOptions } from './event
 import { ProgramStream, STREAM_HEADERS } from './program-stream.ts';
 import type { Protocol, Vendor } from '../protocols/protocol.ts';
 
-/** The events before the first output wait so long for a refusal. */
+/** Time for which the events before the first output are held, in case a refusal follows. */
 const HOLD_MS = 2000;
 /** Time for the upstream to end its response after the last event, which keeps its connection usable. */
 const LINGER_MS = 1000;
@@ -43,7 +43,7 @@ export interface Relay {
   readonly respond: Respond;
   readonly meter: CallMeter;
   readonly signal: AbortSignal;
-  /** For the events after the first output. */
+  /** Paces the events after the first output. */
   readonly pacer?: Pacer;
 }
 
@@ -97,7 +97,7 @@ export async function relayWhole(
     let given = objectIn(String(body));
     const isError = given !== null && errorIn(vendor, given) !== null;
     if (isError) {
-      // It may quote the upstream's key.
+      // An error may quote the upstream's key.
       body = Buffer.from(answer.withoutSecrets(String(body)));
       given = objectIn(String(body));
     }
@@ -159,7 +159,7 @@ function outcomeOf(vendor: Vendor, response: JsonObject): Omit<Relayed, 'finish'
 
 interface StreamRelay
   extends Relay, Omit<EventRelayOptions, 'withoutSecrets' | 'stream' | 'meter'> {
-  /** Absent: the call has this attempt alone. */
+  /** The stream that all attempts share. Absent if the call has only one. */
   readonly stream?: ProgramStream;
 }
 
@@ -246,7 +246,7 @@ function pump(
   });
 }
 
-/** For an error that came with status 200. Before the first output it is a refusal. */
+/** Handles an error that came with status 200. Before the first output it is a refusal. */
 function failedWithin(
   given: JsonObject,
   response: JsonObject,

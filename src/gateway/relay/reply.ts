@@ -22,7 +22,7 @@ interface ReplyOptions extends Omit<Relay, 'vendor'> {
 export class Reply {
   readonly #call: Pick<Turn, 'protocol' | 'body'>;
   readonly #options: ReplyOptions;
-  /** There from the start if the program has asked for a stream, since a model may think before its headers. */
+  /** Set at once if the program asked for a stream: a model may think before its headers. */
   #stream: ProgramStream | null;
 
   /** `close` must follow. */
@@ -39,7 +39,7 @@ export class Reply {
     return this.#stream?.shown !== 'more';
   }
 
-  /** `own`: members of the response that are ours. */
+  /** Relays one attempt. `own` has the members of the response that the gateway sets. */
   async relay(answer: UpstreamAnswer | ApiError, own: JsonObject): Promise<Relayed> {
     const { protocol, body } = this.#call;
     const relay = { ...this.#options, vendor: protocol };

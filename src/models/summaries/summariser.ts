@@ -39,18 +39,18 @@ const CONTEXTS_MAX = 50_000;
 const LEFT_OUT = '[Some content was left out after a refusal.]';
 
 export interface SummariserOptions extends Omit<CallParts, 'upstream'> {
-  /** Null: only applications have upstreams. */
+  /** Chooses among the node's upstreams; null if only applications have any. */
   readonly router: Pick<SummaryRouter, 'upstreamOf'> | null;
   readonly appUpstreams?: AppUpstreams;
   readonly configOf?: (context: string) => ContextConfig | undefined;
-  /** Null: that of each context. */
+  /** The model that writes summaries; null to use each context's own. */
   readonly model: string | null;
 }
 
 export class Summariser {
   readonly #options: SummariserOptions;
   readonly #calls: SummaryCalls;
-  /** By context. */
+  /** Attempts at the current piece, by context. */
   readonly #attempts = new LruCache<SummaryAttempts>(CONTEXTS_MAX, () => 1);
   readonly #faults = new SummaryFaults();
 

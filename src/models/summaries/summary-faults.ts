@@ -16,7 +16,7 @@ export const FAULTS = {
   },
 } as const;
 
-/** Of an answer that fails the check. */
+/** The reason why an answer fails the check. */
 export type Fault = keyof typeof FAULTS;
 
 /** A call without an answer, whose cause may be the text that it had. */
@@ -35,7 +35,7 @@ export function modelError(model: string, fact: string): Error {
 }
 
 export class SummaryFaults {
-  /** By model: pieces in a row for which it wrote no usable summary. */
+  /** Consecutive pieces without a usable summary, by model. */
   readonly #streaks = new LruCache<number>(ENTRIES_MAX, () => 1);
   #report: { readonly model: string; readonly reason: string; readonly until: number } | undefined;
 

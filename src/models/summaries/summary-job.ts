@@ -49,7 +49,7 @@ interface Entry {
   /** The name of its application if that has its own; '' for those of the node. */
   upstream: string;
   failures: number;
-  /** It was written to since its piece was read. */
+  /** The context was written to since its piece was read. */
   isChanged: boolean;
   timer?: NodeJS.Timeout | undefined;
 }
@@ -67,13 +67,13 @@ export class SummaryJob {
   readonly #options: SummaryJobOptions;
   readonly #bounds: typeof BOUNDS;
   readonly #entries = new Map<string, Entry>();
-  /** By tenant, the next one first. No queue is empty. */
+  /** One queue for each tenant, the next to be served first. No queue is empty. */
   readonly #queues = new Map<string, Set<Entry>>();
   readonly #scans: GroupScan;
   #running = 0;
   /** Contexts whose last piece has failed. */
   #failing = 0;
-  /** By `upstream` of an entry. */
+  /** Pauses after outages, by `Entry.upstream`. */
   readonly #pauses = new LruCache<Pause>(BOUNDS.contexts, () => 1);
 
   constructor(options: SummaryJobOptions) {

@@ -9,8 +9,8 @@ import type { Upstream } from '../upstream.ts';
 
 /** Bounds of a call in counted tokens. Half is for new messages, and a quarter for each summary. */
 const CALL_TOKENS = { min: 512, max: 32_000 };
-/** One text that is dense in tokens must not keep all later pieces small. */
-const OWN_MS = 3_600_000;
+/** Lifetime of a context's bound. One text that is dense in tokens must not keep it forever. */
+const BOUND_MS = 3_600_000;
 const ENTRIES_MAX = 10_000;
 
 interface Form {
@@ -36,8 +36,8 @@ export interface CallSize {
   readonly room: number;
 }
 
-/** The experience of one context with one model. */
-interface Own {
+/** The limits that one context has learnt for one model. */
+interface ContextLimits {
   form: Form | null;
   /** The bound of its calls after a refusal. */
   bound: { readonly tokens: number; readonly until: number } | null;
@@ -48,8 +48,8 @@ interface Own {
 }
 
 export class SummaryLimits {
-  readonly #own = new LruCache<Own>(ENTRIES_MAX, () => 1);
-  /** By tenant and model: the form of the last success. */
+  readonly #own = new LruCache<ContextLimits>(ENTRIES_MAX, () => 1);
+  /** The form of the last successful call, by tenant and model. */
   readonly #forms = new LruCache<Form>(ENTRIES_MAX, () => 1);
 
   async of(caller: Caller): Promise<Limits> {
@@ -66,7 +66,7 @@ export class SummaryLimits {
     this.#ownOf(caller).form = form;
   }
 
-  /** The call was too long. False if none can be smaller. */
+  /** Lowers the bound after a call that was too long. False if it is at its minimum. */
   shrink(
     caller: Caller & { readonly limits: Limits },
     { input, room }: CallSize,
@@ -76,7 +76,7 @@ export class SummaryLimits {
     if (callTokens === CALL_TOKENS.min) return false;
     const smaller = Math.floor(SHRINK * Math.min(input + room, callTokens));
     const own = this.#ownOf(caller);
-    own.bound = { tokens: Math.min(smaller, limit ?? smaller), until: Date.now() + OWN_MS };
+    own.bound = { tokens: Math.min(smaller, limit ?? smaller), until: Date.now() + BOUND_MS };
     own.largest = 0;
     own.refusedInput = isOfModel && limit === null ? input : null;
     if (isOfModel && limit !== null)
@@ -98,7 +98,7 @@ export class SummaryLimits {
     if (own.form !== null) this.#forms.keep(formKeyOf(caller), own.form);
   }
 
-  #ownOf({ context, model }: Caller): Own {
+  #ownOf({ context, model }: Caller): ContextLimits {
     const key = `${model} ${context}`;
     const own = this.#own.get(key) ?? { form: null, bound: null, refusedInput: null, largest: 0 };
     this.#own.keep(key, own);
