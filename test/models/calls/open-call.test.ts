@@ -40,8 +40,8 @@ async function endTurn(
   open.show('1');
   call.refusals.push(...refusals.map((code) => new ApiError(code, '')));
   const answerOf = () => ({ messages: [{ role: 'assistant', parts }], head: { id: 'a', big: 1 } });
-  const marksOf = () => ({ marks: ['mark'], chain: 'chain' });
-  const turn = { open, key: KEY, question: QUESTION, receipt: { request: 'r' }, marksOf };
+  const fingerprintsOf = () => ({ marks: ['mark'], chain: 'chain' });
+  const turn = { open, key: KEY, question: QUESTION, receipt: { request: 'r' }, fingerprintsOf };
   const outcome = { ...completed({}), status };
   const end = { outcome, report: await meter.report(outcome, 1), facts: { tooLongAt: 9 } };
   const protocol: Protocol = { ...chatCompletions, answerOf };
