@@ -1,0 +1,270 @@
+/**
+ * Fingerprints: the hashes by which a request finds its conversation. The store, which calls them
+ * marks, indexes a conversation's first answer and its newest ones by them. A later request with
+ * such an answer computes the same. There are three, because programs change their histories:
+ *
+ *   fingerprint    hashes                                  still matches if the program
+ *   exact          the system prompt, the messages         changes nothing
+ *                  before the answer, and the answer
+ *   answerOnly     the answer                              drops or rewrites older messages
+ *   beforeAnswer   the messages before the answer,         rewrites the answer, or sends
+ *                  without the system prompt               only its id
+ *
+ * Messages are hashed by their keys (plan/history.ts), so their JSON layout does not matter.
+ * Fingerprints are stored: a change to what is hashed loses the existing conversations.
+ */
+import { createHash, hash, type Hash } from 'node:crypto';
+import type { LruCache } from '../../base/lru-cache.ts';
+import { speakerNamed } from '../../messages/roles.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import { itemsOf } from '../plan/history.ts';
+import { namedId } from '../plan/item-references.ts';
+import { promptOf } from '../plan/log-changes.ts';
+
+const FINGERPRINT_CHARS = 22;
+const CHAIN_CHARS = 8;
+/** Minimum lengths. Shorter texts, such as "Done.", are equal in many conversations. */
+const DISTINCTIVE = { answerChars: 32, historyChars: 64 };
+/** `answerOnly` joins a short answer with those before it, up to this many in all. */
+const JOINED_ANSWERS_MAX = 4;
+/** A request is looked up by this many of its newest answers, and by its first. */
+const NEWEST_MAX = 3;
+/** Answers after a checkpoint. Programs move `cache_control` among them, which changes bytes. */
+const UNSETTLED = 2;
+const ROLE = 'assistant: ';
+const ITEM = 'item: ';
+
+export interface Fingerprints {
+  readonly exact: string;
+  /** Null if the answer is too short, even when joined with earlier ones. */
+  readonly answerOnly: string | null;
+  /** Hashes the id of the answer's last item if the history is short; null without an id. */
+  readonly beforeAnswer: string | null;
+  /** `answerOnly` of the model's own words, if the request supplied the answer's beginning. */
+  readonly afterPrefill?: string | null;
+  /** The history is long enough that an `exact` match is unlikely to be a coincidence. */
+  readonly isDistinctive: boolean;
+  /**
+   * Hash of the history and the answer, without the system prompt. It is not indexed: the answer's
+   * receipt keeps it for as long as the log equals the program's history.
+   */
+  readonly chain: string;
+}
+
+/** An earlier answer in the request's history: consecutive messages of the assistant. */
+export interface SentAnswer extends Fingerprints {
+  /** Index of the message after it. */
+  readonly end: number;
+}
+
+/** The keys of an answer, or of the messages between two answers. */
+interface Run {
+  readonly isAnswer: boolean;
+  readonly keys: string[];
+  end: number;
+}
+
+interface AnswerDigest {
+  readonly digest: string;
+  readonly chars: number;
+}
+
+/**
+ * Cached state of a hasher just before an answer. A large request that has the same bytes up to
+ * there resumes from it, and parses only its later messages.
+ */
+export interface Checkpoint {
+  readonly answers: readonly SentAnswer[];
+  readonly history: Hash;
+  readonly chars: number;
+  readonly recent: AnswerDigest[];
+}
+
+interface CheckpointLookup {
+  readonly cache: LruCache<Checkpoint>;
+  readonly api: string;
+  /** Digests of the request's bytes before each of its last messages, newest first. */
+  readonly prefixes: readonly string[];
+}
+
+/** Computes the fingerprints of the answers in a request, and then those of the model's reply. */
+export class HistoryHasher {
+  /** The answers to look up, newest first. */
+  readonly answers: SentAnswer[] = [];
+  readonly #scope: string;
+  readonly #prompt: string;
+  #history = createHash('sha256');
+  #chars = 0;
+  /** The newest answers, oldest first. */
+  #recent: AnswerDigest[] = [];
+  /** A prefill is a request's last message if it begins the answer. `before` hashes all others. */
+  readonly #prefill?: { readonly parts: ItemMessage['parts']; readonly before: HistoryHasher };
+
+  /** `scope` is part of every fingerprint, so requests never match across scopes. */
+  constructor(scope: string, messages: readonly ItemMessage[], lookup?: CheckpointLookup) {
+    const prompt = promptOf(messages);
+    this.#scope = scope;
+    this.#prompt = hash('sha256', JSON.stringify(itemsOf(prompt).map(({ key }) => key)));
+    const unread = lookup && this.#resume(lookup);
+    const runs = runsOf(messages, unread ? messages.length - unread : prompt.length);
+    const answerRuns = runs.filter(({ isAnswer }) => isAnswer);
+    // Older answers get no fingerprints, unless the checkpoint or `answerOnly` may need them.
+    const recentRuns = answerRuns.slice(1 - UNSETTLED - NEWEST_MAX - JOINED_ANSWERS_MAX);
+    const settled = runs[runs.findIndex((run) => run === answerRuns.at(-UNSETTLED)) - 1];
+    for (const run of runs) {
+      if (run === answerRuns[0] || recentRuns.includes(run)) this.#addSentAnswer(run);
+      else this.#add(run.keys);
+      if (lookup && run === settled) this.#saveCheckpoint(lookup, messages.length - run.end);
+    }
+    const [newest] = this.answers;
+    if (newest?.end !== messages.length || runs.at(-1)?.keys.length !== 1) return;
+    // A prefill must not match a stored answer to the same history, as a rewritten one would.
+    this.answers[0] = { ...newest, beforeAnswer: null };
+    const before = new HistoryHasher(scope, messages.slice(0, -1));
+    this.#prefill = { parts: messages.at(-1)?.parts ?? [], before };
+  }
+
+  /** The fingerprints of the model's answer to this request. It advances the hash: call it once. */
+  answeredBy(messages: readonly ItemMessage[]): Fingerprints {
+    const id = messages.at(-1)?.id;
+    const keys = runsOf(messages, 0).flatMap((run) => run.keys);
+    const own = this.#addAnswer(keys, id === undefined ? undefined : `${ITEM}${id}`);
+    const [first] = messages;
+    if (this.#prefill === undefined || first === undefined) return own;
+    const joined = messages.with(0, { ...first, parts: [...this.#prefill.parts, ...first.parts] });
+    return {
+      ...this.#prefill.before.answeredBy(joined),
+      afterPrefill: own.answerOnly,
+      chain: own.chain,
+    };
+  }
+
+  /** Resumes from the newest cached checkpoint, and returns the number of messages after it. */
+  #resume({ cache, api, prefixes }: CheckpointLookup): number | undefined {
+    for (const [i, prefix] of prefixes.entries()) {
+      const start = cache.get(this.#fingerprint(api, this.#prompt + prefix));
+      if (start === undefined) continue;
+      this.answers.push(...start.answers);
+      this.#history = start.history.copy();
+      this.#chars = start.chars;
+      this.#recent = start.recent;
+      return i + 1;
+    }
+    return undefined;
+  }
+
+  #saveCheckpoint({ cache, api, prefixes }: CheckpointLookup, unread: number): void {
+    const prefix = prefixes[unread - 1];
+    if (prefix === undefined) return;
+    const history = this.#history.copy();
+    const checkpoint = {
+      answers: [...this.answers],
+      history,
+      chars: this.#chars,
+      recent: this.#recent,
+    };
+    cache.keep(this.#fingerprint(api, this.#prompt + prefix), checkpoint);
+  }
+
+  #addSentAnswer({ keys, end }: Run): void {
+    const count = this.answers.unshift({ ...this.#addAnswer(keys), end });
+    if (count > NEWEST_MAX + 1) this.answers.splice(NEWEST_MAX, 1);
+  }
+
+  #add(keys: readonly string[]): void {
+    for (const key of keys) {
+      this.#history.update(`${key.length}:`).update(key);
+      this.#chars += key.length;
+    }
+  }
+
+  #addAnswer(
+    keys: readonly string[],
+    item = keys.findLast((key) => key.startsWith(ITEM)),
+  ): Fingerprints {
+    const before = this.#isDistinctive ? this.#digest : item;
+    const beforeAnswer = before === undefined ? null : this.#fingerprint('asked', before);
+    this.#add(keys);
+    const chars = keys.reduce(
+      (sum, key) => sum + key.length - (key.startsWith(ROLE) ? ROLE.length : 0),
+      0,
+    );
+    const newest = { digest: hash('sha256', JSON.stringify(keys)), chars };
+    this.#recent = [...this.#recent.slice(1 - JOINED_ANSWERS_MAX), newest];
+    const digest = this.#digest;
+    return {
+      exact: this.#fingerprint('exact', this.#prompt + digest),
+      answerOnly: this.#answerOnlyFingerprint(),
+      beforeAnswer,
+      isDistinctive: this.#isDistinctive,
+      chain: digest.slice(0, CHAIN_CHARS),
+    };
+  }
+
+  #answerOnlyFingerprint(): string | null {
+    let digests = '';
+    let chars = 0;
+    for (const answer of this.#recent.toReversed()) {
+      digests += answer.digest;
+      chars += answer.chars;
+      if (chars >= DISTINCTIVE.answerChars) return this.#fingerprint('said', digests);
+    }
+    return null;
+  }
+
+  get #isDistinctive(): boolean {
+    return this.#chars >= DISTINCTIVE.historyChars;
+  }
+
+  get #digest(): string {
+    return this.#history.copy().digest('base64url');
+  }
+
+  #fingerprint(kind: string, digest: string): string {
+    return hash('sha256', `${kind} ${digest} ${this.#scope}`, 'base64url').slice(
+      0,
+      FINGERPRINT_CHARS,
+    );
+  }
+}
+
+/** The fingerprints as keys of the index. The store keeps the first three of an answer. */
+export function indexKeysOf({
+  exact,
+  answerOnly,
+  beforeAnswer,
+  afterPrefill = null,
+}: Fingerprints): string[] {
+  return [answerOnly, beforeAnswer, afterPrefill, exact].filter((key) => key !== null);
+}
+
+/**
+ * The only index key of a detached exchange: one that is stored without its history (in-app.ts). It
+ * equals no fingerprint, so no request continues that conversation.
+ */
+export function detachedKeyOf({ exact, answerOnly, beforeAnswer, chain }: Fingerprints): string {
+  return `+${beforeAnswer ?? exact}${answerOnly ?? chain}`;
+}
+
+/** Groups messages into answers and the runs between them. Skips reasoning: programs drop it. */
+function runsOf(messages: readonly ItemMessage[], from: number): Run[] {
+  const runs: Run[] = [];
+  for (const [index, message] of messages.slice(from).entries()) {
+    const keys = keysOf(message);
+    if (keys.length === 0) continue;
+    const isAnswer = speakerNamed(message.role) === 'assistant';
+    const last = runs.at(-1);
+    if (last?.isAnswer === isAnswer) {
+      for (const key of keys) last.keys.push(key);
+      last.end = from + index + 1;
+    } else {
+      runs.push({ isAnswer, keys, end: from + index + 1 });
+    }
+  }
+  return runs;
+}
+
+function keysOf(message: ItemMessage): string[] {
+  if (message.parts[0]?.['type'] === 'item_reference') return [`${ITEM}${namedId(message)}`];
+  return itemsOf([message]).map(({ key }) => key);
+}
