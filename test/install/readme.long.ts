@@ -10,14 +10,15 @@ import { serveModel, SMOLLM, TEXT } from '../providers/own-models/llama-server.t
 import { post, type Json } from '../providers/own-models/server-formats.ts';
 import { newDirectory } from '../storage/stores.ts';
 import { freePort } from '../support/ports.ts';
+import { openDatabase } from '../support/postgres.ts';
 import { call, until } from '../support/processes.ts';
 import { ROOT } from '../support/programs.ts';
+import { tool } from '../support/tools.ts';
 
 const PATH = process.env['PATH'];
 
 /** Runs the command in the checkout, with a port and data of its own. */
-async function startNode(t: TestContext, command: string) {
-  const home = newDirectory();
+async function startNode(t: TestContext, command: string, home = newDirectory()) {
   const env = {
     PATH,
     HOME: home,
@@ -60,7 +61,7 @@ function block(start: string): string {
 
 const START = block('npm ci && ').replace('npm ci && ', '').trim();
 
-/** Saves the program in a folder that stands in for the clone. */
+/** Saves the JavaScript program in a folder that stands in for the clone. */
 function saveProgram(url: string) {
   const cwd = newDirectory();
   symlinkSync(join(ROOT, 'node_modules'), join(cwd, 'node_modules'));
@@ -69,7 +70,12 @@ function saveProgram(url: string) {
   const env = { PATH };
   const run = async (script: string) =>
     (await promisify(execFile)('bash', ['-ec', script], { cwd, env })).stdout;
-  return { run };
+  const python = async (first: string) => {
+    const options = { cwd, env: { PYTHONPATH: join(ROOT, 'sdk/python/src') } };
+    return (await promisify(execFile)(tool('python', 'python'), ['-c', local(first)], options))
+      .stdout;
+  };
+  return { run, python };
 }
 
 /** The inline code that starts with these words. */
@@ -78,16 +84,39 @@ function span(start: string): string {
 }
 
 test('the code of the README', async (t) => {
-  const node = await startNode(t, START);
-  const { run } = saveProgram(node.url);
+  const home = newDirectory();
+  const node = await startNode(t, START, home);
+  const { run, python } = saveProgram(node.url);
 
   await t.test('the second answer is the one that is printed', async () => {
     const output = await run(block('node chat.mjs'));
     assert.ok(output.endsWith(`\n${block('This is echo')}`), output);
   });
 
+  await t.test('the Python client prints the window that is shown', async () => {
+    const shown = block('from fastpaca').split('  # ')[1];
+    assert.equal(await python('from fastpaca'), shown);
+  });
+
+  await t.test('the Python program continues the same chat', async () => {
+    assert.match(await python('import os'), /sent 5 messages.\nFirst .* "My dog is called Rex."/);
+  });
+
   await t.test('a SIGTERM to npx alone stops the node in order', async () => {
     assert.match(await node.stop(), /"type":"stopped"/);
+  });
+
+  await t.test('after the start with Postgres, SQL has the earlier chat', async (t) => {
+    const database = await openDatabase();
+    const command = block('export DATABASE_URL').replace(/postgres:\S+/, `'${database.url}'`);
+    await startNode(t, command, home);
+    t.after(() => database.close());
+    const query = "SELECT text FROM transcripts WHERE context_id = 'chat-1'";
+    const psql = `psql '${database.url.replaceAll('+', '%20')}' -Atc "${query}"`;
+    // The view does not exist until the node has created it.
+    await until('the chat is archived', async () =>
+      (await run(psql).catch(() => '')).includes('My dog is called Rex.'),
+    );
   });
 });
 
