@@ -21,10 +21,13 @@ import type { ClusterNode } from '../cluster/index.ts';
 import {
   COLD_FORMAT,
   encodeCommand,
+  hasImage,
   hasPromisedRows,
   IMAGE_STEP_ROWS_MAX,
   IMAGE_TABLES,
   isCold,
+  isLeaving,
+  isReturning,
   markedAnswers,
   mayCool,
   POSITION_FORMAT,
@@ -198,7 +201,7 @@ export class Cooling {
       this.#count(keys, 1);
     }
     for (const { context, image } of begun.filter((each) => !this.#waiting.has(each.context))) {
-      const isUnchanged = headerOf(storage, groupOf(context), context)?.cold?.image === image;
+      const isUnchanged = hasImage(headerOf(storage, groupOf(context), context), image);
       const refusal = { at: performance.now(), isRepeated: this.#refused.has(context) };
       if (isUnchanged) this.#refused.set(context, refusal);
     }
@@ -222,9 +225,9 @@ export class Cooling {
     const { writer, position } = written;
     const { context, image } = name;
     const header = headerOf(this.#options.storage, writer.group, context);
-    if (this.job.isClosed || header?.cold?.image !== image) return;
-    const isLeaving = await writer.propose({ type: 'cool', ...name, ...stepOf(keys, 0), position });
-    if (isLeaving && keys.length > IMAGE_STEP_ROWS_MAX)
+    if (this.job.isClosed || !hasImage(header, image)) return;
+    const hasBegun = await writer.propose({ type: 'cool', ...name, ...stepOf(keys, 0), position });
+    if (hasBegun && keys.length > IMAGE_STEP_ROWS_MAX)
       await this.#sweep(name, keys.slice(IMAGE_STEP_ROWS_MAX));
   }
 
@@ -238,7 +241,7 @@ export class Cooling {
     const image = await this.#propose({ type: 'cool_begin', context, idleBefore });
     const header = image === 0 ? null : headerOf(this.#options.storage, groupOf(context), context);
     // Also if another node has become leader, and this replica lags.
-    if (header?.cold?.image !== image) return null;
+    if (!hasImage(header, image)) return null;
     return { context, image, header, marks: markedAnswers(this.#rowsOf(context), context) };
   }
 
@@ -249,7 +252,7 @@ export class Cooling {
   ): AsyncGenerator<ImageRow> {
     const { storage } = this.#options;
     const group = groupOf(context);
-    const isUnchanged = () => headerOf(storage, group, context)?.cold?.image === image;
+    const isUnchanged = () => hasImage(headerOf(storage, group, context), image);
     // Also if a new, empty replica has taken the place of the one that began the image.
     if (!isUnchanged()) return;
     const keys: SizedKey[] = [];
@@ -271,12 +274,13 @@ export class Cooling {
   }
 
   /** Ends the work of a node that has failed. */
-  async #takeUp(context: string, { cold }: ColdHeader): Promise<void> {
-    if (cold.phase === 'returning') {
+  async #takeUp(context: string, header: ColdHeader): Promise<void> {
+    const { cold } = header;
+    if (isReturning(header)) {
       // A later pass tries again.
       const waiting = { urgency: 'essential', deadline: performance.now() + PASS_MS } as const;
       await this.#options.thaws.thaw(context, cold, waiting).catch(() => undefined);
-    } else if (cold.phase === 'leaving') {
+    } else if (isLeaving(header)) {
       const keys: SizedKey[] = [];
       const rows = this.#options.storage.allRows(groupOf(context), context, IMAGE_TABLES);
       for await (const row of rows) keys.push(sizedKey(row));

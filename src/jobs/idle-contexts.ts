@@ -1,6 +1,6 @@
 /** Finds the contexts that may become cold. */
 import { groupOf } from '../base/context-id.ts';
-import { idleSince } from '../contexts/index.ts';
+import { idleSince, isFullyCold } from '../contexts/index.ts';
 import type { Indexes } from '../catalog/index.ts';
 import type { Storage } from '../storage/index.ts';
 import { headerOf } from './message-erasure.ts';
@@ -21,7 +21,7 @@ export function indexedIdle(storage: Pick<Storage, 'get'>, indexes: Indexes): Id
       if (isSkipped(context)) continue;
       const group = groupOf(context);
       const header = indexes.of(group) && headerOf(storage, group, context);
-      if (header && header.cold?.phase !== 'cold' && idleSince(header) <= before) yield context;
+      if (header && !isFullyCold(header) && idleSince(header) <= before) yield context;
     }
   };
 }

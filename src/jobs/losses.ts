@@ -6,6 +6,7 @@ import { TimeSlices } from '../base/time-slices.ts';
 import {
   encodeCommand,
   encodeHeader,
+  hasImage,
   hasLeft,
   IMAGE_STEP_ROWS_MAX,
   IMAGE_TABLES,
@@ -70,8 +71,7 @@ export class Losses implements LossKeeper {
 
   async salvage(context: string, header: ColdHeader, remains: Remains): Promise<boolean> {
     const { rowsOf, indexes } = this.#options;
-    const isUnchanged = (): boolean =>
-      rowsOf(context).header(context)?.cold?.image === header.cold.image;
+    const isUnchanged = (): boolean => hasImage(rowsOf(context).header(context), header.cold.image);
     if (!isUnchanged()) return true;
     const rebuilt = await this.#rebuild(context, remains);
     if (rebuilt === null) return false;

@@ -33,6 +33,7 @@ import {
   archivedRanges,
   decodeHeader,
   decodeMessageHead,
+  hasImage,
   isCold,
   isLost,
   isNewest,
@@ -293,7 +294,7 @@ function snapshotRows(run: Run, page: readonly ArchivedMessage[], rows: Rows) {
 
 /** For an image that the archive lacks. */
 function assertOutdated({ context, image }: ImageName, rows: Rows): void {
-  if (rows.header(context)?.cold?.image === image) throw new LossError('image');
+  if (hasImage(rows.header(context), image)) throw new LossError('image');
 }
 
 function isGone({ context, incarnation }: Run, rows: Rows): boolean {

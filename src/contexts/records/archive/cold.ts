@@ -44,6 +44,29 @@ export function isCold(header: ContextHeader | null | undefined): header is Cold
   return header?.cold !== undefined && header.cold.phase !== 'copying';
 }
 
+/** Whether the sweep has ended and no thaw has begun, so that cooling has nothing left to do. */
+export function isFullyCold(header: ContextHeader): boolean {
+  return header.cold?.phase === 'cold';
+}
+
+/** Whether some rows still wait for `cool_sweep`. */
+export function isLeaving(header: ContextHeader): boolean {
+  return header.cold?.phase === 'leaving';
+}
+
+/** Whether a thaw has begun and not ended. */
+export function isReturning(header: ContextHeader): boolean {
+  return header.cold?.phase === 'returning';
+}
+
+/** Whether the header names this image, in any phase. */
+export function hasImage(
+  header: ContextHeader | null | undefined,
+  image: number,
+): header is ColdHeader {
+  return header?.cold?.image === image;
+}
+
 /** Whether the rows of this table are to be read from the image. */
 export function hasLeft(header: ContextHeader | undefined, table: Table): header is ColdHeader {
   if (!isCold(header) || !IMAGE_TABLES.includes(table)) return false;
