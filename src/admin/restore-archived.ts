@@ -12,7 +12,6 @@ import {
   apply,
   archiveState,
   archiveStateWrite,
-  decodeConfig,
   decodeHeader,
   encodeHeader,
   isCold,
@@ -31,7 +30,7 @@ import {
   type Write,
 } from '../contexts/index.ts';
 import type { SavedPage } from '../replication/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { contextPages, rowsOf, type Storage } from '../storage/index.ts';
 import type { ArchiveBatch } from './archive-batch.ts';
 import type { BackupFolder } from './backup-folder.ts';
 
@@ -46,15 +45,12 @@ export async function* visibleContexts(
   storage: Storage,
   group: GroupId,
 ): AsyncGenerator<{ context: string; header: ContextHeader }> {
-  for (let from: { after?: string } = {}; ;) {
-    const page = await storage.contexts(group, { ...from, limit: PAGE });
+  for await (const page of contextPages(storage, { group, limit: PAGE })) {
     for (const { context, header: row } of page) {
       const header = decodeHeader(row);
       if (header === null) throw new Error(`the header of ${quotedId(context)} does not decode`);
       if (isVisible(header)) yield { context, header };
     }
-    if (page.length < PAGE) return;
-    from = { after: page.at(-1)?.context ?? '' };
   }
 }
 
@@ -77,12 +73,7 @@ export class ArchivedRestore {
     this.#storage = storage;
     this.#group = group;
     this.#backup = backup;
-    const get: Rows['get'] = (table, context, key) => storage.get(group, table, context, key);
-    this.#stored = {
-      get,
-      header: (context) => decodeHeader(get('header', context, '')) ?? undefined,
-      config: (context) => decodeConfig(get('config', context, '')) ?? undefined,
-    };
+    this.#stored = rowsOf(storage, group);
   }
 
   async toArchive(batch: ArchiveBatch): Promise<void> {

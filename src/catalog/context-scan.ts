@@ -89,7 +89,7 @@ async function readMore(rows: ListedRows, scan: GroupScan, { prefix, descending,
     scan.found = read.map(({ context, header }) => ({ id: context, isListed: hasStatus(decoded(decodeListedHeader(header)), status) }));
   } else {
     const ids = await terms.contexts(range);
-    scan.found = ids.map((id) => ({ id, isListed: terms.hasOthers(id) && hasStatus(headerOf(rows, group, id), status) }));
+    scan.found = ids.map((id) => ({ id, isListed: terms.hasOthers(id) && hasStatus(listedHeaderOf(rows, group, id), status) }));
   }
   scan.after = scan.found.at(-1)?.id ?? after;
   scan.isEnded = scan.found.length < limit;
@@ -183,7 +183,8 @@ export class GroupTerms {
   }
 }
 
-export function headerOf(rows: ListedRows, group: number, id: string): ListedHeader | null {
+/** Decodes only the fields that a listing needs. */
+export function listedHeaderOf(rows: ListedRows, group: number, id: string): ListedHeader | null {
   const row = rows.get(group, 'header', id, '');
   return row === undefined ? null : decoded(decodeListedHeader(row));
 }

@@ -7,6 +7,7 @@ import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextHead
 import { decoded } from '../base/codec.ts';
 import { nullIfUnreadable } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
+import { rowsOf } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/context-id.ts';
 import { readAllGroups, readInTurn, type GroupRouter } from './all-groups.ts';
@@ -140,7 +141,7 @@ export class Listing {
 
   /** Bypasses the cache, so that a listing does not fill it with idle contexts. */
   private rowsOf(id: string): Rows {
-    const get: Rows['get'] = (table, owner, key) => this.options.rows.get(groupOf(id), table, owner, key);
+    const { get } = rowsOf(this.options.rows, groupOf(id));
     const read = <T>(row: Uint8Array | undefined, decode: (row: Uint8Array) => T | null): T | undefined => row && decoded(decode(row));
     return { get, header: () => read(get('header', id, ''), decodeHeader), config: () => read(get('config', id, ''), decodeConfig) };
   }

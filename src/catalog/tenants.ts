@@ -16,7 +16,7 @@ import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.
 import { decoded } from '../base/codec.ts';
 import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
 import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.ts';
-import { GroupTerms, headerOf, type Found, type ListedRows } from './context-scan.ts';
+import { GroupTerms, listedHeaderOf, type Found, type ListedRows } from './context-scan.ts';
 import type { Position, ListSelection } from '../queries/index.ts';
 import type { IndexReader } from './indexes/indexes.ts';
 import { findByTime } from './time-order.ts';
@@ -225,7 +225,7 @@ async function longestIdle(
 ): Promise<string[]> {
   const get = sources.rows.get.bind(sources.rows, group);
   const matches = (id: string): boolean => {
-    const header = headerOf(sources.rows, group, id);
+    const header = listedHeaderOf(sources.rows, group, id);
     if (!header || !isIdleBefore({ get }, id, { header, timeMs })) return false;
     return hasTerms(get('config', id, ''), id, terms);
   };
@@ -265,7 +265,7 @@ async function findPurged(
   const matches = (id: string): boolean => {
     const row = id.startsWith(prefix) ? rows.get(group, table, id, '') : undefined;
     if (row === undefined || !mayHaveHadTerms(row, terms)) return false;
-    const header = headerOf(rows, group, id);
+    const header = listedHeaderOf(rows, group, id);
     // `purging` also lists contexts of which only some messages are erased.
     if (header?.status !== 'purged') return false;
     return updatedBefore === undefined || updatedBeforePurge(header) < updatedBefore;

@@ -7,7 +7,7 @@
 import { decoded } from '../base/codec.ts';
 import { TimeSlices } from '../base/time-slices.ts';
 import { decodeListedHeader, plainId, storedId, tenantOf } from '../contexts/index.ts';
-import { contextsWithin, GroupTerms, hasStatus, headerOf, timeOf } from './context-scan.ts';
+import { contextsWithin, GroupTerms, hasStatus, listedHeaderOf, timeOf } from './context-scan.ts';
 import type { Candidates, Found, ListedRows, ScanQuery } from './context-scan.ts';
 import { comparePositions, type Position } from '../queries/index.ts';
 import type { GroupIndex } from './indexes/group-index.ts';
@@ -153,7 +153,7 @@ class TimeSearch {
         while (this.#slices.isOver) await this.#slices.next();
         const header = row
           ? decoded(decodeListedHeader(row))
-          : headerOf(this.#sources.rows, group, id);
+          : listedHeaderOf(this.#sources.rows, group, id);
         if (!hasStatus(header, status)) continue;
         const position = { time: timeOf(header, order), id };
         if (after === null || compare(position, after) > 0) first.push(position);

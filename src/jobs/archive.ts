@@ -8,7 +8,7 @@ import { decodeHeader, FACTS_FORMAT, isVisible, POSITION_FORMAT } from '../conte
 import { policyText, renderMessage } from '../queries/index.ts';
 import { Prices } from '../prices/index.ts';
 import type { Indexes } from '../catalog/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { contextPages, type Storage } from '../storage/index.ts';
 import { encodeDocument } from '../transport/index.ts';
 import { ArchiveControl } from './archive-control.ts';
 import { ArchivePeers } from './archive-peers.ts';
@@ -66,12 +66,9 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
 
 async function hasArchivedContexts(storage: Pick<Storage, 'contexts'>, groups: readonly number[]): Promise<boolean> {
   for (const group of groups) {
-    for (let from = {}; ; ) {
-      const page = await storage.contexts(group, { ...from, limit: PAGE });
+    for await (const page of contextPages(storage, { group, limit: PAGE })) {
       const headers = page.map(({ header }) => decodeHeader(header) ?? undefined);
       if (headers.some((header) => isVisible(header) && header.archivedRevision >= 0 && header.lost?.isImage !== true)) return true;
-      if (page.length < PAGE) break;
-      from = { after: page.at(-1)?.context };
     }
   }
   return false;

@@ -34,13 +34,11 @@ import {
   type ColdHeader,
   type Command,
   type Reply,
-  type Rows,
 } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
 import type { Thaws } from '../service/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { headerOf, rowsOf, type Storage } from '../storage/index.ts';
 import type { IdleContexts } from './idle-contexts.ts';
-import { headerOf } from './message-erasure.ts';
 
 const PASS_MS = 1000;
 const RETRY_MS = 5000;
@@ -183,7 +181,8 @@ export class Cooling {
     for (const context of ids.filter((id) => due.has(groupOf(id)))) {
       const header = headerOf(storage, groupOf(context), context);
       if (isCold(header)) await this.#takeUp(context, header);
-      else if (header && mayCool(this.#rowsOf(context), context, header)) ready.push(context);
+      else if (header && mayCool(rowsOf(storage, groupOf(context)), context, header))
+        ready.push(context);
     }
     if (ready.length === 0) return;
     const read = new Map<string, SizedKey[]>();
@@ -239,10 +238,11 @@ export class Cooling {
   /** Null if the context has changed. */
   async #begin(context: string, idleBefore: number): Promise<Omit<NewImage, 'rows'> | null> {
     const image = await this.#propose({ type: 'cool_begin', context, idleBefore });
-    const header = image === 0 ? null : headerOf(this.#options.storage, groupOf(context), context);
+    const rows = rowsOf(this.#options.storage, groupOf(context));
+    const header = image === 0 ? null : rows.header(context);
     // Also if another node has become leader, and this replica lags.
     if (!hasImage(header, image)) return null;
-    return { context, image, header, marks: markedAnswers(this.#rowsOf(context), context) };
+    return { context, image, header, marks: markedAnswers(rows, context) };
   }
 
   /** Puts the keys into `read` if the rows are whole. All replicas would lose what this one lacks. */
@@ -301,11 +301,6 @@ export class Cooling {
     const proposed = this.#options.router.propose(groupOf(command.context), bytes, 'essential');
     const reply = (await proposed.catch(() => null)) as Reply | null;
     return reply?.ok === true && reply.type === 'cooling' ? reply.image : 0;
-  }
-
-  #rowsOf(context: string): Pick<Rows, 'get'> {
-    const group = groupOf(context);
-    return { get: (table, id, key) => this.#options.storage.get(group, table, id, key) };
   }
 }
 

@@ -10,12 +10,12 @@ import { GROUP_COUNT } from '../base/constants.ts';
 import { archiveErasure, ERASED_TABLES, encodeCommand, incarnationOf, type ArchiveErasure, type Command, type ErasedRange, type Table } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { headerOf, type Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { ArchiveControl } from './archive-control.ts';
 import { commandFormat } from './command-format.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
-import { eraseMessages, headerOf, type ErasedRows } from './message-erasure.ts';
+import { eraseMessages, type ErasedRows } from './message-erasure.ts';
 import { purgeSteps, type Purged } from './purged-rows.ts';
 import { ReplicaCleaner, type ErasureQuestion, type ReplicaCleanerOptions, type Trace } from './replica-cleaner.ts';
 

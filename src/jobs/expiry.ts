@@ -7,13 +7,12 @@ import { Job, reasonOf } from '../base/job.ts';
 import { messageOf } from '../base/errors.ts';
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
-import { decodeConfig, draftDueAt, encodeCommand, expiresAt, listAside, listDrafts, readDraft, type Draft, type Reply, type RowKey, type Table } from '../contexts/index.ts';
+import { decodeConfig, draftDueAt, encodeCommand, expiresAt, listAside, listDrafts, readDraft, type Draft, type Reply } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
 import type { Indexes } from '../catalog/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { headerOf, rowsOf, type Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import { commandFormat } from './command-format.ts';
-import { headerOf } from './message-erasure.ts';
 
 const SCAN_INTERVAL_MS = 5000;
 /** Groups scanned at a time, so that their deletions of drafts share a sync. */
@@ -151,7 +150,7 @@ export class Expiry {
   private async expireContext(group: GroupId, context: string): Promise<number> {
     const endsAt = this.endsAt(group, context);
     if (this.options.now() < endsAt) return endsAt;
-    const rows = { get: (table: Table, id: string, key: RowKey) => this.options.storage.get(group, table, id, key) };
+    const rows = rowsOf(this.options.storage, group);
     const isRenewed = (id: string): boolean => this.renewedUntil(context, id, readDraft(rows, context, id)) > this.options.now();
     if (!listDrafts(rows, context).open.some(isRenewed)) await this.options.router.propose(group, encodeCommand({ type: 'expire', context }, commandFormat(this.options.router)), 'essential');
     return endsAt;
@@ -160,7 +159,7 @@ export class Expiry {
   /** Ends the drafts that are due, and deletes those that ended a while ago. */
   private async expireDrafts(group: GroupId, context: string): Promise<number> {
     const { storage, router, now } = this.options;
-    const rows = { get: (table: Table, id: string, key: RowKey) => storage.get(group, table, id, key) };
+    const rows = rowsOf(storage, group);
     const { open, ended } = listDrafts(rows, context);
     let dueAt = Number.POSITIVE_INFINITY;
     for (const id of [...ended, ...open, ...listAside(rows, context)]) {

@@ -2,8 +2,7 @@
 import { groupOf } from '../base/context-id.ts';
 import { idleSince, isFullyCold } from '../contexts/index.ts';
 import type { Indexes } from '../catalog/index.ts';
-import type { Storage } from '../storage/index.ts';
-import { headerOf } from './message-erasure.ts';
+import { headerOf, type Storage } from '../storage/index.ts';
 
 /** Contexts of these groups that have rows on the nodes and are idle since `before`, the longest idle first. */
 export type IdleContexts = (

@@ -4,8 +4,8 @@
  */
 import { setImmediate as yieldToEventLoop } from 'node:timers/promises';
 import type { GroupId } from '../../raft/types.ts';
-import { decodeErasures, decodeHeader, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, PURGE_STEP_ROWS_MAX, replacementKey, type CommandOf, type ContextHeader, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { decodeErasures, decodeMessageRow, encodeErasures, erasedRow, formerKey, callIdsOf, PURGE_STEP_ROWS_MAX, replacementKey, type CommandOf, type ErasedRange, type RowKey, type Table } from '../contexts/index.ts';
+import { headerOf, keyPages, type Storage } from '../storage/index.ts';
 
 /** Rows without content are small; those of messages with many tool results less so. */
 const STEP_BYTES_MAX = 256 * 1024;
@@ -22,11 +22,6 @@ interface MessageErasureOptions {
   readonly context: string;
   /** Rejects unless the command is committed. */
   readonly propose: (command: CommandOf<'erase_rows'>) => Promise<unknown>;
-}
-
-/** Header of a context; null if there is none. */
-export function headerOf(storage: Pick<ErasedRows, 'get'>, group: GroupId, context: string): ContextHeader | null {
-  return decodeHeader(storage.get(group, 'header', context, ''));
 }
 
 /** Replaces the rows of a context's erasures; returns these erasures, none for a purged context. */
@@ -94,14 +89,12 @@ class MessageErasure {
   /** Visits the keys of a table; `range` null: all. */
   private async each(table: Table, range: { readonly from: number; readonly end: number } | null, visit: (key: RowKey) => Promise<void>): Promise<void> {
     const { storage, group, context } = this.options;
-    for (let after: RowKey | null = range === null || range.from === 0 ? null : range.from - 1; ; ) {
-      const keys: readonly RowKey[] = await storage.keys(group, table, context, { after, limit: PURGE_STEP_ROWS_MAX });
+    const after = range === null || range.from === 0 ? null : range.from - 1;
+    for await (const keys of keyPages(storage, { group, table, context, after, limit: PURGE_STEP_ROWS_MAX })) {
       for (const key of keys) {
         if (range !== null && Number(key) >= range.end) return;
         await visit(key);
       }
-      after = keys.at(-1) ?? null;
-      if (keys.length < PURGE_STEP_ROWS_MAX) return;
     }
   }
 

@@ -2,8 +2,7 @@
 import type { GroupId } from '../../raft/types.ts';
 import { incarnationOf, PURGE_STEP_ROWS_MAX } from '../contexts/index.ts';
 import type { CommandOf, RowKey, Table } from '../contexts/index.ts';
-import type { Storage } from '../storage/index.ts';
-import { headerOf } from './message-erasure.ts';
+import { headerOf, keyPages, listedPages, type Storage } from '../storage/index.ts';
 
 const PAGE_CONTEXTS = 128;
 
@@ -18,16 +17,13 @@ export async function* listPurged(
   group: GroupId,
   table: 'expired' | 'uncleaned' | 'reserved',
 ): AsyncGenerator<Purged> {
-  for (let from = {}; ;) {
-    const page = await storage.listed(group, table, { ...from, limit: PAGE_CONTEXTS });
+  for await (const page of listedPages(storage, { group, table, limit: PAGE_CONTEXTS })) {
     for (const context of page) {
       // It may have moved on since the page was read.
       if (storage.get(group, table, context, '') === undefined) continue;
       const header = headerOf(storage, group, context);
       if (header?.status === 'purged') yield { context, incarnation: incarnationOf(header) };
     }
-    if (page.length < PAGE_CONTEXTS) return;
-    from = { after: page.at(-1) };
   }
 }
 
@@ -41,14 +37,10 @@ export async function* purgeSteps(
   const limit = PURGE_STEP_ROWS_MAX;
   const rows: { table: Table; key: RowKey }[] = [];
   for (const table of tables) {
-    // Each read starts after the last one, so that none scans deleted rows.
-    let after: RowKey | null = null;
-    do {
-      const keys: readonly RowKey[] = await storage.keys(group, table, context, { after, limit });
-      rows.push(...keys.slice(0, limit).map((key) => ({ table, key })));
-      if (rows.length >= limit) yield { ...step, rows: rows.splice(0, limit) };
-      after = keys[limit - 1] ?? null;
-    } while (after !== null);
+    for await (const keys of keyPages(storage, { group, table, context, after: null, limit })) {
+      rows.push(...keys.map((key) => ({ table, key })));
+      while (rows.length >= limit) yield { ...step, rows: rows.splice(0, limit) };
+    }
   }
   if (rows.length > 0) yield { ...step, rows };
 }

@@ -5,6 +5,7 @@
 export { VoidRowsError } from './derived-rows.ts';
 export type { DerivedRange, DerivedRow, DerivedRows } from './derived-rows.ts';
 export { DamageError } from './disk-format.ts';
+export { contextPages, headerOf, keyPages, listedPages, rowsOf } from './group-reads.ts';
 export type { NodeFacts } from './node-facts.ts';
 export { OfflineStore } from './offline-store.ts';
 export type { FreshGroup, KeptGroup, SoundGroup, Survey } from './offline-store.ts';

@@ -11,9 +11,8 @@ import {
   ledgerSpans,
   type LedgerEntry,
   type LedgerSpan,
-  type Rows,
 } from '../../contexts/index.ts';
-import type { Storage } from '../../storage/index.ts';
+import { rowsOf, type Storage } from '../../storage/index.ts';
 import type { TimeRange } from '../../queries/index.ts';
 import { type PricedCall, type Prices, noCalls, type Sum } from '../../prices/index.ts';
 
@@ -50,9 +49,8 @@ export class LedgerSums {
   }
 
   async days(group: number, query: LedgerQuery): Promise<DaySum[]> {
-    const get: Rows['get'] = (table, name, key) => this.#rows.get(group, table, name, key);
     const found: DaySum[] = [];
-    for (const span of ledgerSpans({ get }, query.name)) {
+    for (const span of ledgerSpans(rowsOf(this.#rows, group), query.name)) {
       if (!overlaps(query, span.firstDay, span.endDay)) continue;
       while (this.#slices.isOver) await this.#slices.next();
       const days = await this.#daysOf(group, query.name, span);

@@ -3,7 +3,6 @@ import { decoded } from '../../base/codec.ts';
 import {
   aheadTokens,
   billedCalls,
-  decodeConfig,
   decodeHeader,
   expiresAt,
   idleSince,
@@ -17,7 +16,7 @@ import {
   needsCompaction,
 } from '../../contexts/index.ts';
 import type { ContextConfig, ContextHeader, ModelCall, Rows } from '../../contexts/index.ts';
-import type { Storage } from '../../storage/index.ts';
+import { rowsOf, type Storage } from '../../storage/index.ts';
 import { ALL_TIME, readRuns, Runs, type Pricing } from '../../prices/index.ts';
 import { APP_FIELD, appScope, type Entry, type IndexedCalls } from './layout.ts';
 
@@ -49,12 +48,10 @@ export function readContext(
   group: number,
   id: string,
 ): StoredContext | null {
-  const get: Rows['get'] = (table, owner, key) => storage.get(group, table, owner, key);
-  const row = get('header', id, '');
+  const row = storage.get(group, 'header', id, '');
   const header = row === undefined ? null : decoded(decodeHeader(row));
   if (header === null || header.status === 'purged') return null;
-  const config = () => decodeConfig(get('config', id, '')) ?? undefined;
-  return { id, header, rows: { get, header: () => header, config } };
+  return { id, header, rows: { ...rowsOf(storage, group), header: () => header } };
 }
 
 export function hasCalls(context: StoredContext | null): context is StoredContext {
