@@ -7,7 +7,7 @@ import type { FastifyInstance } from 'fastify';
 import { ColdReads } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
 import { Storage, type StorageOptions } from './storage/index.ts';
-import { newestImage, POSITION_FORMAT } from './contexts/index.ts';
+import { newestImage } from './contexts/index.ts';
 import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
@@ -17,7 +17,7 @@ import { ContextService, messageExporter } from './service/index.ts';
 import { LongReads } from './reads/index.ts';
 import { Recall, Search } from './search/index.ts';
 import { StreamServer } from './streams/index.ts';
-import { CompactionWebhook, Cooling, coolingReport, coolingTrigger, Erasure, ExpiredRows, Expiry, Sweeper, openNodeArchive, indexedIdle, type NodeArchive } from './jobs/index.ts';
+import { Jobs, openNodeArchive, type NodeArchive } from './jobs/index.ts';
 import type * as Models from './models/index.ts';
 import type { Gateway } from './gateway/index.ts';
 import { Connections, Listener, buildApp, buildPeerApp, connectionPlaces } from './http/index.ts';
@@ -25,9 +25,9 @@ import { Apps } from './config/apps.ts';
 import type { Config } from './config/config.ts';
 import { readPricesFile, type OwnPrices } from './config/prices-file.ts';
 import { StartError, messageOf } from './base/errors.ts';
-import { jobOff } from './base/job.ts';
 import type { Logger, NodeLogger } from './telemetry/log.ts';
-import { createMetrics, type NodeSample } from './telemetry/metrics.ts';
+import { createMetrics } from './telemetry/metrics.ts';
+import { sampleNode } from './telemetry/node-sample.ts';
 import type { OtlpTraces } from './telemetry/tracing.ts';
 
 const SCRUB_ROWS_PER_SECOND = 1000;
@@ -105,7 +105,8 @@ export class Node {
       const access = await openAccess(base, cluster, previous?.services.audit);
       const openModels = await loadModels(config, cluster, apps);
       const services = { ...access, ...buildServices(base, cluster, await openNodeArchive(base, cluster), openModels) };
-      metrics.sampleFrom(() => sample(base, cluster as ClusterNode, services));
+      connectEvents(base, cluster, services);
+      connectMetrics(base, cluster, services);
       await services.ingest.warmUp();
       await services.unbilled?.open(previous?.services.unbilled);
       await services.dailySpend.warmUp(['*', ...apps.names()].filter((name) => apps.of(name).maxUsdPerDay !== undefined));
@@ -227,11 +228,9 @@ export class Node {
   /** Jobs, links and storage. */
   private async closeStore(): Promise<void> {
     const { cluster } = this;
-    const { connections, backups, webhook, erasure, expiredRows, sweeper, expiry, cooling, archive } = this.services;
+    const { connections, backups, jobs } = this.services;
     await cluster.closeMembership();
-    await webhook?.close();
-    // With the archive, because that cancels the statements for which the jobs may wait.
-    await Promise.all([erasure.close(), expiredRows.job.close(), sweeper.job.close(), expiry.close(), cooling?.close(), archive?.close()]);
+    await jobs.close();
     await backups.close();
     await cluster.closeLinks();
     connections.destroyUpgraded();
@@ -291,8 +290,9 @@ async function openAccess({ config, logger, metrics, identity }: Base, { keys, v
 }
 
 /** Step 3: the service room, streams and background jobs. */
-function buildServices({ config, logger, metrics, storage, identity, prices, indexes }: Base, cluster: ClusterNode, { archive, archiveControl, recovery }: NodeArchive, openModels: OpenModels | null) {
-  const { host, router, links: network, machine, clock, view } = cluster;
+function buildServices(base: Base, cluster: ClusterNode, { archive, archiveControl, recovery }: NodeArchive, openModels: OpenModels | null) {
+  const { config, logger, metrics, storage, prices, indexes } = base;
+  const { host, router, links: network, machine, clock } = cluster;
   const leads = (group: number): boolean => host.isLeader(group) && cluster.formats.isOpen;
   const now = (): number => clock.now();
   const places = connectionPlaces(config, logger);
@@ -341,64 +341,35 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
     rowsOf: (context) => machine.rowsOf(context),
     timeoutMs,
   });
-  const webhook = config.webhook === null ? null : new CompactionWebhook({ ...config.webhook, rows: { contexts: indexes.withWork, get: (...row) => storage.get(...row) }, leads, counters: metrics.notices, logger, now, random: Math.random });
-  const erasure = new Erasure({ self: identity.name, host, storage, router, network, nodeOf: (group, replica) => view.node(group, replica), mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)), archive: archiveControl, logger });
-  const expiredRows = new ExpiredRows({ leads, storage, router, archive: archiveControl, logger });
-  const sweeper = new Sweeper({ host, storage, router, erasure, archive: archiveControl, logger, now });
-  const expiry = new Expiry({ host, storage, indexes, router, logger, now });
-  const cooling = archive === null || config.coldAfterMs === 0 ? null : new Cooling({ storage, router, images: archive.images, checkArchive: () => archive.check(), thaws: store.thaws, idle: indexedIdle(storage, indexes), ...coolingTrigger(config.coldAfterMs, cluster), node: cluster, now, logger });
   const { summaries = null, gateway = null, unbilled = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
   const dailySpend = new DailySpend({ bill, unbilled: () => unbilled?.values() ?? [], logger, now });
-  const reportArchive = () => archiveControl.jobReport(cooling?.job);
-  const jobs = () => [reportArchive(), expiry.job.reportWith(expiredRows.job, sweeper.job), erasure.health(), webhook?.job.report() ?? jobOff('webhook'), summaries?.job.report() ?? jobOff('summaries'), storage.scrubberHealth(indexes.job)];
-  metrics.jobsFrom(jobs);
-  const countLost = (groups: readonly number[]): number => groups.reduce((sum, group) => sum + indexes.counts(group).lost, 0);
-  const reportCooling = () => coolingReport({
-    counts: host.groups().map((group) => indexes.counts(group)),
-    followsDisk: config.coldAfterMs === null && router.hasFormat(POSITION_FORMAT),
-    archive: reportArchive(),
-    disk: storage.stats(),
-  });
+  const jobs = new Jobs({ ...base, cluster, archive, archiveControl, recovery, leads, summaries, thaws: store.thaws });
+  return { connections, ingest, longReads, archive, archiveControl, recovery, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, summaries, gateway, unbilled, checkUpstream, jobs, leads };
+}
+
+/** Passes the events of the state machine and of the cluster to the rooms. */
+function connectEvents({ storage, metrics, indexes }: Base, cluster: ClusterNode, { jobs, streams, summaries, connections, leads }: Services): void {
+  const { host, machine } = cluster;
   machine.subscribe({
-    draftRenewed: (context, draft) => expiry.renewDraft(context, draft),
+    draftRenewed: (context, draft) => jobs.expiry.renewDraft(context, draft),
     cooled: (group, bytes) => storage.countGarbage(group, bytes),
     changed: (group, event) => {
       streams.hub.changed(event);
-      if (event.type === 'message' && leads(group)) archive?.flushes.noteAppended(1);
+      jobs.onEvent(group, event);
       if (event.type === 'call_lost' && leads(group)) metrics.modelCalled({ model: event.model, status: 'lost', inputTokens: 0, cachedTokens: 0, outputTokens: 0, firstTokenMs: null });
-      if ((event.type === 'purged' || event.type === 'erasing' || event.type === 'hastened') && leads(group)) erasure.check(group);
-      if (event.type === 'purged' && leads(group)) expiredRows.check(group);
-      if (event.type === 'purged') webhook?.cancel(event.context);
-      if (event.type !== 'context' || event.compactionTriggered === undefined || !leads(group)) return;
-      webhook?.notify(group, { context: event.context, version: event.version, usedTokens: event.usedTokens, tokenBudget: event.compactionTriggered.tokenBudget });
     },
     applied: (group, context, header, call) => {
       summaries?.notice(group, context, header);
       if (call !== undefined) indexes.of(group)?.noteCall(context, call);
     },
-    restored: (group) => {
-      streams.hub.jumped(group);
-    },
-    removed: (group) => {
-      streams.hub.removed(group);
-    },
+    restored: (group) => streams.hub.jumped(group),
+    removed: (group) => streams.hub.removed(group),
   });
   cluster.subscribe({
-    jobs,
-    coolingReport: () => ({ ...reportCooling(), lostLed: countLost(host.groups().filter((group) => host.isLeader(group))) }),
-    led: (group) => {
-      webhook?.takeOver(group);
-      summaries?.takeOver(group);
-      erasure.check(group);
-      expiredRows.check(group);
-    },
-    joined: (clusterId) => {
-      sweeper.open();
-      expiry.open();
-      cooling?.open();
-      if (cooling !== null) storage.reclaimer.start();
-      archive?.start(clusterId);
-    },
+    jobs: () => jobs.reports(),
+    coolingReport: () => ({ ...jobs.coolingReport(), lostLed: indexes.countLost(host.groups().filter((group) => host.isLeader(group))) }),
+    led: (group) => jobs.onLeader(group),
+    joined: (clusterId) => jobs.start(clusterId),
     halted: () => {
       // Nothing is applied here any more, and clients would not notice.
       streams.disconnect('the disk of this node is full');
@@ -406,7 +377,22 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
       connections.announceClose();
     },
   });
-  return { connections, ingest, longReads, archive, archiveControl, recovery, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, webhook, summaries, gateway, unbilled, checkUpstream, erasure, expiredRows, sweeper, expiry, cooling, reportCooling, countLost };
+}
+
+/** Names the parts that each scrape reads. */
+function connectMetrics(base: Base, { host, sender, links, membership, view }: ClusterNode, { jobs, streams, unbilled, authenticator }: Services): void {
+  const { config, metrics, storage, indexes, apps } = base;
+  metrics.jobsFrom(() => jobs.reports());
+  metrics.sampleFrom(() => sampleNode({
+    host, streams, apps, authenticator, unbilled,
+    tls: base.tls,
+    cluster: { members: view.members().size || config.clusterSize, peersUp: links.up().length, snapshotsSent: sender.sent },
+    comparison: membership.comparison.stats,
+    disk: storage.stats(),
+    cooling: jobs.coolingReport(),
+    backups: lastBackups(view.table?.backups),
+    contextsLost: indexes.countLost(host.groups()),
+  }));
 }
 
 type OpenModels = (parts: Omit<Models.Parts, 'unbilled'> & Pick<Base, 'metrics'>) => ReturnType<typeof Models.openModels> & { readonly gateway: Gateway; readonly unbilled: Models.UnbilledCalls };
@@ -465,45 +451,4 @@ async function serve({ config, logger, metrics, tls, traces, identity, apps, lis
     throw new StartError(`cannot listen on ${config.host}:${config.port}: ${messageOf(error)} (FASTPACA_HOST, PORT)`);
   }
   return app;
-}
-
-/** Values for a scrape of the metrics. */
-function sample({ config, storage, tls, apps }: Base, { host, sender, links, membership, view }: ClusterNode, { streams, unbilled, authenticator, reportCooling, countLost }: Services): NodeSample {
-  const groups = host.groups();
-  const statuses = groups.map((group) => host.status(group));
-  const { stats } = host;
-  const { level0Files, sizeBytes, freeBytes } = storage.stats();
-  const { contexts, isDiskGuarded } = reportCooling();
-  const { finished, failed } = lastBackups(view.table?.backups);
-  return {
-    raftGroups: groups.length,
-    raftLeaders: statuses.filter((status) => status?.role === 'leader').length,
-    raftApplyLagEntries: statuses.reduce((sum, status) => sum + (status === undefined ? 0 : status.commit - status.applied), 0),
-    raftTermChangesTotal: stats.termChanges,
-    raftElectionsTotal: stats.elections,
-    raftProposalsTotal: stats.proposals,
-    raftSnapshotsSentTotal: sender.sent,
-    raftSnapshotsInstalledTotal: stats.snapshotsInstalled,
-    stateComparisonsTotal: membership.comparison.stats.comparisons,
-    stateMismatchesTotal: membership.comparison.stats.mismatches,
-    clusterMembers: view.members().size || config.clusterSize,
-    peersUp: links.up().length,
-    peerBytesSentTotal: stats.bytesOut,
-    peerBytesReceivedTotal: stats.bytesIn,
-    certificateExpiresAt: tls === null ? 0 : tls.certificate.validToDate.getTime() / 1000,
-    appsStale: Number(apps.problem !== null),
-    keysStale: Number(authenticator.isStale),
-    callsUnbilled: unbilled?.size ?? 0,
-    streamsOpen: streams.open,
-    streamsEvictedTotal: streams.evicted,
-    levelZeroFiles: level0Files,
-    storageBytes: sizeBytes,
-    diskFreeBytes: freeBytes,
-    diskGuarded: Number(isDiskGuarded),
-    contextsHot: contexts.hot,
-    contextsCold: contexts.cold,
-    contextsLost: countLost(groups),
-    backupFinishedAt: (finished?.at ?? 0) / 1000,
-    backupFailedAt: (failed?.at ?? 0) / 1000,
-  };
 }

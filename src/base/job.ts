@@ -5,6 +5,9 @@
  *   failing   the last result is a failure, of the last FAILING_MS: work that is retried renews it
  *   behind    it has had a backlog, and no success, for `behindMs`
  *   ok        otherwise
+ *
+ * Operators see the jobs of JOB_NAMES. Any other job is a part of one of them, its parent, which is
+ * failing while the part is.
  */
 import { ApiError, messageOf } from './errors.ts';
 import { pause } from './pause.ts';
@@ -27,8 +30,8 @@ const BEHIND_MS = 300_000;
 const REASON_LENGTH_MAX = 300;
 
 /** Times are in milliseconds since the epoch. */
-export interface JobReport {
-  readonly name: JobName;
+export interface JobReport<Name extends string = JobName> {
+  readonly name: Name;
   readonly state: (typeof JOB_STATES)[number];
   readonly succeededAt: number | null;
   /** Stays after a success. */
@@ -40,11 +43,13 @@ export interface JobLog {
   warn(fields: { readonly type: string } & Record<string, unknown>, message: string): void;
 }
 
-export class Job {
-  readonly #name: JobName;
+export class Job<Name extends string = JobName> {
+  readonly #name: Name;
   readonly #log: JobLog;
   readonly #behindMs: number;
   readonly #closing = new AbortController();
+  readonly #parts: Job<string>[] = [];
+  #parent: Job<string> | null = null;
   #running: Promise<void> = Promise.resolve();
   #isRunning = false;
   #isDue = false;
@@ -55,7 +60,7 @@ export class Job {
   /** The last success, or the last moment without a backlog. */
   #currentAt = 0;
 
-  constructor(name: JobName, log: JobLog, behindMs = BEHIND_MS) {
+  constructor(name: Name, log: JobLog, behindMs = BEHIND_MS) {
     this.#name = name;
     this.#log = log;
     this.#behindMs = behindMs;
@@ -67,6 +72,11 @@ export class Job {
 
   get backlog(): number {
     return this.#backlog;
+  }
+
+  addParts(...parts: Job<string>[]): void {
+    for (const part of parts) part.#parent = this;
+    this.#parts.push(...parts);
   }
 
   /** Runs `work` until it returns. A call meanwhile makes it run once more. */
@@ -108,16 +118,15 @@ export class Job {
     this.#error = { at: Date.now(), reason: text.slice(0, REASON_LENGTH_MAX) };
   }
 
-  report(): JobReport {
-    const [succeededAt, error, backlog] = [this.#succeededAt, this.#error, this.#backlog];
-    return { name: this.#name, state: this.#state(Date.now()), succeededAt, error, backlog };
-  }
-
-  /** Also failing while a job that is part of this one fails. */
-  reportWith(...parts: (Job | undefined)[]): JobReport {
-    const own = this.report();
-    const failing = parts.map((part) => part?.report()).find((part) => part?.state === 'failing');
-    return failing === undefined ? own : { ...own, state: 'failing', error: failing.error };
+  report(): JobReport<Name> {
+    const failing = this.#parts.find((part) => part.report().state === 'failing');
+    return {
+      name: this.#name,
+      state: failing === undefined ? this.#state(Date.now()) : 'failing',
+      succeededAt: this.#succeededAt,
+      error: (failing ?? this).#error,
+      backlog: this.#backlog,
+    };
   }
 
   #state(now: number): JobReport['state'] {
@@ -136,7 +145,7 @@ export class Job {
       } catch (error) {
         this.failed(`started again after: ${reasonOf(error)}`);
         thrown = this.#error;
-        const fields = { type: 'job_restarted', job: this.#name, err: error };
+        const fields = { type: 'job_restarted', job: (this.#parent ?? this).#name, err: error };
         this.#log.warn(fields, 'background job failed, starting it again');
         this.#isDue = true;
         await this.pause(RESTART_MS);

@@ -12,7 +12,7 @@ import {
   type Report,
 } from '../../archiver/index.ts';
 import { ApiError } from '../base/errors.ts';
-import { jobOff, type Job, type JobReport } from '../base/job.ts';
+import { jobOff, type JobReport } from '../base/job.ts';
 import type { ArchiveErasure } from '../contexts/index.ts';
 import type { ArchivePeers, ArchiveState, NodeReport } from './archive-peers.ts';
 
@@ -64,10 +64,10 @@ export class ArchiveControl {
     return this.#options.archive?.watch.latest === null;
   }
 
-  /** The job `archive`. `parts`: further jobs that belong to it. */
-  jobReport(...parts: (Job | undefined)[]): JobReport {
+  /** The job `archive`. */
+  jobReport(): JobReport {
     const { archive } = this.#options;
-    if (archive !== null) return archive.flushes.job.reportWith(archive.watchLoop.job, ...parts);
+    if (archive !== null) return archive.flushes.job.report();
     const off = jobOff('archive');
     const error = { at: Date.now(), reason: FAULTS.off };
     return this.isUnusable ? { ...off, state: 'failing', error } : off;

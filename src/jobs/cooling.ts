@@ -82,7 +82,7 @@ export interface CoolingOptions {
 }
 
 export class Cooling {
-  readonly job: Job;
+  readonly job: Job<'cooling'>;
   readonly #options: CoolingOptions;
   #outdatedDueAt = performance.now() + RETRY_MS;
   /** By context, the oldest first. */
@@ -94,7 +94,7 @@ export class Cooling {
 
   constructor(options: CoolingOptions) {
     this.#options = options;
-    this.job = new Job('archive', options.logger);
+    this.job = new Job('cooling', options.logger);
   }
 
   open(): void {

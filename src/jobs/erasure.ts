@@ -6,7 +6,6 @@
 import { Job, reasonOf, type JobReport } from '../base/job.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
-import { GROUP_COUNT } from '../base/constants.ts';
 import { archiveErasure, ERASED_TABLES, encodeCommand, incarnationOf, type ArchiveErasure, type Command, type ErasedRange, type Table } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Router } from '../replication/index.ts';
@@ -15,6 +14,7 @@ import type { Logger } from '../telemetry/log.ts';
 import type { ArchiveControl } from './archive-control.ts';
 import { commandFormat } from './command-format.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
+import { LedGroups } from './led-groups.ts';
 import { eraseMessages, type ErasedRows } from './message-erasure.ts';
 import { purgeSteps, type Purged } from './purged-rows.ts';
 import { ReplicaCleaner, type ErasureQuestion, type ReplicaCleanerOptions, type Trace } from './replica-cleaner.ts';
@@ -79,8 +79,7 @@ export class Erasure {
   /** A second one, so that a requested erasure waits neither in the queue of a sweep nor for its pauses. */
   private readonly sweepCleaner: ReplicaCleaner;
   private readonly requests: PeerRequests<ErasureQuestion, { readonly isTrue: boolean }>;
-  /** Groups to check, in turn. */
-  private readonly queue = new Set<GroupId>();
+  private readonly groups: LedGroups;
   /** Groups with new purges or erasures. */
   private readonly fresh = new Set<GroupId>();
   /** A round stays the same until all replicas are clean, or their work would never end. */
@@ -94,8 +93,20 @@ export class Erasure {
   constructor(options: ErasureOptions) {
     this.options = options;
     this.job = new Job('erasure', options.logger);
+    this.groups = new LedGroups({
+      job: this.job,
+      atOnce: 1,
+      leads: (group) => options.host.isLeader(group),
+      step: (group) => this.tryStep(group),
+      forget: (group) => [this.rounds, this.obstacles, this.backlogs].forEach((byGroup) => byGroup.delete(group)),
+      afterPass: async () => {
+        this.report();
+        if (!this.groups.isEmpty) await this.job.pause(options.retryMs ?? RETRY_MS);
+      },
+    });
     this.cleaner = new ReplicaCleaner(options);
     this.sweepCleaner = new ReplicaCleaner(options);
+    this.job.addParts(this.cleaner.job, this.sweepCleaner.job);
     this.requests = new PeerRequests(options.network, RequestKind.erase, (question) => ({ isTrue: this.answer(question) }));
   }
 
@@ -105,29 +116,14 @@ export class Erasure {
 
   /** Of the groups led here, and of the cleaning of this node's files. */
   health(): JobReport {
-    return this.job.reportWith(this.cleaner.job, this.sweepCleaner.job);
+    return this.job.report();
   }
 
   /** This node became leader of the group, or applied a purge in it. */
   check(group: GroupId): void {
-    if (this.job.isClosed || group >= GROUP_COUNT || !this.options.host.isLeader(group)) return;
-    this.queue.add(group);
+    if (!this.groups.leads(group)) return;
     this.fresh.add(group);
-    this.job.start(() => this.run());
-  }
-
-  private async run(): Promise<void> {
-    // `check` is called while an entry is applied, which must end first.
-    await this.job.pause(0);
-    while (this.queue.size > 0 && !this.job.isClosed) {
-      for (const group of [...this.queue]) {
-        if (this.job.isClosed) return;
-        this.queue.delete(group);
-        if (!(await this.tryStep(group))) this.queue.add(group);
-      }
-      this.report();
-      if (this.queue.size > 0) await this.job.pause(this.options.retryMs ?? RETRY_MS);
-    }
+    this.groups.add(group);
   }
 
   private async tryStep(group: GroupId): Promise<boolean> {
@@ -143,14 +139,9 @@ export class Erasure {
 
   /** Returns true when there is nothing left to do for the group here. */
   private async step(group: GroupId): Promise<boolean> {
-    const { host, archive, logger } = this.options;
-    const round = host.isLeader(group) ? (this.rounds.get(group) ?? (await this.begin(group))) : null;
-    if (round === null) {
-      this.rounds.delete(group);
-      this.obstacles.delete(group);
-      this.backlogs.delete(group);
-      return true;
-    }
+    const { archive, logger } = this.options;
+    const round = this.rounds.get(group) ?? (await this.begin(group));
+    if (round === null) return true;
     this.rounds.set(group, round);
     if (this.fresh.delete(group)) await this.takeLater(group, round);
     await this.eraseArchive(group, round.later);
@@ -237,7 +228,7 @@ export class Erasure {
   }
 
   private async proposeStep(group: GroupId, command: Command): Promise<void> {
-    if (this.job.isClosed || !this.options.host.isLeader(group)) throw new ApiError('raft_unavailable', 'this node does not lead the group any more');
+    this.groups.assertLeads(group);
     await this.propose(group, command);
   }
 
@@ -326,7 +317,7 @@ export class Erasure {
     const reasons = [...new Set(heldUp.flatMap((obstacle) => obstacle.reasons))].sort();
     this.job.setBacklog([...this.backlogs.values()].reduce((sum, count) => sum + count, 0));
     if (reasons.length > 0) this.job.failed(`held up by ${reasons.join(', ')}`);
-    else if (this.queue.size === 0) this.job.succeeded();
+    else if (this.groups.isEmpty) this.job.succeeded();
     else this.job.resumed();
     if (reasons.join() === this.reported) return;
     this.reported = reasons.join();

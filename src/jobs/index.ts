@@ -4,7 +4,6 @@
 export { openNodeArchive, type NodeArchive } from './archive.ts';
 export type { ArchiveControl, ArchiveStatus } from './archive-control.ts';
 export type { ArchiveState } from './archive-peers.ts';
-export { coolingTrigger } from './cooling-trigger.ts';
 export { Cooling } from './cooling.ts';
 export { indexedIdle } from './idle-contexts.ts';
 export { Erasure } from './erasure.ts';
@@ -12,4 +11,4 @@ export { Expiry } from './expiry.ts';
 export { ExpiredRows } from './expired-rows.ts';
 export { Sweeper } from './sweeper.ts';
 export { CompactionWebhook } from './webhook.ts';
-export { coolingReport } from './cooling-report.ts';
+export { Jobs } from './open.ts';

@@ -50,7 +50,7 @@ interface Task {
 }
 
 export class ReplicaCleaner {
-  readonly job: Job;
+  readonly job: Job<'replica_cleaner'>;
   private readonly options: ReplicaCleanerOptions;
   /** The newest task of each group, oldest first. */
   private readonly tasks = new Map<GroupId, Task>();
@@ -59,7 +59,7 @@ export class ReplicaCleaner {
 
   constructor(options: ReplicaCleanerOptions) {
     this.options = options;
-    this.job = new Job('erasure', options.logger);
+    this.job = new Job('replica_cleaner', options.logger);
   }
 
   /** Stops after the current step. */

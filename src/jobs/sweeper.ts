@@ -7,7 +7,7 @@
 import type { GroupId } from '../../raft/types.ts';
 import { GROUP_COUNT } from '../base/constants.ts';
 import { inTurns } from '../base/in-turns.ts';
-import { Job, reasonOf } from '../base/job.ts';
+import { Job } from '../base/job.ts';
 import {
   archiveErasure,
   encodeCommand,
@@ -20,6 +20,7 @@ import type { Storage } from '../storage/index.ts';
 import type { Logger } from '../telemetry/log.ts';
 import type { ArchiveControl } from './archive-control.ts';
 import type { Erasure } from './erasure.ts';
+import { LedGroups } from './led-groups.ts';
 import { listPurged, type Purged } from './purged-rows.ts';
 import type { Trace } from './replica-cleaner.ts';
 
@@ -56,15 +57,27 @@ interface Batch {
 }
 
 export class Sweeper {
-  readonly job: Job;
+  readonly job: Job<'sweeper'>;
   readonly #options: SweeperOptions;
+  readonly #groups: LedGroups;
   readonly #batches = new Map<GroupId, Batch>();
   /** Start of the period whose sweep each group has completed. */
   readonly #swept = new Map<GroupId, number>();
 
   constructor(options: SweeperOptions) {
     this.#options = options;
-    this.job = new Job('expiry', options.logger);
+    this.job = new Job('sweeper', options.logger);
+    this.#groups = new LedGroups({
+      job: this.job,
+      atOnce: GROUPS_AT_ONCE,
+      leads: (group) => options.host.isLeader(group),
+      step: (group) => this.#step(group),
+      forget: (group) => this.#batches.delete(group),
+      afterPass: (failures) => {
+        if (failures.length === 0) this.job.succeeded();
+        else this.job.failed(`cannot sweep expired conversations: ${failures.join('; ')}`);
+      },
+    });
   }
 
   open(): void {
@@ -75,21 +88,22 @@ export class Sweeper {
 
   /** One step in each group whose sweep is due. */
   async advance(): Promise<void> {
-    const period = Math.floor(this.#options.now() / PERIOD_MS) * PERIOD_MS;
+    const period = this.#period();
     const groups = Array.from({ length: GROUP_COUNT }, (_, group) => group);
-    const due = groups.filter((group) => this.#swept.get(group) !== period);
-    const reasons = new Set<string>();
-    await inTurns(due, GROUPS_AT_ONCE, async (group) => {
-      if (!this.#leads(group)) return void this.#batches.delete(group);
-      try {
-        if (!(await this.#cleanFiles(group, period - SETTLED_MS))) return;
-        if (await this.#forgetIds(group, period)) this.#swept.set(group, period);
-      } catch (error) {
-        if (this.#leads(group)) reasons.add(reasonOf(error));
-      }
-    });
-    if (reasons.size === 0) this.job.succeeded();
-    else this.job.failed(`cannot sweep expired conversations: ${[...reasons].join('; ')}`);
+    await this.#groups.pass(groups.filter((group) => this.#swept.get(group) !== period));
+  }
+
+  /** Start of the current period. */
+  #period(): number {
+    return Math.floor(this.#options.now() / PERIOD_MS) * PERIOD_MS;
+  }
+
+  async #step(group: GroupId): Promise<boolean> {
+    const period = this.#period();
+    if (!(await this.#cleanFiles(group, period - SETTLED_MS))) return false;
+    if (!(await this.#forgetIds(group, period))) return false;
+    this.#swept.set(group, period);
+    return true;
   }
 
   /** True once nothing is left of the expiries before this time. Throws if that is overdue. */
@@ -164,13 +178,9 @@ export class Sweeper {
     contexts: readonly Purged[],
   ): Promise<void> {
     await inTurns(contexts, COMMANDS_AT_ONCE, async (purged) => {
-      if (!this.#leads(group)) throw new Error('this node does not lead the group any more');
+      this.#groups.assertLeads(group);
       const command = encodeCommand({ type, ...purged }, RETENTION_FORMAT);
       await this.#options.router.propose(group, command, 'essential');
     });
-  }
-
-  #leads(group: GroupId): boolean {
-    return !this.job.isClosed && this.#options.host.isLeader(group);
   }
 }

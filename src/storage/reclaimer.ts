@@ -44,8 +44,8 @@ interface ReclaimerParts {
 }
 
 export class Reclaimer {
+  readonly job: Job<'reclaimer'>;
   readonly #parts: ReclaimerParts;
-  readonly #job: Job;
   #isSweeping = false;
   /** Missing space before the present slice, whose compaction takes more for a moment. */
   #missingBeforeSlice = 0;
@@ -53,15 +53,15 @@ export class Reclaimer {
 
   constructor(parts: ReclaimerParts) {
     this.#parts = parts;
-    this.#job = new Job('archive', parts.logger);
+    this.job = new Job('reclaimer', parts.logger);
   }
 
   start(): void {
-    this.#job.start(() => this.#run());
+    this.job.start(() => this.#run());
   }
 
   close(): Promise<void> {
-    return this.#job.close();
+    return this.job.close();
   }
 
   /** True if a sweep could begin now. */
@@ -107,7 +107,7 @@ export class Reclaimer {
 
   async #run(): Promise<void> {
     const { disk } = this.#parts;
-    while (await this.#job.pause(POLL_MS)) {
+    while (await this.job.pause(POLL_MS)) {
       if (!this.#isDue()) continue;
       this.#isSweeping = true;
       try {
@@ -127,8 +127,8 @@ export class Reclaimer {
     const end = Math.max(...groups.keys()) + 1;
     for (let from = 0; from < end;) {
       this.#missingBeforeSlice = disk.missingBytes;
-      while (hasSnapshots() && !this.#job.isClosed) await this.#job.pause(POLL_MS);
-      if (this.#job.isClosed || !this.#hasRoom()) return false;
+      while (hasSnapshots() && !this.job.isClosed) await this.job.pause(POLL_MS);
+      if (this.job.isClosed || !this.#hasRoom()) return false;
       const to = await this.#sliceEnd(space, from, end);
       await this.#compact(space, from, to);
       from = to;

@@ -26,7 +26,7 @@ import type { GroupChange, StateMark } from './group-store.ts';
 import { StoredFacts } from './node-facts.ts';
 import { scanAllRows, scanContexts, scanKeys, scanListed, scanRows, scanTerm } from './row-scans.ts';
 import type { ContextRow, IdRange, ListTable, StateRow } from './row-scans.ts';
-import type { JobLog, Job, JobReport } from '../base/job.ts';
+import type { JobLog } from '../base/job.ts';
 import { Reclaimer } from './reclaimer.ts';
 import { Scrubber } from './scrubber.ts';
 import { StagedSnapshot, StateSnapshot } from './snapshot-chunks.ts';
@@ -103,12 +103,12 @@ export class Storage implements HostStorage {
   readonly limits: VolumeLimits;
   /** Idle until it is started. */
   readonly reclaimer: Reclaimer;
+  readonly scrubber: Scrubber;
   readonly derived: DerivedStore;
   private readonly db: Database;
   private readonly onDamage: StorageOptions['onDamage'];
   private readonly writer: DurableWriter;
   private readonly garbage: GarbageCollector;
-  private readonly scrubber: Scrubber;
   private readonly space: DiskSpace;
   private readonly encoder = new RowEncoder();
   private readonly groupStores = new Map<GroupId, GroupStore>();
@@ -459,10 +459,6 @@ export class Storage implements HostStorage {
 
   releaseBallast(): Promise<void> {
     return this.space.releaseBallast();
-  }
-
-  scrubberHealth(...parts: Job[]): JobReport {
-    return this.scrubber.job.reportWith(...parts);
   }
 
   stats(): StorageStats {

@@ -59,6 +59,17 @@ test('backups are off without a record, and behind after 26 hours', () => {
   );
 });
 
+test('a job is failing while one of its parts is, and keeps its name', () => {
+  const job = new Job('scrubber', SILENT);
+  const part = new Job('indexes', SILENT);
+  job.addParts(part);
+  part.failed('the disk is full');
+  const { name, state, error } = job.report();
+  assert.deepEqual([name, state, error?.reason], ['scrubber', 'failing', 'the disk is full']);
+  part.succeeded();
+  assert.deepEqual([job.report().state, job.report().error], ['ok', null]);
+});
+
 test('errors hold no URL and no text of users', () => {
   const job = new Job('webhook', SILENT);
   job.failed('cannot reach https://a:secret@example.com/hook?key=secret today');

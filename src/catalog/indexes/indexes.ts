@@ -48,7 +48,7 @@ export type IndexReader = Pick<Indexes, 'of' | 'update'>;
 
 export class Indexes {
   /** Reports failures. It runs no work. */
-  readonly job: Job;
+  readonly job: Job<'indexes'>;
   readonly #options: IndexesOptions;
   readonly #parts: IndexParts;
   readonly #groups = new Map<number, GroupIndex>();
@@ -57,7 +57,7 @@ export class Indexes {
 
   constructor(options: IndexesOptions) {
     this.#options = options;
-    this.job = new Job('scrubber', options.logger);
+    this.job = new Job('indexes', options.logger);
     this.#parts = {
       storage: options.storage,
       basis: crc32(JSON.stringify([LAYOUT_VERSION, priceTableVersion(), [...options.prices]])),
@@ -65,6 +65,11 @@ export class Indexes {
       slices: new TimeSlices(SLICE_MS),
       mayWrite: () => !this.#closing.signal.aborted && options.storage.spaceState !== 'hard',
     };
+  }
+
+  /** Contexts of these groups that are marked as lost. */
+  countLost(groups: readonly number[]): number {
+    return groups.reduce((sum, group) => sum + this.counts(group).lost, 0);
   }
 
   /** Starts the background work. */

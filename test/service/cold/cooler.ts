@@ -63,7 +63,7 @@ export class Cooler {
 
   /** One pass stores the images, and a second one only deletes their rows. */
   async #cool(): Promise<void> {
-    const cooling = this.#store.services.cooling ?? assert.fail();
+    const cooling = this.#store.services.jobs.cooling ?? assert.fail();
     const { watch, images } = this.#store.services.archive ?? assert.fail();
     await cooling.pass();
     await watch.observe();

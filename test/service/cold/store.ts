@@ -45,7 +45,7 @@ export async function openStore(settings: Record<string, string>, now: () => num
   // The test's time stands still, so no write would ever outlast the grace.
   Object.defineProperty(watch, 'settledBefore', { get: () => now() + 1 });
   // Cleaning files and index takes seconds, and changes no answer.
-  services.erasure['cleaner'].answer = () => true;
+  services.jobs.erasure['cleaner'].answer = () => true;
   services.archiveControl.cleanIndex = async () => undefined;
   // The test writes the summaries, so that both stores get them at the same version.
   await services.summaries?.close();
@@ -62,7 +62,7 @@ export async function openStore(settings: Record<string, string>, now: () => num
   async function settle(): Promise<void> {
     const lists = (table: 'draft' | 'unarchived' | 'purging'): boolean =>
       [...ids].some((id) => storage.get(groupOf(id), table, id, '') !== undefined);
-    if (lists('draft')) await services.expiry['scanAll']();
+    if (lists('draft')) await services.jobs.expiry['scanAll']();
     const isDone = (): boolean => {
       if (!lists('unarchived')) return !lists('purging');
       flushes.noteAppended(1_000_000);
