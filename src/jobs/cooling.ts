@@ -21,23 +21,24 @@ import type { ClusterNode } from '../cluster/index.ts';
 import {
   COLD_FORMAT,
   encodeCommand,
+  hasImage,
   hasPromisedRows,
   IMAGE_STEP_ROWS_MAX,
   IMAGE_TABLES,
   isCold,
+  isLeaving,
+  isReturning,
   markedAnswers,
   mayCool,
   POSITION_FORMAT,
   type ColdHeader,
   type Command,
   type Reply,
-  type Rows,
 } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
 import type { Thaws } from '../service/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { headerOf, rowsOf, type Storage } from '../storage/index.ts';
 import type { IdleContexts } from './idle-contexts.ts';
-import { headerOf } from './message-erasure.ts';
 
 const PASS_MS = 1000;
 const RETRY_MS = 5000;
@@ -81,7 +82,7 @@ export interface CoolingOptions {
 }
 
 export class Cooling {
-  readonly job: Job;
+  readonly job: Job<'cooling'>;
   readonly #options: CoolingOptions;
   #outdatedDueAt = performance.now() + RETRY_MS;
   /** By context, the oldest first. */
@@ -93,7 +94,7 @@ export class Cooling {
 
   constructor(options: CoolingOptions) {
     this.#options = options;
-    this.job = new Job('archive', options.logger);
+    this.job = new Job('cooling', options.logger);
   }
 
   open(): void {
@@ -180,7 +181,8 @@ export class Cooling {
     for (const context of ids.filter((id) => due.has(groupOf(id)))) {
       const header = headerOf(storage, groupOf(context), context);
       if (isCold(header)) await this.#takeUp(context, header);
-      else if (header && mayCool(this.#rowsOf(context), context, header)) ready.push(context);
+      else if (header && mayCool(rowsOf(storage, groupOf(context)), context, header))
+        ready.push(context);
     }
     if (ready.length === 0) return;
     const read = new Map<string, SizedKey[]>();
@@ -198,7 +200,7 @@ export class Cooling {
       this.#count(keys, 1);
     }
     for (const { context, image } of begun.filter((each) => !this.#waiting.has(each.context))) {
-      const isUnchanged = headerOf(storage, groupOf(context), context)?.cold?.image === image;
+      const isUnchanged = hasImage(headerOf(storage, groupOf(context), context), image);
       const refusal = { at: performance.now(), isRepeated: this.#refused.has(context) };
       if (isUnchanged) this.#refused.set(context, refusal);
     }
@@ -222,9 +224,9 @@ export class Cooling {
     const { writer, position } = written;
     const { context, image } = name;
     const header = headerOf(this.#options.storage, writer.group, context);
-    if (this.job.isClosed || header?.cold?.image !== image) return;
-    const isLeaving = await writer.propose({ type: 'cool', ...name, ...stepOf(keys, 0), position });
-    if (isLeaving && keys.length > IMAGE_STEP_ROWS_MAX)
+    if (this.job.isClosed || !hasImage(header, image)) return;
+    const hasBegun = await writer.propose({ type: 'cool', ...name, ...stepOf(keys, 0), position });
+    if (hasBegun && keys.length > IMAGE_STEP_ROWS_MAX)
       await this.#sweep(name, keys.slice(IMAGE_STEP_ROWS_MAX));
   }
 
@@ -236,10 +238,11 @@ export class Cooling {
   /** Null if the context has changed. */
   async #begin(context: string, idleBefore: number): Promise<Omit<NewImage, 'rows'> | null> {
     const image = await this.#propose({ type: 'cool_begin', context, idleBefore });
-    const header = image === 0 ? null : headerOf(this.#options.storage, groupOf(context), context);
+    const rows = rowsOf(this.#options.storage, groupOf(context));
+    const header = image === 0 ? null : rows.header(context);
     // Also if another node has become leader, and this replica lags.
-    if (header?.cold?.image !== image) return null;
-    return { context, image, header, marks: markedAnswers(this.#rowsOf(context), context) };
+    if (!hasImage(header, image)) return null;
+    return { context, image, header, marks: markedAnswers(rows, context) };
   }
 
   /** Puts the keys into `read` if the rows are whole. All replicas would lose what this one lacks. */
@@ -249,7 +252,7 @@ export class Cooling {
   ): AsyncGenerator<ImageRow> {
     const { storage } = this.#options;
     const group = groupOf(context);
-    const isUnchanged = () => headerOf(storage, group, context)?.cold?.image === image;
+    const isUnchanged = () => hasImage(headerOf(storage, group, context), image);
     // Also if a new, empty replica has taken the place of the one that began the image.
     if (!isUnchanged()) return;
     const keys: SizedKey[] = [];
@@ -271,12 +274,13 @@ export class Cooling {
   }
 
   /** Ends the work of a node that has failed. */
-  async #takeUp(context: string, { cold }: ColdHeader): Promise<void> {
-    if (cold.phase === 'returning') {
+  async #takeUp(context: string, header: ColdHeader): Promise<void> {
+    const { cold } = header;
+    if (isReturning(header)) {
       // A later pass tries again.
       const waiting = { urgency: 'essential', deadline: performance.now() + PASS_MS } as const;
       await this.#options.thaws.thaw(context, cold, waiting).catch(() => undefined);
-    } else if (cold.phase === 'leaving') {
+    } else if (isLeaving(header)) {
       const keys: SizedKey[] = [];
       const rows = this.#options.storage.allRows(groupOf(context), context, IMAGE_TABLES);
       for await (const row of rows) keys.push(sizedKey(row));
@@ -297,11 +301,6 @@ export class Cooling {
     const proposed = this.#options.router.propose(groupOf(command.context), bytes, 'essential');
     const reply = (await proposed.catch(() => null)) as Reply | null;
     return reply?.ok === true && reply.type === 'cooling' ? reply.image : 0;
-  }
-
-  #rowsOf(context: string): Pick<Rows, 'get'> {
-    const group = groupOf(context);
-    return { get: (table, id, key) => this.#options.storage.get(group, table, id, key) };
   }
 }
 
