@@ -102,6 +102,18 @@ test('a context stays hot while it is recent, not archived, or has a draft', () 
   for (const rows of [recent, unarchived, drafting]) assert.equal(rows.head.cold, undefined);
 });
 
+test('a context stays hot until the archive has its newest message and settings', () => {
+  for (const write of [append([user()]), put({ tokenBudget: 99 })]) {
+    const rows = archived();
+    rows.run(write);
+    begin(rows);
+    assert.equal(rows.head.cold?.phase, undefined, write.type);
+    acknowledge(rows);
+    begin(rows);
+    assert.equal(rows.head.cold?.phase, 'copying', write.type);
+  }
+});
+
 test('any write outdates an image that is being made, also one without a version', () => {
   const piece: Command = {
     type: 'attach',

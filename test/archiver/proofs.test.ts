@@ -1,0 +1,49 @@
+/** The conditions of one write to the archive: before it runs, and before the nodes rely on it. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { GroupWriter, type WriterParts } from '../../archiver/positions/group-writer.ts';
+import { StaleProof } from '../../archiver/positions/ports.ts';
+import { PostgresStore, type StoreOptions } from '../../archiver/positions/store.ts';
+
+const PROOF = { owner: 'cluster', cluster: { runs: ['run'], step: 3 }, moves: [] };
+
+/** `rowCount`: the rows that the proof finds. */
+function transact(rowCount: number) {
+  const statements: string[] = [];
+  const client = {
+    async query(sql: string) {
+      statements.push(sql.trim().split(' ')[0] ?? '');
+      return { rowCount };
+    },
+  };
+  const use = (work: (given: typeof client) => unknown) => work(client);
+  const pools = { writes: { use, connector: { statementMs: 1000 } } };
+  const store = new PostgresStore({ pools } as unknown as StoreOptions);
+  return { statements, done: store.transact(PROOF, (proved) => proved.query('INSERT')) };
+}
+
+test('a transaction writes only after its proof has held', async () => {
+  const proved = transact(1);
+  await proved.done;
+  assert.deepEqual(proved.statements, ['BEGIN', 'INSERT', 'COMMIT']);
+  const stale = transact(0);
+  await assert.rejects(stale.done, StaleProof);
+  assert.deepEqual(stale.statements, ['BEGIN', 'ROLLBACK']);
+});
+
+test('a write is settled only once its leader has seen it in Postgres after the grace', () => {
+  const isSettled = ({ settledBefore = 101, isSeen = true, term = 2 }): boolean => {
+    const parts = {
+      node: { termLed: () => term },
+      cluster: { hasPositions: () => true, now: () => 100 },
+      watch: { settledBefore, hasSeen: () => isSeen },
+    } as unknown as WriterParts;
+    const position = { term: 2, count: 1 };
+    const writer = new GroupWriter(parts, { group: 0, term: 2, position, repair: null });
+    return writer.isSettled(writer.written());
+  };
+  assert.equal(isSettled({}), true);
+  assert.equal(isSettled({ settledBefore: 100 }), false);
+  assert.equal(isSettled({ isSeen: false }), false);
+  assert.equal(isSettled({ term: 3 }), false);
+});
