@@ -1,6 +1,6 @@
 /** The receipt: metadata of the last message of an answer, by which the answer is found and given again. */
 import { hash } from 'node:crypto';
-import type { JsonObject } from '../../base/json.ts';
+import { isObject, type JsonObject } from '../../base/json.ts';
 import type { Held } from '../../messages/item-keys.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
@@ -66,8 +66,43 @@ export function keyOf({ idempotencyKey: key }: Turn): string | undefined {
   return key === null ? undefined : hash('sha256', key).slice(0, 32);
 }
 
+/** Any client can write metadata, so a malformed receipt counts as none. */
 export function receiptOf(message: ItemMessage | undefined): Receipt | undefined {
-  return message?.metadata?.[RECEIPT] as Receipt | undefined;
+  const receipt = message?.metadata?.[RECEIPT];
+  return isReceipt(receipt) ? receipt : undefined;
+}
+
+/** Checks the members that the gateway computes with. The others are only compared for equality. */
+function isReceipt(value: unknown): value is Receipt {
+  if (!isObject(value)) return false;
+  const { request = '', count, head, echo, held = 'all', omitted } = value;
+  const { history = 0, tooLongAt = 0, freshCount = 0 } = value;
+  if (typeof request !== 'string' || !isObject(head)) return false;
+  if (!isCount(count) || count === 0) return false;
+  if (!isCount(history) || !isCount(tooLongAt) || !isCount(freshCount)) return false;
+  if (held !== 'all' && !(isObject(held) && isCount(held['count']))) return false;
+  if (omitted !== undefined && !isSearchState(omitted)) return false;
+  return echo === undefined || (isObject(echo) && Object.values(echo).every(isRepeatedField));
+}
+
+function isRepeatedField(value: unknown): boolean {
+  if (!isObject(value)) return false;
+  const { digest, seq = 0 } = value;
+  return typeof digest === 'string' && isCount(seq);
+}
+
+function isSearchState(value: unknown): boolean {
+  if (!isObject(value)) return false;
+  const { refused, groups, declined } = value;
+  const isGroup = (group: unknown) =>
+    isObject(group) && Array.isArray(group['sums']) && isCount(group['dueAt']);
+  return (
+    Array.isArray(refused) && isCount(declined) && Array.isArray(groups) && groups.every(isGroup)
+  );
+}
+
+function isCount(value: unknown): boolean {
+  return Number.isSafeInteger(value) && Number(value) >= 0;
 }
 
 /** The messages to store. An answer that broke off before its first word has none. */

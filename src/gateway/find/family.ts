@@ -19,7 +19,8 @@ const WAY_CHARS = 8;
 const BYTES_MAX = 256 * 1024;
 
 export function rootOf({ conversation, info }: Omit<Found, 'log'>): string {
-  return String(info?.metadata['root_context'] ?? plainId(conversation.context));
+  const root = info?.metadata['root_context'];
+  return typeof root === 'string' ? root : plainId(conversation.context);
 }
 
 export async function fork(running: RunningCall, source: Found, to: { id: string; atSeq: number }) {

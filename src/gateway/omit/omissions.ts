@@ -23,7 +23,6 @@ import {
 import { sumCount, type OmissionMemory } from './memory.ts';
 import {
   isFile,
-  isWellFormed,
   NOTHING_REFUSED,
   OmissionSearch,
   type SearchState,
@@ -63,7 +62,7 @@ export class Omissions {
       call.destination.kind === 'sought' ? call.destination.app.scope : turn.conversation.context;
     const stored = turn.previous?.omitted;
     const known = memory.unanswered.get(this.#key) ?? (stored?.model === this.#model && stored);
-    this.#before = known && isWellFormed(known) && call.cuts !== 'never' ? known : NOTHING_REFUSED;
+    this.#before = known && call.cuts !== 'never' ? known : NOTHING_REFUSED;
   }
 
   /** Before an attempt, once its messages are chosen. */

@@ -48,15 +48,6 @@ export interface SearchState {
 
 export const NOTHING_REFUSED: SearchState = { refused: [], groups: [], declined: 0 };
 
-/** Any client can write a message's metadata. */
-export function isWellFormed({ refused, groups }: SearchState): boolean {
-  return (
-    Array.isArray(refused) &&
-    Array.isArray(groups) &&
-    groups.every((group) => Array.isArray(group?.sums))
-  );
-}
-
 export class OmissionSearch {
   readonly #now: number;
   #refused: readonly number[];
