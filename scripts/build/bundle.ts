@@ -5,7 +5,7 @@
 import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build, type Plugin } from 'rolldown';
-import { consoleFiles, LIBRARIES } from '../../src/http/routes/console-files.ts';
+import { consoleFiles, LIBRARIES, UNEXPORTED } from '../../src/http/routes/console-files.ts';
 import { priceTableVersion } from '../../src/prices/price-table-version.ts';
 
 export const ROOT = join(import.meta.dirname, '../..');
@@ -60,7 +60,7 @@ function consoleModule(isExternal: (id: string) => boolean): string {
     const library = LIBRARIES[path];
     const text =
       library !== undefined && isExternal(library)
-        ? `readFileSync(new URL(import.meta.resolve('${library}')), 'utf8')`
+        ? `readFileSync(new URL('${UNEXPORTED[path] ?? ''}', import.meta.resolve('${library}')), 'utf8')`
         : JSON.stringify(read());
     return `[${JSON.stringify(path)}, () => ${text}]`;
   });

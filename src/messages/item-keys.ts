@@ -14,16 +14,16 @@ const FILE_IN_JSON = new RegExp(
 );
 
 /** The messages that a model got. `all`: those that the log had before its answer. */
-export type Held = ItemSums | 'all';
+export type SentChecksums = ItemSums | 'all';
 
 export interface ItemSums {
   /** Items of the request. */
   readonly count: number;
-  /** Identifies the keys that encrypt the sums (keyed-sums.ts). */
+  /** Identifies the keys and the algorithm of the sums (keyed-sums.ts). */
   readonly key: number;
-  /** Base64 of the encrypted CRC-32 of each of the last items, big-endian. */
+  /** Base64 of the keyed checksum of each of the last items, big-endian. */
   readonly sums: string;
-  /** The CRC-32 of the sums of all items. */
+  /** A keyed digest of all items. */
   readonly digest: number;
   /** The digest of an earlier record, which has the first items. */
   readonly after?: number;

@@ -1,35 +1,24 @@
 /**
- * Encrypts checksums of texts with their context's `checksum_key`. A plain one would give a short
- * text away after its erasure, which deletes that key. The cipher is XTEA, because the console may
- * be served over HTTP, where browsers have no Web Crypto.
+ * Keyed checksums: the first 32 bits of the HMAC-SHA-256 of a text's CRC-32, under its context's
+ * `checksum_key`. A plain checksum would give a short text away after its erasure, which deletes
+ * that key. The caller supplies the HMAC, because a console served over HTTP has no Web Crypto.
  */
 
 export const CHECKSUM_KEY_BYTES = 16;
-const CYCLES = 32;
-const DELTA = 0x9e3779b9;
 
-/** Of 32 bits. Its value for 0 identifies the keys. */
-export type KeyedSum = (sum: number) => number;
+export type Hmac = (key: string, data: Uint8Array) => Uint8Array;
 
-/** `keys` are in hex. The result depends on each of them. */
-export function keyedSum(keys: readonly string[]): KeyedSum {
-  const parsed = keys.map((key) => (key.match(/.{8}/g) ?? []).map((word) => parseInt(word, 16)));
-  return (sum) => parsed.reduce(encrypt, sum);
-}
+/** Maps a CRC-32 to its keyed checksum. The value for 0 identifies the keys and the algorithm. */
+export type KeyedSum = (crc: number) => number;
 
-/** Returns the first half of the encrypted block (sum, 0). */
-function encrypt(sum: number, key: readonly number[]): number {
-  let left = sum;
-  let right = 0;
-  let counter = 0;
-  for (let cycle = 0; cycle < CYCLES; cycle++) {
-    left = (left + (mix(right) ^ (counter + (key[counter & 3] ?? 0)))) >>> 0;
-    counter = (counter + DELTA) >>> 0;
-    right = (right + (mix(left) ^ (counter + (key[(counter >>> 11) & 3] ?? 0)))) >>> 0;
-  }
-  return left;
-}
-
-function mix(half: number): number {
-  return ((half << 4) ^ (half >>> 5)) + half;
+/** The result depends on each of the keys. */
+export function keyedSum(keys: readonly string[], hmac: Hmac): KeyedSum {
+  const key = keys.join('');
+  const input = new Uint8Array(4);
+  const view = new DataView(input.buffer);
+  return (crc) => {
+    view.setUint32(0, crc);
+    const mac = hmac(key, input);
+    return new DataView(mac.buffer, mac.byteOffset).getUint32(0);
+  };
 }

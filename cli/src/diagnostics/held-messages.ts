@@ -1,7 +1,9 @@
 /**
- * Finds the messages of a request in the log, by the checksums that its answer has (`Held`). They
+ * Finds the messages of a request in the log, by the checksums in its answer's receipt. They
  * name contents, not places, so they hold after a fork, an edit or a removal.
  */
+import { hmac } from '@noble/hashes/hmac.js';
+import { sha256 } from '@noble/hashes/sha2.js';
 import { fromBase64 } from '../../../sdk/src/client/blobs.ts';
 import type { Client } from '../../../sdk/src/client/client.ts';
 import { hasCode } from '../../../sdk/src/client/errors.ts';
@@ -10,6 +12,7 @@ import type { JsonObject } from '../../../src/base/json.ts';
 import { SUM_BYTES, type ItemSums } from '../../../src/messages/item-keys.ts';
 import { keyedSum, type KeyedSum } from '../../../src/messages/keyed-sums.ts';
 import { NOTES } from '../../../src/messages/notes.ts';
+import { xteaSum } from '../../../src/messages/xtea-sums.ts';
 import { ItemLog, sumOf, type ShownMessage, type StoredItem } from './item-log.ts';
 import type { OwnRequest } from './own-requests.ts';
 
@@ -49,6 +52,8 @@ export class RequestReader {
   readonly #options: Options;
   readonly #log: ItemLog;
   readonly #infos = new Map<string, ContextInfo | null>();
+  /** Checksum functions by their keys. */
+  readonly #keyedSums = new Map<string, KeyedSum[]>();
   /** Of the conversation that has the history, if this one has only an exchange. */
   #continued: ItemLog | null | undefined;
 
@@ -77,12 +82,20 @@ export class RequestReader {
     for (let i = 0; info !== null && i <= SOURCES_MAX; i++) {
       const own = info.checksum_key ?? '';
       const continued = await this.#infoOf(info.metadata['continues']);
-      const ciphers = [keyedSum([own]), keyedSum([own, continued?.checksum_key ?? ''])];
+      const ciphers = [[own], [own, continued?.checksum_key ?? '']].flatMap((keys) =>
+        this.#keyedSumsOf(keys),
+      );
       const cipher = ciphers.find((encrypt) => encrypt(0) === key);
       if (cipher !== undefined) return cipher;
       info = await this.#infoOf(info.forked_from?.id);
     }
     return null;
+  }
+
+  #keyedSumsOf(keys: readonly string[]): KeyedSum[] {
+    const sums = this.#keyedSums.get(keys.join()) ?? [cachedSum(keys), xteaSum(keys)];
+    this.#keyedSums.set(keys.join(), sums);
+    return sums;
   }
 
   async #infoOf(id: unknown): Promise<ContextInfo | null> {
@@ -170,6 +183,17 @@ export class RequestReader {
     );
     return [...texts, ...masks];
   }
+}
+
+/** Cached, because the log is matched again for each page and each answer. */
+function cachedSum(keys: readonly string[]): KeyedSum {
+  const sumOf = keyedSum(keys, (key, data) => hmac(sha256, new TextEncoder().encode(key), data));
+  const sums = new Map<number, number>();
+  return (crc) => {
+    const sum = sums.get(crc) ?? sumOf(crc);
+    sums.set(crc, sum);
+    return sum;
+  };
 }
 
 function wasCurrent({ seq, replaced_at_version: until }: Partial<Message>, answer: Place): boolean {

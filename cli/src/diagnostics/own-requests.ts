@@ -7,7 +7,7 @@ import { hasCode } from '../../../sdk/src/client/errors.ts';
 import type { Message, Window } from '../../../sdk/src/client/types.ts';
 import { counted, numberOf } from '../../../src/base/amounts.ts';
 import { isObject } from '../../../src/base/json.ts';
-import type { Held } from '../../../src/messages/item-keys.ts';
+import type { SentChecksums } from '../../../src/messages/item-keys.ts';
 import { speakerNamed } from '../../../src/messages/roles.ts';
 
 /** Messages of one answer that are searched for its mark. */
@@ -25,7 +25,7 @@ export interface OwnRequest {
   /** Those that the model got. */
   readonly kept: number;
   /** Which they were. Earlier releases have not recorded it. */
-  readonly held?: Held;
+  readonly held?: SentChecksums;
   /** Earlier contents that were replaced by a note, because the model server had refused some. */
   readonly leftOut?: { readonly texts: number; readonly files: number };
 }
@@ -65,7 +65,7 @@ export function markOf(message: Partial<Marked>): { request: OwnRequest; count: 
 }
 
 /** Any client can write metadata. */
-function isHeld(held: unknown): held is Held {
+function isHeld(held: unknown): held is SentChecksums {
   if (!isObject(held)) return held === 'all';
   const { count, sums } = held;
   if (typeof count !== 'number' || count > ITEMS_MAX) return false;

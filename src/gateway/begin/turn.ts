@@ -10,7 +10,7 @@ import { OpenCall, type CallMeter } from '../../models/index.ts';
 import { TURN_PREFIX } from '../../service/index.ts';
 import type { Beginning, BeginOutcome, Begun, CallKey, Ending } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
-import { heldOf, type Recording } from '../end/held.ts';
+import { checksumsOf, type Recording } from '../end/sent-checksums.ts';
 import { keyOf, ownPlaces, receiptOf, type Receipt } from '../end/receipt.ts';
 import { attemptOf, type PlannedTurn, type Replay } from '../find/finding.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
@@ -143,7 +143,7 @@ function ownHistoryOf(
   const { conversation, messages, previous, own } = planned;
   const isLeftToProvider = isRequestWhole && call.protocol.isEditedByProvider(call.body.fields);
   if (own === undefined && !isLeftToProvider) return undefined;
-  const held: Receipt['held'] = own?.isExact === false ? heldOf(messages, recording) : 'all';
+  const held: Receipt['held'] = own?.isExact === false ? checksumsOf(messages, recording) : 'all';
   const tooLongAt = refusedBytes(call, previous);
   return { isExact: true, conversation, ...own, count: messages.length, held, tooLongAt };
 }

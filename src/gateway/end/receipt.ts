@@ -1,7 +1,7 @@
 /** The receipt: metadata of the last message of an answer, by which the answer is found and given again. */
 import { hash } from 'node:crypto';
 import { isObject, type JsonObject } from '../../base/json.ts';
-import type { Held } from '../../messages/item-keys.ts';
+import type { SentChecksums } from '../../messages/item-keys.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
 import type { Turn } from '../call.ts';
@@ -34,7 +34,7 @@ export interface Receipt {
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   readonly isCut?: true | undefined;
   /** With `differs`: the messages that it got. */
-  readonly held?: Held | undefined;
+  readonly held?: SentChecksums | undefined;
   /** The bytes of its program's history that the model did not take. A request with as many is cut at once. */
   readonly tooLongAt?: number | undefined;
   /** The model that refused `tooLongAt` bytes. Another model may accept more. */

@@ -1,8 +1,9 @@
-/** Families: the contexts of one chat. Each but the first names that one in `root_context`. */
+/** A family is the contexts of one chat: the first, and those that name it in `root_context`. */
 import { hash } from 'node:crypto';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import { plainId } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import { hmac } from '../end/hmac.ts';
 import { receiptOf } from '../end/receipt.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
 import { itemsOf } from '../plan/history.ts';
@@ -11,11 +12,11 @@ import type { Found } from './finding.ts';
 
 /** Messages searched before an answer, for its question or the previous answer. */
 export const NEAR_MESSAGES = 64;
-/** Metadata of a first answer. Its keys are digests of the ways to go on from it. */
-const WAYS = 'fastpaca_ways';
-const WAYS_MAX = 3;
-const WAY_CHARS = 8;
-/** The ways of a larger answer are not counted. */
+/** Metadata of a first answer. Its keys are the digests of that answer's continuations. */
+const CONTINUATIONS = 'fastpaca_ways';
+const CONTINUATIONS_MAX = 3;
+const DIGEST_CHARS = 8;
+/** Continuations of a larger answer are not counted. */
 const BYTES_MAX = 256 * 1024;
 
 export function rootOf({ conversation, info }: Omit<Found, 'log'>): string {
@@ -33,8 +34,9 @@ export async function fork(running: RunningCall, source: Found, to: { id: string
 }
 
 /**
- * Counts the ways in which requests go on from a family's first answer. False from the fourth on:
- * chats share that answer, as an example or a cached greeting. Raft orders concurrent ways.
+ * Counts the different continuations of a family's first answer, and returns false from the fourth
+ * on: so many mean that unrelated chats share the answer, as an example or a cached greeting.
+ * Raft orders concurrent continuations.
  */
 export async function joinFamily(running: RunningCall, found: Found, request: AnchoredRequest) {
   const { conversation, info, log } = found;
@@ -46,29 +48,41 @@ export async function joinFamily(running: RunningCall, found: Found, request: An
   const secret = info?.checksum_key;
   if (first?.seq !== seq || second !== undefined || secret === undefined) return true;
 
-  const way = wayOf(secret, messages.slice(end));
-  let ways = waysOf(first);
-  if (ways.length < WAYS_MAX && !ways.includes(way)) {
+  let counted = continuationsOf(first);
+  const digest = continuationDigest(secret, messages.slice(end), counted);
+  if (counted.length < CONTINUATIONS_MAX && !counted.includes(digest)) {
     const later = log.messages.filter((each) => each.seq > seq);
-    const present = ways[0] ?? wayOf(secret, later);
-    const patchText = Buffer.from(JSON.stringify({ [WAYS]: { [present]: true, [way]: true } }));
+    const present = counted[0] ?? continuationDigest(secret, later, counted);
+    const patch = { [CONTINUATIONS]: { [present]: true, [digest]: true } };
+    const patchText = Buffer.from(JSON.stringify(patch));
     await running.parts.store
       .patchMessage(conversation.context, { seq, id: '' }, { patchText, bytesMax: BYTES_MAX })
-      .catch(() => undefined); // A way that is not counted must not cost the call.
-    ways = waysOf((await conversation.info()) && (await conversation.message(seq)));
+      .catch(() => undefined); // A failure to count must not fail the call.
+    counted = continuationsOf((await conversation.info()) && (await conversation.message(seq)));
   }
-  return ways.length < WAYS_MAX || ways.slice(0, WAYS_MAX).includes(way);
+  return counted.length < CONTINUATIONS_MAX || counted.slice(0, CONTINUATIONS_MAX).includes(digest);
 }
 
-/** A digest of the messages before the first stored answer among them. Erasures delete `secret`. */
-function wayOf(secret: string, messages: readonly ItemMessage[]): string {
+/**
+ * Digests the messages before the first stored answer among them. An erasure deletes `secret`.
+ * A continuation that `counted` has under its older digest, a salted SHA-256, keeps that one.
+ */
+export function continuationDigest(
+  secret: string,
+  messages: readonly ItemMessage[],
+  counted: readonly string[],
+): string {
   const last = messages.findIndex(receiptOf);
   const receipt = receiptOf(messages[last]);
   const asked = receipt ? messages.slice(0, last + 1 - receipt.count) : messages;
-  const keys = itemsOf(asked).map(({ key }) => key);
-  return `#${hash('sha256', secret + keys.join()).slice(0, WAY_CHARS)}`;
+  const text = itemsOf(asked)
+    .map(({ key }) => key)
+    .join();
+  const nameOf = (hex: string) => `#${hex.slice(0, DIGEST_CHARS)}`;
+  const older = nameOf(hash('sha256', secret + text));
+  return counted.includes(older) ? older : nameOf(hmac(secret, text).toString('hex'));
 }
 
-function waysOf(answer: ItemMessage | null): string[] {
-  return Object.keys(answer?.metadata?.[WAYS] ?? {});
+function continuationsOf(answer: ItemMessage | null): string[] {
+  return Object.keys(answer?.metadata?.[CONTINUATIONS] ?? {});
 }

@@ -1,15 +1,17 @@
 /**
  * Leaves out of one turn's request the earlier texts and files that its model refuses. The log keeps
- * them. Receipts name them by encrypted checksums, so an erasure leaves no trace of them there.
+ * them. Receipts name them by keyed checksums, so an erasure leaves no trace of them there.
  */
 import { crc32 } from 'node:zlib';
 import { reasonOf, type JobLog } from '../../base/job.ts';
 import type { JsonObject } from '../../base/json.ts';
 import { keyedSum } from '../../messages/keyed-sums.ts';
+import { xteaSum } from '../../messages/xtea-sums.ts';
 import { splitMessages, type MessageList } from '../../ingest/index.ts';
 import type { ContentRefusal } from '../../models/index.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 import type { ModelCall } from '../call.ts';
+import { hmac } from '../end/hmac.ts';
 import type { Receipt } from '../end/receipt.ts';
 import { sizedName } from '../plan/budgets.ts';
 import type { Prompt } from '../prompts/prompt.ts';
@@ -25,6 +27,7 @@ import {
   isFile,
   NOTHING_REFUSED,
   OmissionSearch,
+  sumsIn,
   type SearchState,
   type Suspect,
 } from './search.ts';
@@ -190,8 +193,16 @@ export class Omissions {
     }
   }
 
+  /** A content that the stored state names by an XTEA checksum keeps that name. */
   #summing(): (value: string) => number {
-    const encrypt = keyedSum(this.#options.turn.recording.keys);
-    return (value) => encrypt(crc32(value));
+    const { keys } = this.#options.turn.recording;
+    const sumOf = keyedSum(keys, hmac);
+    const oldSumOf = xteaSum(keys);
+    const stored = new Set(sumsIn(this.#before));
+    return (value) => {
+      const crc = crc32(value);
+      const oldSum = oldSumOf(crc);
+      return stored.has(oldSum) ? oldSum : sumOf(crc);
+    };
   }
 }

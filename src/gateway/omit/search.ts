@@ -48,6 +48,10 @@ export interface SearchState {
 
 export const NOTHING_REFUSED: SearchState = { refused: [], groups: [], declined: 0 };
 
+export function sumsIn({ refused, groups }: Omit<SearchState, 'declined'>): number[] {
+  return refused.concat(groups.flatMap(({ sums }) => sums));
+}
+
 export class OmissionSearch {
   readonly #now: number;
   #refused: readonly number[];
@@ -137,7 +141,7 @@ export class OmissionSearch {
   }
 
   #knownSums(): Set<number> {
-    return new Set(this.#refused.concat(this.#groups.flatMap(({ sums }) => sums)));
+    return new Set(sumsIn({ refused: this.#refused, groups: this.#groups }));
   }
 
   #addGroup(sums: readonly number[]): void {

@@ -2,7 +2,7 @@
 import { splitMessages, type MessageList } from '../../ingest/index.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 import type { ModelCall } from '../call.ts';
-import { heldOf } from '../end/held.ts';
+import { checksumsOf } from '../end/sent-checksums.ts';
 import type { PromptFacts } from '../end/receipt.ts';
 import type { Choice } from '../protocols/protocol.ts';
 
@@ -90,7 +90,7 @@ export abstract class Prompt {
   /** The record of these messages, and of the system prompt that goes with them. */
   protected held(messages: MessageList): PromptFacts['held'] {
     const { protocol, body } = this.call;
-    return heldOf(protocol.messagesOf({ fields: body.fields, messages }), this.turn.recording);
+    return checksumsOf(protocol.messagesOf({ fields: body.fields, messages }), this.turn.recording);
   }
 
   protected withFreshThinking(messages: MessageList, count = this.freshCount): MessageList {

@@ -1,6 +1,6 @@
 /** The store keeps the history: the model gets the context's window, or the request if that has the same. */
 import type { MessageList } from '../../ingest/index.ts';
-import { heldOf } from '../end/held.ts';
+import { checksumsOf } from '../end/sent-checksums.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt } from './prompt.ts';
 
@@ -45,6 +45,6 @@ export class WindowPrompt extends Prompt {
     const request = { fields: { system: fields.system }, messages };
     const got = messages.length === 0 ? [] : this.call.protocol.messagesOf(request);
     const prompt = { role: 'system', parts: [{ type: 'text', text: fields.instructions }] };
-    return heldOf(fields.instructions ? [prompt, ...got] : got, this.turn.recording);
+    return checksumsOf(fields.instructions ? [prompt, ...got] : got, this.turn.recording);
   }
 }

@@ -17,9 +17,16 @@ export const LIBRARIES: Readonly<Record<string, string>> = {
   'lib/marked.mjs': 'marked',
   'lib/uplot.mjs': 'uplot/dist/uPlot.esm.js',
   'lib/uplot.css': 'uplot/dist/uPlot.min.css',
+  'lib/noble/hmac.js': '@noble/hashes/hmac.js',
+  'lib/noble/sha2.js': '@noble/hashes/sha2.js',
+  'lib/noble/utils.js': '@noble/hashes/utils.js',
+  'lib/noble/_md.js': '@noble/hashes/_md.js',
+  'lib/noble/_u64.js': '@noble/hashes/_md.js',
   // No module: the page of a LangGraph thread loads it as a script.
   'lib/msgpack.mjs': '@msgpack/msgpack/dist.umd/msgpack.min.js',
 };
+/** Files that their package does not export. Each lies beside the module that LIBRARIES names. */
+export const UNEXPORTED: Readonly<Record<string, string>> = { 'lib/noble/_u64.js': '_u64.js' };
 /** Served under their paths in the checkout, so that their imports of each other resolve. */
 const SHARED_FOLDERS = ['sdk/src/client/', 'cli/src/diagnostics/', 'src/base/', 'src/messages/'];
 const PAGE = /\.(html|css|svg|ts|mjs)$/;
@@ -35,7 +42,7 @@ export function consoleFiles(): ReadonlyMap<string, () => string> {
       if (PAGE.test(name)) add(folder + name, folder + name);
   }
   for (const [path, name] of Object.entries(LIBRARIES))
-    files.set(path, () => read(import.meta.resolve(name)));
+    files.set(path, () => read(new URL(UNEXPORTED[path] ?? '', import.meta.resolve(name)).href));
   return files;
 }
 

@@ -8,7 +8,6 @@ import { markOf } from '../../../cli/src/diagnostics/own-requests.ts';
 import { reasonOf } from '../../../cli/src/diagnostics/why-text.ts';
 import { tracePhrase } from '../../../cli/src/diagnostics/why.ts';
 import { createClient } from '../../../sdk/src/index.ts';
-import { keyedSum } from '../../../src/messages/keyed-sums.ts';
 import { refuse, say } from '../../support/model/index.ts';
 import { call, until } from '../../support/processes.ts';
 import { textsOf, tooLong } from '../calls/setup.ts';
@@ -203,8 +202,4 @@ test('equal texts have other checksums in each conversation', async () => {
   const other = await checksums('other');
   assert.notDeepEqual(one.ways, other.ways);
   assert.notEqual(one.sums, other.sums);
-});
-
-test("stored checksums depend on XTEA's known answer", () => {
-  assert.equal(keyedSum(['0'.repeat(32)])(0), 0xdee9d4d8);
 });

@@ -1,0 +1,64 @@
+/** Checksums of the messages sent to the model. Readers match them against the log. */
+import { crc32 } from 'node:zlib';
+import { idKey, SUM_BYTES, type SentChecksums } from '../../messages/item-keys.ts';
+import { keyedSum } from '../../messages/keyed-sums.ts';
+import type { ItemMessage } from '../../providers/index.ts';
+import { itemsOf } from '../plan/history.ts';
+import { itemId, namedId } from '../plan/item-references.ts';
+import { hmac } from './hmac.ts';
+
+/** Checksums in one record. Older items are unknown. */
+const SUMS_MAX = 4096;
+/** A growing history is recorded whole after so many items, because earlier records can be erased. */
+const WHOLE_EVERY = 64;
+
+export interface Recording {
+  /** The `checksum_key` of each context that has messages of the request. */
+  readonly keys: readonly string[];
+  /** The record of the answer that the request continues. */
+  readonly before?: SentChecksums | undefined;
+}
+
+/**
+ * An HMAC costs far more than a CRC, so the whole history gets one, as its digest. Single items get
+ * theirs only if the record lists them: usually just those that `before` lacks.
+ */
+export function checksumsOf(messages: readonly ItemMessage[], { keys, before = 'all' }: Recording) {
+  const crcs = crcsOf(messages);
+  const count = crcs.length / SUM_BYTES;
+  const sumOf = keyedSum(keys, hmac);
+  const digestOf = (items: number) =>
+    hmac(keys.join(''), crcs.subarray(0, SUM_BYTES * items)).readUInt32BE();
+  const isExtension =
+    before !== 'all' &&
+    before.count < count &&
+    before.count >= count - (count % WHOLE_EVERY) &&
+    before.digest === digestOf(before.count);
+  const first = Math.max(isExtension ? before.count : 0, count - SUMS_MAX);
+  return {
+    count,
+    key: sumOf(0),
+    digest: digestOf(count),
+    // Lazy, because a cut or another attempt replaces this record before it is stored.
+    get sums(): string {
+      const sums = Buffer.from(crcs.subarray(SUM_BYTES * first));
+      for (let at = 0; at < sums.length; at += SUM_BYTES)
+        sums.writeUInt32BE(sumOf(sums.readUInt32BE(at)), at);
+      return sums.toString('base64');
+    },
+    ...(isExtension && { after: before.digest }),
+  };
+}
+
+function crcsOf(messages: readonly ItemMessage[]): Buffer {
+  const items = messages.flatMap(keysOf);
+  const crcs = Buffer.alloc(SUM_BYTES * items.length);
+  for (const [i, item] of items.entries()) crcs.writeUInt32BE(crc32(item), SUM_BYTES * i);
+  return crcs;
+}
+
+function keysOf(message: ItemMessage): string[] {
+  const items = namedId(message) === undefined ? itemsOf([message]) : [];
+  const id = itemId(message);
+  return items.length === 0 && id !== undefined ? [idKey(id)] : items.map(({ key }) => key);
+}
