@@ -100,7 +100,6 @@ export class Exchange {
       // An attempt that was paid is not repeated on a guess.
       if (relayed.refusal.kind === 'content' && !relayed.outcome.isRefused) break;
       if (!(await this.#prepareNext(start, relayed.refusal)) || !this.#call.body.isWhole) break;
-      if (start.kind === 'turn') start.omissions.apply();
       relayed = await reply.relay(await this.#send(), membersOf(start));
     }
     return relayed;
@@ -110,7 +109,6 @@ export class Exchange {
   async #prepareNext(start: Start, refusal: Refusal): Promise<boolean> {
     switch (start.kind) {
       case 'turn':
-        if (refusal.kind === 'content') return start.omissions.afterRefusal(refusal);
         return start.attempts.prepareNext(refusal, this.#abort.signal);
       case 'aside':
         return false;

@@ -16,13 +16,12 @@ import { beginCall, findingsOf, type OpenAside } from './begin/begin.ts';
 import type { OpenTurn } from './begin/turn.ts';
 import { storeEnd } from './end/turn-end.ts';
 import type { Findings, Replay } from './find/finding.ts';
-import { Omissions } from './omit/omissions.ts';
 import type { RunningCall } from './parts.ts';
 import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
 import type { StoreWait } from './store-wait.ts';
 import { Attempts } from './send/attempts.ts';
 
-type AttemptedTurn = OpenTurn & { readonly attempts: Attempts; readonly omissions: Omissions };
+type AttemptedTurn = OpenTurn & { readonly attempts: Attempts };
 
 interface Unstored {
   readonly kind: 'unstored';
@@ -101,15 +100,7 @@ export class StoredCall {
     if (begun.kind !== 'turn') return begun;
     if (Array.isArray(this.#draft)) for (const json of this.#draft) begun.open.show(json);
     this.#draft = begun.open;
-    const attempts = new Attempts(parts, call, begun);
-    const omissions = new Omissions({
-      call,
-      turn: begun,
-      prompt: attempts.prompt,
-      memory: parts.omissions,
-      logger: parts.logger,
-    });
-    return { ...begun, attempts, omissions };
+    return { ...begun, attempts: new Attempts(parts, call, begun) };
   }
 
   async #beginOrAbort(findings: Findings): Promise<Start> {
@@ -147,19 +138,18 @@ export class StoredCall {
     const { prompt } = turn.attempts;
     try {
       await this.#storeWait.wait(prompt.prepare());
-      turn.omissions.apply();
+      turn.attempts.omissions.apply();
       this.#abort.signal.throwIfAborted();
     } catch (error) {
       await turn.open.cancel(turn.question);
       throw error;
     }
-    this.headers['fastpaca-version'] = prompt.version ?? turn.version;
+    this.headers['fastpaca-version'] = turn.attempts.version ?? turn.version;
   }
 
   async #endTurn(turn: AttemptedTurn, outcome: CallOutcome): Promise<ApiError | undefined> {
     const report = await this.#reportOf(outcome, turn.attempts);
-    const omitted = turn.omissions.afterResponse(outcome.response);
-    const facts = { ...turn.attempts.prompt.facts(), omitted };
+    const facts = turn.attempts.finish(outcome.response);
     const error = await storeEnd(this.#running.call.protocol, turn, { outcome, report, facts });
     await turn.attempts.refit();
     return error;
@@ -177,7 +167,7 @@ export class StoredCall {
 
   /** Its usage calibrates the context only if the model has read the whole window. */
   async #reportOf(outcome: CallOutcome, attempts: Attempts): Promise<Usage> {
-    const report = await this.#meter.report(outcome, attempts.prompt.version);
+    const report = await this.#meter.report(outcome, attempts.version);
     if (outcome.status !== 'completed') return report;
     const { wasTruncated } = attempts.learn(report.inputTokens);
     return wasTruncated ? this.#meter.report(outcome, null) : report;

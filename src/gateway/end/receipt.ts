@@ -1,6 +1,6 @@
 /** The receipt: metadata of the last message of an answer, by which the answer is found and given again. */
 import { hash } from 'node:crypto';
-import { isObject, type JsonObject } from '../../base/json.ts';
+import { asObject, isObject, type JsonObject } from '../../base/json.ts';
 import type { SentChecksums } from '../../messages/item-keys.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { ContextInfo, StoredMessage } from '../../service/index.ts';
@@ -14,7 +14,7 @@ const DIGEST_CHARS = 16;
 /** A member of a response that repeats the request, such as its tools. It is stored when it changes. */
 interface RepeatedField {
   readonly digest: string;
-  /** One of the two: the value, or the message whose receipt has it. */
+  /** The value, or else `seq`: the message whose receipt has it. */
   readonly value?: unknown;
   readonly seq?: number;
 }
@@ -24,38 +24,38 @@ export type RepeatedFields = Readonly<Record<string, RepeatedField>>;
 export interface Receipt {
   /** Digest of the request. */
   readonly request: string;
-  /** Of its Idempotency-Key. */
+  /** Digest of the request's Idempotency-Key. */
   readonly key?: string | undefined;
   /** The request said that it was a retry, and had no key. */
   readonly isRetry?: true | undefined;
-  /** Messages of the request, if it had the whole history. */
+  /** The number of messages in the request, if it had the whole history. */
   readonly history?: number | undefined;
   /** The model did not get the stored window, but `kept` of the `sent` messages of its request. */
   readonly differs?: { readonly sent: number; readonly kept: number } | undefined;
   readonly isCut?: true | undefined;
-  /** With `differs`: the messages that it got. */
+  /** Checksums of the messages that the model got. Present only with `differs`. */
   readonly held?: SentChecksums | undefined;
-  /** The bytes of its program's history that the model did not take. A request with as many is cut at once. */
+  /** The size in bytes of a history that the model refused. A request with as many is cut at once. */
   readonly tooLongAt?: number | undefined;
   /** The model that refused `tooLongAt` bytes. Another model may accept more. */
   readonly tooLongFor?: string | undefined;
-  /** Present once a cut or a refusal may have outdated thinking: that of so many of the newest answers holds. */
+  /** The number of newest answers whose thinking is valid. Present once a cut or refusal may have outdated some. */
   readonly freshCount?: number | undefined;
-  /** With `differs`: the earlier contents that were replaced by a note, because of a refusal. */
+  /** Counts of the refused contents that a note replaced. Present only with `differs`. */
   readonly leftOut?: { readonly texts: number; readonly files: number } | undefined;
   /** The contents that the next request for this model leaves out. */
   readonly omitted?: (SearchState & { readonly model: string }) | undefined;
   /** A digest of the history up to here, while the log equals that of its program (find/trail.ts). */
   readonly chain?: string | undefined;
-  /** Messages of the answer. */
+  /** The number of messages in the answer. */
   readonly count: number;
   readonly isComplete: boolean;
   readonly head: JsonObject;
-  /** By member. Among the facts of a new answer: the places of those that the log has. */
+  /** Repeated members by name. `withReceipt` takes here the places of those already stored. */
   readonly echo?: RepeatedFields | undefined;
 }
 
-/** The facts of a receipt that its prompt knows. */
+/** The members of a receipt that describe what the model was sent. */
 export type PromptFacts = Pick<
   Receipt,
   'differs' | 'isCut' | 'held' | 'tooLongAt' | 'tooLongFor' | 'freshCount' | 'leftOut' | 'omitted'
@@ -80,7 +80,7 @@ function isReceipt(value: unknown): value is Receipt {
   if (typeof request !== 'string' || !isObject(head)) return false;
   if (!isCount(count) || count === 0) return false;
   if (!isCount(history) || !isCount(tooLongAt) || !isCount(freshCount)) return false;
-  if (held !== 'all' && !(isObject(held) && isCount(held['count']))) return false;
+  if (held !== 'all' && !isCount(asObject(held)['count'])) return false;
   if (omitted !== undefined && !isSearchState(omitted)) return false;
   return echo === undefined || (isObject(echo) && Object.values(echo).every(isRepeatedField));
 }

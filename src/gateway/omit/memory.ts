@@ -1,4 +1,4 @@
-/** One node's memory of refused contents, for the cases that an answer's receipt cannot serve. */
+/** Per-node caches of refusals, for calls that stored no receipt or have not read one yet. */
 import { hash } from 'node:crypto';
 import { LruCache } from '../../base/lru-cache.ts';
 import type { SearchState } from './search.ts';
@@ -12,30 +12,32 @@ const ENTRY_SUMS = 50;
 
 type Failure = 'refused' | 'declined';
 
-/** A scope is that of an application, or a context. */
+/** A scope is an application or a named context. */
 export class OmissionMemory {
-  /** Of calls that were declined without a word. They have stored no answer. */
+  /** Search states of calls that the model declined without output, which stored no receipt. */
   readonly unanswered = new LruCache<SearchState>(
     SUMS_MAX,
     (state) => ENTRY_SUMS + sumCount(state),
   );
+  /** Expiry times of the scopes in which a conversation leaves something out. */
   readonly #scopes = new LruCache<number>(SCOPES_MAX, () => 1);
+  /** Failed questions, by digest. */
   readonly #questions = new LruCache<Failure>(QUESTIONS_MAX, () => 1);
 
-  /** `values`: of the contents since the last answer. */
+  /** Records a failed question. `values` are the contents since the last answer. */
   noteQuestion(scope: string, values: readonly string[], failure: Failure): void {
     this.noteScope(scope);
     this.#questions.keep(digestsOf(scope, values).at(-1) ?? '', failure);
   }
 
-  /** Programs keep a question that has failed, and add the next. Returns the values of the former. */
+  /** Returns the leading values that have failed before: programs keep such a question and add the next. */
   failedAmong(scope: string, values: readonly string[]) {
     const failures = digestsOf(scope, values.slice(0, -1)).map((each) => this.#questions.get(each));
     const last = failures.findLastIndex((failure) => failure !== undefined);
     return { values: values.slice(0, last + 1), wasDeclined: failures[last] === 'declined' };
   }
 
-  /** A conversation in this scope leaves something out. */
+  /** Records that a conversation in this scope leaves something out. */
   noteScope(scope: string): void {
     this.#scopes.keep(scope, Date.now() + SCOPE_MS);
   }

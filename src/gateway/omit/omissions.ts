@@ -12,7 +12,7 @@ import type { ContentRefusal } from '../../models/index.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 import type { ModelCall } from '../call.ts';
 import { hmac } from '../end/hmac.ts';
-import type { Receipt } from '../end/receipt.ts';
+import type { PromptFacts, Receipt } from '../end/receipt.ts';
 import { sizedName } from '../plan/budgets.ts';
 import type { Prompt } from '../prompts/prompt.ts';
 import {
@@ -43,18 +43,24 @@ interface Options {
   readonly logger: Pick<JobLog, 'warn'>;
 }
 
-/** No method throws: a fault here must not cost an answer. */
+/**
+ * The interface of this folder for one turn: `apply` before each attempt, `afterRefusal` after a
+ * refused one, and `finish` at the end. No method throws, because a fault here must not fail a call.
+ */
 export class Omissions {
   readonly #options: Options;
   readonly #model: string;
-  /** Key in `memory.unanswered`. */
+  /** The turn's key in `memory.unanswered`. */
   readonly #key: string;
   readonly #scope: string;
+  /** The state that the previous call left. */
   readonly #before: SearchState;
-  /** Null while the attempts are made without regard to refusals. */
+  /** The search. Null until a refusal or a stored state starts it. */
   #search: OmissionSearch | null = null;
-  /** Of the last attempt. */
+  /** The checksums of the contents that the last attempt left out. */
   #sums: ReadonlySet<number> = new Set();
+  /** The receipt's description of the last attempt. Null if it left nothing out. */
+  #record: PromptFacts | null = null;
 
   constructor(options: Options) {
     const { call, turn, memory } = options;
@@ -68,7 +74,12 @@ export class Omissions {
     this.#before = known && call.cuts !== 'never' ? known : NOTHING_REFUSED;
   }
 
-  /** Before an attempt, once its messages are chosen. */
+  /** Whether the last attempt had notes in place of contents. */
+  get isActive(): boolean {
+    return this.#record !== null;
+  }
+
+  /** Replaces refused contents among the prompt's messages with notes. */
   apply(): void {
     const { call, memory } = this.#options;
     const mayOmit =
@@ -76,31 +87,37 @@ export class Omissions {
     if (mayOmit && call.cuts !== 'never') this.#guarded(() => this.#apply());
   }
 
-  /** False if no other attempt can help. */
+  /** Chooses other contents to leave out. False if no other attempt can help. */
   afterRefusal(refusal: ContentRefusal): boolean {
     return this.#guarded(() => this.#afterRefusal(refusal)) ?? false;
   }
 
-  /** For the answer's receipt. */
-  afterResponse(response: JsonObject): Receipt['omitted'] {
-    return this.#guarded(() => this.#afterResponse(response));
+  /** Learns from the response. Returns members of its receipt, which override the prompt's. */
+  finish(response: JsonObject): PromptFacts {
+    return { ...this.#record, omitted: this.#guarded(() => this.#afterResponse(response)) };
   }
 
   #apply(): void {
     const { call, prompt } = this.#options;
+    const { protocol, body } = call;
     if (this.#search === null && sumCount(this.#firstState()) === 0) return;
-    const chosen = splitMessages(call.body.chosenJson);
+    const chosen = splitMessages(body.chosenJson);
     const leftOut = this.#begunSearch().leftOut(this.#suspectsIn(chosen));
     this.#sums = new Set(leftOut.map(({ sum }) => sum));
-    if (leftOut.length === 0) return prompt.omit(null);
-    const texts = leftOut.filter((content) => !isFile(content));
+    this.#record = null;
+    if (leftOut.length === 0) return body.omit(null);
+
     const changed = new Set(leftOut.map(({ index }) => index));
-    prompt.omit({
-      kept: without(chosen, leftOut),
-      dropped: chosen.filter((_, i) => changed.has(i)),
-      withFiles: without(chosen, texts),
-      counts: { texts: texts.length, files: leftOut.length - texts.length },
-    });
+    const dropped = chosen.filter((_, i) => changed.has(i));
+    const kept = prompt.withFreshThinking(without(chosen, leftOut));
+    body.omit(protocol.validCut?.({ kept, dropped }, body) ?? kept);
+    const texts = leftOut.filter((content) => !isFile(content));
+    this.#record = {
+      differs: prompt.differs ?? { sent: kept.length, kept: kept.length },
+      // A message counts as sent if its text was, even without its files.
+      held: prompt.checksumsOf(without(chosen, texts)),
+      leftOut: { texts: texts.length, files: leftOut.length - texts.length },
+    };
   }
 
   #afterRefusal(refusal: ContentRefusal): boolean {
@@ -129,7 +146,7 @@ export class Omissions {
     return { ...state, model: this.#model };
   }
 
-  /** The request has left before its conversation was known, with contents that were refused before. */
+  /** The request was sent before its conversation was known, so it still had the refused contents. */
   get #wasSentEarly(): boolean {
     return this.#search === null && sumCount(this.#before) > 0;
   }
@@ -168,7 +185,7 @@ export class Omissions {
 
   #suspectsIn(chosen: MessageList): Suspect[] {
     const sumOf = this.#summing();
-    // A window may join the question with older messages, so its place there does not tell.
+    // A window may join the question with older messages, so position cannot identify it.
     const asked = this.#unanswered();
     const kept = this.#options.memory.failedAmong(this.#scope, asked).values;
     const failed = new Set(kept);

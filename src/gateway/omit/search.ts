@@ -13,7 +13,7 @@
 import type { ContentRefusal } from '../../models/index.ts';
 import type { Content } from '../protocols/contents.ts';
 
-/** Few, because each guess sends the question again, which may be what the server refuses. */
+/** Groups to guess among. They are few, because each guess sends the question again, which may be what the server refuses. */
 const GUESSED_GROUPS = 4;
 const TRIALS_MAX = 2;
 /** Links expire together, and a server names one at a time. Beyond this count, all files are omitted. */
@@ -26,19 +26,19 @@ const DECLINED_MAX = 3;
 
 export interface Suspect extends Content {
   readonly sum: number;
-  /** Part of the new messages, which are never omitted. */
+  /** The content is in a new message, so it is never omitted. */
   readonly isNew: boolean;
-  /** It is of an earlier question that was refused, and that the program has kept. */
+  /** The content is in an earlier, refused question that the program has kept. */
   readonly hasFailed?: boolean;
 }
 
 interface Group {
   readonly sums: readonly number[];
-  /** Of its trial, in milliseconds since the epoch. */
+  /** The earliest time of the group's trial, in milliseconds since the epoch. */
   readonly dueAt: number;
 }
 
-/** All that is left out. One call hands it to the next. */
+/** The checksums of omitted contents: `refused` for good, `groups` until their trial. A receipt stores it. */
 export interface SearchState {
   readonly refused: readonly number[];
   readonly groups: readonly Group[];
@@ -57,10 +57,10 @@ export class OmissionSearch {
   #refused: readonly number[];
   #groups: Group[];
   readonly #declined: number;
-  /** The group that this attempt has again. */
+  /** The group that this attempt sends again. */
   #trial: Group | undefined;
   #guess: readonly number[] = [];
-  /** Null before the first guess. */
+  /** The remaining guesses. Null before the first. */
   #guesses: number[][] | null = null;
   readonly #counts = { trials: 0, named: 0, repeats: 0 };
 
@@ -72,13 +72,13 @@ export class OmissionSearch {
     if (declined === 0) this.#beginTrial();
   }
 
-  /** Those that the next attempt lacks. */
+  /** The suspects that the next attempt omits. */
   leftOut(suspects: readonly Suspect[]): Suspect[] {
     const sums = new Set([...this.#knownSums(), ...this.#guess]);
     return suspects.filter(({ sum, isNew }) => !isNew && sums.has(sum));
   }
 
-  /** False if no other attempt can help. */
+  /** Advances the search. False if no other attempt can help. */
   afterRefusal(refusal: ContentRefusal, suspects: readonly Suspect[]): boolean {
     if (++this.#counts.repeats > REPEATS_MAX) return false;
     const known = this.#knownSums();
@@ -112,7 +112,7 @@ export class OmissionSearch {
     return this.#guess.length > 0;
   }
 
-  /** `leftOut`: the sums that the request lacked. Others have left the window, or were accepted. */
+  /** The state after an answer. It keeps only `leftOut`: other sums were accepted or have left the window. */
   afterAnswer(leftOut: ReadonlySet<number>): SearchState {
     this.#addGroup(this.#guess);
     const stays = (sum: number) => leftOut.has(sum);
@@ -124,7 +124,7 @@ export class OmissionSearch {
     };
   }
 
-  /** That attempt is paid, so only the next call goes without the turn. `turn`: its sums. */
+  /** The state after a decline. The attempt was paid, so only the next call omits the sums of `turn`. */
   afterDecline(turn: readonly number[], suspects: readonly Suspect[]): SearchState {
     this.#addGroup(this.#guess);
     if (this.#trial !== undefined) {
@@ -172,13 +172,13 @@ function isMeant({ subject }: ContentRefusal, content: Content): boolean {
   return subject === 'file' ? isFile(content) : subject === content.kind;
 }
 
-/** One address may be the beginning of another. */
+/** The file that the refusal names. The longest address wins, because one may begin with another. */
 function namedAmong(sent: readonly Suspect[], { words }: ContentRefusal): Suspect | undefined {
   const named = sent.filter((one) => isFile(one) && words.includes(one.value));
   return named.toSorted((a, b) => b.value.length - a.value.length)[0];
 }
 
-/** The message that has failed or that the server names, each of a few groups, and then all. */
+/** The guesses in order: the failed or named message, each of a few groups, then everything. */
 function guessesAmong(old: readonly Suspect[], refusal: ContentRefusal): number[][] {
   const all = sumsOf(old);
   const named = sumsOf(old.filter(({ index, hasFailed }) => hasFailed || index === refusal.index));

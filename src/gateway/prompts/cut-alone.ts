@@ -1,11 +1,11 @@
-/** Cuts a request while the store cannot give its window. The newest messages stand in for that. */
+/** Cuts a request while the store cannot give its window. The newest messages replace the window. */
 import { dialectOf } from '../../messages/dialects.ts';
 import { listBytes } from '../../ingest/index.ts';
 import type { ModelCall } from '../call.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { chooseMessages } from './cut-request.ts';
 
-/** Of the bytes. The rest is for the system prompt and the tasks. */
+/** The newest messages' share of the bytes. The rest is for the system prompt and the tasks. */
 const TAIL_SHARE = 0.7;
 
 /** Aims at so many bytes of messages. False if the request cannot be shorter than it is. */

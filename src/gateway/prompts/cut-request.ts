@@ -16,7 +16,7 @@ import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/named.ts';
 
-/** Of the budget. It is below the window's quarter, because bytes only estimate tokens. */
+/** The first messages' share of the budget. It is below the window's quarter, because bytes only estimate tokens. */
 const OPENING_SHARE = 0.2;
 
 type Messages = readonly ItemMessage[];
@@ -58,11 +58,11 @@ export function chooseMessages(request: Messages, window: Messages, options: Opt
   const steps = parted.map((index) => index - 1).filter((index) => !kept.has(index));
   steps.push(request.findLastIndex(isCompaction));
   for (const index of steps.flatMap((i) => stepAround(request, i))) kept.add(index);
-  // One in the tail supersedes none, or it would change the cached start of the request.
+  // A directive in the tail supersedes no earlier one: that would change the cached start of the request.
   for (const index of directivesInForce(request.slice(0, tailStart).entries())) kept.add(index);
 
   const promptEnd = promptOf(request).length;
-  // An agent describes its machine in such a message. An unknown block may be a directive.
+  // An agent describes its machine in an opening system message. An unknown block may be a directive.
   const setsUp = (i: number, message: ItemMessage) =>
     isSystem(message) && !alternates && (i < openingEnd || !message.parts.every(isText));
   return request.flatMap((message, i) =>
@@ -92,7 +92,7 @@ function keptTasks(request: Messages, { asked, shown, openingEnd, tailStart, bud
   const unshown = past.filter(({ key }) => !shownKeys.has(key));
   const tooLong = new Set(unshown.filter(({ tokens }) => tokens > loneTaskMax(room)));
   const start = older.findLastIndex((task) => tooLong.has(task)) + 1;
-  // The oldest leave when the window's do, and not one in each call.
+  // The oldest tasks are dropped in step with the window's, not one in each call.
   const lost = older.length - shown.filter((key) => olderKeys.has(key)).length;
   const isFull = tokensOf(past) > room;
   if (isFull) tasks.splice(0, Math.max(start, Math.min(lost, tasks.length - 1)));

@@ -1,6 +1,6 @@
 /**
- * The program keeps the history: the model gets the request as it came. If that must be cut, it gets
- * some of the request's own messages as they were spelt, and never another message of the log.
+ * The prompt when the program keeps the history: the request as it came. A cut keeps some of the
+ * request's own messages verbatim, and never adds another message of the log.
  */
 import { dialectOf } from '../../messages/dialects.ts';
 import { listBytes, WireMessage, type MessageList } from '../../ingest/index.ts';
@@ -23,9 +23,9 @@ interface Cut {
   /** The number of the request's messages among them. */
   readonly kept: number;
   readonly freshCount: number;
-  /** The window that it stands for. */
+  /** The window that the cut imitates. */
   readonly window: Window;
-  /** It has just the messages of the context's own window. */
+  /** The cut has exactly the messages of the context's own window. */
   readonly isWindow: boolean;
 }
 
@@ -37,7 +37,7 @@ export class OwnPrompt extends Prompt {
     this.#own = own;
     this.tokens = call.body.messageBytes / CHARS_PER_TOKEN;
     this.record = { differs: { sent: own.count, kept: own.count }, held: own.held };
-    if (!own.isExact || !turn.isWindowWhole) this.windowVersion = null;
+    if (!own.isExact || !turn.isWindowWhole) this.version = null;
   }
 
   async prepare(): Promise<void> {
@@ -84,7 +84,7 @@ export class OwnPrompt extends Prompt {
     return cut;
   }
 
-  /** `windowBudget` null: the context's. */
+  /** Cuts to the window for `windowBudget`, or for the context's own budget if that is null. */
   async #cutTo(windowBudget: number | null, budget: number): Promise<Cut> {
     const { protocol, body } = this.call;
     const { isExact, conversation, count } = this.#own;
@@ -120,16 +120,16 @@ export class OwnPrompt extends Prompt {
     return { messages, kept: chosen.size, freshCount, window, isWindow };
   }
 
-  /** False if the cut leaves nothing out. */
+  /** Puts the cut into the request. False if it leaves nothing out. */
   #use(cut: Cut): boolean {
     const { protocol, body } = this.call;
     if (cut.kept >= this.#own.count) return false;
     body.replace({ messages: cut.messages, isCut: true });
-    this.windowVersion = cut.isWindow ? cut.window.fields.version : null;
+    this.version = cut.isWindow ? cut.window.fields.version : null;
     this.tokens = tokensByBytes(cut);
     this.freshCount = protocol.withFreshThinking && cut.freshCount;
     const differs = { sent: this.#own.count, kept: cut.kept };
-    this.record = { differs, held: this.held(cut.messages) };
+    this.record = { differs, held: this.checksumsOf(cut.messages) };
     return true;
   }
 }
@@ -152,7 +152,7 @@ function tokensByBytes({ messages }: Cut): number {
 function tokensByWindow({ messages, window, isWindow }: Cut): number {
   const { instructions, system, used_tokens: usedTokens } = window.fields;
   if (isWindow) return usedTokens;
-  // Both have this beside their lists.
+  // The system prompt is outside the message list, in the window and in the cut.
   const systemBytes = system == null ? 0 : JSON.stringify(system).length;
   const windowBytes = listBytes(window.messages) + systemBytes + (instructions?.length ?? 0);
   return (usedTokens * (listBytes(messages) + systemBytes)) / windowBytes;

@@ -1,4 +1,4 @@
-/** A request that goes on from a stored conversation, and is not stored in it. */
+/** The prompt of a request that continues a stored conversation without being stored in it. */
 import type { ModelSizes } from '../../models/index.ts';
 import type { ContextInfo } from '../../service/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';

@@ -1,11 +1,11 @@
-/** The store keeps the history: the model gets the context's window, or the request if that has the same. */
+/** The prompt when the store keeps the history: the context's window, or the request if it is equal. */
 import type { MessageList } from '../../ingest/index.ts';
 import { checksumsOf } from '../end/sent-checksums.ts';
 import type { Window } from '../protocols/protocol.ts';
 import { Prompt } from './prompt.ts';
 
 export class WindowPrompt extends Prompt {
-  /** Null while the model gets the request. */
+  /** The window's fields. Null while the model gets the request. */
   #fields: Window['fields'] | null = null;
 
   async prepare(): Promise<void> {
@@ -21,7 +21,7 @@ export class WindowPrompt extends Prompt {
     return this.tokens < before;
   }
 
-  /** `budget` null: the context's. */
+  /** Sends the window for `budget`, or for the context's own budget if that is null. */
   async #useWindow(budget: number | null) {
     const { protocol, body } = this.call;
     const window = await this.turn.conversation.window(protocol.format, budget);
@@ -32,16 +32,16 @@ export class WindowPrompt extends Prompt {
     const sent = budget === null ? kept : (this.record.differs?.sent ?? body.messages.length);
     this.record = {
       differs: { sent, kept },
-      ...(budget !== null && { held: this.held(window.messages) }),
+      ...(budget !== null && { held: this.checksumsOf(window.messages) }),
     };
-    this.windowVersion = budget === null ? window.fields.version : null;
+    this.version = budget === null ? window.fields.version : null;
     this.tokens = Math.max(1, window.fields.used_tokens);
     return window.fields;
   }
 
-  protected override held(messages: MessageList) {
+  override checksumsOf(messages: MessageList) {
     const fields = this.#fields;
-    if (fields === null) return super.held(messages);
+    if (fields === null) return super.checksumsOf(messages);
     const request = { fields: { system: fields.system }, messages };
     const got = messages.length === 0 ? [] : this.call.protocol.messagesOf(request);
     const prompt = { role: 'system', parts: [{ type: 'text', text: fields.instructions }] };

@@ -1,10 +1,13 @@
-/** The attempts of one turn at the upstream: whether a refusal is worth another, and what their end shows about the model's size. */
+/** The attempts of one turn: prepares another after a refusal, and learns the model's size from the last. */
 import { reasonOf } from '../../base/job.ts';
+import type { JsonObject } from '../../base/json.ts';
 import { pause, within } from '../../base/pause.ts';
 import { isTruncated, SHRINK, withoutQuotes } from '../../models/index.ts';
 import type { Refusal, SizeKey, TooLong } from '../../models/index.ts';
 import { budgetWithin, sizeKeyOf } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
+import type { PromptFacts } from '../end/receipt.ts';
+import { Omissions } from '../omit/omissions.ts';
 import type { GatewayParts } from '../parts.ts';
 import { OwnPrompt } from '../prompts/own-prompt.ts';
 import type { Prompt } from '../prompts/prompt.ts';
@@ -12,16 +15,17 @@ import { WindowPrompt } from '../prompts/window-prompt.ts';
 import { settingsFor } from '../plan/settings.ts';
 import type { OpenTurn } from '../begin/turn.ts';
 
-/** Enough to come from the largest guess down to the smallest model. */
+/** Shortenings of one turn: enough to come from the largest guess down to the smallest model. */
 const SHORTER_MAX = 12;
 /** The most that the first shorter attempts keep, whatever the server counts. Then it is SHRINK. */
 const SHARES_MAX = [1, 0.9];
-/** The pauses after refusals of a crowded server. Each is up to twice as long, so that callers part. */
+/** The pauses after refusals of a crowded server. Each is up to twice as long, to spread the callers. */
 const CROWDED_MS = [250, 500, 1000, 2000, 4000];
 const REFIT_WAIT_MS = 1000;
 
 export class Attempts {
   readonly prompt: Prompt;
+  readonly omissions: Omissions;
   readonly #parts: GatewayParts;
   readonly #call: ModelCall;
   readonly #turn: OpenTurn;
@@ -29,7 +33,7 @@ export class Attempts {
   readonly #leastTokens: () => number;
   #pauses = 0;
   #shortenings = 0;
-  /** Of the last refused attempt, if only they tell the model's size. */
+  /** The tokens of the last refused attempt, if the refusal stated no limit. */
   #refusedTokens: number | null = null;
   #isFitDue = false;
   #wasTruncated = false;
@@ -37,6 +41,8 @@ export class Attempts {
   constructor(parts: GatewayParts, call: ModelCall, turn: OpenTurn) {
     this.prompt =
       turn.own === undefined ? new WindowPrompt(call, turn) : new OwnPrompt(call, turn, turn.own);
+    const { omissions: memory, logger } = parts;
+    this.omissions = new Omissions({ call, turn, prompt: this.prompt, memory, logger });
     this.#parts = parts;
     this.#call = call;
     this.#turn = turn;
@@ -47,15 +53,32 @@ export class Attempts {
     );
   }
 
-  /** False if no other attempt can help, or if the store fails. The program then gets the refusal. */
+  /** The window's version. Null unless the model gets the context's window unchanged. */
+  get version(): number | null {
+    return this.omissions.isActive ? null : this.prompt.version;
+  }
+
+  /** The members that the attempts add to the receipt of this response. Call it once. */
+  finish(response: JsonObject): PromptFacts {
+    return { ...this.prompt.facts(), ...this.omissions.finish(response) };
+  }
+
+  /** Prepares another attempt. False if none can help or the store fails: the program gets the refusal. */
   async prepareNext(refusal: Refusal, signal: AbortSignal): Promise<boolean> {
+    const mayHelp = await this.#remedy(refusal, signal);
+    if (mayHelp && this.#call.body.isWhole) this.omissions.apply();
+    return mayHelp;
+  }
+
+  async #remedy(refusal: Refusal, signal: AbortSignal): Promise<boolean> {
+    if (refusal.kind === 'content') return this.omissions.afterRefusal(refusal);
     if (refusal.kind === 'tooLong') return this.#shorten(refusal).catch(this.#warn);
     if (refusal.kind === 'staleThinking') return this.prompt.dropThinking();
     const ms = refusal.kind === 'crowded' ? CROWDED_MS[this.#pauses++] : undefined;
     return ms !== undefined && pause(ms * (1 + Math.random()), signal);
   }
 
-  /** The model has answered. `read`: the input tokens of its usage; 0 if it has none. Never throws. */
+  /** Learns the model's size from an answer's input tokens (`read`; 0 if unknown). Never throws. */
   learn(read: number): { wasTruncated: boolean } {
     return { wasTruncated: this.#guarded(() => this.#learn(read)) };
   }
@@ -99,13 +122,13 @@ export class Attempts {
       this.#parts.upstream.sizes.observe(this.#model, { kind: 'stated', tokens: limit });
       this.#isFitDue = true;
     }
-    const isTelling = isOfModel && limit === null && !protocol.hasUncounted(body.sentJson);
-    this.#refusedTokens = isTelling ? this.prompt.tokens : null;
+    const revealsSize = isOfModel && limit === null && !protocol.hasUncounted(body.sentJson);
+    this.#refusedTokens = revealsSize ? this.prompt.tokens : null;
     const share = Math.min(this.#shareThatFits(refusal), SHARES_MAX[this.#shortenings] ?? SHRINK);
     return ++this.#shortenings <= SHORTER_MAX && share > 0 && this.prompt.shorten(share);
   }
 
-  /** Of the refused messages. 0 or less: the room that the request keeps for its answer leaves none. */
+  /** The share of the refused messages that fits. 0 or less if the room for the answer takes it all. */
   #shareThatFits({ limit, sent }: TooLong): number {
     if (limit === null) return SHRINK;
     // The input alone would fit, so the server counts the answer too.
@@ -122,11 +145,11 @@ export class Attempts {
     return protocol.roomOf(body.fields).answerTokens ?? 0;
   }
 
-  /** Null unless it is sure that the model has read fewer tokens than it was sent. Ollama does that silently. */
+  /** The least tokens sent, if the model surely read fewer; else null. Ollama truncates silently. */
   #tokensIfTruncated(read: number): number | null {
     const { protocol, body } = this.#call;
     if (protocol.isEditedByProvider(body.fields)) return null;
-    const counted = this.prompt.version === null ? this.prompt.tokens : this.#turn.countedTokens;
+    const counted = this.version === null ? this.prompt.tokens : this.#turn.countedTokens;
     return isTruncated(read, counted, this.#leastTokens) ? this.#leastTokens() : null;
   }
 

@@ -13,11 +13,11 @@ const MODEL_CHARS_MAX = 256;
 export interface Sending {
   readonly path: string;
   readonly vendor: Vendor;
-  /** Members that the upstream gets otherwise. */
+  /** Members of the request that are replaced for the upstream. */
   readonly changes: JsonObject;
   /** Further members, which are left out if the upstream refuses them. */
   readonly usageRequest: JsonObject;
-  /** Any refusal may be of `usageRequest`, until the model has accepted one. Else only one that names it. */
+  /** Any refusal is blamed on `usageRequest` until the model has accepted it, not only one that names it. */
   readonly mayBeRefusedUnnamed?: boolean;
   readonly signal: AbortSignal;
 }

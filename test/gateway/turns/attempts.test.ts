@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ApiError } from '../../../src/base/errors.ts';
+import { OmissionMemory } from '../../../src/gateway/omit/memory.ts';
 import { Attempts } from '../../../src/gateway/send/attempts.ts';
 import { chatCompletions } from '../../../src/gateway/protocols/chat-completions.ts';
 import { ModelSizes } from '../../../src/models/sizes.ts';
@@ -42,6 +43,7 @@ interface Setup {
 async function start({ budget = 5000, ...setup }: Setup = {}) {
   const body = madeRequest({ model: 'm', messages: HISTORY, ...setup.request });
   const conversation = {
+    context: 'chat',
     info: async () => null,
     async window(_format: string, smaller: number | null) {
       const shown = HISTORY.slice(-Math.max(1, Math.floor((smaller ?? budget) / 100)));
@@ -71,6 +73,7 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
   await sizes.of(M);
   const call = {
     tenant: '',
+    destination: { kind: 'named' },
     headers: {},
     protocol: chatCompletions,
     body,
@@ -78,7 +81,7 @@ async function start({ budget = 5000, ...setup }: Setup = {}) {
     ...setup.call,
   };
   const attempts = new Attempts(
-    { upstream: { sizes }, logger: { warn() {} } } as never,
+    { upstream: { sizes }, omissions: new OmissionMemory(), logger: { warn() {} } } as never,
     call as never,
     turn as never,
   );
@@ -267,4 +270,16 @@ test('thinking that was dropped stays out of a later whole history', async () =>
     turn: { previous: { freshCount: 3 }, isRequestWhole: true },
   });
   assert.deepEqual([got().at(-1)?.fresh, prompt.facts().freshCount], [3, 4]);
+});
+
+test('a content that a receipt names by an XTEA checksum is still left out', async () => {
+  const omitted = { model: 'm', refused: [2521686820], groups: [], declined: 0 };
+  const recording = { keys: ['0123456789abcdef0123456789abcdef'] };
+  const { attempts, got } = await start({ own: {}, turn: { recording, previous: { omitted } } });
+  assert.equal(attempts.version, 7);
+  attempts.omissions.apply();
+  assert.match(got()[2]?.content ?? '', /^\[Left out/);
+  assert.equal(attempts.version, null);
+  const facts = attempts.finish({ choices: [{ message: { content: 'Yes' } }] });
+  assert.partialDeepStrictEqual(facts, { omitted, leftOut: { texts: 1, files: 0 } });
 });
