@@ -120,11 +120,12 @@ export class Connector {
     client.connection.once('backendKeyData', (key: BackendKey) =>
       this.cancelRequests.set(client, cancelRequest(key)),
     );
-    if (this.settings.channelBinding === 'require') requireChannelBinding(client);
+    const refusal =
+      this.settings.channelBinding === 'require' ? requireChannelBinding(client) : null;
     const close = (): void => void client.connection.stream.destroy();
     signal.addEventListener('abort', close);
     try {
-      await client.connect();
+      await client.connect().finally(() => refusal?.throwIfAborted());
       return client;
     } catch (error) {
       close();
@@ -155,13 +156,16 @@ async function cancel({ host, port }: pg.Client, request: Buffer): Promise<void>
   socket.on('error', () => undefined).destroy();
 }
 
-/** Call it before `connect`: these listeners must run before those that send the password. */
-function requireChannelBinding({ connection, ssl }: pg.Client): void {
+/**
+ * Closes a connection without channel binding, and aborts the signal with the reason.
+ * Call it before `connect`: these listeners must run before those that send the password.
+ */
+function requireChannelBinding({ connection, ssl }: pg.Client): AbortSignal {
+  const refusal = new AbortController();
   let isBound = false;
   const refuse = (): void => {
     connection.stream.destroy();
-    connection.emit(
-      'error',
+    refusal.abort(
       new ArchiveSetupError(
         'channel_binding=require, but the server does not offer it; it needs TLS and scram-sha-256, also in a pooler',
       ),
@@ -177,6 +181,7 @@ function requireChannelBinding({ connection, ssl }: pg.Client): void {
   connection.once('readyForQuery', () => {
     if (!isBound) refuse();
   });
+  return refusal.signal;
 }
 
 /** Whether the handshake or the login failed. Postgres refuses a login with class 28, PgBouncer with 08P01. */
