@@ -59,14 +59,13 @@ export interface AppDeps extends RouteDeps {
   readonly timeouts?: ReceiveTimeouts;
 }
 
-/** Time for a client to send, and the interval of the checks. */
+/** Time for a client to send. `Connections` enforces it. */
 interface ReceiveTimeouts {
   readonly headersMs: number;
   readonly requestMs: number;
-  readonly checkMs: number;
 }
 
-const TIMEOUTS: ReceiveTimeouts = { headersMs: 10_000, requestMs: 30_000, checkMs: 5_000 };
+const TIMEOUTS: ReceiveTimeouts = { headersMs: 10_000, requestMs: 30_000 };
 /** Above the idle timeout of common load balancers (60 s), so that they close first and lose no request. */
 const KEEP_ALIVE_TIMEOUT_MS = 72_000;
 const HEADER_BYTES_MAX = 16 * 1024;
@@ -136,7 +135,6 @@ function createApp({ config, logger, metrics, tls, timeouts = TIMEOUTS, connecti
     requestTimeout: timeouts.requestMs,
     keepAliveTimeout: KEEP_ALIVE_TIMEOUT_MS,
     headersTimeout: timeouts.headersMs,
-    connectionsCheckingInterval: timeouts.checkMs,
     maxHeaderSize: HEADER_BYTES_MAX,
     // Connections answers a missing Host header in the API's own form.
     requireHostHeader: false,

@@ -1,5 +1,5 @@
 /**
- * Connections of the node's server: their number, which one is closed for a new one, and the order of their requests.
+ * Connections of the node's server: their number, which one is closed for a new one, and the order and timeouts of their requests.
  *
  * Places are bounded, because each connection takes a file descriptor that the storage may need. When all are taken, a new
  * connection gets the place of an idle one: of the client with most connections, the one that has been idle for longest. Some
@@ -10,12 +10,14 @@ import type { Socket } from 'node:net';
 import { ApiError } from '../base/errors.ts';
 import type { Config } from '../config/config.ts';
 import type { Logger } from '../telemetry/log.ts';
-import { answerEarly } from './error-answers.ts';
+import { answerClientError, answerEarly } from './error-answers.ts';
 import { networkOf } from './client-network.ts';
 
 /** A closing server waits this long for a request on a connection that is new, or that it has just seen in use. */
 const SILENT_MS = 250;
 const CLOSING_POLL_MS = 20;
+/** Checks for overdue requests within one `headersTimeout`. */
+const CHECKS_PER_TIMEOUT = 10;
 /** Pipelined requests that may wait on a connection. It is closed after the last of them. */
 const WAITING_MAX = 32;
 /** Requests beyond those are dropped, up to this number (64 KiB of the shortest); then the client is disconnected. */
@@ -54,6 +56,8 @@ interface Connection {
   sparedUntilMs: number;
   /** Bytes of the TLS handshake and of complete requests; null during the handshake. */
   bytesBefore: number | null;
+  /** Time of the first check that found the current request incomplete. */
+  receivingSinceMs: number | null;
   /** Answer of the newest request. */
   response: ServerResponse | null;
   /** Pipelined requests that wait. */
@@ -78,6 +82,8 @@ export class Connections {
   private nextLogMs = 0;
   private hasAccepted = false;
   private closingTimer: NodeJS.Timeout | undefined;
+  /** Set while there are connections. */
+  private overdueTimer: NodeJS.Timeout | null = null;
   private readonly bySocket = new WeakMap<Socket, Connection>();
   /** TLS only: finds the connection of a TLS socket, which shares only the client's address with its TCP socket. */
   private readonly byAddress = new Map<string, Connection>();
@@ -92,7 +98,10 @@ export class Connections {
     // Node.js calls this too. Its own rule drops requests that are still unread, and the end of a large answer.
     server.closeIdleConnections = () => this.closeIdle();
     const isTls = 'setSecureContext' in server;
-    server.on('connection', (tcp: Socket) => this.accept(tcp, isTls));
+    server.on('connection', (tcp: Socket) => {
+      this.accept(tcp, isTls);
+      this.scheduleOverdueCheck(server);
+    });
     if (isTls) server.on('secureConnection', (socket: Socket) => this.secure(socket));
     server.on('checkExpectation', (_request, response) => {
       this.refuse(response, 417, new ApiError('invalid_request', 'The only supported expectation is 100-continue.', { path: 'Expect' }));
@@ -108,7 +117,10 @@ export class Connections {
       if (connection.dropped > 0 || connection.waiting >= WAITING_MAX) return drop(connection);
       connection.response = response;
       connection.sparedUntilMs = 0;
-      request.on('end', () => (connection.bytesBefore = connection.socket.bytesRead));
+      request.on('end', () => {
+        connection.bytesBefore = connection.socket.bytesRead;
+        connection.receivingSinceMs = null;
+      });
       this.touch(connection);
       if (request.headers.host === undefined && request.httpVersion === '1.1') {
         return this.refuse(response, 400, new ApiError('invalid_request', 'An HTTP/1.1 request must have a Host header.', { path: 'Host' }));
@@ -156,9 +168,7 @@ export class Connections {
 
   /** Adds `Connection: close` to every answer from now on, so that clients do not lose requests to closing sockets. */
   announceClose(): void {
-    this.server?.prependListener('request', (_request, response) => {
-      response.shouldKeepAlive = false;
-    });
+    this.server?.prependListener('request', (_request, response) => response.setHeader('Connection', 'close'));
   }
 
   /** Closes connections without a request, and the others once they have none. */
@@ -196,11 +206,21 @@ export class Connections {
     this.closeIdle();
   }
 
+  /** Node.js enforces the timeouts of a server only if that server listens itself, and `Listener` listens for this one. */
+  private scheduleOverdueCheck(server: Server): void {
+    this.overdueTimer ??= setTimeout(() => {
+      this.overdueTimer = null;
+      const nowMs = performance.now();
+      for (const connection of this.all) endIfOverdue(connection, server, nowMs);
+      if (this.all.size > 0) this.scheduleOverdueCheck(server);
+    }, server.headersTimeout / CHECKS_PER_TIMEOUT).unref();
+  }
+
   private accept(tcp: Socket, isTls: boolean): void {
     this.hasAccepted = true;
     const client = networkOf(tcp.remoteAddress ?? '');
     const ofClient = this.clients.get(client) ?? new Set();
-    const connection: Connection = { ofClient, usedAt: ++this.uses, socket: tcp, sparedUntilMs: performance.now() + SILENT_MS, bytesBefore: isTls ? null : 0, response: null, waiting: 0, dropped: 0, isGuest: !this.makeRoom(), isUpgraded: false };
+    const connection: Connection = { ofClient, usedAt: ++this.uses, socket: tcp, sparedUntilMs: performance.now() + SILENT_MS, bytesBefore: isTls ? null : 0, receivingSinceMs: null, response: null, waiting: 0, dropped: 0, isGuest: !this.makeRoom(), isUpgraded: false };
     const address = isTls ? addressOf(tcp) : null;
     this.all.add(connection);
     this.clients.set(client, ofClient.add(connection));
@@ -287,8 +307,27 @@ export class Connections {
 
 /** Leaves a request unanswered; its client retries it on another connection (RFC 9112 §9.6). */
 function drop(connection: Connection): void {
-  if (connection.response !== null) connection.response.shouldKeepAlive = false;
+  if (connection.response?.headersSent === false) connection.response.setHeader('Connection', 'close');
   if (++connection.dropped > DROPPED_MAX) connection.socket.destroy();
+}
+
+/** Answers 408 to a request that has not arrived in time. */
+function endIfOverdue(connection: Connection, server: Server, nowMs: number): void {
+  const timeoutMs = receiveTimeout(connection, server);
+  if (timeoutMs === null) return;
+  connection.receivingSinceMs ??= nowMs;
+  if (nowMs - connection.receivingSinceMs >= timeoutMs) answerClientError({ code: 'ERR_HTTP_REQUEST_TIMEOUT' }, connection.socket);
+}
+
+/** The timeout for the part of a request that the client still owes; null if it owes none. */
+function receiveTimeout({ socket, bytesBefore, response, isUpgraded }: Connection, server: Server): number | null {
+  // The TLS handshake has a timeout of its own.
+  if (isUpgraded || bytesBefore === null) return null;
+  if (response === null) return server.headersTimeout;
+  if (!response.req.complete) return server.requestTimeout;
+  // Until the answer is written, the request may be unread and missing from `bytesBefore`.
+  const hasNextBegun = isWritten(response) && socket.bytesRead > bytesBefore;
+  return hasNextBegun ? server.headersTimeout : null;
 }
 
 function addressOf(socket: Socket): string {

@@ -122,7 +122,7 @@ const MALFORMED = { status: '400 Bad Request', message: 'This is not a well-form
 
 /** Answers a request before fastify sees it, and closes its connection. `status` may be one that no ApiError has. */
 export function answerEarly(response: ServerResponse, status: number, error: ApiError): void {
-  response.shouldKeepAlive = false;
+  response.setHeader('Connection', 'close');
   if (status === 429 && isEventSource(response.req.headers)) {
     // The hook for CORS has not run, and the answer holds no data.
     response.writeHead(200, { ...EMPTY_STREAM_HEADERS, 'access-control-allow-origin': '*' }).end(`: ${error.code}\n`);
@@ -135,7 +135,7 @@ export function answerEarly(response: ServerResponse, status: number, error: Api
 }
 
 /** Answers bytes that are not an HTTP request, and closes the connection. */
-export function answerClientError(error: Error & { code?: string }, socket: Socket): void {
+export function answerClientError(error: { code?: string }, socket: Socket): void {
   // After a failed TLS handshake no answer can be read.
   if (error.code === 'ECONNRESET' || /^ERR_(SSL|TLS)_/.test(error.code ?? '') || socket.destroyed || !socket.writable) {
     socket.destroy();

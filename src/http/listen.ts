@@ -24,8 +24,6 @@ export class Listener {
     this.port ??= await probePort(address);
     const shared = { host: address.host, port: this.port, reusePort: SOCKETS > 1 };
     await app.ready();
-    // On this event, a server begins to enforce its timeouts.
-    app.server.emit('listening');
     this.server = app.server;
     for (const connection of this.waiting.splice(0)) this.accept(connection);
     while (this.sockets.length < SOCKETS) {

@@ -321,7 +321,7 @@ function parseEventsRequest({ raw, headers }: FastifyRequest): StreamRequest {
 function responseTo(request: IncomingMessage): ServerResponse {
   const { socket } = request;
   const response = new ServerResponse(request);
-  response.shouldKeepAlive = false;
+  response.setHeader('Connection', 'close');
   response.assignSocket(socket);
   response.once('finish', () => {
     cutAfterTimeout(socket);

@@ -1,6 +1,7 @@
 /** A server that stops, or leaves its port to the next, drops no request of a connection that it has. */
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { AppDeps } from '../../src/http/app.ts';
 import { Listener } from '../../src/http/listen.ts';
 import { startApp } from '../support/http-double.ts';
@@ -104,8 +105,58 @@ test('connections that wait in the kernel reach the next server', async (t) => {
   for (const client of clients) assert.deepEqual(await statusesOf(client, 1), [200]);
 });
 
-test('a server behind the listener ends a request whose headers are overdue', async (t) => {
-  const timeouts = { headersMs: 20, requestMs: 40, checkMs: 10 };
-  const client = await Wire.open(await serve(t, new Listener(), { timeouts }));
-  assert.deepEqual(await statusesOf(client.send('GET / HTTP/1.1\r\n'), 1), [408]);
+const PUT = 'PUT /v1/contexts/c HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n';
+
+test('a server behind the listener ends overdue requests, and no others', async (t) => {
+  let now = performance.now();
+  t.mock.method(performance, 'now', () => now);
+  const { app, store } = await startApp({}, { timeouts: { headersMs: 50, requestMs: 10_000 } });
+  const answer = Promise.withResolvers<void>();
+  store.tail = () => answer.promise.then(() => ({ body: Buffer.from('{}'), appliedIndex: null }));
+  const listener = new Listener();
+  const port = await listener.serve(app, { host: '127.0.0.1', port: 0 });
+  const clients = await Promise.all(Array.from({ length: 6 }, () => Wire.open(port)));
+  t.after(() => {
+    for (const { socket } of clients) socket.destroy();
+    listener.close();
+    return app.close();
+  });
+  const [silent, first, second, body, idle, waiting] = clients;
+  assert.ok(silent && first && second && body && idle && waiting);
+  const passUntilClosed = (client: Wire, stepMs: number) =>
+    until('the close', () => {
+      now += stepMs;
+      return client.isClosed;
+    });
+  first.send('GET / HTTP/1.1\r\n');
+  body.send(`${PUT}Content-Length: 2\r\n\r\n{`);
+  waiting.send(get('/v1/contexts/c/tail'));
+  await idle.send(REQUEST).answers(1);
+  await second.send(REQUEST).answers(1);
+  second.send('GET / HTTP/1.1\r\n');
+
+  for (const client of [silent, first, second]) await passUntilClosed(client, 50);
+  assert.deepEqual([silent.statuses, first.statuses, second.statuses], [[408], [408], [200, 408]]);
+  assert.deepEqual(body.statuses, []);
+  await passUntilClosed(body, 500);
+  assert.deepEqual(body.statuses, [408]);
+  answer.resolve();
+  assert.deepEqual(await waiting.answers(1), [200]);
+  assert.deepEqual(await idle.send(REQUEST).answers(2), [200, 200]);
+});
+
+test('each request of a connection has the whole timeout', async (t) => {
+  let now = performance.now();
+  t.mock.method(performance, 'now', () => now);
+  const port = await serve(t, new Listener(), { timeouts: { headersMs: 50, requestMs: 50 } });
+  const client = await Wire.open(port);
+  t.after(() => client.socket.destroy());
+  for (const count of [1, 2]) {
+    client.send(REQUEST.slice(0, 9));
+    // Timers run in the order of their times, so the server checks within this one.
+    await sleep(25);
+    await client.send(REQUEST.slice(9)).answers(count);
+    now += 50;
+  }
+  assert.deepEqual(client.statuses, [200, 200]);
 });

@@ -106,7 +106,7 @@ test('any origin can be allowed', async (t) => {
 });
 
 test('a client that dribbles its headers or its body is answered 408 and cut, while others are served', async (t) => {
-  const { store, port } = await listening(t, {}, { timeouts: { headersMs: 300, requestMs: 600, checkMs: 50 } });
+  const { store, port } = await listening(t, {}, { timeouts: { headersMs: 300, requestMs: 600 } });
   const head = 'POST /v1/contexts/c/messages HTTP/1.1\r\nHost: a\r\nContent-Type: application/json\r\nContent-Length: 1000\r\n';
   const dribble = async (start: string, drop: string): Promise<string> => {
     const socket = connect(port, '127.0.0.1');
