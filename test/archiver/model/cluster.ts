@@ -58,11 +58,10 @@ export class ModelCluster {
   /** Clients write for so long. `atStep` may inject a fault. */
   async play(ms: number, atStep: () => void): Promise<void> {
     const { scheduler, clients, counts } = this;
-    for (const end = scheduler.now + ms; scheduler.now < end;) {
+    await this.#pass(ms, () => {
       if (scheduler.chance(0.03)) clients.act(this.database.tables);
       atStep();
-      await this.#step();
-    }
+    });
     counts.cold += clients.count('cold');
     counts.trimmed += clients.count('trimmed');
   }
@@ -70,7 +69,7 @@ export class ModelCluster {
   /** False if it has not held within a minute. */
   async until(holds: () => boolean): Promise<boolean> {
     for (let second = 0; second < 60; second++) {
-      for (const end = this.scheduler.now + 1000; this.scheduler.now < end;) await this.#step();
+      await this.#pass(1000);
       if (holds()) return true;
     }
     return false;
@@ -112,7 +111,7 @@ export class ModelCluster {
           () => undefined,
         )
         .finally(() => (isDone = true));
-      while (!isDone) await this.#step();
+      await this.scheduler.run(this.#steps(() => isDone));
     }
   }
 
@@ -132,8 +131,20 @@ export class ModelCluster {
     for (const index of NODES) this.#start(index);
   }
 
-  async #step(): Promise<void> {
-    await this.scheduler.step();
+  #pass(ms: number, atStep?: () => void): Promise<void> {
+    const end = this.scheduler.now + ms;
+    return this.scheduler.run(this.#steps(() => this.scheduler.now >= end, atStep));
+  }
+
+  *#steps(isDone: () => boolean, atStep?: () => void): Generator<void> {
+    while (!isDone()) {
+      atStep?.();
+      yield;
+      this.#afterStep();
+    }
+  }
+
+  #afterStep(): void {
     if (this.#errors.length > 0) throw this.#errors[0];
     for (const fault of this.faults) this.alarms.add(fault);
     if (this.scheduler.chance(0.01)) for (const node of this.#nodes) node?.learnTerms();

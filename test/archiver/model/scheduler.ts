@@ -1,5 +1,4 @@
 /** Runs the tasks of a simulation one step at a time, in a seeded order and in virtual time. */
-import { setImmediate } from 'node:timers/promises';
 import { seededRandom } from '../../raft/sim/clock.ts';
 
 const STEP_MS_MAX = 20;
@@ -32,14 +31,32 @@ export class Scheduler {
     return new Promise((resume) => this.#parked.push({ at: this.now + ms, resume }));
   }
 
-  /** Resumes one task, and lets it run until it pauses again. */
-  async step(): Promise<void> {
+  /**
+   * Makes a step for each `yield`, and lets its task run until it pauses again. A step makes no
+   * promise, because the test runner tracks every promise at a high cost.
+   */
+  run(steps: Iterator<void>): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const proceed = (): void => {
+        try {
+          while (!steps.next().done) if (this.#step()) return void setImmediate(proceed);
+          resolve();
+        } catch (error) {
+          reject(error);
+        }
+      };
+      proceed();
+    });
+  }
+
+  /** Resumes one task. False if none is due. */
+  #step(): boolean {
     this.now += 1 + this.below(STEP_MS_MAX);
     const due = this.#parked.filter(({ at }) => at <= this.now);
-    if (due.length === 0) return;
+    if (due.length === 0) return false;
     const task = this.pick(due);
     this.#parked.splice(this.#parked.indexOf(task), 1);
     task.resume();
-    await setImmediate();
+    return true;
   }
 }
