@@ -4,10 +4,11 @@
  */
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { BODY_AT, PACKED_COMMAND, encodeCommand, formatOf, typeCodeOf, type NewMessage } from '../contexts/index.ts';
+import { BODY_AT, PACKED_COMMAND, decodeCommand, encodeCommand, formatOf, typeCodeOf, type Command, type NewMessage } from '../contexts/index.ts';
+import { decoded } from '../base/codec.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { ATTACHMENT_CHARS_MIN } from '../messages/message-limits.ts';
-import { detach, escapeReferences, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
+import { detach, escapeReferences, linksIn, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
 import { decodeClaimToken } from './claim-requests.ts';
 import { Encodings, estimate, type SharedTable } from './tokenizer/estimate.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
@@ -73,8 +74,8 @@ export function idTextOf({ id }: MessageName): Uint8Array {
   return id === '' ? new Uint8Array(0) : Buffer.from(JSON.stringify(id));
 }
 
-export interface MadeCommand {
-  readonly command: Uint8Array;
+export interface MadeCommand<Form = Uint8Array> {
+  readonly command: Form;
   /** Roles of the messages. */
   readonly roles: readonly string[];
   /** The body has a list of messages, so the answer is a list too. */
@@ -83,6 +84,12 @@ export interface MadeCommand {
   readonly window?: unknown;
   /** Files and large texts of the messages, to be stored before the command is proposed. */
   readonly attachments: readonly Attachment[];
+}
+
+/** A request whose body is a value. */
+export interface ValueRequest extends Omit<CommandRequest, 'linked'> {
+  /** Looks up the attachments that the body links to. */
+  readonly findLinked: (shas: readonly string[]) => Promise<LinkedAttachments>;
 }
 
 /** Request to worker.ts. */
@@ -94,6 +101,7 @@ export interface ThreadRequest {
   readonly request: CommandRequest;
   readonly limits: IngestLimits;
   readonly isOutlined: boolean;
+  readonly isPacked: boolean;
 }
 
 export interface ThreadAnswer {
@@ -135,15 +143,39 @@ export class Ingest {
 
   /** Throws or rejects with the ApiErrors of makeCommand, and overloaded. */
   command(body: Buffer, request: CommandRequest, client: ClientName): MadeCommand | Promise<MadeCommand> {
-    const name = request.model === '' ? this.defaultEncoding : encodingOf(request.model);
-    const encoding = this.encodings.get(name);
-    if (body.length <= SYNC_BYTES_MAX && encoding !== undefined) return makeCommand(body, request, this.limits, (text) => encoding.count(text));
+    const count = this.counterHere(body, request);
+    return count === null ? this.askWorker(body, request, { client, isPacked: true }) : makeCommand(body, request, this.limits, count);
+  }
+
+  /** As `command`, for a part of a larger command. Messages are stored as JSON, so the value is written once. */
+  async unencoded(value: JsonObject, { findLinked, ...fields }: ValueRequest, client: ClientName): Promise<MadeCommand<Command>> {
+    const body = Buffer.from(JSON.stringify(value));
+    const links = linksIn(body);
+    const request = links.length === 0 ? fields : { ...fields, linked: await findLinked(links) };
+    const count = this.counterHere(body, request);
+    if (count !== null) return buildCommand(body, request, this.limits, count);
+    const made = await this.askWorker(body, request, { client, isPacked: false });
+    return { ...made, command: decoded(decodeCommand(made.command), 'a command of a worker') };
+  }
+
+  /** Null if a worker must count the tokens of this body. */
+  private counterHere(body: Buffer, { model }: CommandRequest): ((text: string) => number) | null {
+    const encoding = this.encodings.get(this.encodingName(model));
+    return body.length <= SYNC_BYTES_MAX && encoding !== undefined ? (text) => encoding.count(text) : null;
+  }
+
+  private encodingName(model: string): EncodingName {
+    return model === '' ? this.defaultEncoding : encodingOf(model);
+  }
+
+  private askWorker(body: Buffer, request: CommandRequest, { client, isPacked }: { client: ClientName; isPacked: boolean }): Promise<MadeCommand> {
+    const name = this.encodingName(request.model);
     const { queue, thread } = body.length <= MODERATE_BYTES_MAX ? this.moderate : this.large;
     return queue.run(client, async () => {
       // Copied and transferred: structured clone would copy the whole buffer that the body is a view of.
       const copy = new Uint8Array(body);
       const isOutlined = this.isAudited && body.length > OUTLINE_SYNC_BYTES_MAX;
-      const { made, table, outline } = await thread.ask({ encoding: name, table: this.encodings.table(name), body: copy, request, limits: this.limits, isOutlined }, [copy.buffer]);
+      const { made, table, outline } = await thread.ask({ encoding: name, table: this.encodings.table(name), body: copy, request, limits: this.limits, isOutlined, isPacked }, [copy.buffer]);
       if (table !== null) this.encodings.add(table);
       if (outline !== undefined) this.outlines.set(body, outline);
       return made;
@@ -176,11 +208,17 @@ function startWorker(name: string, bytesAtOnce: number) {
   };
 }
 
-/** `count` returns the tokens of a text. Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large. */
+/** As buildCommand, ready to be proposed. */
 export function makeCommand(sent: Buffer, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): MadeCommand {
+  const made = buildCommand(sent, request, limits, count);
+  return { ...made, command: packCommand(encodeCommand(made.command, request.format)) };
+}
+
+/** `count` returns the tokens of a text. Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large. */
+export function buildCommand(sent: Buffer, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): MadeCommand<Command> {
   const { linked = NO_ATTACHMENTS } = request;
   const body = escapeReferences(sent);
-  if (body.length < ATTACHMENT_CHARS_MIN && linked.size === 0) return encodeRequest({ body, sent, files: [] }, request, limits, count);
+  if (body.length < ATTACHMENT_CHARS_MIN && linked.size === 0) return commandOf({ body, sent, files: [] }, request, limits, count);
   // The first pass takes out all base64. Text for the model, ids and settings must keep theirs: if they have some, a second pass
   // leaves it in place.
   const kept = new Set<string>();
@@ -191,10 +229,10 @@ export function makeCommand(sent: Buffer, request: CommandRequest, limits: Inges
     return count(text);
   };
   const first = detach(body, linked, kept);
-  const encoded = encodeRequest({ body: first.body, sent, files: first.attachments, keepPlain }, request, limits, countText);
-  if (kept.size === 0) return encoded;
+  const made = commandOf({ body: first.body, sent, files: first.attachments, keepPlain }, request, limits, countText);
+  if (kept.size === 0) return made;
   const second = detach(body, linked, kept);
-  return encodeRequest({ body: second.body, sent, files: second.attachments }, request, limits, count);
+  return commandOf({ body: second.body, sent, files: second.attachments }, request, limits, count);
 }
 
 interface RequestBody {
@@ -207,8 +245,8 @@ interface RequestBody {
   readonly keepPlain?: (text: Uint8Array) => void;
 }
 
-function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: CommandRequest, configured: IngestLimits, count: (text: string) => number): MadeCommand {
-  const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, format, rights = RIGHTS } = request;
+function commandOf({ body, sent, files, keepPlain }: RequestBody, request: CommandRequest, configured: IngestLimits, count: (text: string) => number): MadeCommand<Command> {
+  const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, rights = RIGHTS } = request;
   const isLarge = body.length > configured.messageBytesMax;
   const limits = !isLarge ? configured : { ...configured, messageBytesMax: Infinity };
   const attachments = [...files];
@@ -222,8 +260,8 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
   if (kind === 'edit') {
     const { message, ifVersion } = parseEdit(body, limits);
     const [counted = null] = complete([message]);
-    const command = encodeCommand({ type: 'edit', context, seq: name.seq, idText: idTextOf(name), message: counted, ifVersion, model, erase: false }, format);
-    return { command: packCommand(command), roles: [roleOf(message)], many: false, attachments };
+    const command: Command = { type: 'edit', context, seq: name.seq, idText: idTextOf(name), message: counted, ifVersion, model, erase: false };
+    return { command, roles: [roleOf(message)], many: false, attachments };
   }
   if (kind === 'append' || kind === 'rewind') {
     const { messages, ifVersion, many, upsert, create, imported, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
@@ -236,12 +274,12 @@ function encodeRequest({ body, sent, files, keepPlain }: RequestBody, request: C
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
     const retry = request.firstSentAt !== undefined && { firstSentAt: request.firstSentAt };
     const append = { ...retry, messages: complete(messages), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
-    const command = encodeCommand(draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append }, format);
-    return { command: packCommand(command), roles: messages.map(roleOf), many, window, attachments };
+    const command: Command = draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append };
+    return { command, roles: messages.map(roleOf), many, window, attachments };
   }
   const { replacement, ifVersion, keepFromSeq, claim } = parseCompact(body, limits);
-  const command = encodeCommand({ type: 'compact', context, replacement: complete(replacement), ifVersion, keepFromSeq, claim: claim === null ? null : decodeClaimToken(claim) }, format);
-  return { command: packCommand(command), roles: replacement.map(roleOf), many: true, attachments };
+  const command: Command = { type: 'compact', context, replacement: complete(replacement), ifVersion, keepFromSeq, claim: claim === null ? null : decodeClaimToken(claim) };
+  return { command, roles: replacement.map(roleOf), many: true, attachments };
 }
 
 /** The bytes between the quotes. No known role has escapes. */

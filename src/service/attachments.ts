@@ -34,14 +34,14 @@ export class Attachments {
   }
 
   /** Stores the attachments of a write that the context lacks. If it refuses them, it will refuse the write too. Throws ApiError. */
-  async store(id: string, { attachments, command }: MadeCommand, judged: Judged): Promise<void> {
+  async store(id: string, { attachments, command }: Pick<MadeCommand, 'attachments'> & Partial<MadeCommand>, judged: Judged): Promise<void> {
     const stored = await this.findStored(id, attachments.map(({ sha }) => sha));
     for (const file of attachments) {
       if (stored.has(file.sha)) continue;
       const pieceAt = async (number: number): Promise<Piece> => ({ bytes: file.content.length, content: file.content.subarray(number * PIECE_BYTES, (number + 1) * PIECE_BYTES) });
       if (await this.sendPieces(id, file.sha, pieceAt, judged)) continue;
       // The context may be created by this write.
-      if (!(await this.create(id, command)) || !(await this.sendPieces(id, file.sha, pieceAt, judged))) return;
+      if (command === undefined || !(await this.create(id, command)) || !(await this.sendPieces(id, file.sha, pieceAt, judged))) return;
     }
   }
 

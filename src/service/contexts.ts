@@ -103,7 +103,7 @@ export class ContextService {
       metrics: options.metrics,
       attachments: this.attachments,
       propose: (id, command, client) => this.proposeInTurn(id, command, client),
-      prepare: (id, body, request, client) => this.prepare(id, body, request, client),
+      ingest: options.ingest,
       putOf: async (id, settings) => {
         const current = await this.settings(id);
         const changed = changedSettings(settings, mergeSettings(current?.config ?? null, settings));

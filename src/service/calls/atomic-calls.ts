@@ -1,11 +1,10 @@
 /** Encodes and proposes the two commands of a model call (src/contexts/commands/calls.ts). */
-import { decoded } from '../../base/codec.ts';
 import { ApiError, nullIfRefused } from '../../base/errors.ts';
 import type { ClientName } from '../../base/fair-queue.ts';
+import type { JsonObject } from '../../base/json.ts';
 import { repeatIfUnknown } from '../../base/repeat-write.ts';
 import {
   CALL_FORMAT,
-  decodeCommand,
   encodeCommand,
   removalOf,
   RETENTION_FORMAT,
@@ -18,8 +17,8 @@ import {
   assertStorable,
   mergeSettings,
   packCommand,
-  unpackCommand,
   type CommandRequest,
+  type Ingest,
   type MadeCommand,
   type PutSettings,
 } from '../../ingest/index.ts';
@@ -44,24 +43,15 @@ const OVERTAKEN = new Set(['conflict', 'revision_conflict', 'model_mismatch', 't
 export interface AtomicCallsOptions {
   readonly draftBytesMax: number;
   readonly metrics: Pick<Metrics, 'messageAppended'>;
-  readonly attachments: Pick<Attachments, 'store'>;
+  readonly attachments: Pick<Attachments, 'store' | 'findStored'>;
   readonly propose: (id: string, command: Uint8Array, client: ClientName) => Promise<Reply>;
-  /** Validates a body of the API, counts its tokens, and encodes its command. */
-  readonly prepare: (
-    id: string,
-    body: Buffer,
-    request: Omit<CommandRequest, 'context' | 'linked'>,
-    client: ClientName,
-  ) => MadeCommand | Promise<MadeCommand>;
+  readonly ingest: Pick<Ingest, 'unencoded'>;
   /** The command that makes this change to the present settings. */
   readonly putOf: (id: string, settings: PutSettings) => Promise<CommandOf<'put'>>;
 }
 
 /** A part of a call's command, with the files and roles of its messages. */
-interface Step<Type extends 'append' | 'edit'> {
-  readonly command: CommandOf<Type>;
-  readonly made: MadeCommand;
-}
+type Step<Type extends 'append' | 'edit'> = MadeCommand<CommandOf<Type>>;
 
 type AnyStep = Step<'append'> | Step<'edit'>;
 
@@ -113,7 +103,7 @@ export class AtomicCalls {
       call,
       report,
       ttlSeconds: CALL_TTL_SECONDS,
-      metadataText: jsonOf({ request }),
+      metadataText: Buffer.from(JSON.stringify({ request })),
       bytesMax: this.#options.draftBytesMax,
       create: create && mergeSettings(null, create),
       turn: planned && planned.changes,
@@ -206,33 +196,30 @@ export class AtomicCalls {
 
   /** Null if it would change nothing. */
   async #append(
-    { context, model, client }: Beginning | Ending,
+    call: Beginning | Ending,
     messages: readonly ItemMessage[],
     rewindTo: number | null,
   ): Promise<Step<'append'> | null> {
-    if (messages.length === 0 && rewindTo === null) return null;
-    const kind = rewindTo === null ? 'append' : 'rewind';
-    const body = jsonOf({ messages, to_seq: rewindTo ?? undefined });
-    const request = { kind, model, idempotencyKey: null, format: CALL_FORMAT } as const;
-    return stepOf('append', await this.#options.prepare(context, body, request, client));
+    if (rewindTo !== null)
+      return this.#step(call, { messages, to_seq: rewindTo }, { kind: 'rewind' });
+    return messages.length === 0 ? null : this.#step(call, { messages }, { kind: 'append' });
   }
 
-  async #edit(
-    { context, model, client }: Beginning,
-    seq: number,
-    message: ItemMessage,
-  ): Promise<Step<'edit'>> {
-    const request = {
-      kind: 'edit',
-      model,
-      idempotencyKey: null,
-      message: { seq, id: '' },
-      format: CALL_FORMAT,
-    } as const;
-    return stepOf(
-      'edit',
-      await this.#options.prepare(context, jsonOf({ message }), request, client),
-    );
+  #edit(call: Beginning, seq: number, message: ItemMessage): Promise<Step<'edit'>> {
+    return this.#step(call, { message }, { kind: 'edit', message: { seq, id: '' } });
+  }
+
+  /** Validates the messages and counts their tokens. A rewind is a command of the type `append`. */
+  async #step<Type extends 'append' | 'edit'>(
+    { context, model, client }: Beginning | Ending,
+    body: JsonObject,
+    target: Pick<CommandRequest, 'kind' | 'message'>,
+  ): Promise<Step<Type>> {
+    const { ingest, attachments } = this.#options;
+    const findLinked = (shas: readonly string[]) => attachments.findStored(context, shas);
+    const request = { context, model, idempotencyKey: null, format: CALL_FORMAT, findLinked };
+    const made = await ingest.unencoded(body, { ...request, ...target }, client);
+    return { ...made, command: made.command as Command & CommandOf<Type> };
   }
 
   /** Stores files only once nothing else keeps the command from being applied. */
@@ -249,17 +236,18 @@ export class AtomicCalls {
         await this.#propose({ type: 'put', context, ...put }, client);
       }
       const judged = { incarnation: reply.incarnation, erasedVersion: reply.erasedVersion };
-      for (const { made } of steps) await this.#options.attachments.store(context, made, judged);
+      for (const { attachments } of steps)
+        await this.#options.attachments.store(context, { attachments }, judged);
       reply = await this.#propose(command, client);
     }
     if (reply.ok) for (const step of steps) this.#count(step);
     return reply;
   }
 
-  #count({ command, made }: AnyStep): void {
+  #count({ command, roles }: AnyStep): void {
     if (command.type !== 'append') return;
     for (const [i, { tokens }] of command.messages.entries()) {
-      this.#options.metrics.messageAppended(made.roles[i] ?? '', 'batch', tokens);
+      this.#options.metrics.messageAppended(roles[i] ?? '', 'batch', tokens);
     }
   }
 
@@ -273,14 +261,8 @@ export class AtomicCalls {
   }
 }
 
-function hasFiles({ made }: AnyStep): boolean {
-  return made.attachments.length > 0;
-}
-
-function stepOf<Type extends 'append' | 'edit'>(type: Type, made: MadeCommand): Step<Type> {
-  const command = decodeCommand(decoded(unpackCommand(made.command), 'a packed command'));
-  if (command?.type !== type) throw new Error(`a body of ${type} was encoded as ${command?.type}`);
-  return { command: command as Command & CommandOf<Type>, made };
+function hasFiles({ attachments }: AnyStep): boolean {
+  return attachments.length > 0;
 }
 
 /** Some servers repeat the ids of their items. Such messages are stored without theirs. */
@@ -296,8 +278,4 @@ async function withFreeIds<T>(
     if (!isTaken) throw error;
     return write(messages.map(({ id: _, ...message }) => message));
   }
-}
-
-function jsonOf(value: object): Buffer {
-  return Buffer.from(JSON.stringify(value));
 }
