@@ -3,7 +3,8 @@
  * know is shown as data. src/messages/tool-parts.ts says which parts are calls and results.
  */
 import { isObject, type JsonObject as Fields } from '../../src/base/json.ts';
-import { isStartNote, parseExactly, textsOf } from '../../src/messages/message-texts.ts';
+import { parseForText } from '../../src/base/exact-json.ts';
+import { isStartNote, textsOf } from '../../src/messages/message-texts.ts';
 import { asTyped } from '../../src/messages/native-parts.ts';
 import { FILE_BLOCK, isPydanticFile, isPydanticPart } from '../../src/messages/part-types.ts';
 import { isFailedResult } from '../../src/messages/tool-errors.ts';
@@ -182,7 +183,7 @@ export function packedIn({ type, data, encoding, format = encoding, gzip }: Fiel
 export function parsed(value: unknown): unknown {
   if (typeof value !== 'string' || !/^\s*[[{]/.test(value)) return value ?? '';
   try {
-    return parseExactly(value);
+    return parseForText(value);
   } catch {
     return value;
   }

@@ -2,6 +2,9 @@
 
 /** A value with 16 digits, or with an exponent of three. It may also match within a string. */
 const LONG_NUMBER = /[:,[]\s*(-?\d(?:[\d.]{15,}(?:[eE][+-]?\d+)?|[\d.]*[eE][+-]?\d{3,}))/g;
+/** Numbers that JSON.parse may round or spell differently. */
+const INEXACT_NUMBER = /(?:^|[:,[])\s*-?(?:[\d.]{16}|\d+\.\d*0\b|0\.0{6}|[\d.]+[eE])/;
+const QUOTE_OR_NUMBER = /\\.|"|(-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/g;
 /** Enough to print any double. */
 const DOUBLE_DIGITS = 17;
 
@@ -35,6 +38,26 @@ export function parseExact<T = unknown>(text: string): T {
   return JSON.parse(text, (_name, value: unknown, { source = '' }: { source?: string } = {}) =>
     inexact.has(source) ? new ExactNumber(source) : value,
   );
+}
+
+/** As parseExact, but a number also keeps its spelling, such as 1.0. */
+export function parseSpelt<T = unknown>(text: string): T {
+  return JSON.parse(text, (_name, value: unknown, { source = '' }: { source?: string } = {}) =>
+    typeof value === 'number' && String(value) !== source ? new ExactNumber(source) : value,
+  );
+}
+
+/** For text to search or show: a number that would lose its spelling becomes a string. */
+export function parseForText(json: string): unknown {
+  if (!INEXACT_NUMBER.test(json)) return JSON.parse(json);
+  let isInString = false;
+  const quoted = (token: string, number?: string): string => {
+    if (token === '"') isInString = !isInString;
+    return isInString || number === undefined || `${Number(number)}` === number
+      ? token
+      : `"${number}"`;
+  };
+  return JSON.parse(json.replace(QUOTE_OR_NUMBER, quoted));
 }
 
 /** A deep copy. structuredClone would turn an ExactNumber into a plain object. */

@@ -1,4 +1,5 @@
 /** Extracts the searchable texts from parts of any layout: prose, and the values of tool data. */
+import { parseForText } from '../base/exact-json.ts';
 import type { JsonObject } from '../base/json.ts';
 import { asTyped } from './native-parts.ts';
 import { FILE_BLOCK } from './part-types.ts';
@@ -54,9 +55,6 @@ const GAP = /\n\[… (?:about )?\d+ characters not shown …\]\n/;
 const DATA_URL = /data:[\w.+/;=-]{0,128};base64,[\w+/=-]*/g;
 /** Shorter runs may be ids, hashes or paths. */
 const BASE64_RUN = /(?<![\w+/-])[\w+/-]{200}[\w+/-]*=*/g;
-/** Numbers that JSON.parse may round or spell differently. */
-const INEXACT_NUMBER = /(?:^|[:,[])\s*-?(?:[\d.]{16}|\d+\.\d*0\b|0\.0{6}|[\d.]+[eE])/;
-const QUOTE_OR_NUMBER = /\\.|"|(-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?)/g;
 /** In JSON that is cut off: a string, with its colon if it is a key; or a number or literal. */
 const TOKEN = /"([^"\\]*(?:\\.[^"\\]*)*)"(\s*:)?|[^\s,:[\]{}"]+/g;
 
@@ -179,7 +177,7 @@ function unpacked(value: unknown): unknown {
     const [head = '', tail, further] = value.split(GAP, 3);
     if (tail !== undefined && further === undefined) return endsOf(head, tail);
     const isJson = /^\s*["[{]/.test(value) && /["\]}]/.test(value.trimEnd().slice(-1));
-    return isJson ? parseExactly(value) : value;
+    return isJson ? parseForText(value) : value;
   } catch {
     return value;
   }
@@ -213,22 +211,9 @@ function valuesOf(json: string): object[] | null {
   return json.includes('"') ? values : null;
 }
 
-/** As JSON.parse, but a number that would lose its spelling becomes a string. */
-export function parseExactly(json: string): unknown {
-  if (!INEXACT_NUMBER.test(json)) return JSON.parse(json);
-  let isInString = false;
-  const quoted = (token: string, number?: string): string => {
-    if (token === '"') isInString = !isInString;
-    return isInString || number === undefined || `${Number(number)}` === number
-      ? token
-      : `"${number}"`;
-  };
-  return JSON.parse(json.replace(QUOTE_OR_NUMBER, quoted));
-}
-
-/** `parseExactly` for calls of the client. Node.js 20 does not pass the source. */
+/** `parseForText` for calls of the client. Node.js 20 does not pass the source. */
 export function keepSpelling(_key: string, value: unknown, context?: { source?: string }): unknown {
-  return typeof value === 'number' && context?.source ? parseExactly(context.source) : value;
+  return typeof value === 'number' && context?.source ? parseForText(context.source) : value;
 }
 
 function withoutNotes(text: string): string {

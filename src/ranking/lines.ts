@@ -1,5 +1,5 @@
 /** Parser of the slices that a scan gives to its thread. A line is one of `renderMessage`. */
-import { parseExactly } from '../messages/message-texts.ts';
+import { parseForText } from '../base/exact-json.ts';
 import { speakerNamed, type Speaker } from '../messages/roles.ts';
 import type { TimeRange } from '../queries/index.ts';
 
@@ -53,7 +53,7 @@ export function bufferOf(lines: Uint8Array): Buffer {
 }
 
 export function messageOf(line: string): StoredMessage {
-  return parseExactly(line) as StoredMessage;
+  return parseForText(line) as StoredMessage;
 }
 
 /** The message's own time follows all text of clients. */

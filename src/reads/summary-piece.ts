@@ -1,5 +1,5 @@
 /** The next piece of a summary: the text so far, and as much of the due range as fits a size. */
-import { parseExactly } from '../messages/message-texts.ts';
+import { parseForText } from '../base/exact-json.ts';
 import { FILE_NOTE, partText } from '../messages/part-text.ts';
 import type { JsonObject } from '../base/json.ts';
 import { forEachSeq } from '../base/seq-ranges.ts';
@@ -105,7 +105,7 @@ export function pieceAnswer(target: Summarised, query: PieceQuery): Buffer {
     hasFiles = !query.shorten;
     return query.shorten ? FILE_NOTE : value;
   });
-  const summary = summaryText(earlier.map((row) => reader.parseExactly(row)));
+  const summary = summaryText(earlier.map((row) => reader.parseForText(row)));
   const rest = JSON.stringify({ hasFiles, summary, transcript: reader.transcript() });
   return Buffer.from(`${json.slice(0, -1)},${rest.slice(1)}`);
 }
@@ -168,14 +168,14 @@ class PieceReader {
   }
 
   /** Long numbers keep their digits. */
-  parseExactly(row: MessageRow, kept: readonly number[] | null = null): TranscriptMessage {
-    return parseExactly(this.#json(null, row, kept)) as TranscriptMessage;
+  parseForText(row: MessageRow, kept: readonly number[] | null = null): TranscriptMessage {
+    return parseForText(this.#json(null, row, kept)) as TranscriptMessage;
   }
 
   /** Of the messages that were read. */
   transcript(): string {
     const messages = this.#taken.map(({ row, kept, stretch }) => ({
-      ...this.parseExactly(row, kept),
+      ...this.parseForText(row, kept),
       ...(stretch !== undefined && { stretch }),
     }));
     return transcriptOf([...this.#earlierCalls(), ...messages]);
@@ -195,7 +195,7 @@ class PieceReader {
         const caller = messageAt(rows, context, target, header.version);
         if (caller === null || rowParts(caller)[targetPart]?.callId !== rowParts(row)[part]?.callId)
           continue;
-        const { role, parts } = this.parseExactly(caller, [targetPart]);
+        const { role, parts } = this.parseForText(caller, [targetPart]);
         const text = parts.map(partText).join('');
         const stretch = text.length > EARLIER_CALL_CHARS && {
           stretch: `${headOf(text, EARLIER_CALL_CHARS)}…`,

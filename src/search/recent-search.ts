@@ -6,7 +6,7 @@ import { setImmediate } from 'node:timers/promises';
 import { storedId, tenantOf } from '../contexts/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError, isLoss, nullOn } from '../base/errors.ts';
-import { parseExactly } from '../messages/message-texts.ts';
+import { parseForText } from '../base/exact-json.ts';
 import { hasPhrase } from '../messages/phrases.ts';
 import type { FindQuery } from './find.ts';
 import type { FoundMessage } from '../ranking/index.ts';
@@ -145,7 +145,7 @@ export class RecentSearch {
     const query = { ...this.selection, cursor, limit: CONTEXTS_MAX[target], lastMessage: false };
     try {
       const body = await this.sources.listing.page(query, 'linearizable', this.client);
-      return parseExactly(body.toString()) as { contexts: Listed[]; next_cursor: string | null };
+      return parseForText(body.toString()) as { contexts: Listed[]; next_cursor: string | null };
     } catch (error) {
       const isEnd = error instanceof ApiError && error.fields['path'] === 'order';
       if (isEnd && query.terms.length === 0) return null;
