@@ -1,5 +1,5 @@
 /** The messages of a model's API as they are written. Each is parsed at most once, when it is read. */
-import { parseExact } from '../base/exact-json.ts';
+import { parseExact, parseSpelt } from '../base/exact-json.ts';
 import { asObject, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
 
@@ -32,10 +32,7 @@ export class WireMessage {
 
   /** A value to change. Written again, it has the same numbers, also those that a double cannot hold. */
   copy(): JsonObject {
-    const { rawJSON } = JSON as unknown as { rawJSON: (source: string) => unknown };
-    return JSON.parse(String(this.json), (_name, value: unknown, context?: { source?: string }) =>
-      typeof value === 'number' && context?.source ? rawJSON(context.source) : value,
-    );
+    return parseSpelt(String(this.json));
   }
 }
 
@@ -43,13 +40,34 @@ export type MessageList = readonly WireMessage[];
 
 /** `list`: an array whose depth has been checked. Throws ApiError invalid_json. */
 export function splitMessages(list: Buffer): WireMessage[] {
+  return scanMessages(new JsonScanner(list, list.length));
+}
+
+/** The messages in the member `name` of an object whose depth has been checked, and its other members. */
+export function splitList(object: Buffer, name: string) {
+  const scanner = new JsonScanner(object, object.length);
+  const others: Record<string, unknown> = {};
+  let messages: WireMessage[] = [];
+  scanner.open();
+  while (scanner.nextMember()) {
+    if (scanner.keyIn([name]) === 0) {
+      messages = scanMessages(scanner);
+      continue;
+    }
+    const start = scanner.position;
+    scanner.skipValue();
+    others[scanner.key()] = JSON.parse(object.toString('utf8', start, scanner.position));
+  }
+  return { messages, others };
+}
+
+function scanMessages(scanner: JsonScanner): WireMessage[] {
   const messages: WireMessage[] = [];
-  const scanner = new JsonScanner(list, list.length);
   scanner.open();
   while (scanner.nextElement()) {
     const start = scanner.position;
     scanner.skipValue();
-    messages.push(new WireMessage(list, start, scanner.position));
+    messages.push(new WireMessage(scanner.bytes, start, scanner.position));
   }
   return messages;
 }

@@ -77,6 +77,16 @@ function policySchema<const C>(strategy: Strategy, config: C) {
 export function parsePut(body: Buffer, limits: { readonly depthMax: number }): PutSettings {
   if (body.length === 0) return {};
   const { fields, texts } = parseFields(body, PUT_BODY, limits.depthMax);
+  return putSettings(fields, texts);
+}
+
+/** As parsePut, for the fields of such a body as values. */
+export function settingsOf(fields: JsonObject): PutSettings {
+  validate(PUT_BODY, fields, '');
+  return putSettings(fields, new Map([['metadata', Buffer.from(JSON.stringify(fields['metadata'] ?? {}))]]));
+}
+
+function putSettings(fields: ValueOf<typeof PUT_BODY>, texts: ReadonlyMap<string, Buffer>): PutSettings {
   const { token_budget: tokenBudget, trigger_ratio: triggerRatio, model, dialect, ttl_seconds: ttl } = fields;
   if (model != null && !MODEL_NAME.test(model)) {
     throw invalid('model', `model ${JSON.stringify(shorten(model))} is not a model name. Use visible ASCII characters without spaces, such as gpt-5.`);

@@ -54,3 +54,4 @@ export {
   replyError,
   versionConflict,
 } from './reply-errors.ts';
+export { contextInfo, type ContextInfo, type OpenDraft, type WindowFields } from './values.ts';

@@ -1,6 +1,7 @@
 /** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
 import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage, RecallTurn } from '../contexts/index.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
+import type { ContextInfo, OpenDraft, WindowFields } from './values.ts';
 
 export type Consistency = 'linearizable' | 'stale';
 /** With `afterVersion`, any state of the context that has at least this version. */
@@ -28,7 +29,12 @@ export interface WindowSelection extends ProjectionQuery {
   readonly recalled?: Recalled;
 }
 
-export interface WindowQuery extends WindowSelection {
+/** Asks for values in place of JSON. Nodes of earlier releases ignore it and answer with the whole body. */
+interface AsValue {
+  readonly asValue?: boolean;
+}
+
+export interface WindowQuery extends WindowSelection, AsValue {
   /** Format of the messages; null: as stored. */
   readonly provider: Provider | null;
   /** Lifetime of the marks for the provider's prompt cache; absent: no marks. */
@@ -118,7 +124,7 @@ export interface MessageExport {
 
 /** A read as it is sent to a node that hosts the context's group. */
 export type ReadVerb =
-  | { readonly verb: 'get' }
+  | ({ readonly verb: 'get' } & AsValue)
   /** Settings and their revision in the form of decodeSettings, for read-modify-write. */
   | { readonly verb: 'settings' }
   /** One current message, by seq or, if that is 0, by the client's id. */
@@ -137,7 +143,7 @@ export type ReadVerb =
   | { readonly verb: 'costs'; readonly query: CostsQuery }
   /** The next command of a fork. */
   | { readonly verb: 'copy'; readonly query: CopyQuery }
-  | { readonly verb: 'drafts' }
+  | ({ readonly verb: 'drafts' } & AsValue)
   /** A piece of an attachment, in the form of decodePiece; empty if there is none. */
   | { readonly verb: 'attachment'; readonly sha: string; readonly piece: number }
   /** Which of these attachments the context has, in the form of decodeStoredAttachments. */
@@ -165,6 +171,11 @@ export interface ReadResult {
   readonly hasNewMarks?: boolean;
   /** Reads of a window and its explanation: the body is empty, and the read must be repeated with these passages. */
   readonly needs?: RecallNeed;
+  /** With asValue, in place of the body. */
+  readonly info?: ContextInfo;
+  readonly drafts?: readonly OpenDraft[];
+  /** Window reads with asValue: the body then has only the messages and the system prompt. */
+  readonly fields?: WindowFields | undefined;
 }
 
 export interface PieceQuery {

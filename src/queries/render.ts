@@ -70,6 +70,11 @@ function joinText(pieces: readonly (string | Uint8Array)[]): Buffer {
 
 /** A policy as JSON text. */
 export function policyText(policy: Policy): string {
+  return JSON.stringify(policyOf(policy));
+}
+
+/** A policy as the API shows it. Unset options are absent. */
+export function policyOf(policy: Policy) {
   const config = {
     ...(policy.strategy === 'manual' ? {} : { limit: policy.limit }),
     ...(policy.strategy === 'skip_parts' ? { skip_kinds: policy.skipKinds } : {}),
@@ -81,7 +86,7 @@ export function policyText(policy: Policy): string {
     instructions: policy.summary?.instructions || undefined,
     summary_tokens: policy.summary?.tokens || undefined,
   };
-  return JSON.stringify({ strategy: policy.strategy, config });
+  return { strategy: policy.strategy, config: Object.fromEntries(Object.entries(config).filter(([, value]) => value !== undefined)) };
 }
 
 /** Provider tokens for a counted token. */
@@ -101,18 +106,22 @@ function tokenizerField(model: string): string {
   return tokenizer.source === 'listed' ? '' : `,"tokenizer":${JSON.stringify(tokenizer)}`;
 }
 
-/** Empty unless the gateway has fitted the context to its model. */
-function fitField({ fit, givenBudget }: ContextConfig): string {
-  if (fit === undefined) return '';
+/** Null unless the gateway has fitted the context to its model. */
+export function fitOf({ fit, givenBudget }: ContextConfig) {
+  if (fit === undefined) return null;
   const { model, size, learntAt, budget } = fit;
-  return `,"model_fit":${JSON.stringify({ model, size: size || null, learnt_at: learntAt === 0 ? null : timestamp(learntAt), budget, is_budget_set: givenBudget !== NO_BUDGET })}`;
+  return { model, size: size || null, learnt_at: learntAt === 0 ? null : timestamp(learntAt), budget, is_budget_set: givenBudget !== NO_BUDGET };
 }
 
-/** Empty unless the context has met settings of its application. */
-function appField({ app }: ContextConfig): string {
-  if (app === undefined) return '';
-  const follows = [app.followsTtl && 'ttl_seconds', app.followsPolicy && 'policy', app.hasUpstream && 'upstream'].filter(Boolean);
-  return `,"app":${JSON.stringify({ name: app.name, follows })}`;
+/** Null unless the context has met settings of its application. */
+export function appOf({ app }: ContextConfig) {
+  if (app === undefined) return null;
+  const follows = [app.followsTtl && 'ttl_seconds', app.followsPolicy && 'policy', app.hasUpstream && 'upstream'];
+  return { name: app.name, follows: follows.filter((name) => name !== false) };
+}
+
+function optionalField(name: string, value: object | null): string {
+  return value === null ? '' : `,"${name}":${JSON.stringify(value)}`;
 }
 
 /** The context as `GET /v1/contexts/:id` returns it. */
@@ -121,7 +130,7 @@ export function renderContext(id: string, config: ContextConfig, header: Context
   const { forkedFrom } = header;
   return Buffer.concat([
     Buffer.from(
-      `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.givenBudget || config.tokenBudget}${fitField(config)}${appField(config)},"trigger_ratio":${config.triggerRatio},` +
+      `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.givenBudget || config.tokenBudget}${optionalField('model_fit', fitOf(config))}${optionalField('app', appOf(config))},"trigger_ratio":${config.triggerRatio},` +
         `"policy":${policyText(config.policy)},"model":${config.model === '' ? 'null' : text(config.model) + tokenizerField(config.model)}${config.dialect ? `,"dialect":${text(config.dialect)}` : ''},"metadata":`,
     ),
     config.metadataText,

@@ -8,7 +8,7 @@ import { firstWhere } from '../base/binary-search.ts';
 import { NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { ApiError } from '../base/errors.ts';
 import { marksFor, Prompts, ProviderWindow, shownRow, type MarkRequest, type Marks, type Provider, type UnmarkedWindow } from '../providers/index.ts';
-import { messageRow, renderMessage, storedRow } from '../queries/index.ts';
+import { messageRow, renderMessage, storedRow, type ReadResult } from '../queries/index.ts';
 
 /** Limit of one text: a few larger ones would evict all others. */
 const TEXT_BYTES_MAX = 8 * 1024 * 1024;
@@ -104,6 +104,8 @@ class StoredWindow {
     return null;
   }
 }
+
+type CachedAnswer = Pick<ReadResult, 'etag' | 'body' | 'fields'>;
 
 /** The part of a window answer that depends on the messages shown. */
 export interface WindowText {
@@ -309,7 +311,7 @@ class RenderedContext {
   newest: NewestMessages | null = null;
   readonly windows = new Map<string | null, WholeWindow>();
   /** Latest answer that is not made of `windows`. */
-  answer: { readonly etag: string; readonly body: Buffer } | null = null;
+  answer: CachedAnswer | null = null;
   /** The messages that the recall of its window searches. */
   log: { readonly size: number } | null = null;
 
@@ -398,13 +400,13 @@ export class RenderCache {
   }
 
   /** The latest answer that `keepAnswer` cached, if it has this tag. */
-  answer(id: string, etag: string): Buffer | null {
+  answer(id: string, etag: string): CachedAnswer | null {
     const { rendered } = this.contexts.entry(id);
-    return rendered instanceof RenderedContext && rendered.answer?.etag === etag ? rendered.answer.body : null;
+    return rendered instanceof RenderedContext && rendered.answer?.etag === etag ? rendered.answer : null;
   }
 
   /** Caches an answer in place of the one before. */
-  keepAnswer(id: string, answer: { readonly etag: string; readonly body: Buffer }): void {
+  keepAnswer(id: string, answer: CachedAnswer): void {
     if (answer.body.length > TEXT_BYTES_MAX) return;
     const context = this.contextOf(id);
     context.answer = answer;

@@ -7,12 +7,12 @@ import { idTextOf, type MessageName } from '../ingest/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { forkMarker } from '../providers/index.ts';
 import { costsAnswer } from './costs.ts';
-import { renderDrafts } from './open-drafts.ts';
-import { joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextNotFound, messageNotFound, replyError } from '../queries/index.ts';
+import { openDrafts, renderDrafts } from './open-drafts.ts';
+import { contextInfo, joined, messageRow, renderContext, renderMessage, storedRow, withItems, withField, type CopyQuery, type MessagesQuery, type ReadResult, type ReadVerb, type SliceQuery, type TailQuery, contextNotFound, messageNotFound, replyError } from '../queries/index.ts';
 import type { RenderCache } from './render-cache.ts';
 import { linesAnswer } from './recall-need.ts';
 import { pieceAnswer } from './summary-piece.ts';
-import { compactionsAnswer, explainAnswer, hasNewMarks, windowAnswer } from './windows.ts';
+import { compactionsAnswer, explainAnswer, hasNewMarks, NO_ANSWER, windowAnswer } from './windows.ts';
 
 /** A page ends before its messages exceed this. */
 const PAGE_BYTES_MAX = 32 * 1024 * 1024;
@@ -41,6 +41,7 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
     case 'message':
       return plain(one(log, verb));
     case 'get':
+      if (verb.asValue === true) return { ...NO_ANSWER, info: contextInfo(config, header) };
       return plain(Buffer.concat([renderContext(id, config, header, needsCompaction(config, header.window.tokens, header)), LINE_END]));
     case 'settings':
       return plain(encodeSettings(config, header.configRevision));
@@ -67,7 +68,7 @@ function readVerb(rows: Rows, id: string, verb: ReadVerb, { config, header, fetc
     case 'copy':
       return plain(copyAnswer({ rows: new TieredRows(rows, fetched), id, header, config }, verb.query));
     case 'drafts':
-      return plain(renderDrafts(rows, id));
+      return verb.asValue === true ? { ...NO_ANSWER, drafts: openDrafts(rows, id) } : plain(renderDrafts(rows, id));
     case 'attachment':
       return plain(attachmentPiece(rows, id, verb));
     case 'stored_attachments':

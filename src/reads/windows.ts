@@ -16,7 +16,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   // Windows of the past may need archived messages, and are read too seldom to be cached.
   const isPresent = query.atVersion === null;
   const cached = isPresent ? cache.answer(id, etag) : null;
-  if (cached !== null) return { body: cached, etag, notModified: false };
+  if (cached !== null) return { body: cached.body, fields: cached.fields, etag, notModified: false };
   const recall = recallIn({ rows, context: id, view, query }, header, query);
   if (recall?.needs !== undefined) return { ...NO_ANSWER, needs: recall.needs };
   const { window } = view;
@@ -26,7 +26,7 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const isWhole = recall === null && query.turns !== true && window.stripped.length === 0 && (window.shrink?.maskedBefore ?? 0) === 0 && isWholeWindow(view, query);
   const wasCut = query.asSpelt === true && isCut({ rows, context: id, view, query });
   const whole = isPresent && isWhole ? cache.window(rows, id, view, provider, marks, dialect) : null;
-  if (whole !== null) return { body: bodyOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, wasCut, cacheKey, dialect }), etag, notModified: false };
+  if (whole !== null) return { ...contentOf(view, query, { ...whole, countedTokens: window.tokens, truncated: false, wasCut, cacheKey, dialect }), etag, notModified: false };
   const projection = withPassages(projectView(rows, id, view, query), recall);
   if (projection.tooLarge) throw windowTooLarge();
   if (projection.missing > 0) throw notWhole(id, query, projection.missing);
@@ -36,12 +36,12 @@ export function windowAnswer(rows: Rows, id: string, header: ContextHeader, quer
   const text = rendered.text(marks);
   if (text === null) throw new Error('a window rendered in one go is stale');
   const turns = query.turns === true ? projection.elements.flatMap(({ seq, row }) => (seq > 0 && isQuestion(row) ? [seq] : [])) : undefined;
-  const body = bodyOf(view, query, { ...text, ...projection, wasCut, cacheKey, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
-  if (isPresent) cache.keepAnswer(id, { etag, body });
-  return { body, etag, notModified: false };
+  const content = contentOf(view, query, { ...text, ...projection, wasCut, cacheKey, dialect, turns, recalled: recall?.passages, askedAt: recall?.element.row.version });
+  if (isPresent) cache.keepAnswer(id, { ...content, etag });
+  return { ...content, etag, notModified: false };
 }
 
-const NO_ANSWER = { body: Buffer.alloc(0), etag: '', notModified: false };
+export const NO_ANSWER = { body: Buffer.alloc(0), etag: '', notModified: false };
 
 /** The passages of a read with the seq of their question, or what must be searched first. */
 type Recall = { readonly needs: RecallNeed; readonly passages?: undefined } | { readonly needs?: undefined; readonly passages: Passages; readonly seq: number; readonly element: ProjectionElement };
@@ -74,25 +74,32 @@ function dialectIn({ settings }: WindowView, query: WindowSelection): Dialect {
 
 type ShownWindow = WindowText & Pick<Projection, 'segments' | 'countedTokens' | 'truncated'> & { readonly wasCut: boolean; readonly cacheKey: string | null; readonly dialect: Dialect; readonly turns?: readonly number[] | undefined; readonly recalled?: Passages | undefined; readonly askedAt?: number | undefined };
 
-function bodyOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Buffer {
+function contentOf({ version, window, settings }: WindowView, query: WindowQuery, shown: ShownWindow): Pick<ReadResult, 'body' | 'fields'> {
   const used = usedTokens(shown.countedTokens, settings);
   const budget = query.budgetTokens ?? settings.tokenBudget;
-  const segments = shown.segments.map(({ type, fromSeq, toSeq }) => ({ type, from_seq: fromSeq, to_seq: toSeq }));
-  const head = `{"version":${version},"config_revision":${settings.revision},`;
-  const rest =
-    `,"used_tokens":${used},"needs_compaction":${needsCompaction(settings, window.tokens, settings)},"token_budget":${budget},` +
-    `"segments":${JSON.stringify(segments)},"truncated":${shown.truncated},"over_budget":${used > budget},` +
-    `"prefix_hash":"${shown.prefixHash}","stable_since_version":${Math.max(window.stableSinceVersion, shown.askedAt ?? 0)}` +
-    (shown.turns === undefined ? '' : `,"turns":[${shown.turns.join()}]`) +
-    (shown.recalled === undefined ? '' : `,"recalled":${JSON.stringify({ ...recalledJson(shown.recalled), text: query.asSpelt === true ? shown.recalled.text : undefined })}`) +
-    (shown.dialect.name === 'none' ? '' : `,"dialect":"${shown.dialect.name}"`) +
-    (shown.dialect.keepsUiSteps === true ? ',"ui_steps":true' : '') +
-    (query.asSpelt === true && (shown.wasCut || shown.truncated) ? ',"cut":true' : '') +
-    (shown.changed === undefined ? '' : `,"changed":[${shown.changed.join()}]`) +
-    (shown.cacheKey === null ? '' : `,"prompt_cache_key":"${shown.cacheKey}"`) +
-    `${shown.overheadTokens === null ? '' : `,"overhead_tokens":${shown.overheadTokens}`}}\n`;
-  const body = Buffer.concat([Buffer.from(head), ...shown.members, Buffer.from(rest)]);
-  return query.asItems === true ? withItems(body) : body;
+  const { recalled, dialect, changed } = shown;
+  const fields = {
+    used_tokens: used,
+    needs_compaction: needsCompaction(settings, window.tokens, settings),
+    token_budget: budget,
+    segments: shown.segments.map(({ type, fromSeq, toSeq }) => ({ type, from_seq: fromSeq, to_seq: toSeq })),
+    truncated: shown.truncated,
+    over_budget: used > budget,
+    prefix_hash: shown.prefixHash,
+    stable_since_version: Math.max(window.stableSinceVersion, shown.askedAt ?? 0),
+    turns: shown.turns,
+    ...(recalled && { recalled: { ...recalledJson(recalled), ...(query.asSpelt === true && { text: recalled.text }) } }),
+    ...(dialect.name !== 'none' && { dialect: dialect.name }),
+    ...(dialect.keepsUiSteps === true && { ui_steps: true }),
+    ...(query.asSpelt === true && (shown.wasCut || shown.truncated) && { cut: true as const }),
+    ...(changed && { changed }),
+    prompt_cache_key: shown.cacheKey ?? undefined,
+    overhead_tokens: shown.overheadTokens ?? undefined,
+  };
+  const around = (head: string, rest: string): Buffer => Buffer.concat([Buffer.from(head), ...shown.members, Buffer.from(rest)]);
+  if (query.asValue === true) return { body: around('{', '}'), fields: { version, ...fields } };
+  const body = around(`{"version":${version},"config_revision":${settings.revision},`, `,${JSON.stringify(fields).slice(1)}\n`);
+  return { body: query.asItems === true ? withItems(body) : body };
 }
 
 /** Throws as windowAnswer does. */
@@ -154,7 +161,7 @@ function etagOf(scope: string, view: WindowView, query: WindowQuery, dialect: Di
   const stored = query.asItems === true ? '-items' : '';
   const shape = query.provider === null ? stored : `-${query.provider}${dialect.keepsUiSteps === true ? '-ui' : ''}${dialect.keepsSpelling === true ? '-spelt' : ''}${dialect.name === 'none' ? '' : `~${dialect.name}`}`;
   const marks = query.cacheTtl === undefined ? '' : `-${query.cacheTtl}`;
-  return `"${scope}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${shape}${marks}"`;
+  return `"${scope}${view.version}-${view.settings.revision}-${query.budgetTokens ?? 'default'}${query.full ? '-full' : ''}${query.turns === true ? '-turns' : ''}${query.asValue === true ? '-value' : ''}${shape}${marks}"`;
 }
 
 /** RFC 9110 If-None-Match: `*` or a list; the comparison is weak. */

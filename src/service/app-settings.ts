@@ -12,8 +12,8 @@ import {
   type AppLink,
   type Policy,
 } from '../contexts/index.ts';
-import { parsePut, type PutSettings } from '../ingest/index.ts';
-import type { ContextInfo } from './typed-reads.ts';
+import { settingsOf, type PutSettings } from '../ingest/index.ts';
+import type { ContextInfo } from '../queries/index.ts';
 
 type GivenPolicy = NonNullable<AppSettings['policy']>;
 
@@ -120,6 +120,5 @@ function linkOf(info: ContextInfo | null): AppLink | undefined {
 }
 
 function parse(policy: GivenPolicy): Policy {
-  const body = Buffer.from(JSON.stringify({ policy }));
-  return parsePut(body, { depthMax: 16 }).policy ?? DEFAULT_POLICY;
+  return settingsOf({ policy }).policy ?? DEFAULT_POLICY;
 }

@@ -1,48 +1,17 @@
 /**
- * Reads for this node's own use. A replica answers with the API's JSON, here or on another node,
- * and only this file parses it.
+ * Reads for this node's own use. A replica answers with values; only messages arrive as JSON, which
+ * is how they are stored. A node of an earlier release answers with the API's JSON alone.
  */
 import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { parseExact } from '../base/exact-json.ts';
 import type { ClientName } from '../base/fair-queue.ts';
-import type { JsonObject } from '../base/json.ts';
-import { DEFAULT_CONFIG, type Strategy } from '../contexts/index.ts';
+import { DEFAULT_CONFIG } from '../contexts/index.ts';
+import { splitList, type MessageList } from '../ingest/index.ts';
 import type { ItemMessage } from '../providers/index.ts';
 import type { AttachmentForm, Attachments } from './attachments.ts';
-import type { Freshness } from '../queries/index.ts';
+import type { ContextInfo, Freshness, OpenDraft, WindowFields } from '../queries/index.ts';
 import { type ContextReads, decodeSettings } from '../reads/index.ts';
-
-export interface ContextInfo {
-  readonly version: number;
-  readonly config_revision: number;
-  readonly last_seq: number;
-  readonly checksum_key?: string;
-  readonly erasing?: true;
-  readonly forked_from?: { readonly seq: number };
-  readonly model?: string | null;
-  readonly token_budget: number;
-  /** The budget is the default, and nobody is known to have chosen it. */
-  readonly hasDefaultBudget?: boolean;
-  readonly trigger_ratio?: number;
-  readonly ttl_seconds?: number | null;
-  readonly app?: { readonly name: string; readonly follows: readonly string[] };
-  readonly fixed_tokens: number;
-  readonly metadata: JsonObject;
-  readonly model_fit?: {
-    readonly model: string;
-    readonly size: number | null;
-    readonly learnt_at: string | null;
-    readonly budget: number;
-    readonly is_budget_set: boolean;
-  };
-  readonly policy: { readonly strategy: Strategy; readonly config?: JsonObject };
-}
-
-export interface OpenDraft {
-  readonly draft: string;
-  readonly metadata: JsonObject;
-}
 
 export interface StoredMessage extends ItemMessage {
   readonly seq: number;
@@ -52,26 +21,9 @@ export interface StoredMessage extends ItemMessage {
   readonly replaced_at_version?: number;
 }
 
-export interface WindowFields {
-  readonly version: number;
-  readonly instructions?: string | null;
-  /** Blocks of text, in the format of Anthropic. */
-  readonly system?: readonly JsonObject[] | null;
-  readonly dialect?: string;
-  /** Indexes of the messages that are not as they were spelt. */
-  readonly changed?: readonly number[];
-  /** It lacks some of the conversation. */
-  readonly cut?: true;
-  /** `text`: of its recalled passages. */
-  readonly recalled?: { readonly text?: string };
-  readonly used_tokens: number;
-  readonly token_budget: number;
-}
-
 export interface WindowParts {
   readonly fields: WindowFields;
-  /** The JSON of its list of messages, unparsed. */
-  readonly messages: Buffer;
+  readonly messages: MessageList;
 }
 
 /** The member that has the messages, by the format of a window. */
@@ -95,17 +47,18 @@ const NO_CLIENT: ClientName = () => '';
 
 /** All methods throw ApiError, also context_not_found. */
 export class TypedReads {
-  readonly #reads: ContextReads;
+  readonly #reads: Pick<ContextReads, 'read'>;
   readonly #attachments: Attachments;
 
-  constructor(reads: ContextReads, attachments: Attachments) {
+  constructor(reads: Pick<ContextReads, 'read'>, attachments: Attachments) {
     this.#reads = reads;
     this.#attachments = attachments;
   }
 
   async info(id: string, freshness: Freshness): Promise<ContextInfo> {
-    const { body } = await this.#reads.read(id, { verb: 'get' }, freshness, NO_CLIENT);
-    const info: ContextInfo = JSON.parse(String(body));
+    const answer = await this.#reads.read(id, { verb: 'get', asValue: true }, freshness, NO_CLIENT);
+    if (answer.info !== undefined) return answer.info;
+    const info: ContextInfo = JSON.parse(String(answer.body));
     if (info.token_budget !== DEFAULT_CONFIG.tokenBudget) return info;
     const stored = await this.#reads.read(id, { verb: 'settings' }, freshness, NO_CLIENT);
     const { config } = decodeSettings(stored.body);
@@ -113,8 +66,9 @@ export class TypedReads {
   }
 
   async openDrafts(id: string, freshness: Freshness): Promise<readonly OpenDraft[]> {
-    const { body } = await this.#reads.read(id, { verb: 'drafts' }, freshness, NO_CLIENT);
-    return JSON.parse(String(body)).drafts;
+    const verb = { verb: 'drafts', asValue: true } as const;
+    const { drafts, body } = await this.#reads.read(id, verb, freshness, NO_CLIENT);
+    return drafts ?? JSON.parse(String(body)).drafts;
   }
 
   /** Messages from `fromSeq` on. `nextSeq` is null after the last. */
@@ -156,15 +110,11 @@ export class TypedReads {
     { freshness, client }: Reading,
   ): Promise<WindowParts> {
     const present = { full: false, ifVersion: null, atVersion, ifNoneMatch: null };
-    const query = { provider: format, budgetTokens, asSpelt: true, ...present };
+    const query = { provider: format, budgetTokens, asSpelt: true, asValue: true, ...present };
     const answer = await this.#reads.read(id, { verb: 'window', query }, freshness, client);
     const body = await bytesOf(this.#attachments.render(id, answer, 'inline'));
-    // A quotation mark within a string has a backslash, and no later field has this name.
-    const name = `,"${MEMBERS[format]}":`;
-    const start = body.indexOf(name);
-    const end = body.lastIndexOf(',"used_tokens":');
-    const fields = JSON.parse(body.toString('utf8', 0, start) + body.toString('utf8', end));
-    return { fields, messages: body.subarray(start + name.length, end) };
+    const { messages, others } = splitList(body, MEMBERS[format]);
+    return { fields: { ...answer.fields, ...others } as WindowFields, messages };
   }
 }
 

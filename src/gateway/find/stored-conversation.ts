@@ -5,7 +5,6 @@ import type { JsonObject } from '../../base/json.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { placeOfResponse } from '../../base/response-ids.ts';
 import { plainId } from '../../contexts/index.ts';
-import { splitMessages } from '../../ingest/index.ts';
 import { SPELLING } from '../../providers/index.ts';
 import type { Consistency } from '../../queries/index.ts';
 import type {
@@ -71,14 +70,13 @@ export class StoredConversation {
   }
 
   /** `budgetTokens` null: the context's budget. */
-  async window(
+  window(
     format: WindowFormat,
     budgetTokens: number | null = null,
     atVersion: number | null = null,
   ): Promise<Window> {
     const query = { format, budgetTokens, atVersion };
-    const { fields, messages } = await this.#reads.windowParts(this.context, query, this.#reading);
-    return { fields, messages: splitMessages(messages) };
+    return this.#reads.windowParts(this.context, query, this.#reading);
   }
 
   /** The removed ones among the last MESSAGES_MAX messages; none if they are in an archive that is down. */

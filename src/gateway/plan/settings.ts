@@ -7,15 +7,13 @@ import {
   POLICY_LIMIT_MAX,
   type ModelFit,
 } from '../../contexts/index.ts';
-import { parsePut, type PutSettings } from '../../ingest/index.ts';
+import { settingsOf, type PutSettings } from '../../ingest/index.ts';
 import type { ModelSizes } from '../../models/index.ts';
 import { appNameIn, withAppSettings, type ContextInfo } from '../../service/index.ts';
 import { fitOf, hasFit, type FitCause } from './budgets.ts';
 import type { ModelCall, Turn } from '../call.ts';
 
 const MODEL_NAME = /^[!-~]{1,128}$/;
-/** The settings here are of our own making. */
-const LIMITS = { depthMax: 16 };
 /** Agents send their project's rules as a message of the user, before the task. */
 const PIN_FIRST = { pin_first_messages: true };
 
@@ -110,7 +108,7 @@ function firstSettings(turn: Turn, fit: ModelFit): CallSettings {
   };
   const model = modelOf(turn);
   const budget = fittedBudget(given, fit);
-  const others = parse({ trigger_ratio: 1, model, metadata, policy });
+  const others = settingsOf({ trigger_ratio: 1, model, metadata, policy });
   return {
     create: { ...others, tokenBudget: given, ...(budget !== given && { fit }) },
     change: null,
@@ -135,7 +133,7 @@ function changesOf(
     ...(model !== undefined && model !== info.model && { model }),
     ...(policy !== info.policy && { policy }),
   };
-  const changes = Object.keys(named).length === 0 ? {} : parse(named);
+  const changes = Object.keys(named).length === 0 ? {} : settingsOf(named);
   const { token_budget: budget = isUnsized ? NO_BUDGET : givenBudgetOf(info) } = asked;
   return budget === givenBudgetOf(info) ? changes : { ...changes, tokenBudget: budget };
 }
@@ -196,8 +194,4 @@ function modelOf({ protocol, body }: Turn): string | undefined {
 
 function isTransparent({ strategy, config }: Policy): boolean {
   return strategy !== 'skip_parts' && !config?.['mask'] && !config?.['max_result_tokens'];
-}
-
-function parse(settings: object): PutSettings {
-  return parsePut(Buffer.from(JSON.stringify(settings)), LIMITS);
 }

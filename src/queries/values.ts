@@ -1,0 +1,77 @@
+/** Answers of reads as values, for callers within the server. Names are those of the API. */
+import type { JsonObject } from '../base/json.ts';
+import { DEFAULT_CONFIG } from '../contexts/index.ts';
+import type { ContextConfig, ContextHeader, Strategy } from '../contexts/index.ts';
+import { appOf, fitOf, policyOf } from './render.ts';
+
+export interface ContextInfo {
+  readonly version: number;
+  readonly config_revision: number;
+  readonly last_seq: number;
+  readonly checksum_key?: string;
+  readonly erasing?: true;
+  readonly forked_from?: { readonly seq: number };
+  readonly model?: string | null;
+  readonly token_budget: number;
+  /** The budget is the default, and nobody is known to have chosen it. */
+  readonly hasDefaultBudget?: boolean;
+  readonly trigger_ratio?: number;
+  readonly ttl_seconds?: number | null;
+  readonly app?: { readonly name: string; readonly follows: readonly string[] };
+  readonly fixed_tokens: number;
+  readonly metadata: JsonObject;
+  readonly model_fit?: {
+    readonly model: string;
+    readonly size: number | null;
+    readonly learnt_at: string | null;
+    readonly budget: number;
+    readonly is_budget_set: boolean;
+  };
+  readonly policy: { readonly strategy: Strategy; readonly config?: JsonObject };
+}
+
+export interface OpenDraft {
+  readonly draft: string;
+  readonly metadata: JsonObject;
+}
+
+export interface WindowFields {
+  readonly version: number;
+  readonly instructions?: string | null;
+  /** Blocks of text, in the format of Anthropic. */
+  readonly system?: readonly JsonObject[] | null;
+  readonly dialect?: string;
+  /** Indexes of the messages that are not as they were spelt. */
+  readonly changed?: readonly number[];
+  /** It lacks some of the conversation. */
+  readonly cut?: true;
+  /** `text`: of its recalled passages. */
+  readonly recalled?: { readonly text?: string };
+  readonly used_tokens: number;
+  readonly token_budget: number;
+}
+
+export function contextInfo(config: ContextConfig, header: ContextHeader): ContextInfo {
+  const { checksumKey, forkedFrom } = header;
+  const budget = config.givenBudget || config.tokenBudget;
+  const fit = fitOf(config);
+  const app = appOf(config);
+  return {
+    version: header.version,
+    config_revision: header.configRevision,
+    last_seq: header.lastSeq,
+    model: config.model || null,
+    token_budget: budget,
+    hasDefaultBudget: budget === DEFAULT_CONFIG.tokenBudget && config.givenBudget === undefined,
+    trigger_ratio: config.triggerRatio,
+    ttl_seconds: config.ttlSeconds || null,
+    fixed_tokens: header.fixedTokens,
+    metadata: JSON.parse(Buffer.from(config.metadataText).toString()),
+    policy: policyOf(config.policy),
+    ...(fit && { model_fit: fit }),
+    ...(app && { app }),
+    ...(checksumKey !== undefined && { checksum_key: checksumKey }),
+    ...(header.erasing && { erasing: true }),
+    ...(forkedFrom && { forked_from: { seq: forkedFrom.seq } }),
+  };
+}
