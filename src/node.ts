@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { FastifyInstance } from 'fastify';
-import { ColdReads } from '../archiver/index.ts';
+import { ArchiveReads } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
 import { Storage, type StorageOptions } from './storage/index.ts';
 import { newestImage, POSITION_FORMAT } from './contexts/index.ts';
@@ -299,13 +299,13 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
   const connections = new Connections({ placesMax: places.connections, logger, onAnswered: metrics.requestAnswered });
   const ingest = new Ingest({ defaultModel: config.tokenModel, limits: { messageBytesMax: config.messageBytesMax, depthMax: config.depthMax }, isAudited: config.audit !== 'off' });
   const longReads = new LongReads();
-  const cold = new ColdReads(archive?.reader ?? null);
+  const archiveReads = new ArchiveReads(archive?.reader ?? null);
   const timeoutMs = config.requestTimeoutMs;
   const commandFormat = (deadline: number) => cluster.formats.commandFormat(deadline);
   const appliedIndex = (group: number): number => host.status(group)?.applied ?? 0;
-  const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, cold, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
+  const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, archive: archiveReads, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const bill = new Bill({ rows: storage, indexes, router, network, prices, timeoutMs });
-  const listing = new Listing({ rows: storage, indexes, bill, cold, router, network, timeoutMs });
+  const listing = new Listing({ rows: storage, indexes, bill, archive: archiveReads, router, network, timeoutMs });
   const tenants = new Tenants({ rows: storage, indexes, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), archive: archiveControl, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const recall = new Recall({ scanner: store.scanner, listing, ingest });
@@ -316,7 +316,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
     hosts: (group) => router.hosts(group),
     isLed: (group) => (host.status(group)?.leader ?? 0) !== 0,
     takeAccepted: () => connections.takeAccepted(),
-    archive: cold,
+    archive: archiveReads,
     barrier: (group) => router.barrier(group),
     hostAddresses: (group) => cluster.hostAddresses(group),
     createConnection: cluster.dialer.createConnection(timeoutMs),
@@ -337,7 +337,7 @@ function buildServices({ config, logger, metrics, storage, identity, prices, ind
     appliedIndex,
     addresses: (group) => cluster.hostAddresses(group),
     dialer: cluster.dialer,
-    cold,
+    cold: archiveReads,
     rowsOf: (context) => machine.rowsOf(context),
     timeoutMs,
   });

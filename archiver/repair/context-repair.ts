@@ -13,7 +13,7 @@ import {
   type Rows,
 } from '../../src/contexts/records/index.ts';
 import type { ArchiveNode } from '../backlog.ts';
-import { ColdPages } from '../cold-reads.ts';
+import { ArchivePages } from '../archive-reads.ts';
 import { eraseAll } from '../erasures.ts';
 import { eraseFormerImages } from '../images/queries.ts';
 import type { ArchiveOptions } from '../options.ts';
@@ -83,7 +83,7 @@ export class ContextRepair {
     const context = this.#context;
     const prices = await node.prices();
     for (let from = START; ;) {
-      const pages = new ColdPages();
+      const pages = new ArchivePages();
       const found = await this.#read(pages, incarnation, (rows) =>
         readSlice(rows, context, { from, node, prices }),
       );
@@ -120,7 +120,7 @@ export class ContextRepair {
   }
 
   /** Null if this life of the context has ended, or its image is lost. */
-  #read<T>(pages: ColdPages, incarnation: number, read: (rows: Rows) => T): Promise<T | null> {
+  #read<T>(pages: ArchivePages, incarnation: number, read: (rows: Rows) => T): Promise<T | null> {
     const source = { db: this.#client, node: this.#options.node, context: this.#context, pages };
     return readOwn(source, (rows) => {
       const header = this.#header();

@@ -2,7 +2,7 @@
  * GET /v1/contexts: pages of contexts over all groups, wherever their replicas are. A page continues after the last position of
  * the one before, so nothing that stays in its place is skipped or repeated. Groups are not read at one moment.
  */
-import { ColdReads } from '../../archiver/index.ts';
+import { ArchiveReads } from '../../archiver/index.ts';
 import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextHeader, type Rows } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
 import { nullIfUnreadable } from '../base/errors.ts';
@@ -37,7 +37,7 @@ export interface ListingOptions {
   /** Without it, previews have no calls. */
   readonly bill?: Pick<Bill, 'ofContext'>;
   /** Default: no archive. */
-  readonly cold?: Pick<ColdReads, 'withImage'>;
+  readonly archive?: Pick<ArchiveReads, 'read'>;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly timeoutMs: number;
@@ -69,7 +69,7 @@ interface EncodedPage extends Pick<Page, 'through'> {
 
 export class Listing {
   private readonly options: ListingOptions;
-  private readonly cold: Pick<ColdReads, 'withImage'>;
+  private readonly archive: Pick<ArchiveReads, 'read'>;
   private readonly requests: PeerRequests<PageRequest, EncodedPage>;
   private readonly queue = new FairQueue({
     what: 'listings',
@@ -81,7 +81,7 @@ export class Listing {
 
   constructor(options: ListingOptions) {
     this.options = options;
-    this.cold = options.cold ?? new ColdReads(null);
+    this.archive = options.archive ?? new ArchiveReads(null);
     this.requests = new PeerRequests(options.network, RequestKind.list, async ({ groups, ...query }, timeoutMs) => encodePage(await this.pageHere(groups, query, performance.now() + timeoutMs)));
   }
 
@@ -133,7 +133,7 @@ export class Listing {
     const calls = query.preview ? await this.options.bill?.ofContext(id) : undefined;
     const deadline = performance.now() + this.options.timeoutMs;
     const stored = this.rowsOf(id);
-    const whole = await this.cold.withImage(stored, (rows) => this.render(rows, id, query, calls), deadline).catch(nullIfUnreadable);
+    const whole = await this.archive.read(stored, (rows) => this.render(rows, id, query, calls), { context: id, deadline }).catch(nullIfUnreadable);
     // One cold context must not fail the page. Its field is absent, since null would say that it has no message.
     return whole ?? this.render(stored, id, { ...query, lastMessage: false, preview: false }, undefined);
   }

@@ -3,7 +3,7 @@
  * answer has arrived, which makes the rows available to synchronous code.
  */
 import { receiveMessageOnPort, type MessagePort } from 'node:worker_threads';
-import type { ArchivedMessage, ColdSource } from '../../archiver/index.ts';
+import type { ArchivedMessage, ArchiveSource } from '../../archiver/index.ts';
 import { decodeConfig, decodeHeader, type ContextConfig, type ContextHeader, type RowKey, type Rows, type Table } from '../contexts/index.ts';
 import { serveRequests } from '../base/threads.ts';
 import type { ReadResult, ReadVerb } from '../queries/index.ts';
@@ -27,7 +27,7 @@ export type LongAnswer = Omit<ReadResult, 'body'> & { readonly body: Uint8Array 
 interface Questions {
   /** The row, and those that follow it in steps of `step`, as far as one answer goes; none if it does not exist. */
   row: { readonly ask: { readonly table: Table; readonly key: RowKey; readonly step: 1 | -1 }; readonly answer: readonly Uint8Array[] };
-  cold: { readonly ask: { readonly seq: number; readonly to: number; readonly bytesMax: number }; readonly answer: ArchivedMessage | null };
+  archived: { readonly ask: { readonly seq: number; readonly to: number; readonly bytesMax: number }; readonly answer: ArchivedMessage | null };
   seqAfter: { readonly ask: { readonly version: number; readonly to: number }; readonly answer: number };
 }
 
@@ -38,7 +38,7 @@ export type Answer = { readonly value: Questions[keyof Questions]['answer'] } | 
 /** The main thread answers within milliseconds; this only ends a read that a bug has stopped. */
 const ANSWER_TIMEOUT_MS = 60_000;
 
-class RemoteRows implements Rows, ColdSource {
+class RemoteRows implements Rows, ArchiveSource {
   private readonly request: LongRead;
   private readonly contextConfig: ContextConfig;
   private readonly contextHeader: ContextHeader;
@@ -76,7 +76,7 @@ class RemoteRows implements Rows, ColdSource {
   }
 
   message(seq: number, { to, bytesMax }: { readonly to: number; readonly bytesMax: number }): ArchivedMessage | null {
-    return this.ask('cold', { seq, to, bytesMax });
+    return this.ask('archived', { seq, to, bytesMax });
   }
 
   /** `get` returns the rows of archived messages. */

@@ -3,7 +3,7 @@
  * ahead up to a bound, so that a long read costs the main thread many short steps.
  */
 import { MessageChannel } from 'node:worker_threads';
-import { TieredRows, type ColdSource } from '../../archiver/index.ts';
+import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { encodeConfig, encodeHeader, type ContextHeader, type Rows } from '../contexts/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { ServiceThread } from '../base/threads.ts';
@@ -27,7 +27,7 @@ const ANSWER_ROWS_MAX = 128;
 interface LongReadRequest {
   readonly id: string;
   readonly verb: ReadVerb;
-  readonly fetched: ColdSource;
+  readonly fetched: ArchiveSource;
   readonly client: ClientName;
   /** performance.now() at which a read that is still in the queue is refused. */
   readonly deadline: number;
@@ -108,13 +108,13 @@ interface ServedContext {
   readonly rows: Rows;
   readonly id: string;
   readonly header: ContextHeader;
-  readonly fetched: ColdSource;
+  readonly fetched: ArchiveSource;
 }
 
 /** Rows are copied, since a clone of a view would copy the whole buffer behind it. */
 function answerTo(question: Question, { rows, id, header, fetched }: ServedContext): Extract<Answer, { value: unknown }>['value'] {
   switch (question.name) {
-    case 'cold': {
+    case 'archived': {
       const message = new TieredRows(rows, fetched).archived(id, question.seq, question);
       return message === null ? null : { ...message, body: new Uint8Array(message.body), rowHead: new Uint8Array(message.rowHead) };
     }

@@ -2,8 +2,7 @@
  * Finds a replica for a read: the one of this node, or else one of another node. Adds messages from the archive, and runs
  * long reads on a worker thread. What a read answers is in replica-reads.ts.
  */
-import { setTimeout as sleep } from 'node:timers/promises';
-import { assertNotLost, ColdMiss, ColdPages, isStillNeeded, type ColdReads } from '../../archiver/index.ts';
+import { ArchivePages, type ArchiveReads } from '../../archiver/index.ts';
 import { isVisible, type Rows } from '../contexts/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { Ingest } from '../ingest/index.ts';
@@ -11,7 +10,7 @@ import type { Machine, Router } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { groupOf } from '../base/context-id.ts';
-import { ApiError, PERMANENT_SECONDS } from '../base/errors.ts';
+import { ApiError } from '../base/errors.ts';
 import { TooLong, type LongReads } from './long-reads.ts';
 import { type Consistency, type Freshness, type ReadResult, type ReadVerb, type WindowAnswer, contextNotFound } from '../queries/index.ts';
 import { RenderCache } from './render-cache.ts';
@@ -20,9 +19,6 @@ import { stateOf } from './recall-need.ts';
 import { NO_PASSAGES, WindowRecall, type RecallSource } from './window-recall.ts';
 import { SearchThreads } from '../ranking/index.ts';
 
-/** Pause before the same messages are fetched again, and how often that happens. */
-const REFETCH_MS = 20;
-const REFETCHES_MAX = 50;
 /** Searches for one window. If edits or questions have overtaken them all, it gets no passages. */
 const RECALLS_MAX = 3;
 
@@ -31,7 +27,7 @@ export interface ContextReadsOptions {
   readonly router: Router;
   readonly network: PeerNetwork;
   readonly longReads: LongReads;
-  readonly cold: ColdReads;
+  readonly archive: ArchiveReads;
   readonly ingest: Pick<Ingest, 'defaultTable'>;
   readonly timeoutMs: number;
   readonly appliedIndex: (group: number) => number;
@@ -80,7 +76,7 @@ export class ContextReads {
 
   /** Null if this node has no intact replica of the group. */
   private async readHere({ id, verb, consistency, afterVersion }: Omit<ReadRequest, 'client'>, timeoutMs: number, client: ClientName): Promise<WindowAnswer | null> {
-    const { router, machine, cold, longReads } = this.options;
+    const { router, machine, archive, longReads } = this.options;
     const group = groupOf(id);
     const deadline = performance.now() + timeoutMs;
     if (!router.hosts(group)) return null;
@@ -91,7 +87,7 @@ export class ContextReads {
       if (!router.hosts(group)) return null;
       if (!isFresh && afterVersion !== undefined) checkReached(afterVersion, this.versionOf(id));
       const catchUp = async (): Promise<unknown> => consistency !== 'stale' && router.barrier(group, Math.max(1, deadline - performance.now()));
-      const access = { cache: this.cache, cold, catchUp, isHere: () => router.hosts(group), deadline, long: { reads: longReads, client } };
+      const access = { cache: this.cache, archive, catchUp, isHere: () => router.hosts(group), deadline, long: { reads: longReads, client } };
       const first = await readThrough(machine.rowsOf(id), id, verb, access);
       const answer = first?.needs === undefined ? first : await this.withPassages(id, { verb, answer: first }, access);
       return answer === null ? null : { ...answer, appliedIndex: consistency === 'stale' ? this.options.appliedIndex(group) : null };
@@ -106,7 +102,7 @@ export class ContextReads {
   private async withPassages(id: string, { verb, answer }: { verb: ReadVerb; answer: ReadResult | null }, access: Required<Omit<ReadAccess, 'fetched'>>): Promise<ReadResult | null> {
     if (verb.verb !== 'window' && verb.verb !== 'explain') return answer;
     const rows = this.options.machine.rowsOf(id);
-    const fetched = new ColdPages();
+    const fetched = new ArchivePages();
     const source: RecallSource = {
       id,
       client: access.long.client,
@@ -143,7 +139,7 @@ function checkReached(expected: number, found: number): void {
 
 interface ReadAccess {
   readonly cache: RenderCache;
-  readonly cold: ColdReads;
+  readonly archive: ArchiveReads;
   /** Awaited after a fetch: the archive may have an edit or an erasure that this replica has not applied yet. */
   readonly catchUp?: () => Promise<unknown>;
   /** Whether the rows may still be read. Checked after each wait. */
@@ -151,51 +147,40 @@ interface ReadAccess {
   /** performance.now() at which the archive must have answered. */
   readonly deadline: number;
   /** Archived messages that earlier reads have fetched. */
-  readonly fetched?: ColdPages;
+  readonly fetched?: ArchivePages;
   /** Runs reads that would block the event loop; absent: all are run here. */
   readonly long?: { readonly reads: LongReads; readonly client: ClientName };
 }
 
 /** Runs a read, with messages from the archive; null if the rows may no longer be read here. Throws what `read` throws, and ApiError archive_unavailable. */
-export async function readThrough(stored: Rows, id: string, verb: ReadVerb, { cache, cold, catchUp, isHere, deadline, long, fetched = new ColdPages() }: ReadAccess): Promise<ReadResult | null> {
-  const rows = fetched.over(stored);
+export function readThrough(stored: Rows, id: string, verb: ReadVerb, { cache, archive, catchUp, isHere, deadline, long, fetched = new ArchivePages() }: ReadAccess): Promise<ReadResult | null> {
   let isLong = false;
-  let missed = '';
-  let refetches = 0;
-  for (;;) {
+  const attempt = (rows: Rows): ReadResult | null | Promise<ReadResult | null> => {
+    if (!isHere()) return null;
+    if (long === undefined) return read(rows, id, verb, { fetched, cache });
     try {
-      if (long === undefined) return read(rows, id, verb, { fetched, cache });
       if (!isLong) return read(long.reads.metered(rows, verb), id, verb, { fetched, cache });
-      const answer = await long.reads.read(rows, { id, verb, fetched, client: long.client, deadline });
-      if (!isHere()) return null;
-      if (answer === null || rows.config(id) === undefined) throw contextNotFound(id);
-      if (verb.verb === 'window' && verb.query.atVersion === null && !answer.notModified && answer.needs === undefined) cache.keepAnswer(id, answer);
-      return answer;
     } catch (error) {
-      if (error instanceof TooLong) {
-        isLong = true;
-        continue;
-      }
-      if (isLong && !isHere()) return null;
-      if (isLong && rows.config(id) === undefined) throw contextNotFound(id);
-      if (!(error instanceof ColdMiss)) throw error;
-      assertNotLost(stored, id, error.need);
-      // Throws if the client has disconnected.
-      long?.client();
-      const need = JSON.stringify(error.need);
-      // The archive may have an edit that this replica is about to apply.
-      if (need !== missed) refetches = 0;
-      else if (++refetches <= REFETCHES_MAX) await sleep(REFETCH_MS);
-      else throw new ApiError('archive_unavailable', 'The archive has another content of a message than this replica expects. Restore Postgres and the cluster from the same backup.', {}, PERMANENT_SECONDS);
-      missed = need;
-      // Archived messages cost too, and are not metered.
-      isLong ||= verb.verb === 'messages' && verb.query.asItems === true;
-      const failure = await cold.fetch(id, error.need, fetched, deadline - performance.now());
-      // An image never changes.
-      if (failure === null && error.need.what !== 'image') await catchUp?.();
-      if (!isHere()) return null;
-      // If the context was purged meanwhile, the next round answers context_not_found.
-      if (failure !== null && isStillNeeded(rows, id, error.need)) throw new ApiError(failure.code, failure.message, {}, failure.retryAfterSeconds);
+      if (!(error instanceof TooLong)) throw error;
+      isLong = true;
     }
-  }
+    return inWorker(rows, long);
+  };
+  const inWorker = async (rows: Rows, { reads, client }: NonNullable<ReadAccess['long']>): Promise<ReadResult | null> => {
+    const answer = await reads.read(rows, { id, verb, fetched, client, deadline }).catch((error: unknown) => {
+      if (isHere() && rows.config(id) !== undefined) throw error;
+      return null;
+    });
+    if (!isHere()) return null;
+    if (answer === null || rows.config(id) === undefined) throw contextNotFound(id);
+    if (verb.verb === 'window' && verb.query.atVersion === null && !answer.notModified && answer.needs === undefined) cache.keepAnswer(id, answer);
+    return answer;
+  };
+  const onMiss = (): void => {
+    // Throws if the client has disconnected.
+    long?.client();
+    // Archived messages cost too, and are not metered.
+    isLong ||= verb.verb === 'messages' && verb.query.asItems === true;
+  };
+  return archive.read(stored, attempt, { context: id, deadline, fetched, onMiss, catchUp, isHere });
 }

@@ -92,7 +92,7 @@ export function recalledElement({ row }: RecallTurn, passages: Passages): Projec
   };
 }
 
-/** f64 of the first seq that it lacks, then one message a line (../lines.ts). Throws ColdMiss. */
+/** f64 of the first seq that it lacks, then one message a line (../lines.ts). Throws ArchiveMiss. */
 export function linesAnswer(rows: Rows, id: string, query: LinesQuery): Buffer {
   const { fromSeq, toSeq, atVersion } = query;
   const version = atVersion ?? Number.MAX_SAFE_INTEGER;

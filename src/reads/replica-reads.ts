@@ -1,5 +1,5 @@
 /** Reads over the rows of one replica: settings and pages of messages. Windows are in windows.ts. */
-import { TieredRows, type ColdSource } from '../../archiver/index.ts';
+import { TieredRows, type ArchiveSource } from '../../archiver/index.ts';
 import { countOf, firstOf, holds, lastOf, union, within, type SeqRanges } from '../base/seq-ranges.ts';
 import { currentMessage, decodeConfig, encodeConfig, formerMessages, hadVersion, versionOfSeq, isTrimmed, LargeTexts, needsCompaction, Removals, seqOfId, copyCommand, encodeCommand, encodePiece, encodeStoredAttachments, isReadable, pieceKey, readAttachment, storedAttachments, type ContextConfig, type ContextHeader, type Rows, type ForkSource } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
@@ -22,11 +22,11 @@ const SLICE_MESSAGES_MAX = 256;
 
 interface ReadSources {
   /** Messages fetched from the archive for this read. */
-  readonly fetched: ColdSource;
+  readonly fetched: ArchiveSource;
   readonly cache: RenderCache;
 }
 
-/** Throws ApiError, and ColdMiss if `fetched` lacks a message. */
+/** Throws ApiError, and ArchiveMiss if `fetched` lacks a message. */
 export function read(rows: Rows, id: string, verb: ReadVerb, sources: ReadSources): ReadResult {
   const config = rows.config(id);
   const header = rows.header(id);
@@ -108,7 +108,7 @@ interface Page {
   readonly nextReplacedBefore?: number;
 }
 
-/** JSON of the messages in `ranges`, as many as `bytesMax` allows and at least one. `isAll`: with former contents. Throws ColdMiss. */
+/** JSON of the messages in `ranges`, as many as `bytesMax` allows and at least one. `isAll`: with former contents. Throws ArchiveMiss. */
 function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAll = false, replacedBefore = Infinity, withStandIns = false } = {}): Page {
   const { rows, id, header, fetched } = log;
   const tiered = new TieredRows(rows, fetched);
@@ -118,9 +118,9 @@ function rendered(log: Log, ranges: SeqRanges, { bytesMax = PAGE_BYTES_MAX, isAl
   for (let i = 0; i < ranges.length; i += 2) {
     const end = ranges[i + 1] ?? 0;
     for (let seq = ranges[i] ?? 0; seq < end; seq++) {
-      const cold = isTrimmed(header, seq) ? tiered.archived(id, seq, { to: Math.min(end - 1, header.trimmedSeq), bytesMax: bytesMax - bytes }) : undefined;
-      if (cold === null) return { page, count };
-      const stored = cold?.body ?? renderMessage(seq, messageRow(storedRow(rows, id, 'message', seq)));
+      const archived = isTrimmed(header, seq) ? tiered.archived(id, seq, { to: Math.min(end - 1, header.trimmedSeq), bytesMax: bytesMax - bytes }) : undefined;
+      if (archived === null) return { page, count };
+      const stored = archived?.body ?? renderMessage(seq, messageRow(storedRow(rows, id, 'message', seq)));
       const whole = withStandIns ? stored : log.texts.inline(stored);
       const message = holds(header.branches ?? [], seq) ? withField(whole, 'branch', 'true') : whole;
       const shown: Page = isAll ? pastAndPresent({ ...log, rows: tiered }, seq, { message, replacedBefore, bytesMax: bytesMax - bytes }) : { page: [message], count: 1 };
@@ -141,7 +141,7 @@ interface PastInput {
   readonly bytesMax: number;
 }
 
-/** A message after its newest former contents, as many as fit and at least one; those that are not current say since when. Throws ColdMiss. */
+/** A message after its newest former contents, as many as fit and at least one; those that are not current say since when. Throws ArchiveMiss. */
 function pastAndPresent({ rows, id, removals, texts }: Log, seq: number, { message, replacedBefore, bytesMax }: PastInput): Page {
   const removedAt = removals.versionOf(seq);
   const present = removedAt === 0 ? message : withField(message, 'replaced_at_version', `${removedAt}`);
@@ -156,7 +156,7 @@ function pastAndPresent({ rows, id, removals, texts }: Log, seq: number, { messa
   return { page: contents.reverse(), count: 1 };
 }
 
-/** Throws ColdMiss. */
+/** Throws ArchiveMiss. */
 function one({ rows, id, header, fetched, texts }: Log, message: MessageName): Buffer {
   const tiered = new TieredRows(rows, fetched);
   const seq = message.seq === 0 ? seqOfId(tiered, id, idTextOf(message)) : message.seq;
@@ -213,7 +213,7 @@ function attachmentPiece(rows: Rows, id: string, { sha, piece }: Extract<ReadVer
   return content === undefined ? Buffer.alloc(0) : Buffer.from(encodePiece({ bytes: attachment.bytes, content }));
 }
 
-/** The next command of a fork. Throws ColdMiss, and ApiError message_not_found. */
+/** The next command of a fork. Throws ArchiveMiss, and ApiError message_not_found. */
 function copyAnswer(source: ForkSource, { metadata, ...query }: CopyQuery): Buffer {
   const command = copyCommand(source, { ...query, metadata: metadata === null ? null : Buffer.from(metadata) }, forkMarker(query.to));
   if ('ok' in command) throw replyError(source.id, command);
@@ -236,7 +236,7 @@ function slice(log: Log, query: SliceQuery): Buffer {
   return asLines(head, page);
 }
 
-/** `isCached`: a page that reaches the newest message goes through the cache of `tail`. Throws ColdMiss. */
+/** `isCached`: a page that reaches the newest message goes through the cache of `tail`. Throws ArchiveMiss. */
 function slicePage(log: Log, ranges: SeqRanges, isCached: boolean): Page {
   const { id, header, cache, texts } = log;
   const [from = 0, end = 0] = ranges;
@@ -275,7 +275,7 @@ export function decodeSlice(body: Buffer): { lastSeq: number; nextSeq: number | 
   return { lastSeq: body.readDoubleBE(0), nextSeq: next === 0 ? null : next, lines: body.subarray(16) };
 }
 
-/** Smallest seq of a message with a higher version, by binary search: versions ascend with seqs. Throws ColdMiss. */
+/** Smallest seq of a message with a higher version, by binary search: versions ascend with seqs. Throws ArchiveMiss. */
 function firstSeqAfter({ rows, id, header, fetched }: Log, version: number): number {
   if (version > header.version ? version < (header.skipTo ?? 0) : !hadVersion(rows, id, version)) {
     throw new ApiError('conflict', `after_version is ${version}, which this context lost when it was restored from a backup or salvaged. Read its messages from the beginning.`, { expected: version, found: header.version });

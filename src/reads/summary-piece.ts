@@ -71,7 +71,7 @@ export interface Piece extends PieceTexts {
   readonly model: string;
 }
 
-/** The JSON of a Piece, or of null. Throws ColdMiss, and ApiError if the policy takes no summary. */
+/** The JSON of a Piece, or of null. Throws ArchiveMiss, and ApiError if the policy takes no summary. */
 export function pieceAnswer(target: Summarised, query: PieceQuery): Buffer {
   const { header, config } = target;
   if (!takesSummaries(config)) {

@@ -22,7 +22,7 @@ import {
   joinRow,
   type ArchivedMessage,
   type Archive,
-  type ColdReads,
+  type ArchiveReads,
   type ImageName,
   type StoredPage,
 } from '../../archiver/index.ts';
@@ -136,7 +136,7 @@ class LossError extends Error {
 }
 
 export interface CopySource {
-  readonly cold: Pick<ColdReads, 'page' | 'withImage'>;
+  readonly cold: Pick<ArchiveReads, 'page' | 'read'>;
   /** Null without an archive. */
   readonly images: Pick<Archive['reader'], 'readPages'> | null;
   /** The context's rows on this node, with every write that was acknowledged before the call. */
@@ -264,10 +264,10 @@ export class ArchivedCopy {
             page.retryAfterSeconds >= PERMANENT_SECONDS,
           );
         }
-        const found = await this.#source.cold.withImage(
+        const found = await this.#source.cold.read(
           await this.#source.currentRows(context),
           (rows) => snapshotRows(run, page.value, rows),
-          performance.now() + PAGE_MS,
+          { context, deadline: performance.now() + PAGE_MS },
         );
         yield* found;
         if (found.length < page.value.length) return;

@@ -491,11 +491,11 @@ export class ContextService {
 
   /** The router carries replies of any state machine; data groups answer with Reply. */
   private proposeEncoded(id: string, command: Uint8Array, { urgency, deadline, thawing }: { urgency: Urgency; deadline: number; thawing: Urgency }): Promise<Reply> {
-    const { router, cold } = this.options;
+    const { router, archive } = this.options;
     const propose = (bytes: Uint8Array): Promise<Reply> => router.propose(groupOf(id), bytes, urgency, deadline) as Promise<Reply>;
     const restore = async (messages: Omit<CommandOf<'restore_messages'>, 'type' | 'context'>): Promise<Reply> =>
       propose(await this.encode({ type: 'restore_messages', context: id, ...messages }, deadline));
-    return proposeRestoring(id, () => propose(command), { cold, deadline, restore, thaw: (needed) => this.thaws.thaw(id, needed, { urgency: thawing, deadline }) });
+    return proposeRestoring(id, () => propose(command), { archive, deadline, restore, thaw: (needed) => this.thaws.thaw(id, needed, { urgency: thawing, deadline }) });
   }
 }
 

@@ -2,7 +2,7 @@
  * Changes of messages that only the archive has. The state machine refuses such a change and names the messages that it lacks; they
  * are read from the archive, restored in hot storage, and the change is proposed again.
  */
-import { contextLost, joinRow, type ColdReads } from '../../archiver/index.ts';
+import { contextLost, joinRow, type ArchiveReads } from '../../archiver/index.ts';
 import { countOf } from '../base/seq-ranges.ts';
 import type { CommandOf, Reply } from '../contexts/index.ts';
 import { ApiError, PERMANENT_SECONDS } from '../base/errors.ts';
@@ -20,7 +20,7 @@ const COMMAND_MESSAGES = 1000;
 const MESSAGES_MAX = 32_768;
 
 interface RestoreOptions {
-  readonly cold: ColdReads;
+  readonly archive: ArchiveReads;
   /** In the time of performance.now(). */
   readonly deadline: number;
   readonly restore: (restored: Restored) => Promise<Reply>;
@@ -61,7 +61,7 @@ async function restoreOrPostpone(id: string, needed: Needed, options: RestoreOpt
   }
 }
 
-async function restoreAll(id: string, { ranges, erasedVersion, incarnation, isLost }: Needed, { cold, restore, deadline }: RestoreOptions): Promise<void> {
+async function restoreAll(id: string, { ranges, erasedVersion, incarnation, isLost }: Needed, { archive, restore, deadline }: RestoreOptions): Promise<void> {
   if (isLost === true) throw contextLost(id);
   const count = countOf(ranges);
   if (count > MESSAGES_MAX) {
@@ -72,7 +72,7 @@ async function restoreAll(id: string, { ranges, erasedVersion, incarnation, isLo
   for (let i = 0; i < ranges.length; i += 2) {
     const end = ranges[i + 1] ?? 0;
     for (let from = ranges[i] ?? 0; from < end; ) {
-      const page = await cold.page(id, { from, to: Math.min(end, from + COMMAND_MESSAGES - messages.length) - 1, bytesMax: COMMAND_BYTES - bytes }, deadline - performance.now());
+      const page = await archive.page(id, { from, to: Math.min(end, from + COMMAND_MESSAGES - messages.length) - 1, bytesMax: COMMAND_BYTES - bytes }, deadline - performance.now());
       if (!page.ok) throw new ApiError(page.code, page.message, { outcome: 'not_applied' }, page.retryAfterSeconds);
       for (const message of page.value) {
         messages.push({ seq: message.seq, row: joinRow(message) });

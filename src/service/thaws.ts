@@ -1,5 +1,5 @@
 /** Brings the rows of cold contexts back through the log, for the writes that need them. */
-import type { ColdReads } from '../../archiver/index.ts';
+import type { ArchiveReads } from '../../archiver/index.ts';
 import { groupOf } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
 import { within } from '../base/pause.ts';
@@ -12,7 +12,7 @@ import { accepted, notApplied } from '../queries/index.ts';
 type Needed = Omit<Extract<Reply, { readonly code: 'image_needed' }>, 'ok' | 'code'>;
 
 interface ThawOptions {
-  readonly cold: Pick<ColdReads, 'image'>;
+  readonly archive: Pick<ArchiveReads, 'image'>;
   readonly router: Pick<Router, 'propose'>;
   readonly timeoutMs: number;
 }
@@ -58,9 +58,9 @@ export class Thaws {
     { image, digest, pagesBack }: Needed,
     urgency: Urgency,
   ): Promise<true> {
-    const { cold, router, timeoutMs } = this.#options;
+    const { archive, router, timeoutMs } = this.#options;
     for (let page = pagesBack; ;) {
-      const part = await cold.image(
+      const part = await archive.image(
         { context, image, digest },
         { from: page, count: 1 },
         timeoutMs,

@@ -8,7 +8,7 @@
  */
 import type { Shares } from '../access/index.ts';
 import { listDrafts, messageAt, tenantOf, type ContextEvent, type Rows } from '../contexts/index.ts';
-import { isStillNeeded, type ColdReads } from '../../archiver/index.ts';
+import { isStillNeeded, type ArchiveReads } from '../../archiver/index.ts';
 import { DraftFeed } from './draft-feed.ts';
 import { renderMessage } from '../queries/index.ts';
 import { Batch, compactionFrame, contextFrame, messageFrame, removedFrame, rewoundFrame, versionFrame, type Frame } from './frames.ts';
@@ -30,8 +30,8 @@ export const BEHIND_BYTES_MAX = 1024 * 1024;
 export const BEHIND_MS_MAX = 2_000;
 const TICK_MS = 1_000;
 /** Streams that read the archive at a time. Its other connections are for requests. */
-const COLD_READS_MAX = 4;
-const COLD_MS_MAX = 10_000;
+const ARCHIVE_READS_MAX = 4;
+const ARCHIVE_MS_MAX = 10_000;
 /** A replica without a leader for this long may be partitioned, so its streams move to other nodes. */
 const LEADERLESS_MS_MAX = 10_000;
 
@@ -44,7 +44,7 @@ export interface HubSource {
   readonly barrier: (group: number) => Promise<boolean>;
   /** Whether the server accepted a connection since the last call; more may be waiting. */
   readonly takeAccepted: () => boolean;
-  readonly archive: ColdReads;
+  readonly archive: ArchiveReads;
   /** Paces the replays of tenants. */
   readonly shares?: Pick<Shares, 'pay' | 'enter'>;
   /** A stream has begun to follow an open draft. */
@@ -123,7 +123,7 @@ export class StreamHub {
   private readonly feeds = new Map<DraftFeed, Stream>();
   /** Streams that wait to read the archive. */
   private readonly misses = new Set<Stream>();
-  private coldReads = 0;
+  private archiveReads = 0;
   private ordinal = 0;
   private isScheduled = false;
   private yields = 0;
@@ -395,7 +395,7 @@ export class StreamHub {
         return this.end(stream, CloseCode.normal, 'the context has ended');
       case 'gone':
         return this.end(stream, CloseCode.restart, 'the context is not on this node');
-      case 'cold':
+      case 'miss':
         stream.miss = chunk.miss ?? null;
         this.misses.add(stream);
         return this.readArchive();
@@ -404,17 +404,17 @@ export class StreamHub {
 
   private readArchive(): void {
     for (const stream of this.misses) {
-      if (this.coldReads >= COLD_READS_MAX) return;
+      if (this.archiveReads >= ARCHIVE_READS_MAX) return;
       this.misses.delete(stream);
-      this.coldReads++;
+      this.archiveReads++;
       void this.fetchMiss(stream);
     }
   }
 
   private async fetchMiss(stream: Stream): Promise<void> {
     const { miss, topic: { context, group } } = stream;
-    const failure = miss === null ? null : await this.source.archive.fetch(context, miss.need, miss.fetched, COLD_MS_MAX);
-    this.coldReads--;
+    const failure = miss === null ? null : await this.source.archive.fetch(context, miss.need, miss.fetched, ARCHIVE_MS_MAX);
+    this.archiveReads--;
     this.readArchive();
     // The archive may have an edit that this replica has not applied yet.
     if (failure === null && !(await this.source.barrier(group).catch(() => false))) return this.end(stream, CloseCode.restart, 'this replica cannot reach its leader');

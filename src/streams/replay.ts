@@ -1,11 +1,11 @@
 /**
  * Reads a context's log from the local replica as frames, in chunks. Each version is exactly one message, one edit, one
  * compaction or a change of status, so a missing version is noticed. Synchronous, so a chunk matches the header it was read with. For messages
- * that only the archive has, it returns the state `cold`, and continues once they are fetched.
+ * that only the archive has, it returns the state `miss`, and continues once they are fetched.
  */
 import { decodeCompaction, editAt, hadVersion, isTrimmed, messageAt, needsCompaction, usedTokens, type ContextHeader, type MessageRow, type Rows } from '../contexts/index.ts';
 import { firstWhere } from '../base/binary-search.ts';
-import { ColdMiss, ColdPages, joinRow, TieredRows, type ArchivedMessage, type ColdNeed } from '../../archiver/index.ts';
+import { ArchiveMiss, ArchivePages, joinRow, TieredRows, type ArchivedMessage, type ArchiveNeed } from '../../archiver/index.ts';
 import { messageRow, renderMessage } from '../queries/index.ts';
 import { compactionFrame, contextFrame, gapFrame, messageFrame, removedFrame, rewoundFrame, versionFrame } from './frames.ts';
 import type { Frame } from './frames.ts';
@@ -23,10 +23,10 @@ export interface Chunk {
   readonly frames: readonly Frame[];
   /**
    * `more`: the log continues. `current`: the frames reach the newest version and end with the state of the window.
-   * `ended`: the last frame is the tombstone or the purge. `gone`: the context is not here. `cold`: fetch `miss` first.
+   * `ended`: the last frame is the tombstone or the purge. `gone`: the context is not here. `miss`: fetch `miss` first.
    */
-  readonly state: 'more' | 'current' | 'ended' | 'gone' | 'cold';
-  readonly miss?: { readonly need: ColdNeed; readonly fetched: ColdPages };
+  readonly state: 'more' | 'current' | 'ended' | 'gone' | 'miss';
+  readonly miss?: { readonly need: ArchiveNeed; readonly fetched: ArchivePages };
 }
 
 export class LogReplay {
@@ -37,7 +37,7 @@ export class LogReplay {
   /** Without an archive, trimmed messages are a gap. */
   private readonly hasArchive: boolean;
   /** Result of the last archive fetch. */
-  private fetched = new ColdPages();
+  private fetched = new ArchivePages();
   /** Every version up to here has been read. */
   private version: number;
   /** Fetches since `version` was `missedAt`. */
@@ -61,22 +61,22 @@ export class LogReplay {
     try {
       return { frames, state: this.read(frames, limits) };
     } catch (error) {
-      if (!(error instanceof ColdMiss)) throw error;
+      if (!(error instanceof ArchiveMiss)) throw error;
       // An edited message is fetched in addition to the next ones. For the next ones, the previous result has been read completely.
       const { need } = error;
       const isRepeated = this.version === this.missedAt;
       const isRead = need.what === 'image' ? !isRepeated : need.what === 'seqAfter' || need.from === this.nextSeq;
       // One version may need pages of an image and messages.
-      if (isRead) this.fetched = new ColdPages(need.what === 'image' ? undefined : this.fetched.image);
+      if (isRead) this.fetched = new ArchivePages(need.what === 'image' ? undefined : this.fetched.image);
       this.rows = this.fetched.over(this.stored);
       this.misses = (isRepeated ? this.misses : 0) + (need.what === 'image' ? 0 : 1);
       this.missedAt = this.version;
-      return { frames, state: 'cold', miss: { need: error.need, fetched: this.fetched } };
+      return { frames, state: 'miss', miss: { need: error.need, fetched: this.fetched } };
     }
   }
 
-  /** Appends frames. Throws ColdMiss. */
-  private read(frames: Frame[], limits: ChunkLimits): Exclude<Chunk['state'], 'cold'> {
+  /** Appends frames. Throws ArchiveMiss. */
+  private read(frames: Frame[], limits: ChunkLimits): Exclude<Chunk['state'], 'miss'> {
     const header = this.rows.header(this.context);
     const config = this.rows.config(this.context);
     if (header?.status === 'purged') {
@@ -114,17 +114,17 @@ export class LogReplay {
     return 'current';
   }
 
-  /** Reads the next version. Returns null for a message if the stream has none. Throws ColdMiss. */
+  /** Reads the next version. Returns null for a message if the stream has none. Throws ArchiveMiss. */
   private frameOf(version: number, header: ContextHeader, limits: ChunkLimits): Frame | null {
     const seq = this.nextSeq;
     const isHere = seq <= header.lastSeq && (this.hasArchive ? !isTrimmed(header, seq) : seq > header.trimmedSeq);
-    const cold = this.hasArchive && isTrimmed(header, seq) ? this.cold(seq, Math.min(header.trimmedSeq, seq + limits.rows - 1), limits.bytes) : null;
+    const archived = this.hasArchive && isTrimmed(header, seq) ? this.archived(seq, Math.min(header.trimmedSeq, seq + limits.rows - 1), limits.bytes) : null;
     const message = isHere ? messageAt(this.rows, this.context, seq, version) : null;
-    if ((cold ?? message)?.version === version) {
-      const then = this.withMessages && cold !== null && header.editedVersion > version ? this.archivedAt(cold, version) : message;
+    if ((archived ?? message)?.version === version) {
+      const then = this.withMessages && archived !== null && header.editedVersion > version ? this.archivedAt(archived, version) : message;
       const at = { rows: this.rows, context: this.context, seq, version };
       // Before the position moves, because it may throw.
-      const frame = this.withMessages ? messageFrame('message', at, then === null && cold !== null ? cold.body : renderMessage(seq, then as MessageRow)) : null;
+      const frame = this.withMessages ? messageFrame('message', at, then === null && archived !== null ? archived.body : renderMessage(seq, then as MessageRow)) : null;
       this.nextSeq++;
       this.version = version;
       return frame;
@@ -136,7 +136,7 @@ export class LogReplay {
     return change;
   }
 
-  /** The edit that made `version`: null if the stream has no messages; undefined if there is none. Throws ColdMiss. */
+  /** The edit that made `version`: null if the stream has no messages; undefined if there is none. Throws ArchiveMiss. */
   private editOf(version: number, header: ContextHeader, { bytes }: ChunkLimits): Frame | null | undefined {
     const { rows, context } = this;
     const edit = editAt(rows, context, version);
@@ -155,7 +155,7 @@ export class LogReplay {
         const seq = edit.fromSeq;
         if (!this.withMessages) return null;
         if (isTrimmed(header, seq) && !this.hasArchive) return gapFrame(version, version + 1);
-        const message = isTrimmed(header, seq) ? this.archivedAt(this.cold(seq, seq, bytes), version) : messageAt(rows, context, seq, version);
+        const message = isTrimmed(header, seq) ? this.archivedAt(this.archived(seq, seq, bytes), version) : messageAt(rows, context, seq, version);
         return message === null ? null : messageFrame('message_replaced', { rows, context, seq, version }, renderMessage(seq, message));
       }
     }
@@ -167,13 +167,13 @@ export class LogReplay {
     return messageAt({ get }, this.context, message.seq, version);
   }
 
-  /** Throws ColdMiss. */
-  private cold(seq: number, to: number, bytesMax: number): ArchivedMessage {
+  /** Throws ArchiveMiss. */
+  private archived(seq: number, to: number, bytesMax: number): ArchivedMessage {
     const tiered = new TieredRows(this.rows, this.fetched);
     // Any content tells what the message was at first. An edit needs the newest, unless an older archive was restored.
     const isAnyValid = seq === this.nextSeq || this.misses > MISSES_MAX;
     const message = isAnyValid ? tiered.archived(this.context, seq, { to, bytesMax }, () => true) : tiered.archived(this.context, seq, { to, bytesMax });
-    if (message === null) throw new ColdMiss({ what: 'messages', from: seq, to, bytesMax });
+    if (message === null) throw new ArchiveMiss({ what: 'messages', from: seq, to, bytesMax });
     return message;
   }
 
@@ -191,7 +191,7 @@ export class LogReplay {
     return row === undefined ? null : messageRow(row);
   }
 
-  /** Throws ColdMiss. */
+  /** Throws ArchiveMiss. */
   private firstSeqAfter(version: number, header: ContextHeader): number {
     const hot = header.trimmedSeq + 1;
     const hotVersion = this.message(hot)?.version ?? header.version + 1;

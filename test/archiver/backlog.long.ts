@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
 import { Backlog, type ArchiveNode, type ContextSlice, type PendingContext } from '../../archiver/backlog.ts';
-import { ColdReads } from '../../archiver/index.ts';
+import { ArchiveReads } from '../../archiver/index.ts';
 import { GroupWriter } from '../../archiver/positions/group-writer.ts';
 import { TRIM_ROWS_AT_ONCE } from '../../archiver/trims.ts';
 import { proposeRestoring } from '../../src/service/restored-messages.ts';
@@ -329,7 +329,7 @@ describe('a slice', () => {
   it('is restored for a change that needs at most 32,768 trimmed messages', async () => {
     for (const [count, code] of [[32_768, 'archive_unavailable'], [32_769, 'payload_too_large']] as const) {
       const propose = async (): Promise<Reply> => ({ ok: false, code: 'rows_needed', ranges: [1, 1 + count], erasedVersion: 0, incarnation: 0 });
-      await assert.rejects(proposeRestoring('c', propose, { cold: new ColdReads(null), deadline: Infinity, thaw: () => assert.fail(), restore: () => assert.fail() }), { code });
+      await assert.rejects(proposeRestoring('c', propose, { archive: new ArchiveReads(null), deadline: Infinity, thaw: () => assert.fail(), restore: () => assert.fail() }), { code });
     }
   });
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
-import { Backlog, ColdReads, openArchive, type Archive } from '../../archiver/index.ts';
+import { Backlog, ArchiveReads, openArchive, type Archive } from '../../archiver/index.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import type { ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
@@ -28,7 +28,7 @@ before(async () => {
   const groups = meshNode(() => node);
   const config = { postgresUrl: database.url, poolSize: 4, flushIntervalMs: 5, graceMs: 0, batchSize: 7, migrateOnBoot: true };
   archive = await openArchive({ config, backlog: new Backlog(groups), metrics: new CountingMetrics(), log, random: Math.random }, groups, memoryCluster());
-  mesh = await Mesh.start(1, { groups: Array.from({ length: GROUPS }, (_, group) => group), cold: new ColdReads(archive.reader), now: () => clockMs });
+  mesh = await Mesh.start(1, { groups: Array.from({ length: GROUPS }, (_, group) => group), archive: new ArchiveReads(archive.reader), now: () => clockMs });
   node = mesh.node('node-1');
   archive.start('cluster');
 });

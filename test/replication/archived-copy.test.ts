@@ -1,7 +1,7 @@
 /** The copy of archived messages for a backup, where the archive lacks those of its snapshot. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ColdReads } from '../../archiver/index.ts';
+import { ArchiveReads } from '../../archiver/index.ts';
 import { encodeHeader, type ContextHeader } from '../../src/contexts/index.ts';
 import { ArchivedCopy, TrimmedContexts } from '../../src/replication/archived-copy.ts';
 import { created, user } from '../support/contexts-fixture.ts';
@@ -15,7 +15,7 @@ async function copyWhile(header: ContextHeader): Promise<boolean> {
   const rows = { header: () => header, config: () => undefined, get: () => undefined };
   const copy = new ArchivedCopy({
     images: null,
-    cold: new ColdReads(null),
+    cold: new ArchiveReads(null),
     currentRows: async () => rows,
   });
   await Array.fromAsync(copy.blocks(trimmed));

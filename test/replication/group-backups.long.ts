@@ -4,7 +4,7 @@ import type { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, it } from 'node:test';
 import { buildConnector } from 'undici';
-import { ColdReads } from '../../archiver/index.ts';
+import { ArchiveReads } from '../../archiver/index.ts';
 import { GroupBackups, SnapshotSender } from '../../src/replication/index.ts';
 import { Storage } from '../../src/storage/index.ts';
 import { until } from '../support/mesh.ts';
@@ -23,7 +23,7 @@ describe('streams of groups for backups', () => {
     const rows = Array.from({ length: 30 }, (_, key) => ({ table: 'message' as const, context: 'c', key, value: Buffer.alloc(100_000, key) }));
     await storage.createGroups([0, 1, 2, 3, 4].map((group) => ({ group, replica: 1, conf: CONF, index: 1, term: 1, rows })));
     sender = new SnapshotSender(storage, () => performance.now());
-    backups = new GroupBackups({ storage, sender, router, appliedIndex: () => 1, addresses: () => [], dialer: { connector: (timeout) => buildConnector({ timeout }) }, cold: new ColdReads(null), images: null, hasCooled: () => false, rowsOf: () => assert.fail('nothing is archived'), timeoutMs: 100 });
+    backups = new GroupBackups({ storage, sender, router, appliedIndex: () => 1, addresses: () => [], dialer: { connector: (timeout) => buildConnector({ timeout }) }, cold: new ArchiveReads(null), images: null, hasCooled: () => false, rowsOf: () => assert.fail('nothing is archived'), timeoutMs: 100 });
   });
   afterEach(async () => {
     await backups.close();

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { joinRow, splitRow, type ArchivedMessage, type ArchiveMessage } from '../../archiver/archived-rows.ts';
-import { ColdPages, ColdReads } from '../../archiver/index.ts';
+import { ArchivePages, ArchiveReads } from '../../archiver/index.ts';
 import type { ArchiveRead, ArchiveReader, RangeQuery } from '../../archiver/reader.ts';
 import type { Command, NewMessage } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
@@ -96,8 +96,8 @@ class Pair {
 
   /** `reads`: where reads go that are too long for the event loop. */
   async same(verb: ReadVerb, reads?: LongReads): Promise<void> {
-    const wanted = answerOf(() => read(this.whole, 'c', verb, { fetched: new ColdPages(), cache: this.wholeCache }).body.toString());
-    const access = { cache: this.trimmedCache, cold: new ColdReads(this.archive), isHere: () => true, deadline: performance.now() + 10_000, ...(reads === undefined ? {} : { long: { reads, client: () => 'a' } }) };
+    const wanted = answerOf(() => read(this.whole, 'c', verb, { fetched: new ArchivePages(), cache: this.wholeCache }).body.toString());
+    const access = { cache: this.trimmedCache, archive: new ArchiveReads(this.archive), isHere: () => true, deadline: performance.now() + 10_000, ...(reads === undefined ? {} : { long: { reads, client: () => 'a' } }) };
     const found = await readThrough(this.trimmed, 'c', verb, access).then((result) => result?.body.toString() ?? 'elsewhere', (error: unknown) => answerOf(() => assert.fail(error instanceof Error ? error : String(error))));
     assert.equal(found, wanted, JSON.stringify(verb));
   }
@@ -165,10 +165,10 @@ describe('a read across the seam', () => {
     pair.trim(5);
     pair.archive.isDown = true;
     const verb = (fromSeq: number): ReadVerb => ({ verb: 'messages', query: { fromSeq, toSeq: null, afterVersion: null, limit: 10 } });
-    const access = { cache: new RenderCache(), cold: new ColdReads(pair.archive), isHere: () => true, deadline: performance.now() + 1000 };
+    const access = { cache: new RenderCache(), archive: new ArchiveReads(pair.archive), isHere: () => true, deadline: performance.now() + 1000 };
     await assert.rejects(readThrough(pair.trimmed, 'c', verb(15), access), (error) => error instanceof ApiError && error.code === 'archive_unavailable' && error.retryAfterSeconds === 7);
     assert.notEqual(await readThrough(pair.trimmed, 'c', verb(16), access), null);
-    await assert.rejects(readThrough(pair.trimmed, 'c', verb(1), { ...access, cold: new ColdReads(null) }), (error) => error instanceof ApiError && error.code === 'archive_unavailable');
+    await assert.rejects(readThrough(pair.trimmed, 'c', verb(1), { ...access, archive: new ArchiveReads(null) }), (error) => error instanceof ApiError && error.code === 'archive_unavailable');
     assert.equal(await readThrough(pair.trimmed, 'c', verb(1), { ...access, isHere: () => false }), null);
     pair.archive.trimAt = () => pair.trimmed.run({ type: 'purge', context: 'c' });
     await assert.rejects(readThrough(pair.trimmed, 'c', verb(1), access), (error) => error instanceof ApiError && error.code === 'context_not_found');
@@ -185,7 +185,7 @@ describe('a read across the seam', () => {
         pair.run(edit(5, message('user', [text('instead')])));
         pair.trim(5);
       };
-      const access = { cache: pair.trimmedCache, cold: new ColdReads(pair.archive), isHere: () => true, deadline: performance.now() + 10_000 };
+      const access = { cache: pair.trimmedCache, archive: new ArchiveReads(pair.archive), isHere: () => true, deadline: performance.now() + 10_000 };
       const found = await readThrough(pair.trimmed, 'c', verb, access);
       assert.match(found?.body.toString() ?? '', /"seq":5,[^}]*instead/);
       assert.equal(pair.trimmed.stored.has('message|c|5'), false);
@@ -202,7 +202,7 @@ describe('a read across the seam', () => {
     pair.run(change);
     pair.trim(5);
     const catchUp = async (): Promise<void> => pair.trimmed.stored.forEach((row, name) => stale.stored.set(name, row));
-    const access = { cache: new RenderCache(), cold: new ColdReads(pair.archive), isHere: () => true, deadline: performance.now() + 10_000, catchUp };
+    const access = { cache: new RenderCache(), archive: new ArchiveReads(pair.archive), isHere: () => true, deadline: performance.now() + 10_000, catchUp };
     const found = await readThrough(stale, 'c', { verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 20 } }, access);
     assert.match(found?.body.toString() ?? '', /instead.*\],"version":21,/);
   });
@@ -213,7 +213,7 @@ describe('a read across the seam', () => {
     talk(pair, 20);
     pair.trim(5);
     const silent: Reader = { readImage: () => assert.fail(), findMarks: () => assert.fail(), readRange: () => new Promise(() => undefined), firstSeqAfter: () => new Promise(() => undefined) };
-    await assert.rejects(readThrough(pair.trimmed, 'c', { verb: 'tail', offset: 0, limit: 20 }, { cache: new RenderCache(), cold: new ColdReads(silent), isHere: () => true, deadline: performance.now() + 50 }), (error) => error instanceof ApiError && error.code === 'archive_unavailable');
+    await assert.rejects(readThrough(pair.trimmed, 'c', { verb: 'tail', offset: 0, limit: 20 }, { cache: new RenderCache(), archive: new ArchiveReads(silent), isHere: () => true, deadline: performance.now() + 50 }), (error) => error instanceof ApiError && error.code === 'archive_unavailable');
   });
 });
 
@@ -224,7 +224,7 @@ describe('former contents', () => {
     readonly next_replaced_before?: number;
   }
   const all = (query: Partial<MessagesQuery>): ReadVerb => ({ verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 100, all: true, ...query } });
-  const pageOf = (pair: Pair, query: Partial<MessagesQuery>): Page => JSON.parse(read(pair.whole, 'c', all(query), { fetched: new ColdPages(), cache: pair.wholeCache }).body.toString()) as Page;
+  const pageOf = (pair: Pair, query: Partial<MessagesQuery>): Page => JSON.parse(read(pair.whole, 'c', all(query), { fetched: new ArchivePages(), cache: pair.wholeCache }).body.toString()) as Page;
   const replacedAt = ({ messages }: Page): number[] => messages.flatMap(({ replaced_at_version: version }) => version ?? []);
   const editVersions = (count: number): number[] => Array.from({ length: count }, (_, i) => 11 + i);
 
@@ -261,7 +261,7 @@ describe('former contents', () => {
     assert.deepEqual([...replacedAt(older), ...replacedAt(newer)], editVersions(40));
     assert.equal(older.next_replaced_before, undefined);
     talk(pair, 32, 'x'.repeat(1024 * 1024));
-    const tail = (limit: number) => read(pair.whole, 'c', { verb: 'tail', offset: 0, limit }, { fetched: new ColdPages(), cache: pair.wholeCache });
+    const tail = (limit: number) => read(pair.whole, 'c', { verb: 'tail', offset: 0, limit }, { fetched: new ArchivePages(), cache: pair.wholeCache });
     assert.throws(() => tail(32), { code: 'payload_too_large' }, 'a tail has no pages');
   });
 });
@@ -271,7 +271,7 @@ describe('a replay across the seam', () => {
 
   async function replayed(pair: Pair, rows: MemoryRows, cursor: number, hasArchive: boolean): Promise<string[]> {
     const replay = new LogReplay(rows, { context: 'c', cursor, withMessages: true, hasArchive });
-    const cold = new ColdReads(pair.archive);
+    const cold = new ArchiveReads(pair.archive);
     const frames: string[] = [];
     for (let chunk = replay.next(LIMITS); ; chunk = replay.next(LIMITS)) {
       frames.push(...chunk.frames.map(({ json }) => json.toString()));

@@ -4,7 +4,7 @@ import { hash } from 'node:crypto';
 import { describe, it } from 'node:test';
 import { COMMAND_FORMAT, decodeCommand, DEFAULT_CONFIG, encodeCommand, findReferences, PIECE_BYTES, readAttachment, windowNow, type Command, type CommandOf, type Reply, type Rows } from '../../src/contexts/index.ts';
 import { unpackCommand, type MadeCommand } from '../../src/ingest/index.ts';
-import { ColdPages } from '../../archiver/index.ts';
+import { ArchivePages } from '../../archiver/index.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { Attachments } from '../../src/service/attachments.ts';
 import { fork } from '../../src/service/fork.ts';
@@ -31,7 +31,7 @@ class Store {
   }
 
   async read(id: string, verb: ReadVerb): Promise<WindowAnswer> {
-    return { ...read(this.rows, id, verb, { fetched: new ColdPages(), cache: new RenderCache() }), appliedIndex: null };
+    return { ...read(this.rows, id, verb, { fetched: new ArchivePages(), cache: new RenderCache() }), appliedIndex: null };
   }
 }
 

@@ -1,7 +1,7 @@
 /** Exports slice by slice: complete, one message a line, with an end that is fixed, and never quietly short. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { ColdPages } from '../../archiver/index.ts';
+import { ArchivePages } from '../../archiver/index.ts';
 import { RoleKind, type NewMessage } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { messageExporter } from '../../src/service/export.ts';
@@ -34,7 +34,7 @@ function exporter(rows: () => MemoryRows, isHere = true): { exporter: ReturnType
     asked,
     exporter: messageExporter(async (id, query, consistency) => {
       asked.push({ query, consistency });
-      return { body: read(rows(), id, { verb: 'slice', query }, { fetched: new ColdPages(), cache: new RenderCache() }).body, appliedIndex: null, isHere };
+      return { body: read(rows(), id, { verb: 'slice', query }, { fetched: new ArchivePages(), cache: new RenderCache() }).body, appliedIndex: null, isHere };
     }, { inline: () => assert.fail('no message has a file') }),
   };
 }
@@ -98,11 +98,11 @@ test('a replica that is behind refuses to go on, instead of ending early', async
 test('line breaks between tokens become spaces; those inside strings are escapes already', () => {
   const rows = created();
   rows.run(appending([message('[\r\n {"type":"text",\n"text":"a\\nb"}\n]', '{\n"k" : 1.50}')]));
-  const { lines } = decodeSlice(read(rows, 'c', { verb: 'slice', query: { ...WHOLE, lastSeq: null } }, { fetched: new ColdPages(), cache: new RenderCache() }).body);
+  const { lines } = decodeSlice(read(rows, 'c', { verb: 'slice', query: { ...WHOLE, lastSeq: null } }, { fetched: new ArchivePages(), cache: new RenderCache() }).body);
   const text = lines.toString();
   assert.equal(text.indexOf('\n'), text.length - 1);
   assert.ok(!text.includes('\r') && text.includes('"text":"a\\nb"') && text.includes('1.50'));
   assert.deepEqual(JSON.parse(text).parts, [{ type: 'text', text: 'a\nb' }]);
   // The stored text stays as it was.
-  assert.match(read(rows, 'c', { verb: 'tail', offset: 0, limit: 1 }, { fetched: new ColdPages(), cache: new RenderCache() }).body.toString(), /\[\r\n \{"type"/);
+  assert.match(read(rows, 'c', { verb: 'tail', offset: 0, limit: 1 }, { fetched: new ArchivePages(), cache: new RenderCache() }).body.toString(), /\[\r\n \{"type"/);
 });

@@ -400,8 +400,8 @@ describe('listing', () => {
     const waiting = { now: 0, most: 0 };
     const listing = new Listing({
       rows: storage,
-      cold: {
-        async withImage(rows, read) {
+      archive: {
+        async read(rows, read) {
           waiting.most = Math.max(waiting.most, ++waiting.now);
           // Later ones arrive first.
           for (let turn = waiting.now; turn <= 4; turn++) await new Promise(setImmediate);

@@ -1,7 +1,7 @@
 /** Reads that would hold the event loop: the same answers from another thread, while this one goes on. */
 import assert from 'node:assert/strict';
 import { after, before, describe, it } from 'node:test';
-import { ColdPages } from '../../archiver/index.ts';
+import { ArchivePages } from '../../archiver/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { LongReads } from '../../src/reads/long-reads.ts';
 import { RenderCache } from '../../src/reads/render-cache.ts';
@@ -40,7 +40,7 @@ describe('long reads', () => {
   after(() => mesh.close());
 
   /** The answer as the event loop's thread alone makes it. */
-  const expected = (verb: ReadVerb): Buffer => read(node.machine.rowsOf('c'), 'c', verb, { fetched: new ColdPages(), cache: new RenderCache() }).body;
+  const expected = (verb: ReadVerb): Buffer => read(node.machine.rowsOf('c'), 'c', verb, { fetched: new ArchivePages(), cache: new RenderCache() }).body;
 
   const verbs: readonly (readonly [string, ReadVerb, () => Promise<{ body: Buffer }>])[] = [
     ...(['openai', 'anthropic', 'ai-sdk', null] as const).map((provider) => {
@@ -97,7 +97,7 @@ describe('long reads', () => {
   it('ends when the node closes, also where it waits for rows', async () => {
     const reads = new LongReads();
     const verb = { verb: 'window', query: { ...WINDOW, provider: 'openai' } } as const;
-    const asked = assert.rejects(reads.read(node.machine.rowsOf('c'), { id: 'c', verb, fetched: new ColdPages(), client: () => 'a', deadline: performance.now() + 60_000 }), { code: 'raft_unavailable' });
+    const asked = assert.rejects(reads.read(node.machine.rowsOf('c'), { id: 'c', verb, fetched: new ArchivePages(), client: () => 'a', deadline: performance.now() + 60_000 }), { code: 'raft_unavailable' });
     await new Promise((resolve) => setTimeout(resolve, 100));
     await reads.close();
     await asked;
@@ -123,7 +123,7 @@ describe('long reads', () => {
       return 'a';
     };
     const rows = node.machine.rowsOf('c');
-    const request = { id: 'c', verb: { verb: 'tail', offset: 0, limit: 100 }, fetched: new ColdPages(), deadline: performance.now() + 60_000 } as const;
+    const request = { id: 'c', verb: { verb: 'tail', offset: 0, limit: 100 }, fetched: new ArchivePages(), deadline: performance.now() + 60_000 } as const;
     const first = reads.read(rows, { ...request, client: () => 'a' });
     const second = assert.rejects(reads.read(rows, { ...request, client }), { message: 'gone' });
     isGone = true;

@@ -1,5 +1,5 @@
 /** Recall with its real scan and thread, over rows in memory. */
-import { ColdPages } from '../../archiver/index.ts';
+import { ArchivePages } from '../../archiver/index.ts';
 import { Encodings } from '../../src/ingest/index.ts';
 import { Listing } from '../../src/catalog/index.ts';
 import { Recall } from '../../src/search/index.ts';
@@ -40,7 +40,7 @@ export const hooks = { beforeSlice: (_id: string): void => undefined };
 const reads = {
   read: async (id: string, verb: ReadVerb) => {
     if (verb.verb === 'slice') hooks.beforeSlice(id);
-    return read(rows.state, id, verb, { fetched: new ColdPages(), cache: new RenderCache() });
+    return read(rows.state, id, verb, { fetched: new ArchivePages(), cache: new RenderCache() });
   },
 } as unknown as ContextReads;
 export const scanner = new Scanner(reads, ALONE.timeoutMs);

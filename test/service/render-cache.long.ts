@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
-import { ColdPages } from '../../archiver/index.ts';
+import { ArchivePages } from '../../archiver/index.ts';
 import { RoleKind, windowNow, type Command, type NewMessage } from '../../src/contexts/index.ts';
 import { ContextCache } from '../../src/replication/context-cache.ts';
 import { RenderCache } from '../../src/reads/render-cache.ts';
@@ -19,7 +19,7 @@ const WINDOW: WindowQuery = { budgetTokens: null, full: false, ifVersion: null, 
 /** An answer and its tag, or what was thrown. */
 function answerOf(rows: MemoryRows, verb: ReadVerb, cache: RenderCache): string {
   try {
-    const { body, etag } = read(rows, 'c', verb, { fetched: new ColdPages(), cache });
+    const { body, etag } = read(rows, 'c', verb, { fetched: new ArchivePages(), cache });
     return `${etag} ${body.toString()}`;
   } catch (error) {
     return error instanceof Error ? `${error.name}: ${error.message}` : assert.fail('what was thrown is no error');

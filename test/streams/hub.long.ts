@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import type { TestContext } from 'node:test';
-import { ColdReads } from '../../archiver/index.ts';
+import { ArchiveReads } from '../../archiver/index.ts';
 import type { Command, ContextEvent, Rows } from '../../src/contexts/index.ts';
 import { decodePeerFrame } from '../../src/streams/frames.ts';
 import { StreamHub } from '../../src/streams/hub.ts';
@@ -83,7 +83,7 @@ class World {
   /** In place of `rows` for the hub. */
   seen: Rows = this.rows;
 
-  constructor(t: TestContext, archive = new ColdReads(null)) {
+  constructor(t: TestContext, archive = new ArchiveReads(null)) {
     this.hub = new StreamHub({ barrier: () => this.barrier(), rows: () => this.seen, isLed: () => this.isLed, takeAccepted: () => this.isAccepting, archive, readFailed: (_context, error) => this.failures.push(error) });
     t.after(() => this.hub.close());
     this.run(put({ tokenBudget: 1_000_000 }));
@@ -415,14 +415,14 @@ async function replayTrimmed(world: World): Promise<RecordingSink> {
 
 test('a replay that needs an archive that is down closes with 1013', async (t) => {
   const down = async () => ({ ok: false, code: 'archive_unavailable', message: 'down', retryAfterSeconds: 1 }) as const;
-  const world = new World(t, new ColdReads({ readImage: () => assert.fail(), findMarks: () => assert.fail(), readRange: down, firstSeqAfter: down }));
+  const world = new World(t, new ArchiveReads({ readImage: () => assert.fail(), findMarks: () => assert.fail(), readRange: down, firstSeqAfter: down }));
   const sink = await replayTrimmed(world);
   assert.deepEqual([sink.closed, sink.frames], [1013, []]);
 });
 
 test('a replay sends nothing from the archive before its replica has caught up', async (t) => {
   const found = async () => ({ ok: true, value: [] }) as never;
-  const world = new World(t, new ColdReads({ readImage: () => assert.fail(), findMarks: () => assert.fail(), readRange: found, firstSeqAfter: found }));
+  const world = new World(t, new ArchiveReads({ readImage: () => assert.fail(), findMarks: () => assert.fail(), readRange: found, firstSeqAfter: found }));
   world.barrier = () => Promise.reject(new Error('no leader'));
   const sink = await replayTrimmed(world);
   assert.deepEqual([sink.closed, sink.frames], [1012, []]);

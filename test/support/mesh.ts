@@ -9,7 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { HOST_DEFAULTS, RaftHost } from '../../raft/host.ts';
 import type { SnapshotFetcher } from '../../raft/ports.ts';
 import { ConfChangeType, NO_CONF, type GroupId, type NodeId, type SnapshotMeta } from '../../raft/types.ts';
-import { ColdReads } from '../../archiver/index.ts';
+import { ArchiveReads } from '../../archiver/index.ts';
 import { OWN_FORMATS } from '../../src/cluster/formats.ts';
 import { Health } from '../../src/cluster/health.ts';
 import type { PeerNetwork, RequestFailure, RequestHandler, RequestKind } from '../../src/transport/peer-network.ts';
@@ -114,7 +114,7 @@ export interface MeshOptions {
   /** The groups that exist here; hosting all 257 would only cost time. */
   readonly groups: readonly GroupId[];
   readonly timeoutMs?: number;
-  readonly cold?: ColdReads;
+  readonly archive?: ArchiveReads;
   /** Milliseconds since the epoch. */
   readonly now?: () => number;
 }
@@ -207,7 +207,7 @@ export class MeshNode {
       network: this.network,
       ingest: this.ingest,
       longReads: this.longReads,
-      cold: mesh.options.cold ?? new ColdReads(null),
+      archive: mesh.options.archive ?? new ArchiveReads(null),
       metrics: createMetrics(),
       commandFormat: () => mesh.topology.formats.command,
       timeoutMs,

@@ -1,5 +1,5 @@
 /** Finds answers by their marks (src/contexts/records/answer-marks.ts), wherever their groups are. */
-import type { ColdReads } from '../../../archiver/index.ts';
+import type { ArchiveReads } from '../../../archiver/index.ts';
 import { groupOf } from '../../base/context-id.ts';
 import { findMarks, isCold, newestImage, type MarkHit } from '../../contexts/index.ts';
 import type { Machine } from '../../replication/index.ts';
@@ -19,7 +19,7 @@ export interface MarkQuery {
 
 interface MarksOptions {
   readonly machine: Pick<Machine, 'rows'>;
-  readonly cold: Pick<ColdReads, 'marks'>;
+  readonly archive: Pick<ArchiveReads, 'marks'>;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle' | 'up'>;
   readonly timeoutMs: number;
@@ -79,14 +79,14 @@ export class Marks {
   }
 
   #findHere({ groups, marks, consistency }: MarkRequest, deadline: number): Promise<MarkHit[]> {
-    const { router, machine, cold } = this.#options;
+    const { router, machine, archive } = this.#options;
     return readHostedGroups(
       router,
       { groups, deadline: consistency === 'stale' ? null : deadline },
       async () => {
         const hasCold =
           consistency !== 'stale' && groups.some((group) => newestImage(machine.rows(group)) > 0);
-        const archived = hasCold ? await cold.marks(marks, ARCHIVE_MS) : [];
+        const archived = hasCold ? await archive.marks(marks, ARCHIVE_MS) : [];
         const ofCold = archived.flatMap(({ image, ...hit }) => {
           const group = groupOf(hit.context);
           const header = groups.includes(group) ? machine.rows(group).header(hit.context) : null;

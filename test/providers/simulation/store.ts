@@ -1,6 +1,6 @@
 /** One context on the state machine and the read path of a node, with its render cache, without a network or a disk. */
 import assert from 'node:assert/strict';
-import { ColdPages } from '../../../archiver/index.ts';
+import { ArchivePages } from '../../../archiver/index.ts';
 import {
   decodeCommand,
   PartRole,
@@ -135,7 +135,7 @@ export class Store {
   }
 
   #read(verb: ReadVerb): Buffer {
-    return read(this.rows, 'c', verb, { fetched: new ColdPages(), cache: this.#cache }).body;
+    return read(this.rows, 'c', verb, { fetched: new ArchivePages(), cache: this.#cache }).body;
   }
 }
 

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { after, mock, test } from 'node:test';
-import { ColdReads } from '../../../archiver/index.ts';
+import { ArchiveReads } from '../../../archiver/index.ts';
 import { isCold } from '../../../src/contexts/index.ts';
 import { Cooling } from '../../../src/jobs/index.ts';
 import { Dice } from '../../providers/simulation/dice.ts';
@@ -32,8 +32,8 @@ const UNUSUAL_OUTPUT = [
 
 mock.method(Cooling.prototype, 'open', () => undefined);
 // On a slow machine, the gateway would give up its search and begin a new conversation.
-const { marks } = ColdReads.prototype;
-ColdReads.prototype.marks = function (sought) {
+const { marks } = ArchiveReads.prototype;
+ArchiveReads.prototype.marks = function (sought) {
   return marks.call(this, sought, 60_000);
 };
 const postgres = await PostgresServer.start({ settings: ['fsync=off'] });

@@ -13,7 +13,7 @@
  *       needs that phase and the image's number (commands/cooling.ts).
  *   C2  No row leaves before Postgres has had the image for the grace (src/jobs/cooling.ts).
  *   C3  A row that has left never reads as absent. Apply answers `image_needed`, reads go through
- *       `ColdPages.over`, and anything else throws (src/replication/machine.ts).
+ *       `ArchivePages.over`, and anything else throws (src/replication/machine.ts).
  *   C4  What returns matches the digest in the header (archiver/images/image.ts).
  *   C5  An erasure is complete only after the images that had its content are deleted, and no late
  *       write adds one (src/jobs/erasure.ts, archiver/images/writer.ts).

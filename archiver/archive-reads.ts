@@ -1,7 +1,8 @@
 /**
- * Reads below hot storage. A read is synchronous: where it needs a message or a cold context's row that only the archive has, it throws ColdMiss;
+ * Reads below hot storage. A read is synchronous: where it needs a message or a cold context's row that only the archive has, it throws ArchiveMiss;
  * the caller fetches the messages and repeats the read. Messages that were edited since they were fetched are fetched again.
  */
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ApiError, PERMANENT_SECONDS } from '../src/base/errors.ts';
 import { within } from '../src/base/pause.ts';
 import { gaps, holds, startOf, within as rangesWithin } from '../src/base/seq-ranges.ts';
@@ -18,17 +19,20 @@ const BLOCK_MESSAGES_MAX = 2048;
 const BLOCK_BYTES = 8 * 1024 * 1024;
 /** Bound of all messages fetched for one read. */
 const READ_BYTES_MAX = 64 * 1024 * 1024;
+/** Pause before the same messages are fetched again, and how often that happens. */
+const REFETCH_MS = 20;
+const REFETCHES_MAX = 50;
 
-export type ColdNeed =
+export type ArchiveNeed =
   | { readonly what: 'messages'; readonly from: number; readonly to: number; readonly bytesMax: number }
   | ({ readonly what: 'image' } & ImageName & PageRange)
   /** The first message up to `to` with a version above `version`. */
   | { readonly what: 'seqAfter'; readonly version: number; readonly to: number };
 
-export class ColdMiss extends Error {
-  readonly need: ColdNeed;
+export class ArchiveMiss extends Error {
+  readonly need: ArchiveNeed;
 
-  constructor(need: ColdNeed) {
+  constructor(need: ArchiveNeed) {
     super('archived messages must be fetched first');
     this.need = need;
   }
@@ -37,8 +41,8 @@ export class ColdMiss extends Error {
 /** Whether a fetched message is still what the context has. */
 export type IsValid = (message: ArchivedMessage) => boolean;
 
-/** Archived messages of one context. Each call throws ColdMiss where they must be fetched first, or again. */
-export interface ColdSource {
+/** Archived messages of one context. Each call throws ArchiveMiss where they must be fetched first, or again. */
+export interface ArchiveSource {
   /** For ascending reads up to `to`; null where the page reached `bytesMax` before this message. */
   message(seq: number, range: { readonly to: number; readonly bytesMax: number }, isValid: IsValid): ArchivedMessage | null;
   /** For reads in any order: fetches messages around `seq`, from `first` up to `to`. */
@@ -48,7 +52,7 @@ export interface ColdSource {
 }
 
 /** Archived messages fetched for one read. */
-export class ColdPages implements ColdSource {
+export class ArchivePages implements ArchiveSource {
   readonly image: FetchedImage;
   private readonly messages = new Map<number, ArchivedMessage>();
   private readonly seqsAfter = new Map<number, number>();
@@ -62,7 +66,7 @@ export class ColdPages implements ColdSource {
     this.image = image;
   }
 
-  /** The rows of a context as if it were hot. `get` throws ColdMiss. */
+  /** The rows of a context as if it were hot. `get` throws ArchiveMiss. */
   over(stored: Rows): Rows {
     const get: Rows['get'] = (table, context, key) => {
       const header = stored.header(context);
@@ -70,7 +74,7 @@ export class ColdPages implements ColdSource {
       const { image, digest } = header.cold;
       const found = this.image.find(digest, { table, key });
       if ('value' in found) return found.value;
-      throw new ColdMiss({ what: 'image', context, image, digest, ...found });
+      throw new ArchiveMiss({ what: 'image', context, image, digest, ...found });
     };
     return { header: (context) => stored.header(context), config: (context) => stored.config(context), get };
   }
@@ -83,7 +87,7 @@ export class ColdPages implements ColdSource {
     const message = this.messages.get(seq);
     if (message !== undefined && isValid(message)) return message;
     if (message === undefined && this.pageStarts.has(seq)) return null;
-    throw new ColdMiss({ what: 'messages', from: seq, to, bytesMax: Math.max(1, bytesMax) });
+    throw new ArchiveMiss({ what: 'messages', from: seq, to, bytesMax: Math.max(1, bytesMax) });
   }
 
   nearby(seq: number, to: number, isValid: IsValid, first = 1): ArchivedMessage {
@@ -94,12 +98,12 @@ export class ColdPages implements ColdSource {
     // The last block reached its byte limit before `seq`: start with it.
     const from = this.lastMiss === seq ? seq : Math.max(first, seq - half);
     this.lastMiss = seq;
-    throw new ColdMiss({ what: 'messages', from, to: Math.min(to, seq + half), bytesMax: BLOCK_BYTES });
+    throw new ArchiveMiss({ what: 'messages', from, to: Math.min(to, seq + half), bytesMax: BLOCK_BYTES });
   }
 
   seqAfter(version: number, to: number): number {
     const seq = this.seqsAfter.get(version);
-    if (seq === undefined) throw new ColdMiss({ what: 'seqAfter', version, to });
+    if (seq === undefined) throw new ArchiveMiss({ what: 'seqAfter', version, to });
     return seq;
   }
 
@@ -117,14 +121,14 @@ export class ColdPages implements ColdSource {
   }
 }
 
-/** Rows of a context in hot storage and in the archive. `get` throws ColdMiss. */
+/** Rows of a context in hot storage and in the archive. `get` throws ArchiveMiss. */
 export class TieredRows implements Rows {
   private readonly hot: Rows;
-  private readonly cold: ColdSource;
+  private readonly fetched: ArchiveSource;
 
-  constructor(hot: Rows, cold: ColdSource) {
+  constructor(hot: Rows, fetched: ArchiveSource) {
     this.hot = hot;
-    this.cold = cold;
+    this.fetched = fetched;
   }
 
   header(context: string): ContextHeader | undefined {
@@ -143,12 +147,12 @@ export class TieredRows implements Rows {
     // Former contents of an edit that this replica has not applied yet are not here either.
     const isValid = this.isNewest(context);
     const { first, to } = aroundLoss(header, key, header.trimmedSeq);
-    return joinRow(this.cold.nearby(key, to, (message) => isValid(message) && editVersion(message) <= header.version, first));
+    return joinRow(this.fetched.nearby(key, to, (message) => isValid(message) && editVersion(message) <= header.version, first));
   }
 
   /** A trimmed message as the API returns it, for ascending reads; null where a page ends before it. */
   archived(context: string, seq: number, range: { readonly to: number; readonly bytesMax: number }, isValid = this.isNewest(context)): ArchivedMessage | null {
-    return this.cold.message(seq, { ...range, to: aroundLoss(this.hot.header(context), seq, range.to).to }, isValid);
+    return this.fetched.message(seq, { ...range, to: aroundLoss(this.hot.header(context), seq, range.to).to }, isValid);
   }
 
   private isNewest(context: string): IsValid {
@@ -169,7 +173,7 @@ export function contextLost(context: string): ApiError {
 }
 
 /** Throws ApiError context_lost if an operator has accepted the loss of what a read misses. */
-export function assertNotLost(rows: Rows, context: string, need: ColdNeed): void {
+function assertNotLost(rows: Rows, context: string, need: ArchiveNeed): void {
   const lost = rows.header(context)?.lost;
   if (lost?.isImage === true || (lost !== undefined && need.what === 'messages' && holds(lost.seqs, need.from))) throw contextLost(context);
 }
@@ -179,19 +183,33 @@ function editVersion({ rowHead }: ArchivedMessage): number {
 }
 
 /** After a failed fetch: false if the context was purged, or has returned from that image. */
-export function isStillNeeded(rows: Rows, context: string, need: ColdNeed): boolean {
+export function isStillNeeded(rows: Rows, context: string, need: ArchiveNeed): boolean {
   return need.what === 'image' ? rows.header(context)?.cold?.image === need.image : rows.config(context) !== undefined;
 }
 
 /** Why a fetch failed; code and message are meant for clients. */
-export interface ColdFailure {
+export interface ArchiveFailure {
   readonly code: 'archive_unavailable' | 'payload_too_large';
   readonly message: string;
   readonly retryAfterSeconds: number;
 }
 
+interface ReadOptions {
+  readonly context: string;
+  /** performance.now() at which the archive must have answered. */
+  readonly deadline: number;
+  /** Pages that earlier reads have fetched. */
+  readonly fetched?: ArchivePages;
+  /** Called before each fetch; may throw to end the read. */
+  readonly onMiss?: () => void;
+  /** Awaited after a fetch: the archive may have an edit or an erasure that this replica has not applied yet. */
+  readonly catchUp?: (() => Promise<unknown>) | undefined;
+  /** Whether the rows may still be read. `attempt` must check it too. */
+  readonly isHere?: () => boolean;
+}
+
 /** Fetches what reads miss. Without an archive (null) every fetch fails. */
-export class ColdReads {
+export class ArchiveReads {
   private readonly reader: Pick<ArchiveReader, 'readRange' | 'firstSeqAfter' | 'readImage' | 'findMarks'> | null;
 
   constructor(reader: Pick<ArchiveReader, 'readRange' | 'firstSeqAfter' | 'readImage' | 'findMarks'> | null) {
@@ -203,7 +221,7 @@ export class ColdReads {
   }
 
   /** Adds what `need` names to `pages`, within `timeoutMs`; null on success. */
-  async fetch(context: string, need: ColdNeed, pages: ColdPages, timeoutMs: number): Promise<ColdFailure | null> {
+  async fetch(context: string, need: ArchiveNeed, pages: ArchivePages, timeoutMs: number): Promise<ArchiveFailure | null> {
     if (this.reader === null) return OFF;
     if (need.what === 'image') {
       const part = await this.image(need, need, timeoutMs);
@@ -223,18 +241,30 @@ export class ColdReads {
     return page.ok ? null : page;
   }
 
-  /** Runs a short read that needs no trimmed message, on rows that may be cold. Throws ApiError archive_unavailable. */
-  async withImage<T>(stored: Rows, read: (rows: Rows) => T, deadline: number): Promise<T> {
-    const fetched = new ColdPages();
+  /** Repeats `attempt` on the rows of a context until all that it misses is fetched. Throws what it throws, and ApiError archive_unavailable or context_lost. */
+  async read<T>(stored: Rows, attempt: (rows: Rows) => T | Promise<T>, { context, deadline, fetched = new ArchivePages(), onMiss, catchUp, isHere }: ReadOptions): Promise<T> {
+    const rows = fetched.over(stored);
+    let missed = '';
+    let refetches = 0;
     for (;;) {
       try {
-        return read(fetched.over(stored));
+        return await attempt(rows);
       } catch (error) {
-        if (!(error instanceof ColdMiss) || error.need.what !== 'image') throw error;
-        const { context } = error.need;
-        assertNotLost(stored, context, error.need);
-        const failure = await this.fetch(context, error.need, fetched, deadline - performance.now());
-        if (failure !== null && isStillNeeded(stored, context, error.need)) throw new ApiError(failure.code, failure.message, {}, failure.retryAfterSeconds);
+        if (!(error instanceof ArchiveMiss)) throw error;
+        const { need } = error;
+        assertNotLost(stored, context, need);
+        onMiss?.();
+        const key = JSON.stringify(need);
+        // The archive may have an edit that this replica is about to apply.
+        if (key !== missed) refetches = 0;
+        else if (++refetches <= REFETCHES_MAX) await sleep(REFETCH_MS);
+        else throw new ApiError('archive_unavailable', 'The archive has another content of a message than this replica expects. Restore Postgres and the cluster from the same backup.', {}, PERMANENT_SECONDS);
+        missed = key;
+        const failure = await this.fetch(context, need, fetched, deadline - performance.now());
+        // An image never changes.
+        if (failure === null && need.what !== 'image') await catchUp?.();
+        // If the context was purged or its replica removed meanwhile, the next attempt says so.
+        if (failure !== null && isHere?.() !== false && isStillNeeded(stored, context, need)) throw new ApiError(failure.code, failure.message, {}, failure.retryAfterSeconds);
       }
     }
   }
