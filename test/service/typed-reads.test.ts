@@ -27,7 +27,10 @@ before(async () => {
 
   const policy = { strategy: 'skip_parts', config: { recall_tokens: 0, mask: true } };
   await store.put(ID, settingsOf({ policy, metadata: { user: 'u' }, ttl_seconds: 600 }));
-  const messages = ['system', 'user', 'assistant'].map((role) => ({ role, content: role + TRAP }));
+  const messages = ['system', 'user', 'assistant', 'user'].map((role) => ({
+    role,
+    content: role + TRAP,
+  }));
   await store.append(ID, Buffer.from(JSON.stringify({ messages })), null);
   const draft = Buffer.from('{"id":"d","metadata":{"request":"r"}}');
   await store.drafts.open(ID, parseDraft(draft, { depthMax: 16 }));
@@ -54,7 +57,7 @@ test('a context and its drafts have the values of their JSON', async () => {
 
 test('a window has the same fields and messages from any replica, also from its cache', async () => {
   for (const format of ['openai', 'openai-responses', 'anthropic'] as const) {
-    for (const budgetTokens of [null, 500]) {
+    for (const budgetTokens of [null, 20]) {
       const window = async (from: TypedReads) => {
         const choice = { format, budgetTokens, atVersion: null };
         const { fields, messages } = await from.windowParts(ID, choice, READING);
@@ -62,8 +65,9 @@ test('a window has the same fields and messages from any replica, also from its 
         return { fields: JSON.parse(json), messages: messages.map((each) => String(each.json)) };
       };
       const parsed = await window(reads.earlier);
-      assert.equal(parsed.fields.version, 3);
-      assert.match(parsed.messages.at(-1) ?? '', /"role":"assistant"/);
+      assert.equal(parsed.fields.version, 4);
+      assert.equal(parsed.fields.truncated, budgetTokens !== null);
+      assert.match(parsed.messages.at(-1) ?? '', /"role":"user"/);
       for (const each of [reads.here, reads.here, reads.remote, reads.earlier]) {
         assert.deepEqual(await window(each), parsed);
       }
