@@ -6,7 +6,7 @@ import type { ClusterNode, CoolingReport, NodeParts } from '../cluster/index.ts'
 import { POSITION_FORMAT, type ContextEvent } from '../contexts/index.ts';
 import type { NodeArchive } from './archive.ts';
 import { coolingReport } from './cooling-report.ts';
-import { coolingTrigger } from './cooling-trigger.ts';
+import { coolingTrigger } from './when-to-cool.ts';
 import { Cooling, type CoolingOptions } from './cooling.ts';
 import { Erasure } from './erasure.ts';
 import { ExpiredRows } from './expired-rows.ts';

@@ -1,5 +1,5 @@
 /** Prices of model calls: reads a provider's usage, and turns it into dollars and sums. */
-export { readCharge } from './charges.ts';
+export { readCharge } from './upstream-charge.ts';
 export { priceTableVersion } from './price-table-version.ts';
 export { loadPricePackage, type PricedCall, Prices } from './prices.ts';
 export { readReport, type ReportReader, reportReader, USAGE_BODY } from './report.ts';

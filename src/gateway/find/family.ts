@@ -64,8 +64,9 @@ export async function joinFamily(running: RunningCall, found: Found, request: An
 }
 
 /**
- * Digests the messages before the first stored answer among them. An erasure deletes `secret`.
- * A continuation that `counted` has under its older digest, a salted SHA-256, keeps that one.
+ * Digests the messages before the first stored answer among them. An erasure deletes `secret`, so
+ * no digest gives erased text away. Release 0.2.0 used a salted SHA-256: if `counted` has that digest
+ * of the messages, it is returned, so that they are not counted twice.
  */
 export function continuationDigest(
   secret: string,

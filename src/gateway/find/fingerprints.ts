@@ -29,7 +29,10 @@ const DISTINCTIVE = { answerChars: 32, historyChars: 64 };
 const JOINED_ANSWERS_MAX = 4;
 /** A request is looked up by this many of its newest answers, and by its first. */
 const NEWEST_MAX = 3;
-/** Answers after a checkpoint. Programs move `cache_control` among them, which changes bytes. */
+/**
+ * A Checkpoint leaves out this many of the newest answers. It is found by the request's bytes, and
+ * programs move `cache_control` among these answers.
+ */
 const UNSETTLED = 2;
 const ROLE = 'assistant: ';
 const ITEM = 'item: ';
@@ -45,8 +48,8 @@ export interface Fingerprints {
   /** The history is long enough that an `exact` match is unlikely to be a coincidence. */
   readonly isDistinctive: boolean;
   /**
-   * Hash of the history and the answer, without the system prompt. It is not indexed: the answer's
-   * receipt keeps it for as long as the log equals the program's history.
+   * Hash of the history and the answer, without the system prompt. It is not indexed. It is stored
+   * in the answer's metadata (end/receipt.ts), unless the log differs from the program's history.
    */
   readonly chain: string;
 }
@@ -228,7 +231,7 @@ export class HistoryHasher {
   }
 }
 
-/** The fingerprints as keys of the index. The store keeps the first three of an answer. */
+/** The fingerprints as keys of the index. The store keeps three, so a prefill may displace `exact`. */
 export function indexKeysOf({
   exact,
   answerOnly,

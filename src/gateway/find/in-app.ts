@@ -15,8 +15,9 @@
  *   Q1 A1 Q2    A1 is in C, and ends it     rule 1: append                    Q1 A1 Q2 A2
  *   Q1 A1 Q3    A1 is in C, before Q2 A2    rule 2: rewind to A1, append      Q1 A1 Q3 A3
  *
- * In the third, the user has edited Q2. Had two exchanges followed A1, C would stay as it is, and
- * Q3 would go to a fork of it. The fork names C as its `root_context`: they are one family.
+ * In the third, the user has edited Q2. A regeneration, Q1 A1 Q2 again, replaces A2 in the same way.
+ * Had two exchanges followed A1, C would stay as it is, and Q3 would go to a fork of it. The fork
+ * names C as its `root_context`: they are one family.
  *
  * The model gets the request's own history, so a missed match costs only a second copy of the
  * messages. For the same reason, a call never waits for another one in its conversation.
@@ -222,8 +223,8 @@ export class AppSearch {
       const earlier = this.#earlierAnswer(found);
       if (earlier !== null) return yield earlier;
       // Unrelated chats may share a first answer, such as a cached greeting, so family.ts limits
-      // the branches from it. A request is exempt if it has a session, or an answer that the
-      // conversation had after the anchor.
+      // the branches from it. A request is exempt if it has a session, or a later answer that
+      // the conversation had before a rewind.
       const isKnownBranch = match.anchors.some(({ seq }) => seq > found.anchor.seq);
       const isSameChat = isKnownBranch || 'session_id' in this.#call.owner;
       const request = this.#requestIn(found);

@@ -32,8 +32,8 @@ export interface Candidate {
 
 /**
  * Conversations that have had exactly the history up to this answer, first those that still end
- * with it. The request may be appended to any that does, even another chat's: the two are equal, so
- * the other chat will then continue in this one's.
+ * with it. If two chats have equal histories, a request may take either conversation. No text is
+ * mixed, and the other chat's next request takes the one that is left.
  */
 export function exactMatches(answer: SentAnswer, hits: readonly MarkHit[]): Candidate[] {
   const equal = hits.filter(({ mark }) => mark === answer.exact);
@@ -98,9 +98,9 @@ export function newestRecorded(answers: readonly SentAnswer[], hits: readonly Ma
 }
 
 /**
- * Moves an anchor back to its question. This is needed if the request's answer was stored detached:
- * the log then has the answer of a concurrent call in its place, such as a guardrail's. Undefined
- * if the log lacks that question.
+ * Moves an anchor back to its question. A program may send one question twice at once, as to a
+ * guardrail and to the chat's model. If the other call came first, the log has the other answer,
+ * which this request replaces. Undefined if the log lacks that question.
  */
 export function anchorAtQuestion(
   { answer, seq }: Anchor,

@@ -120,7 +120,10 @@ export class StoredConversation {
     return { head, messages: own, echo: await this.#echoOf(messages.at(-1)) };
   }
 
-  /** A member is missing if the answer that stored it was erased, or is in an archive that is down. */
+  /**
+   * The request's fields that a response repeats, such as `tools`. One is missing if the answer that
+   * stored it was erased, or is in an archive that is down.
+   */
   async #echoOf(last: StoredMessage | undefined): Promise<JsonObject> {
     const members: Record<string, unknown> = {};
     for (const [name, own] of Object.entries(receiptOf(last)?.echo ?? {})) {
