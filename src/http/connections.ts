@@ -116,6 +116,8 @@ export class Connections {
       if (connection === undefined) return handler(request, response);
       if (connection.dropped > 0 || connection.waiting >= WAITING_MAX) return drop(connection);
       connection.response = response;
+      // The time that the connection was silent before does not count against the body.
+      connection.receivingSinceMs = null;
       connection.sparedUntilMs = 0;
       request.on('end', () => {
         connection.bytesBefore = connection.socket.bytesRead;

@@ -1,5 +1,6 @@
 /** A server that stops, or leaves its port to the next, drops no request of a connection that it has. */
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { test, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AppDeps } from '../../src/http/app.ts';
@@ -159,4 +160,19 @@ test('each request of a connection has the whole timeout', async (t) => {
     now += 50;
   }
   assert.deepEqual(client.statuses, [200, 200]);
+});
+
+test('the silence of a new connection does not count against its first body', async (t) => {
+  let now = performance.now();
+  t.mock.method(performance, 'now', () => now);
+  const port = await serve(t, new Listener(), { timeouts: { headersMs: 50, requestMs: 60 } });
+  const client = await Wire.open(port);
+  t.after(() => client.socket.destroy());
+  await sleep(25);
+  now += 40;
+  client.send(`${PUT}Expect: 100-continue\r\nContent-Length: 2\r\n\r\n`);
+  await once(client.socket, 'data');
+  now += 40;
+  await sleep(25);
+  assert.equal(client.isClosed, false);
 });

@@ -25,7 +25,10 @@ export const LIBRARIES: Readonly<Record<string, string>> = {
   // No module: the page of a LangGraph thread loads it as a script.
   'lib/msgpack.mjs': '@msgpack/msgpack/dist.umd/msgpack.min.js',
 };
-/** Files that their package does not export. Each lies beside the module that LIBRARIES names. */
+/**
+ * Files that their package does not export, which is why package.json pins its version. Each lies
+ * beside the module that LIBRARIES names.
+ */
 export const UNEXPORTED: Readonly<Record<string, string>> = { 'lib/noble/_u64.js': '_u64.js' };
 /** Served under their paths in the checkout, so that their imports of each other resolve. */
 const SHARED_FOLDERS = ['sdk/src/client/', 'cli/src/diagnostics/', 'src/base/', 'src/messages/'];
