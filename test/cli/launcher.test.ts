@@ -30,7 +30,7 @@ test('fastpaca says in one line what to do where no other Node is installed, and
   mkdirSync(join(folder, 'bin'));
   symlinkSync(process.execPath, join(folder, 'bin/node'));
   // As after `npm prune --omit=dev`, which removes the package `node`.
-  mkdirSync(join(folder, 'node_modules/@bomb.sh'), { recursive: true });
+  for (const scope of ['@bomb.sh', '@noble']) mkdirSync(join(folder, 'node_modules', scope), { recursive: true });
   for (const name of Object.keys(manifest.dependencies)) symlinkSync([join(ROOT, 'cli/node_modules', name), join(ROOT, 'node_modules', name)].find(existsSync) ?? '', join(folder, 'node_modules', name));
   assertRuns(folder);
 });

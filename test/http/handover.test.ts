@@ -1,6 +1,5 @@
 /** A server that stops, or leaves its port to the next, drops no request of a connection that it has. */
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { test, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { AppDeps } from '../../src/http/app.ts';
@@ -168,11 +167,14 @@ test('the silence of a new connection does not count against its first body', as
   const port = await serve(t, new Listener(), { timeouts: { headersMs: 50, requestMs: 60 } });
   const client = await Wire.open(port);
   t.after(() => client.socket.destroy());
+  // Another request shows that the server has accepted this connection.
+  await statusesOf((await Wire.open(port)).send(REQUEST), 1);
   await sleep(25);
   now += 40;
   client.send(`${PUT}Expect: 100-continue\r\nContent-Length: 2\r\n\r\n`);
-  await once(client.socket, 'data');
+  await client.answers(1);
   now += 40;
   await sleep(25);
-  assert.equal(client.isClosed, false);
+  const [, status] = await client.send('{}').answers(2);
+  assert.notEqual(status, 408);
 });
