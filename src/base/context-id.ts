@@ -5,11 +5,10 @@ import { ApiError } from './errors.ts';
 
 /** Data group of a context: CRC-32 (as in zlib) of the id's UTF-8 bytes, modulo GROUP_COUNT. Clients may compute it too. */
 export function groupOf(contextId: string): number {
-  // Without the tenant (contexts/tenants.ts), which a client need not know.
-  return (
-    crc32(contextId[0] === '\x1f' ? contextId.slice(contextId.indexOf('\x1f', 1) + 1) : contextId) %
-    GROUP_COUNT
-  );
+  // Without the tenant (contexts/records/tenants.ts), which a client need not know.
+  const hasTenant = contextId[0] === '\x1f';
+  const plainId = hasTenant ? contextId.slice(contextId.indexOf('\x1f', 1) + 1) : contextId;
+  return crc32(plainId) % GROUP_COUNT;
 }
 
 export const CONTEXT_ID_BYTES_MAX = 256;

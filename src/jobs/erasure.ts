@@ -3,7 +3,7 @@
  * messages, through the log; erases both in the archive; waits until every replica has removed them from its files; and then
  * proposes `purge_done` or `erase_done`. The contexts are listed in replicated state, so a new leader continues. Groups take turns.
  */
-import { Job, reasonOf, type JobReport } from '../base/job.ts';
+import { Job, reasonOf } from '../base/job.ts';
 import type { GroupStatus } from '../../raft/options.ts';
 import type { GroupId, NodeId, ReplicaId } from '../../raft/types.ts';
 import { archiveErasure, ERASED_TABLES, encodeCommand, incarnationOf, type ArchiveErasure, type Command, type ErasedRange, type Table } from '../contexts/index.ts';
@@ -74,7 +74,7 @@ interface Obstacle {
 
 export class Erasure {
   private readonly options: ErasureOptions;
-  private readonly job: Job;
+  readonly job: Job;
   private readonly cleaner: ReplicaCleaner;
   /** A second one, so that a requested erasure waits neither in the queue of a sweep nor for its pauses. */
   private readonly sweepCleaner: ReplicaCleaner;
@@ -98,7 +98,11 @@ export class Erasure {
       atOnce: 1,
       leads: (group) => options.host.isLeader(group),
       step: (group) => this.tryStep(group),
-      forget: (group) => [this.rounds, this.obstacles, this.backlogs].forEach((byGroup) => byGroup.delete(group)),
+      forget: (group) => {
+        this.rounds.delete(group);
+        this.obstacles.delete(group);
+        this.backlogs.delete(group);
+      },
       afterPass: async () => {
         this.report();
         if (!this.groups.isEmpty) await this.job.pause(options.retryMs ?? RETRY_MS);
@@ -112,11 +116,6 @@ export class Erasure {
 
   async close(): Promise<void> {
     await Promise.all([this.job.close(), this.cleaner.close(), this.sweepCleaner.close()]);
-  }
-
-  /** Of the groups led here, and of the cleaning of this node's files. */
-  health(): JobReport {
-    return this.job.report();
   }
 
   /** This node became leader of the group, or applied a purge in it. */

@@ -99,7 +99,7 @@ export class Jobs {
     return [
       archiveControl.jobReport(),
       this.expiry.job.report(),
-      this.erasure.health(),
+      this.erasure.job.report(),
       this.webhook?.job.report() ?? jobOff('webhook'),
       summaries?.job.report() ?? jobOff('summaries'),
       storage.scrubber.job.report(),

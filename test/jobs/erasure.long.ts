@@ -201,7 +201,7 @@ describe('erasure', () => {
       for (const id of others) await leader.store.put(id, {}).then(() => leader.store.purge(id));
       if (earlier === 1) {
         erasures.get(leader.name)?.check(GROUP);
-        await until('the round', () => erasures.get(leader.name)?.health().backlog === 1);
+        await until('the round', () => erasures.get(leader.name)?.job.report().backlog === 1);
       }
       assert.equal(await isPurged(), false);
       await until('the ledger', () => ledgerSpans(leader.machine.rowsOf('c'), ledgerName(''))[0]?.calls === 1100);

@@ -162,7 +162,7 @@ test('erasure goes on after a throw', async (t) => {
   const erasure = new Erasure(parts as never);
   t.after(() => erasure.close());
   erasure.check(1);
-  await assertRecovers(() => erasure.health(), 'erasure_failed');
+  await assertRecovers(() => erasure.job.report(), 'erasure_failed');
 });
 
 test('the webhook repeats a scan that throws', async (t) => {
