@@ -13,7 +13,7 @@ import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { Bill, DailySpend, Indexes, Listing, Tenants } from './catalog/index.ts';
-import { ContextService, messageExporter } from './service/index.ts';
+import { ContextService } from './service/index.ts';
 import { LongReads } from './reads/index.ts';
 import { Recall, Search } from './search/index.ts';
 import { StreamServer } from './streams/index.ts';
@@ -413,11 +413,10 @@ async function loadModels({ upstream: settings, dataDir }: Config, cluster: Clus
 
 /** Step 4: the HTTP servers of clients and of other nodes, on one port. Throws StartError. */
 async function serve({ config, logger, metrics, tls, traces, identity, apps, listener }: Base, cluster: ClusterNode, services: Services): Promise<FastifyInstance> {
-  const { store, streams, backups } = services;
+  const { streams, backups } = services;
   const app = await buildApp({
     ...services,
     apps,
-    exports: messageExporter((id, query, consistency) => store.slice(id, query, consistency), store.attachments),
     health: cluster.health,
     formats: cluster.formats,
     cluster: cluster.api,

@@ -10,8 +10,9 @@ import type { ArchiveChoice } from '../base/backup-stream.ts';
 import { type JsonObject } from '../base/json.ts';
 import { closed, expected, invalid, matches, shorten, type Schema, type ValueOf } from '../base/validation.ts';
 import { SETTINGS_BODY_BYTES_MAX } from '../ingest/index.ts';
-import type { BillApi, ExportApi, ListingApi, RecallApi, SearchApi, StoreApi, TenantApi } from '../service/index.ts';
-import type { DailySpend } from '../catalog/index.ts';
+import type { ContextService } from '../service/index.ts';
+import type { Bill, DailySpend, Listing, Tenants } from '../catalog/index.ts';
+import type { Recall, Search } from '../search/index.ts';
 import type { ReadAnswer } from '../queries/index.ts';
 import type { Gateway } from '../gateway/index.ts';
 import type { UpstreamReport } from '../models/index.ts';
@@ -168,13 +169,12 @@ export function refuseBody(request: Pick<FastifyRequest, 'body'>): void {
 
 /** Dependencies of all routes. */
 export interface RouteDeps {
-  readonly store: StoreApi;
-  readonly listing: ListingApi;
-  readonly bill: BillApi;
-  readonly search: SearchApi;
-  readonly recall: RecallApi;
-  readonly exports: ExportApi;
-  readonly tenants: TenantApi;
+  readonly store: ContextService;
+  readonly listing: Pick<Listing, 'page'>;
+  readonly bill: Pick<Bill, 'page' | 'priced' | 'accounts'>;
+  readonly search: Pick<Search, 'page'>;
+  readonly recall: Pick<Recall, 'recall' | 'read'>;
+  readonly tenants: Pick<Tenants, 'count' | 'erase'>;
   readonly apps: Apps;
   readonly authenticator: Authenticator;
   readonly shares: Shares;

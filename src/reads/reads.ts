@@ -21,6 +21,8 @@ import { SearchThreads } from '../ranking/index.ts';
 
 /** Searches for one window. If edits or questions have overtaken them all, it gets no passages. */
 const RECALLS_MAX = 3;
+/** For internal calls, and for reads that are always short. */
+export const NO_CLIENT: ClientName = () => '';
 
 export interface ContextReadsOptions {
   readonly machine: Machine;
@@ -64,7 +66,7 @@ export class ContextReads {
     });
   }
 
-  async read(id: string, verb: ReadVerb, freshness: Freshness, client: ClientName): Promise<WindowAnswer> {
+  async read(id: string, verb: ReadVerb, freshness: Freshness, client = NO_CLIENT): Promise<WindowAnswer> {
     const { timeoutMs, router } = this.options;
     const deadline = performance.now() + timeoutMs;
     const request: Omit<ReadRequest, 'client'> = typeof freshness === 'string'
@@ -72,6 +74,11 @@ export class ContextReads {
       : { id, verb, consistency: 'linearizable', afterVersion: freshness.afterVersion };
     const answer = await this.readHere(request, timeoutMs, client);
     return answer ?? this.requests.sendToAny(router.hostsOf(groupOf(id)), { ...request, client: client() }, deadline);
+  }
+
+  /** Whether this node has a replica of the context. */
+  isHere(id: string): boolean {
+    return this.options.router.hosts(groupOf(id));
   }
 
   /** Null if this node has no intact replica of the group. */

@@ -11,14 +11,8 @@ import { hasPhrase } from '../messages/phrases.ts';
 import type { FindQuery } from './find.ts';
 import type { FoundMessage } from '../ranking/index.ts';
 import { cursorAfter, type Listing } from '../catalog/index.ts';
-import type {
-  Consistency,
-  Freshness,
-  ListSelection,
-  MessagesQuery,
-  ReadAnswer,
-  TimeRange,
-} from '../queries/index.ts';
+import type { Freshness, ListSelection, ReadAnswer, TimeRange } from '../queries/index.ts';
+import type { ContextReads } from '../reads/index.ts';
 import { phrasesOf } from './search.ts';
 
 /** A request ends with a cursor after this many contexts, or after this share of its timeout. */
@@ -49,12 +43,7 @@ interface Sources {
       freshness: Freshness,
       client: ClientName,
     ): Promise<ReadAnswer>;
-    messages(
-      id: string,
-      query: MessagesQuery,
-      consistency: Consistency,
-      client: ClientName,
-    ): Promise<ReadAnswer>;
+    readonly reads: Pick<ContextReads, 'read'>;
   };
   readonly timeoutMs: number;
 }
@@ -199,7 +188,8 @@ export class RecentSearch {
     if (Date.parse(context.created_at) < time) return true;
     const query = { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1 };
     const id = this.storedIdOf(context);
-    const { body } = await this.sources.store.messages(id, query, 'linearizable', this.client);
+    const { reads } = this.sources.store;
+    const { body } = await reads.read(id, { verb: 'messages', query }, 'linearizable', this.client);
     const [first] = (JSON.parse(body.toString()) as { messages: FoundMessage[] }).messages;
     return first !== undefined && Date.parse(first.inserted_at) < time;
   }

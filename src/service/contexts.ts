@@ -2,8 +2,8 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, encodeConfig, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type CostsQuery, type Reply, type Usage } from '../contexts/index.ts';
-import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ClaimRequest, type CommandRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
+import { encodeCommand, encodeConfig, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type Reply, type Usage } from '../contexts/index.ts';
+import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ChunksRequest, type ClaimRequest, type CommandRequest, type DraftRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
@@ -16,11 +16,11 @@ import { Attachments } from './attachments.ts';
 import { AtomicCalls } from './calls/atomic-calls.ts';
 import { Attention } from './calls/attention.ts';
 import { Marks } from './calls/marks.ts';
-import { DraftService } from './drafts.ts';
+import { openExport, type ExportQuery } from './export.ts';
 import { find, type FindQuery, Scanner } from '../search/index.ts';
 import { fork } from './fork.ts';
-import { ContextReads, type ContextReadsOptions, decodeSettings } from '../reads/index.ts';
-import { calibrationRatio, timestamp, type CompactionsQuery, type Consistency, type ExplainQuery, type Freshness, type MessagesQuery, type ReadAnswer, type SliceQuery, type TailQuery, type WindowAnswer, type WindowQuery, accepted, contextNotFound, notApplied, replyError } from '../queries/index.ts';
+import { ContextReads, type ContextReadsOptions, decodeSettings, NO_CLIENT } from '../reads/index.ts';
+import { calibrationRatio, timestamp, type Consistency, type Freshness, type MessageExport, type ReadAnswer, type WindowAnswer, accepted, contextNotFound, notApplied, replyError } from '../queries/index.ts';
 import { proposeRestoring } from './restored-messages.ts';
 import { Summaries } from './summaries.ts';
 import { Thaws, thawUrgency } from './thaws.ts';
@@ -42,8 +42,6 @@ const GROUP_WAITING_BYTES_PER_CLIENT_MAX = 32 * 1024 * 1024;
 const COMMAND_BYTES_MIN = 16 * 1024;
 /** Groups over which the calls without a context are spread. */
 const LEDGER_GROUPS = 64;
-/** For internal calls, and for reads that are always short. */
-const NO_CLIENT: ClientName = () => '';
 
 /** A request whose messages are counted for the context's model. */
 interface CountedRequest extends Omit<CommandRequest, 'context' | 'model' | 'linked' | 'format'> {
@@ -69,7 +67,6 @@ interface ContextServiceOptions extends ContextReadsOptions {
 
 export class ContextService {
   readonly reads: ContextReads;
-  readonly drafts: DraftService;
   readonly attachments: Attachments;
   readonly scanner: Scanner;
   readonly summaries: Summaries;
@@ -87,10 +84,10 @@ export class ContextService {
     this.scanner = new Scanner(this.reads, options.timeoutMs, this.reads.threads);
     this.attachments = new Attachments({
       propose: (id, command) => this.proposeInTurn(id, command, NO_CLIENT),
-      read: (id, verb) => this.reads.read(id, verb, 'linearizable', NO_CLIENT),
+      read: (id, verb) => this.reads.read(id, verb, 'linearizable'),
     });
     this.summaries = new Summaries({
-      read: (id, verb, client) => this.reads.read(id, verb, 'linearizable', client),
+      reads: this.reads,
       propose: (command) => this.propose(command),
       prepare: (id, body, client) => this.prepareCompaction(id, body, client),
     });
@@ -109,17 +106,6 @@ export class ContextService {
         const changed = changedSettings(settings, mergeSettings(current?.config ?? null, settings));
         return { type: 'put', context: id, settings: changed, ifConfigRevision: current?.revision ?? -1, mustExist: true };
       },
-    });
-    this.drafts = new DraftService({
-      ...options.drafts,
-      notifyWriter: (draft) => this.attention.notify(draft),
-      propose: (command, urgency) => this.propose(command, urgency),
-      proposeInTurn: async (command, client) => {
-        const deadline = this.newDeadline();
-        return this.proposeInTurn(command.context, await this.encode(command, deadline), client, deadline);
-      },
-      append: (id, body, { client, ...fields }) => this.add(id, body, { kind: 'append', ...fields }, client),
-      read: (id, consistency) => this.reads.read(id, { verb: 'drafts' }, consistency, NO_CLIENT),
     });
   }
 
@@ -184,8 +170,7 @@ export class ContextService {
 
   /** One step of restoring a context from a backup. */
   async restore(step: CommandOf<'restore'>, client: ClientName = NO_CLIENT): Promise<{ status: 'copying' | 'purging' | 'restored' }> {
-    const deadline = this.newDeadline();
-    const reply = await this.proposeInTurn(step.context, await this.encode(step, deadline), client, deadline);
+    const reply = await this.proposeContent(step, client);
     if (!reply.ok && reply.code === 'invalid_command') {
       throw new ApiError('invalid_request', `The rows of context ${quotedId(step.context)} are damaged or incomplete. It was not restored. Use another backup.`, { path: 'rows' });
     }
@@ -221,9 +206,9 @@ export class ContextService {
     return { complete };
   }
 
-  /** `body`: the request body, {"message":…} or {"messages":[…]}. */
-  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, { rights, retryAgeMs }: Retry & { readonly rights?: readonly Right[] } = {}): Promise<Written> {
-    return this.add(id, body, { kind: 'append', idempotencyKey, rights: rights ?? RIGHTS, firstSentAt: this.timeBefore(retryAgeMs) }, client);
+  /** `body`: the request body, {"message":…} or {"messages":[…]}. `draft`: ends this draft in the same step. */
+  append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, { retryAgeMs, ...options }: Retry & Pick<CountedRequest, 'rights' | 'draft'> = {}): Promise<Written> {
+    return this.add(id, body, { kind: 'append', idempotencyKey, rights: RIGHTS, ...options, firstSentAt: this.timeBefore(retryAgeMs) }, client);
   }
 
   /** Takes back all messages after one, and appends others. `body`: {"to_seq":…,"messages"?:[…]}. `erase`: also erases their content. */
@@ -239,15 +224,40 @@ export class ContextService {
 
   /** Applies a JSON merge patch to the metadata of a current message. */
   async patchMessage(id: string, message: MessageName, patch: { readonly patchText: Buffer; readonly bytesMax: number }, client: ClientName = NO_CLIENT): Promise<{ body: string }> {
-    const deadline = this.newDeadline();
-    const command = await this.encode({ type: 'patch_message', context: id, seq: message.seq, idText: idTextOf(message), ...patch }, deadline);
-    return editAnswer(id, await this.proposeInTurn(id, command, client, deadline));
+    const reply = await this.proposeContent({ type: 'patch_message', context: id, seq: message.seq, idText: idTextOf(message), ...patch }, client);
+    return editAnswer(id, reply);
   }
 
   /** `erase`: also erases its content, and that of a message that was removed before. */
   async removeMessage(id: string, message: MessageName, { ifVersion, erase }: { readonly ifVersion: number; readonly erase: boolean }): Promise<{ body: string }> {
     const reply = await this.propose({ type: 'edit', context: id, seq: message.seq, idText: idTextOf(message), message: null, ifVersion, model: '', erase }, 'essential');
     return { body: `{"version":${accepted(id, 'edit', reply).version}}\n` };
+  }
+
+  /** Opens a draft: a message that a writer adds to chunk by chunk. Repeated with the same id and settings, it returns the current offset. */
+  async openDraft(id: string, request: DraftRequest): Promise<{ body: string }> {
+    const reply = await this.propose({ type: 'draft_open', context: id, ...request, ...this.options.drafts });
+    if (!reply.ok && reply.code === 'draft_conflict') throw new ApiError('conflict', `The draft ${request.draft} is open with another ttl_seconds or metadata. Nothing was applied. Repeat the first settings, or use another id.`, { offset: reply.offset });
+    const { offset } = accepted(id, 'draft', reply);
+    return { body: `{"draft":${JSON.stringify(request.draft)},"offset":${offset}}\n` };
+  }
+
+  /** `stop` in the answer: somebody asked for the end. */
+  async addToDraft(id: string, draft: string, { offset, lines }: ChunksRequest, client: ClientName): Promise<{ offset: number; stop: boolean }> {
+    const { offset: next, isStopped } = accepted(id, 'draft', await this.proposeContent({ type: 'draft_add', context: id, draft, offset, lines }, client));
+    return { offset: next, stop: isStopped };
+  }
+
+  /** Asks the writer to stop. A writer on a node learns of it by its next write, which the notice brings forward. */
+  async stopDraft(id: string, draft: string): Promise<void> {
+    accepted(id, 'draft', await this.propose({ type: 'draft_stop', context: id, draft }, 'essential'));
+    this.attention.notify(draft);
+  }
+
+  /** Ends the draft without a message; idempotent. */
+  async removeDraft(id: string, draft: string): Promise<void> {
+    accepted(id, 'draft_end', await this.propose({ type: 'draft_end', context: id, draft, reason: 'deleted' }, 'essential'));
+    this.attention.notify(draft);
   }
 
   /** `body`: the request body, {"replacement":[…],"if_version"?,"keep_from_seq"?,"claim"?}. */
@@ -288,62 +298,25 @@ export class ContextService {
     return { body: Buffer.from(`{"calibration":${calibrationRatio(calibration)},"fixed_tokens":${fixedTokens},"changed":${changed}}\n`) };
   }
 
-  /** The reported model calls, oldest first, and their sums. */
-  costs(id: string, query: CostsQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
-    return this.reads.read(id, { verb: 'costs', query }, consistency, client);
-  }
-
-  message(id: string, message: MessageName, consistency: Freshness): Promise<ReadAnswer> {
-    return this.reads.read(id, { verb: 'message', ...message }, consistency, NO_CLIENT);
-  }
-
-  get(id: string, consistency: Freshness): Promise<ReadAnswer> {
-    return this.reads.read(id, { verb: 'get' }, consistency, NO_CLIENT);
-  }
-
-  tail(id: string, query: TailQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
-    return this.reads.read(id, { verb: 'tail', ...query }, consistency, client);
-  }
-
   find(id: string, query: FindQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
     return find(this.scanner, query, { id, freshness: consistency, client });
   }
 
-  messages(id: string, query: MessagesQuery, consistency: Consistency, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
-    return this.reads.read(id, { verb: 'messages', query }, consistency, client);
-  }
-
-  window(id: string, query: WindowQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<WindowAnswer> {
-    return this.reads.read(id, { verb: 'window', query }, consistency, client);
+  openExport(id: string, query: ExportQuery, consistency: Consistency): Promise<MessageExport> {
+    return openExport(this, id, query, consistency);
   }
 
   /** The window right after the write that made `version`. */
   async windowAfter(id: string, { request, version, isReplay }: NonNullable<Written['window']>, client: ClientName): Promise<WindowAnswer> {
     const query = { provider: request.for ?? null, dialect: request.dialect, uiSteps: request.ui_steps, cacheTtl: cacheTtlOf(request), budgetTokens: request.budget_tokens ?? null, full: request.full ?? false, ifNoneMatch: null, ifVersion: version, atVersion: null };
-    const asMade = (): Promise<WindowAnswer> => this.window(id, { ...query, ifVersion: null, atVersion: version }, { afterVersion: version }, client);
+    const asMade = (): Promise<WindowAnswer> => this.reads.read(id, { verb: 'window', query: { ...query, ifVersion: null, atVersion: version } }, { afterVersion: version }, client);
     // A usage report may have changed the present window since the first answer.
     if (isReplay) return asMade();
     // Only the present window is cached, and nearly always it is the one.
-    const answer = await this.window(id, query, { afterVersion: version }, client).catch(nullOn('conflict'));
+    const answer = await this.reads.read(id, { verb: 'window', query }, { afterVersion: version }, client).catch(nullOn('conflict'));
     // The write does not wait for this: if it fails, the next write repeats it.
     if (answer?.hasNewMarks === true) this.propose({ type: 'cache_marks', context: id, isHour: query.cacheTtl === '1h' }).catch(() => undefined);
     return answer ?? asMade();
-  }
-
-  /** A page of the log with the reason why each message is in the window or not. */
-  explain(id: string, query: ExplainQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
-    return this.reads.read(id, { verb: 'explain', query }, consistency, client);
-  }
-
-  /** The changes that removed messages from the window, oldest first. */
-  compactions(id: string, query: CompactionsQuery, consistency: Consistency): Promise<ReadAnswer> {
-    return this.reads.read(id, { verb: 'compactions', query }, consistency, NO_CLIENT);
-  }
-
-  /** A slice of an export. `isHere`: the replica of this node has all messages of the export. */
-  async slice(id: string, query: SliceQuery, consistency: Consistency): Promise<ReadAnswer & { isHere: boolean }> {
-    const answer = await this.reads.read(id, { verb: 'slice', query }, consistency, NO_CLIENT);
-    return { ...answer, isHere: this.options.router.hosts(groupOf(id)) };
   }
 
   /**
@@ -365,7 +338,7 @@ export class ContextService {
   /** The context after a change. If this read fails, the answer must not say that the change failed. */
   private async readBack(id: string): Promise<Buffer> {
     try {
-      return (await this.get(id, 'linearizable')).body;
+      return (await this.reads.read(id, { verb: 'get' }, 'linearizable')).body;
     } catch (error) {
       if (!(error instanceof ApiError) || error.status !== 503) throw error;
       throw new ApiError('timeout', 'The change was applied, but the context could not be read in time. Read it before you repeat the call.', { outcome: 'unknown' });
@@ -375,7 +348,7 @@ export class ContextService {
   /** Null if there is no such context. */
   private async settings(id: string): Promise<{ config: ContextConfig; revision: number } | null> {
     try {
-      return decodeSettings((await this.reads.read(id, { verb: 'settings' }, 'linearizable', NO_CLIENT)).body);
+      return decodeSettings((await this.reads.read(id, { verb: 'settings' }, 'linearizable')).body);
     } catch (error) {
       if (error instanceof ApiError && error.code === 'context_not_found') return null;
       throw notApplied(error);
@@ -440,7 +413,7 @@ export class ContextService {
 
   /** '' if this node does not know the context: the server's default model. */
   private localModel(id: string): string {
-    if (!this.options.router.hosts(groupOf(id))) return '';
+    if (!this.reads.isHere(id)) return '';
     try {
       return this.options.machine.rowsOf(id).config(id)?.model ?? '';
     } catch (error) {
@@ -451,6 +424,12 @@ export class ContextService {
 
   private async propose(command: Command, urgency: Urgency = 'normal', deadline = this.newDeadline()): Promise<Reply> {
     return this.proposeEncoded(command.context, await this.encode(command, deadline), { urgency, deadline, thawing: thawUrgency(command) });
+  }
+
+  /** For commands with content, which clients propose in turn. */
+  private async proposeContent(command: Command, client: ClientName): Promise<Reply> {
+    const deadline = this.newDeadline();
+    return this.proposeInTurn(command.context, await this.encode(command, deadline), client, deadline);
   }
 
   private async encode(command: Command, deadline: number): Promise<Uint8Array> {

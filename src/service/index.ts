@@ -1,28 +1,10 @@
 /** Operations of the API on one context: its settings, messages, drafts, forks and model calls. Knows neither HTTP nor streams. */
-import type { Attachments } from './attachments.ts';
-import type { Bill, Listing, Tenants } from '../catalog/index.ts';
-import type { ContextService } from './contexts.ts';
-import type { DraftService } from './drafts.ts';
-import type { messageExporter } from './export.ts';
-import type { Recall, Search } from '../search/index.ts';
-import type { Summaries } from './summaries.ts';
-
-export type DraftApi = Pick<DraftService, 'open' | 'add' | 'finish' | 'stop' | 'remove' | 'list'>;
-export type AttachmentApi = Pick<Attachments, 'piece' | 'content' | 'render' | 'renderTail'>;
-export type StoreApi = Omit<ContextService, 'reads' | 'scanner' | 'slice' | 'drafts' | 'typed' | 'thaws' | 'attention' | 'marks' | 'atomicCalls' | 'addToLedger' | 'draftBytesMax' | 'attachments' | 'summaries'> & { readonly summaries: Pick<Summaries, 'exchange'>; readonly drafts: DraftApi; readonly attachments: AttachmentApi };
-export type ListingApi = Pick<Listing, 'page'>;
-export type BillApi = Pick<Bill, 'page' | 'priced' | 'accounts'>;
-export type RecallApi = Pick<Recall, 'recall' | 'read'>;
-export type SearchApi = Pick<Search, 'page'>;
-export type TenantApi = Pick<Tenants, 'count' | 'erase'>;
-export type ExportApi = ReturnType<typeof messageExporter>;
 export { isTurnDraft, TURN_PREFIX } from './calls/attention.ts';
 export type { Beginning, BeginOutcome, Begun, CallKey, CallName, ChunkWrite, Ending, TurnWrite } from './calls/call-writes.ts';
 export type { MarkHit } from '../contexts/index.ts';
-export type { MarkQuery, Marks } from './calls/marks.ts';
+export type { Marks } from './calls/marks.ts';
 export type { AtomicCalls } from './calls/atomic-calls.ts';
 export { ContextService } from './contexts.ts';
-export { messageExporter } from './export.ts';
 export type { ExportQuery } from './export.ts';
 export { SUMMARY_BODY, type Summaries } from './summaries.ts';
 export type { ContextInfo, OpenDraft, WindowFields } from '../queries/index.ts';

@@ -19,8 +19,9 @@ import {
   type Reply,
 } from '../contexts/index.ts';
 import { CLAIM_BODY, decodeClaimToken, unpackCommand, type MadeCommand } from '../ingest/index.ts';
-import { type ReadAnswer, type ReadVerb, type PieceQuery, accepted } from '../queries/index.ts';
+import { type PieceQuery, accepted } from '../queries/index.ts';
 import {
+  type ContextReads,
   headOf,
   type Piece,
   densityOf,
@@ -72,7 +73,7 @@ export const SUMMARY_BODY = {
 } as const;
 
 interface SummariesOptions {
-  readonly read: (id: string, verb: ReadVerb, client: ClientName) => Promise<ReadAnswer>;
+  readonly reads: ContextReads;
   readonly propose: (command: Command) => Promise<Reply>;
   /** Encodes the body of a compaction, with the tokenizer of the context. */
   readonly prepare: (id: string, body: Buffer, client: ClientName) => Promise<Prepared>;
@@ -94,7 +95,7 @@ export class Summaries {
   async piece(id: string, query: Partial<PieceQuery>, client: ClientName): Promise<Piece | null> {
     const { tokens = null, keepRatio = KEEP_RATIO_DEFAULT, shorten = false } = query;
     const verb = { verb: 'piece', query: { tokens, keepRatio, shorten } } as const;
-    const { body } = await this.#options.read(id, verb, client);
+    const { body } = await this.#options.reads.read(id, verb, 'linearizable', client);
     const piece: Piece | null = JSON.parse(body.toString());
     if (piece === null || piece.messages.length > 0) return piece;
     await this.#options.propose({ type: 'summarise', context: id, ...piece.range, message: null });

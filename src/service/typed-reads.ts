@@ -43,8 +43,6 @@ export interface Reading {
   readonly client: ClientName;
 }
 
-const NO_CLIENT: ClientName = () => '';
-
 /** All methods throw ApiError, also context_not_found. */
 export class TypedReads {
   readonly #reads: Pick<ContextReads, 'read'>;
@@ -56,18 +54,18 @@ export class TypedReads {
   }
 
   async info(id: string, freshness: Freshness): Promise<ContextInfo> {
-    const answer = await this.#reads.read(id, { verb: 'get', asValue: true }, freshness, NO_CLIENT);
+    const answer = await this.#reads.read(id, { verb: 'get', asValue: true }, freshness);
     if (answer.info !== undefined) return answer.info;
     const info: ContextInfo = JSON.parse(String(answer.body));
     if (info.token_budget !== DEFAULT_CONFIG.tokenBudget) return info;
-    const stored = await this.#reads.read(id, { verb: 'settings' }, freshness, NO_CLIENT);
+    const stored = await this.#reads.read(id, { verb: 'settings' }, freshness);
     const { config } = decodeSettings(stored.body);
     return { ...info, hasDefaultBudget: config.givenBudget === undefined };
   }
 
   async openDrafts(id: string, freshness: Freshness): Promise<readonly OpenDraft[]> {
     const verb = { verb: 'drafts', asValue: true } as const;
-    const { drafts, body } = await this.#reads.read(id, verb, freshness, NO_CLIENT);
+    const { drafts, body } = await this.#reads.read(id, verb, freshness);
     return drafts ?? JSON.parse(String(body)).drafts;
   }
 

@@ -262,10 +262,11 @@ test('long work beyond the share gets 429, reaches no store, and delays no short
 
 test('a read is long work once its context has given a large answer', async (t) => {
   const { read, contend, store, clock } = await start(t);
-  const { messages } = store;
-  t.mock.method(store, 'messages', async (...query: Parameters<typeof messages>) => {
+  const readStored = store.reads.read.bind(store.reads);
+  t.mock.method(store.reads, 'read', async (...query: Parameters<typeof readStored>) => {
+    if (query[1].verb !== 'messages') return readStored(...query);
     clock.now += 400;
-    return { ...(await messages.apply(store, query)), body: Buffer.alloc(100_000, ' ') };
+    return { ...(await readStored(...query)), body: Buffer.alloc(100_000, ' ') };
   });
   const answers = await statuses(6, async () => {
     for (let i = 0; i < 8; i++) await read(backend('other'), '/v1/contexts/c');

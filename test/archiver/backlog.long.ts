@@ -193,7 +193,7 @@ describe('a slice', () => {
     const id = 'slices';
     await node.store.put(id, small);
     await append(id, 60, 'x'.repeat(1000));
-    const lines = JSON.parse((await node.store.tail(id, { offset: 0, limit: 100 }, 'stale')).body.toString()) as { messages: { seq: number }[] };
+    const lines = JSON.parse((await node.store.reads.read(id, { verb: 'tail', offset: 0, limit: 100 }, 'stale')).body.toString()) as { messages: { seq: number }[] };
     const whole = await slice(id);
     assert.deepEqual(whole.compactions, [], 'cuts of the policy are no compactions');
     assert.deepEqual(whole.messages.map(({ body }) => JSON.parse(Buffer.from(body).toString()) as unknown), lines.messages);
@@ -214,7 +214,7 @@ describe('a slice', () => {
     const told = ({ seq, body, rowHead }: ContextSlice['messages'][number]): string => `${seq} ${Buffer.from(rowHead).toString('hex')} ${Buffer.from(body).toString()}`;
     const all = (await slice('runs')).messages;
     assert.deepEqual(all.map(({ seq }) => seq), Array.from({ length: 324 }, (_, i) => i + 1));
-    const api = await node.store.messages('runs', { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000 }, 'linearizable');
+    const api = await node.store.reads.read('runs', { verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000 } }, 'linearizable');
     const { messages }: { messages: { parts: { text: string }[] }[] } = JSON.parse(api.body.toString());
     all.forEach(({ body }, i) => assert.ok(body.toString().includes(`${messages[i]?.parts[0]?.text}"`), `message ${i + 1}`));
     for (const fromSeq of [1, 2, 40, 63, 64, 65, 66, 104, 105, 200, 300, 324]) {

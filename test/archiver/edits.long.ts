@@ -83,7 +83,7 @@ function shown({ seq, parts }: { seq: number; parts: { text: string }[] }): Show
 }
 
 async function fromApi(id: string): Promise<Shown[]> {
-  const { body } = await node.store.messages(id, { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000, all: false }, 'linearizable');
+  const { body } = await node.store.reads.read(id, { verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1000, all: false } }, 'linearizable');
   const { messages }: { messages: Parameters<typeof shown>[0][] } = JSON.parse(body.toString());
   return messages.map(shown);
 }
@@ -147,9 +147,9 @@ describe('edits of archived conversations', () => {
             list = [...list.filter((one) => one.seq !== place), { seq: place, text: `${i} upserted` }].sort((a, b) => a.seq - b.seq);
             named = place;
           } else if (step.what === 'draft') {
-            await node.store.drafts.open(id, { draft: `${i}`, ttlSeconds: 60, metadataText: bodyOf({}) });
-            await node.store.drafts.add(id, `${i}`, { offset: 0, lines: bodyOf('chunk') }, () => '');
-            await node.store.drafts.finish(id, `${i}`, bodyOf({ message: said(`${i} finished`) }), { idempotencyKey: null, client: () => '' });
+            await node.store.openDraft(id, { draft: `${i}`, ttlSeconds: 60, metadataText: bodyOf({}) });
+            await node.store.addToDraft(id, `${i}`, { offset: 0, lines: bodyOf('chunk') }, () => '');
+            await node.store.append(id, bodyOf({ message: said(`${i} finished`) }), null, () => '', { draft: `${i}` });
             list.push({ seq: ++lastSeq, text: `${i} finished` });
           } else if (step.what === 'settings') {
             await node.store.put(id, { ...SMALL, policy: { ...SMALL.policy, limit: 3 + (i % 8) } });
@@ -159,14 +159,14 @@ describe('edits of archived conversations', () => {
             await settled(id);
           }
           if (headerOf(id).restoredAt > before.restoredAt) restored++;
-          windows.set(headerOf(id).version, (await node.store.window(id, NOW, 'linearizable')).body.toString());
+          windows.set(headerOf(id).version, (await node.store.reads.read(id, { verb: 'window', query: NOW }, 'linearizable')).body.toString());
         }
         assert.deepEqual(await fromApi(id), list);
         await settled(id);
         assert.deepEqual(await inPostgres(id), list);
         assert.deepEqual(await fromApi(id), list);
         for (const [atVersion, window] of windows) {
-          const read = await node.store.window(id, { ...NOW, atVersion, revision: JSON.parse(window).config_revision }, 'linearizable').then(({ body }) => body.toString(), String);
+          const read = await node.store.reads.read(id, { verb: 'window', query: { ...NOW, atVersion, revision: JSON.parse(window).config_revision } }, 'linearizable').then(({ body }) => body.toString(), String);
           // No erasure job runs here, but reads from the archive already leave out what is erased.
           if (erased.some((seq) => window.includes(`"seq":${seq},`)) && /no longer available/.test(read)) continue;
           assert.equal(read, window, `version ${atVersion}`);
@@ -190,7 +190,7 @@ describe('edits of archived conversations', () => {
       assert.deepEqual(await database.query('SELECT metadata, edited_at FROM messages WHERE context_id = $1 AND seq = 2', [id]), [{ metadata: { vote }, edited_at: null }]);
     }
     await settled(id);
-    const { metadata, edited_at: editedAt } = JSON.parse((await node.store.message(id, name, 'linearizable')).body.toString());
+    const { metadata, edited_at: editedAt } = JSON.parse((await node.store.reads.read(id, { verb: 'message', ...name }, 'linearizable')).body.toString());
     assert.deepEqual([metadata, editedAt], [{ vote: 'down' }, undefined]);
   });
 });

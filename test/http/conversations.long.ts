@@ -60,7 +60,8 @@ table('old', 'items with the id beside the part answer to it and to their positi
 `);
 
 test('pages skip removed messages, however many', async (t) => {
-  const [tail, messages] = [t.mock.method(node.store, 'tail'), t.mock.method(node.store, 'messages')];
+  const { mock } = t.mock.method(node.store.reads, 'read');
+  const reads = (verb: string): number => mock.calls.filter((call) => call.arguments[1].verb === verb).length;
   const page = 'GET /conversations/c/items?limit=';
   const rows = `POST ~/messages {create: true, message: {role: user, content: first}} => 201
     ${`POST ~/messages {messages: [${list(1000, () => HI)}]} => 201\n`.repeat(3)}
@@ -70,7 +71,7 @@ test('pages skip removed messages, however many', async (t) => {
     ${page}3&order=asc => 200 data.content.text: [[first], [a], [b]], has_more: true
     ${page}3&order=asc&after=$last_id => 200 data.content.text: [[c]], has_more: false`;
   await play(app, 'c', rows);
-  assert.deepEqual([tail.mock.callCount(), messages.mock.callCount()], [2, 2]);
+  assert.deepEqual([reads('tail'), reads('messages')], [2, 2]);
 });
 
 test('a page may come of more items than a call takes arguments', async () => {

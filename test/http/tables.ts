@@ -15,7 +15,6 @@ import type { Gateway } from '../../src/gateway/index.ts';
 import type { ContextService } from '../../src/service/index.ts';
 import { isDeepStrictEqual } from 'node:util';
 import type { FastifyInstance } from 'fastify';
-import { messageExporter } from '../../src/service/export.ts';
 import { Bill, Indexes, Listing, Tenants } from '../../src/catalog/index.ts';
 import type { OwnPrices } from '../../src/config/prices-file.ts';
 import { startApp } from '../support/http-double.ts';
@@ -125,7 +124,6 @@ export async function startApi({
         purgeIdle: async () => false,
         purge: (id) => store.purge(id),
       }),
-      exports: messageExporter((...query) => store.slice(...query), store.attachments),
       leaders: { self: node.name, leaderOf: (group) => (group === 0 ? null : `of-${group}`) },
     },
   );

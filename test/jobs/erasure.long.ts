@@ -149,7 +149,7 @@ describe('erasure', () => {
     await until('the erasure', async () => !header().erasing);
     for (const gone of ['2-', '5-', '6-', 'summary-']) assert.deepEqual(await nodesWith(`${SECRET}-${gone}`), [], gone);
     for (const kept of ['1-', '3-', '4-']) assert.ok((await nodesWith(`${SECRET}-${kept}`)).length >= 3, kept);
-    const { body } = await leader.store.window('c', { budgetTokens: null, full: true, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null }, 'linearizable');
+    const { body } = await leader.store.reads.read('c', { verb: 'window', query: { budgetTokens: null, full: true, ifVersion: null, atVersion: null, provider: null, ifNoneMatch: null } }, 'linearizable');
     assert.deepEqual(String(body).match(/"seq":\d+/g), ['"seq":1', '"seq":3', '"seq":4']);
     const ranges = asked.filter(({ kind }) => kind === 'messages').map(({ context, incarnation, from, upto }) => [context, incarnation, from, upto]);
     assert.deepEqual(ranges.slice(0, 2), [['c', 0, 2, 2], ['c', 0, 5, 6]]);
@@ -218,7 +218,7 @@ describe('erasure', () => {
     const command = copyCommand({ rows, id: 'c', header, config }, { to, atSeq: null, version: null, fromSeq: 1, metadata: null });
     if ('ok' in command) assert.fail(command.code);
     await leader.router.propose(GROUP, encodeCommand({ ...command, isLast: false }), 'normal');
-    await assert.rejects(leader.store.get(to, 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
+    await assert.rejects(leader.store.reads.read(to, { verb: 'get' }, 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
     await leader.store.purge(to);
     for (const erasure of erasures.values()) erasure.check(GROUP);
     await until('the id to be free', async () => leader.machine.rowsOf(to).header(to) === undefined);

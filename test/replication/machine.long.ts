@@ -14,7 +14,7 @@ import { flipRowBit } from '../storage/stores.ts';
 const message = (text: string): Buffer => Buffer.from(JSON.stringify({ message: { role: 'user', parts: [{ type: 'text', text }] } }));
 
 async function texts(node: MeshNode): Promise<string[]> {
-  const { body } = await node.store.messages('c', { fromSeq: 1, toSeq: null, afterVersion: null, limit: 100 }, 'linearizable');
+  const { body } = await node.store.reads.read('c', { verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 100 } }, 'linearizable');
   const { messages } = JSON.parse(body.toString()) as { messages: { parts: { text: string }[] }[] };
   return messages.map(({ parts }) => parts[0]?.text ?? '');
 }
@@ -130,7 +130,7 @@ describe('state machine', () => {
     // It goes on serving by way of the others, as far as its clients can tell.
     await victim.store.append('c', message('m6'), null);
     assert.deepEqual(await texts(victim), ['m1', 'm2', 'm3', 'm4', 'm5', 'm6']);
-    assert.ok(((await victim.store.get('c', 'stale')).appliedIndex ?? 0) > 0);
+    assert.ok(((await victim.store.reads.read('c', { verb: 'get' }, 'stale')).appliedIndex ?? 0) > 0);
     assert.deepEqual(victim.fatals, []);
   });
 
@@ -209,12 +209,12 @@ describe('state machine', () => {
     await fill(node);
     assert.ok(node.machine.rowsOf('c').config('c') !== undefined);
     assert.deepEqual(await node.store.purge('c'), { complete: false });
-    await assert.rejects(node.store.get('c', 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
+    await assert.rejects(node.store.reads.read('c', { verb: 'get' }, 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
     await mesh.stop(node.name);
     const back = await mesh.open(node.name);
     await mesh.leader(GROUP);
     await assert.rejects(back.store.put('c', {}), (error) => error instanceof ApiError && error.code === 'context_purged');
-    await assert.rejects(back.store.tail('c', { offset: 0, limit: 1 }, 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
+    await assert.rejects(back.store.reads.read('c', { verb: 'tail', offset: 0, limit: 1 }, 'linearizable'), (error) => error instanceof ApiError && error.code === 'context_not_found');
     assert.deepEqual([back.damage, back.events.length], [[], 0]);
   });
 

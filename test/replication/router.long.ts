@@ -142,7 +142,7 @@ describe('router', () => {
     const reads: Promise<unknown>[] = [];
     const slice = { fromSeq: 1, toSeq: null, afterVersion: null, lastSeq: null };
     joiner.onSnapshotCopied = () => {
-      reads.push(joiner.store.get('c', 'stale'), joiner.store.slice('c', slice, 'stale'), joiner.store.slice('c', slice, 'linearizable'));
+      reads.push(joiner.store.reads.read('c', { verb: 'get' }, 'stale'), joiner.store.reads.read('c', { verb: 'slice', query: slice }, 'stale'), joiner.store.reads.read('c', { verb: 'slice', query: slice }, 'linearizable'));
     };
     await mesh.join(GROUP, joiner.name);
     await until('the replica to serve', () => joiner.router.hosts(GROUP));

@@ -4,12 +4,12 @@ import { test } from 'node:test';
 import { ArchivePages } from '../../archiver/index.ts';
 import { RoleKind, type NewMessage } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
-import { messageExporter } from '../../src/service/export.ts';
+import { openExport, type ExportQuery } from '../../src/service/export.ts';
 import { RenderCache } from '../../src/reads/render-cache.ts';
 import { decodeSlice, read } from '../../src/reads/replica-reads.ts';
 import type { SliceQuery } from '../../src/queries/queries.ts';
 import { append as appending, created, MemoryRows } from '../support/contexts-fixture.ts';
-import type { Consistency } from '../../src/queries/queries.ts';
+import type { Consistency, Freshness, ReadVerb } from '../../src/queries/queries.ts';
 
 const WHOLE = { fromSeq: 1, toSeq: null, afterVersion: null };
 
@@ -28,15 +28,15 @@ function append(rows: MemoryRows, count: number, parts = '[]'): void {
 }
 
 /** An exporter over `rows`, which remembers how each slice was asked for. */
-function exporter(rows: () => MemoryRows, isHere = true): { exporter: ReturnType<typeof messageExporter>; asked: { query: SliceQuery; consistency: Consistency }[] } {
-  const asked: { query: SliceQuery; consistency: Consistency }[] = [];
-  return {
-    asked,
-    exporter: messageExporter(async (id, query, consistency) => {
-      asked.push({ query, consistency });
-      return { body: read(rows(), id, { verb: 'slice', query }, { fetched: new ArchivePages(), cache: new RenderCache() }).body, appliedIndex: null, isHere };
-    }, { inline: () => assert.fail('no message has a file') }),
+function exporter(rows: () => MemoryRows, isHere = true) {
+  const asked: { query: SliceQuery; consistency: Freshness }[] = [];
+  const readSlice = async (id: string, verb: ReadVerb, consistency: Freshness) => {
+    assert.ok(verb.verb === 'slice');
+    asked.push({ query: verb.query, consistency });
+    return { ...read(rows(), id, verb, { fetched: new ArchivePages(), cache: new RenderCache() }), appliedIndex: null };
   };
+  const access = { reads: { read: readSlice, isHere: () => isHere }, attachments: { inline: () => assert.fail('no message has a file') } };
+  return { asked, exporter: { open: (id: string, query: ExportQuery, consistency: Consistency) => openExport(access, id, query, consistency) } };
 }
 
 async function seqs(slices: AsyncIterable<Buffer>): Promise<number[]> {

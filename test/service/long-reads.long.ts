@@ -45,12 +45,12 @@ describe('long reads', () => {
   const verbs: readonly (readonly [string, ReadVerb, () => Promise<{ body: Buffer }>])[] = [
     ...(['openai', 'anthropic', 'ai-sdk', null] as const).map((provider) => {
       const query = { ...WINDOW, provider };
-      return [`a window for ${provider ?? 'nobody in particular'}`, { verb: 'window', query }, () => node.store.window('c', query, 'linearizable')] as const;
+      return [`a window for ${provider ?? 'nobody in particular'}`, { verb: 'window', query }, () => node.store.reads.read('c', { verb: 'window', query }, 'linearizable')] as const;
     }),
-    ['a tail', { verb: 'tail', offset: 3, limit: 150 }, () => node.store.tail('c', { offset: 3, limit: 150 }, 'linearizable')],
-    ['a page', { verb: 'messages', query: { fromSeq: 2, toSeq: null, afterVersion: 7, limit: 1000 } }, () => node.store.messages('c', { fromSeq: 2, toSeq: null, afterVersion: 7, limit: 1000 }, 'linearizable')],
-    ['a page as items', { verb: 'messages', query: { ...ITEMS, limit: 30 } }, () => node.store.messages('c', { ...ITEMS, limit: 30 }, 'linearizable')],
-    ['an explanation', { verb: 'explain', query: { ...WINDOW, fromSeq: 1, limit: 1000 } }, () => node.store.explain('c', { ...WINDOW, fromSeq: 1, limit: 1000 }, 'linearizable')],
+    ['a tail', { verb: 'tail', offset: 3, limit: 150 }, () => node.store.reads.read('c', { verb: 'tail', offset: 3, limit: 150 }, 'linearizable')],
+    ['a page', { verb: 'messages', query: { fromSeq: 2, toSeq: null, afterVersion: 7, limit: 1000 } }, () => node.store.reads.read('c', { verb: 'messages', query: { fromSeq: 2, toSeq: null, afterVersion: 7, limit: 1000 } }, 'linearizable')],
+    ['a page as items', { verb: 'messages', query: { ...ITEMS, limit: 30 } }, () => node.store.reads.read('c', { verb: 'messages', query: { ...ITEMS, limit: 30 } }, 'linearizable')],
+    ['an explanation', { verb: 'explain', query: { ...WINDOW, fromSeq: 1, limit: 1000 } }, () => node.store.reads.read('c', { verb: 'explain', query: { ...WINDOW, fromSeq: 1, limit: 1000 } }, 'linearizable')],
   ];
   for (const [name, verb, ask] of verbs) {
     it(`${name}: the same bytes, and others get their turn meanwhile`, async () => {
@@ -73,7 +73,7 @@ describe('long reads', () => {
   it('tells of the moment it began at, whatever is appended meanwhile', async () => {
     const verb = { verb: 'window', query: { ...WINDOW, budgetTokens: 99_999 } } as const;
     const wanted = expected(verb);
-    const answers = [node.store.window('c', verb.query, 'stale'), node.store.append('c', Buffer.from('{"message":{"role":"user","parts":[]}}'), null)] as const;
+    const answers = [node.store.reads.read('c', { verb: 'window', query: verb.query }, 'stale'), node.store.append('c', Buffer.from('{"message":{"role":"user","parts":[]}}'), null)] as const;
     const [{ body }] = await Promise.all(answers);
     assert.ok(body.equals(wanted));
   });
@@ -90,7 +90,7 @@ describe('long reads', () => {
         wait(pause, 0, 0, 50 * late);
       }
     });
-    const { body } = await node.store.tail('c', { offset: 0, limit: 150 }, 'linearizable');
+    const { body } = await node.store.reads.read('c', { verb: 'tail', offset: 0, limit: 150 }, 'linearizable');
     assert.ok(late > 0 && body.equals(expected({ verb: 'tail', offset: 0, limit: 150 })));
   });
 
@@ -107,7 +107,7 @@ describe('long reads', () => {
     const done: string[] = [];
     // Windows by version are not cached.
     const atVersion = node.machine.rowsOf('c').header('c')?.version ?? 0;
-    const reads = Array.from({ length: 6 }, (_, i) => node.store.window('c', { ...WINDOW, atVersion, provider: 'openai', budgetTokens: 90_000 + i }, 'stale').then(() => done.push('own')));
+    const reads = Array.from({ length: 6 }, (_, i) => node.store.reads.read('c', { verb: 'window', query: { ...WINDOW, atVersion, provider: 'openai', budgetTokens: 90_000 + i } }, 'stale').then(() => done.push('own')));
     const request = { id: 'c', verb: { verb: 'window', query: { ...WINDOW, atVersion, provider: 'openai', budgetTokens: 90_999 } }, consistency: 'stale', client: '' };
     const answer = await new Promise<Uint8Array>((resolve) => node.answer(RequestKind.read, Buffer.from(JSON.stringify({ request, timeoutMs: 50 })), resolve));
     done.push(Buffer.from(answer).toString('latin1').includes('"overloaded"') ? 'refused' : 'answered');
@@ -133,7 +133,7 @@ describe('long reads', () => {
 
   it('a context that is erased meanwhile is not there, and nothing of it is kept', async () => {
     const atVersion = node.machine.rowsOf('c').header('c')?.version ?? 0;
-    const asked = assert.rejects(node.store.window('c', { ...WINDOW, atVersion, provider: 'openai', budgetTokens: 99_998 }, 'stale'), { code: 'context_not_found' });
+    const asked = assert.rejects(node.store.reads.read('c', { verb: 'window', query: { ...WINDOW, atVersion, provider: 'openai', budgetTokens: 99_998 } }, 'stale'), { code: 'context_not_found' });
     await node.store.purge('c');
     await asked;
     assert.equal(node.machine.cache.get('c')?.rendered ?? null, null);

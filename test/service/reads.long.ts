@@ -42,18 +42,18 @@ describe('reads', () => {
     await store.append(id, Buffer.from(JSON.stringify({ messages })), null);
   };
   const windowQuery = (query: Partial<WindowQuery>): WindowQuery => ({ ...WINDOW, ...query });
-  const window = async (query: Partial<WindowQuery> = {}): Promise<Window> => JSON.parse((await store.window(id, windowQuery(query), 'linearizable')).body.toString()) as Window;
+  const window = async (query: Partial<WindowQuery> = {}): Promise<Window> => JSON.parse((await store.reads.read(id, { verb: 'window', query: windowQuery(query) }, 'linearizable')).body.toString()) as Window;
 
   it('parts, metadata and id come back as the bytes that were sent', async () => {
     const parts = '[{"type":"text","text":"\\u00e9\\ud83d\\ude00","n":1.50e+3,"deep":{"b":1,"a":[ ]}} , {"type":"x"}]';
     const metadata = '{ "z":1, "a":12345678901234567890 }';
     const body = `{"message":{"role":"us\\u0065r","id":"m\\n1","parts":${parts},"metadata":${metadata}}}`;
     await store.append(id, Buffer.from(body), null);
-    const text = (await store.tail(id, { offset: 0, limit: 1 }, 'linearizable')).body.toString();
+    const text = (await store.reads.read(id, { verb: 'tail', offset: 0, limit: 1 }, 'linearizable')).body.toString();
     assert.ok(text.startsWith('{"messages":[{"seq":1,"version":1,"id":"m\\n1","role":"us\\u0065r","parts":'), text);
     assert.ok(text.includes(`"parts":${parts},"token_count":`), text);
     assert.match(text, new RegExp(`"metadata":${metadata.replace(/[{}]/g, '\\$&')},"inserted_at":"\\d{4}-\\d\\d-\\d\\dT\\d\\d:\\d\\d:\\d\\d\\.\\d{3}Z"}]}\n$`));
-    const shown = (await store.window(id, windowQuery({}), 'linearizable')).body.toString();
+    const shown = (await store.reads.read(id, { verb: 'window', query: windowQuery({}) }, 'linearizable')).body.toString();
     assert.ok(shown.includes(`"parts":${parts},`) && shown.includes(`"metadata":${metadata},`));
   });
 
@@ -62,7 +62,7 @@ describe('reads', () => {
     await append(1);
     assert.equal((await window()).prefix_hash, EMPTY_HASH);
     await append(2);
-    const { body } = await store.window(id, windowQuery({}), 'linearizable');
+    const { body } = await store.reads.read(id, { verb: 'window', query: windowQuery({}) }, 'linearizable');
     const text = body.toString();
     const shown = /"messages":\[(.*)\],"used_tokens"/.exec(text)?.[1] ?? '';
     const messages = shown.split(/(?<=Z"\}),/);
@@ -72,10 +72,10 @@ describe('reads', () => {
 
   it('a tag holds until version, revision or query change, and 304 comes without a body', async () => {
     await append(3);
-    const first = await store.window(id, windowQuery({}), 'linearizable');
+    const first = await store.reads.read(id, { verb: 'window', query: windowQuery({}) }, 'linearizable');
     assert.match(first.etag, /^"[^"]+"$/);
     const ask = async (ifNoneMatch: string, query: Partial<WindowQuery> = {}): Promise<boolean> => {
-      const answer = await store.window(id, windowQuery({ ...query, ifNoneMatch }), 'linearizable');
+      const answer = await store.reads.read(id, { verb: 'window', query: windowQuery({ ...query, ifNoneMatch }) }, 'linearizable');
       assert.equal(answer.body.length === 0, answer.notModified);
       return answer.notModified;
     };
@@ -84,20 +84,20 @@ describe('reads', () => {
     assert.equal(await ask(first.etag, { budgetTokens: 10 }), false);
     assert.equal(await ask(first.etag, { full: true }), false);
     // A condition that no longer holds comes first.
-    await assert.rejects(store.window(id, windowQuery({ ifVersion: 2, ifNoneMatch: first.etag }), 'linearizable'), refusal('conflict', { expected: 2, found: 3 }));
+    await assert.rejects(store.reads.read(id, { verb: 'window', query: windowQuery({ ifVersion: 2, ifNoneMatch: first.etag }) }, 'linearizable'), refusal('conflict', { expected: 2, found: 3 }));
     await store.patchMetadata(id, { a: 1 });
     assert.equal(await ask(first.etag), false, 'a new revision');
-    const second = await store.window(id, windowQuery({}), 'linearizable');
+    const second = await store.reads.read(id, { verb: 'window', query: windowQuery({}) }, 'linearizable');
     await append(1);
     assert.equal(await ask(second.etag), false, 'a new version');
   });
 
   it('a stale read says how far the replica is, a linearizable one need not', async () => {
-    const { appliedIndex } = await store.get(id, 'stale');
+    const { appliedIndex } = await store.reads.read(id, { verb: 'get' }, 'stale');
     assert.ok(appliedIndex !== null && appliedIndex > 1);
-    assert.equal((await store.get(id, 'linearizable')).appliedIndex, null);
+    assert.equal((await store.reads.read(id, { verb: 'get' }, 'linearizable')).appliedIndex, null);
     await append(1);
-    assert.ok(((await store.get(id, 'stale')).appliedIndex ?? 0) > appliedIndex);
+    assert.ok(((await store.reads.read(id, { verb: 'get' }, 'stale')).appliedIndex ?? 0) > appliedIndex);
   });
 
   it('a message is counted for the model of its context, whatever this node believed', async () => {
@@ -137,7 +137,7 @@ describe('reads', () => {
 
   it('concurrent writers of settings undo nothing of each other', async () => {
     await Promise.all(Array.from({ length: 8 }, (_, i) => store.patchMetadata(id, { [`k${i}`]: i })));
-    const { metadata, config_revision } = JSON.parse((await store.get(id, 'linearizable')).body.toString()) as { metadata: Record<string, number>; config_revision: number };
+    const { metadata, config_revision } = JSON.parse((await store.reads.read(id, { verb: 'get' }, 'linearizable')).body.toString()) as { metadata: Record<string, number>; config_revision: number };
     assert.equal(Object.keys(metadata).length, 8);
     assert.equal(config_revision, 8);
   });
@@ -153,14 +153,14 @@ describe('reads', () => {
       many: await store.append(id, post({ messages: [message] }), null),
       patched: await store.patchMetadata(id, {}),
       usage: await store.usage(id, { version: 2, inputTokens: 5, outputTokens: 1, cachedTokens: 0, toolTokens: 0 }),
-      get: await store.get(id, 'linearizable'),
-      tail: await store.tail(id, { offset: 0, limit: 5 }, 'linearizable'),
-      older: await store.tail(id, { offset: 1, limit: 5 }, 'linearizable'),
-      messages: await store.messages(id, { fromSeq: 1, toSeq: null, afterVersion: null, limit: 5 }, 'linearizable'),
-      window: await store.window(id, WINDOW, 'linearizable'),
-      forProvider: await store.window(id, { ...WINDOW, provider: 'openai' }, 'linearizable'),
-      explained: await store.explain(id, { ...WINDOW, fromSeq: 1, limit: 5 }, 'linearizable'),
-      compactions: await store.compactions(id, { fromVersion: 0, limit: 5 }, 'linearizable'),
+      get: await store.reads.read(id, { verb: 'get' }, 'linearizable'),
+      tail: await store.reads.read(id, { verb: 'tail', offset: 0, limit: 5 }, 'linearizable'),
+      older: await store.reads.read(id, { verb: 'tail', offset: 1, limit: 5 }, 'linearizable'),
+      messages: await store.reads.read(id, { verb: 'messages', query: { fromSeq: 1, toSeq: null, afterVersion: null, limit: 5 } }, 'linearizable'),
+      window: await store.reads.read(id, { verb: 'window', query: WINDOW }, 'linearizable'),
+      forProvider: await store.reads.read(id, { verb: 'window', query: { ...WINDOW, provider: 'openai' } }, 'linearizable'),
+      explained: await store.reads.read(id, { verb: 'explain', query: { ...WINDOW, fromSeq: 1, limit: 5 } }, 'linearizable'),
+      compactions: await store.reads.read(id, { verb: 'compactions', query: { fromVersion: 0, limit: 5 } }, 'linearizable'),
     };
     for (const [name, { body }] of Object.entries(answers)) assert.match(body.toString(), /^\{[^\n]*\}\n$/, name);
   });
@@ -179,15 +179,15 @@ describe('reads between nodes', () => {
   it('a node without a replica writes and reads as the others do', async () => {
     for (const node of mesh.nodes.values()) {
       await append(node.store);
-      const bodies = await Promise.all([...mesh.nodes.values()].map(async ({ store }) => (await store.get('c', 'linearizable')).body.toString()));
+      const bodies = await Promise.all([...mesh.nodes.values()].map(async ({ store }) => (await store.reads.read('c', { verb: 'get' }, 'linearizable')).body.toString()));
       assert.equal(new Set(bodies).size, 1);
     }
     const [stranger] = mesh.strangers(GROUP);
     assert.ok(stranger);
-    assert.ok(((await stranger.store.get('c', 'stale')).appliedIndex ?? 0) > 0);
-    await assert.rejects(stranger.store.window('c', { ...WINDOW, ifVersion: 99 }, 'linearizable'), refusal('conflict', { expected: 99, found: 5 }));
-    const { etag } = await stranger.store.window('c', WINDOW, 'linearizable');
-    const again = await stranger.store.window('c', { ...WINDOW, ifNoneMatch: etag }, 'linearizable');
+    assert.ok(((await stranger.store.reads.read('c', { verb: 'get' }, 'stale')).appliedIndex ?? 0) > 0);
+    await assert.rejects(stranger.store.reads.read('c', { verb: 'window', query: { ...WINDOW, ifVersion: 99 } }, 'linearizable'), refusal('conflict', { expected: 99, found: 5 }));
+    const { etag } = await stranger.store.reads.read('c', { verb: 'window', query: WINDOW }, 'linearizable');
+    const again = await stranger.store.reads.read('c', { verb: 'window', query: { ...WINDOW, ifNoneMatch: etag } }, 'linearizable');
     assert.deepEqual([again.notModified, again.etag], [true, etag]);
   });
 
@@ -197,7 +197,7 @@ describe('reads between nodes', () => {
     const order = stranger.router.hostsOf(GROUP);
     const [first = ''] = order;
     for (const name of order.slice(1)) mesh.cut(first, name);
-    assert.equal((await stranger.store.get('c', 'linearizable')).appliedIndex, null);
+    assert.equal((await stranger.store.reads.read('c', { verb: 'get' }, 'linearizable')).appliedIndex, null);
     mesh.heal();
     await mesh.leader(GROUP);
   });
@@ -213,7 +213,7 @@ describe('reads between nodes', () => {
         asked++;
         reply(Buffer.concat([Buffer.from([0, 0, 0, head.length]), head]));
       };
-      await stranger.store.get('c', 'linearizable');
+      await stranger.store.reads.read('c', { verb: 'get' }, 'linearizable');
       assert.equal(asked, 1);
       host.answering = null;
     }
@@ -225,7 +225,7 @@ describe('reads between nodes', () => {
     for (const text of ['', 'x', '\0\0\0\u0002{}', '\0\0\0\u00ff{}']) {
       const host = mesh.node(stranger.router.hostsOf(GROUP)[0] ?? '');
       host.answering = (_kind, _body, reply) => reply(Buffer.from(text));
-      await stranger.store.get('c', 'linearizable');
+      await stranger.store.reads.read('c', { verb: 'get' }, 'linearizable');
       host.answering = null;
     }
   });
@@ -234,7 +234,7 @@ describe('reads between nodes', () => {
     const [stranger] = mesh.strangers(GROUP);
     assert.ok(stranger);
     mesh.fate = () => 'swallow';
-    await assert.rejects(stranger.store.get('c', 'linearizable'), refusal('raft_unavailable', { outcome: undefined }));
+    await assert.rejects(stranger.store.reads.read('c', { verb: 'get' }, 'linearizable'), refusal('raft_unavailable', { outcome: undefined }));
     // A write that could not read the settings it changes has done nothing.
     await assert.rejects(stranger.store.put('c', {}), refusal('raft_unavailable', { outcome: 'not_applied' }));
     mesh.fate = () => 'deliver';
@@ -248,6 +248,6 @@ describe('reads between nodes', () => {
     mesh.fate = (from, _to, kind) => (from === stranger.name && kind === 2 && ++asked > 1 ? 'swallow' : 'deliver');
     await assert.rejects(stranger.store.put('c', { tokenBudget: 4321 }), refusal('timeout', { outcome: 'unknown' }));
     mesh.fate = () => 'deliver';
-    assert.match((await stranger.store.get('c', 'linearizable')).body.toString(), /"token_budget":4321/);
+    assert.match((await stranger.store.reads.read('c', { verb: 'get' }, 'linearizable')).body.toString(), /"token_budget":4321/);
   });
 });

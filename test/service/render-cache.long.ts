@@ -181,7 +181,7 @@ describe('rendered messages', () => {
       await store.put('c', {});
       await store.append('c', Buffer.from('{"message":{"role":"user","parts":[{"type":"text","text":"osprey"}]}}'), null);
       const fill = async (): Promise<void> => {
-        await store.window('c', WINDOW, 'linearizable');
+        await store.reads.read('c', { verb: 'window', query: WINDOW }, 'linearizable');
         assert.ok((machine.cache.get('c')?.rendered?.size ?? 0) > 0);
       };
       await fill();

@@ -33,7 +33,7 @@ before(async () => {
   }));
   await store.append(ID, Buffer.from(JSON.stringify({ messages })), null);
   const draft = Buffer.from('{"id":"d","metadata":{"request":"r"}}');
-  await store.drafts.open(ID, parseDraft(draft, { depthMax: 16 }));
+  await store.openDraft(ID, parseDraft(draft, { depthMax: 16 }));
 });
 
 after(() => mesh.close());

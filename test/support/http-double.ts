@@ -1,5 +1,5 @@
 /**
- * A StoreApi that remembers what it was asked and answers fixed bytes, for tests of the HTTP layer alone: what reaches
+ * A store that remembers what it was asked and answers fixed bytes, for tests of the HTTP layer alone: what reaches
  * the store, and what its answers and errors become. Appends and compacts run the real ingest, as the real store does.
  */
 import { Readable } from 'node:stream';
@@ -16,8 +16,9 @@ import type { MessageName } from '../../src/ingest/ingest.ts';
 import { parseAppend, parseCompact, parseEdit, parseRewind } from '../../src/ingest/messages.ts';
 import type { Logger, LogFields } from '../../src/telemetry/log.ts';
 import { createMetrics } from '../../src/telemetry/metrics.ts';
-import type { Freshness, ListQuery, MessageExport, MessagesQuery, ReadAnswer, WindowAnswer, WindowQuery } from '../../src/queries/queries.ts';
-import type { DraftApi, ExportApi, ListingApi, SearchApi, StoreApi, Written } from '../../src/service/index.ts';
+import type { Freshness, ListQuery, MessageExport, MessagesQuery, ReadAnswer, ReadVerb, WindowAnswer, WindowQuery } from '../../src/queries/queries.ts';
+import type { Search } from '../../src/search/index.ts';
+import type { ContextService, Written } from '../../src/service/index.ts';
 
 /** A call of the store, with the arguments that tests look at. */
 export interface Call {
@@ -33,7 +34,7 @@ export interface Call {
 const ANSWER = Buffer.from('{"ok":true}');
 export const ETAG = '"v1"';
 
-export class StoreDouble implements StoreApi, ListingApi, ExportApi {
+export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'summaries' | 'attachments'>> {
   readonly calls: Call[] = [];
   readonly ids = new Set<string>();
   /** Thrown by every verb while set. */
@@ -47,15 +48,12 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
   };
   readonly #config: Config;
 
-  readonly summaries: StoreApi['summaries'] = { exchange: async () => ANSWER };
-  readonly attachments: StoreApi['attachments'] = { piece: async () => null, content: async function* () {}, renderTail: (_id, { body }) => body, render: (_id, { body }) => body };
+  readonly summaries: Partial<ContextService['summaries']> = { exchange: async () => ANSWER };
+  readonly attachments: Partial<ContextService['attachments']> = { piece: async () => null, content: async function* () {}, renderTail: (_id, { body }) => body, render: (_id, { body }) => body };
 
-  readonly message = this.#reader('message');
+  readonly reads = { read: (id: string, verb: ReadVerb, freshness: Freshness) => this.#read(id, verb, freshness) };
   readonly find = this.#reader('find');
   tail = this.#reader('tail');
-  readonly messages = this.#reader('messages');
-  readonly explain = this.#reader('explain');
-  readonly compactions = this.#reader('compactions');
   readonly remove = this.#writer('remove', () => undefined);
   readonly undelete = this.#writer('undelete', () => ({ body: ANSWER }));
   readonly restore = async () => ({ status: 'copying' as const });
@@ -67,20 +65,16 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
   readonly claim = this.#writer('claim', () => ({ body: ANSWER }));
   readonly usage = this.#writer('usage', () => ({ body: ANSWER }));
   readonly removeMessage = this.#writer('removeMessage', () => this.#written());
-  readonly drafts: DraftApi = {
-    open: this.#writer('draft_open', () => this.#written()),
-    add: this.#writer('draft_add', () => ({ offset: 1, stop: false })),
-    finish: async (id, _draft, body) => this.#parsed({ verb: 'draft_finish', id, body }, parseAppend),
-    stop: this.#writer('draft_stop', () => undefined),
-    remove: this.#writer('draft_delete', () => undefined),
-    list: (id, consistency) => this.#reader('drafts')(id, null, consistency),
-  };
+  readonly openDraft = this.#writer('draft_open', () => this.#written());
+  readonly addToDraft = this.#writer('draft_add', () => ({ offset: 1, stop: false }));
+  readonly stopDraft = this.#writer('draft_stop', () => undefined);
+  readonly removeDraft = this.#writer('draft_delete', () => undefined);
 
   constructor(config: Config) {
     this.#config = config;
   }
 
-  async search(query: Parameters<SearchApi['page']>[0]): Promise<Buffer> {
+  async search(query: Parameters<Search['page']>[0]): Promise<Buffer> {
     this.#called({ verb: 'search', query });
     return ANSWER;
   }
@@ -92,12 +86,13 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     return { created, body: ANSWER };
   }
 
-  async get(id: string, consistency: 'linearizable' | 'stale'): Promise<ReadAnswer> {
+  async get(id: string, consistency: Freshness): Promise<ReadAnswer> {
     this.#called({ verb: 'get', id, consistency });
     return read(consistency);
   }
 
-  async append(id: string, body: Buffer, idempotencyKey: string | null): Promise<Written> {
+  async append(id: string, body: Buffer, idempotencyKey: string | null, _client?: unknown, { draft }: Parameters<ContextService['append']>[4] = {}): Promise<Written> {
+    if (draft !== undefined) return this.#parsed({ verb: 'draft_finish', id, body }, parseAppend);
     return this.#parsed({ verb: 'append', id, body, idempotencyKey }, parseAppend);
   }
 
@@ -117,13 +112,9 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     return this.#parsed({ verb: 'replaceMessage', id, body: patchText }, () => undefined);
   }
 
-  async window(id: string, query: WindowQuery, consistency: 'linearizable' | 'stale'): Promise<WindowAnswer> {
+  async window(id: string, query: WindowQuery, consistency: Freshness): Promise<WindowAnswer> {
     this.#called({ verb: 'window', id, query, consistency });
     return { ...read(consistency), etag: ETAG, notModified: query.ifNoneMatch === ETAG };
-  }
-
-  async costs(): Promise<ReadAnswer> {
-    throw new Error('costs are tested with the real service');
   }
 
   async compact(id: string, body: Buffer): Promise<{ body: Buffer }> {
@@ -141,9 +132,19 @@ export class StoreDouble implements StoreApi, ListingApi, ExportApi {
     return ANSWER;
   }
 
-  async open(id: string, query: Omit<MessagesQuery, 'limit'>, consistency: 'linearizable' | 'stale'): Promise<MessageExport> {
+  async openExport(id: string, query: Omit<MessagesQuery, 'limit'>, consistency: 'linearizable' | 'stale'): Promise<MessageExport> {
     this.#called({ verb: 'export', id, query, consistency });
     return { appliedIndex: consistency === 'stale' ? 42 : null, slices: this.slices() };
+  }
+
+  async #read(id: string, asked: ReadVerb, freshness: Freshness): Promise<ReadAnswer> {
+    if (asked.verb === 'costs') throw new Error('costs are tested with the real service');
+    if (asked.verb === 'get') return this.get(id, freshness);
+    if (asked.verb === 'window') return this.window(id, asked.query, freshness);
+    if (asked.verb === 'drafts') return this.#reader('drafts')(id, null, freshness);
+    const { verb, ...fields } = asked;
+    const reader = verb === 'tail' ? this.tail : this.#reader(verb);
+    return reader(id, 'query' in fields ? fields.query : fields, freshness);
   }
 
   #called(call: Call): void {
@@ -232,7 +233,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const tenants = { count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0 }) };
   const noAnswer = async () => ({ body: Buffer.from('{}'), appliedIndex: null });
   const noAccounts = async () => ({ accounts: [], hasMore: false });
-  const app = await buildApp({ apps: await Apps.open(config), authenticator, tenants, shares: new Shares(config.tenantLimits), config, store, listing: store, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, exports: store, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });
+  const app = await buildApp({ apps: await Apps.open(config), authenticator, tenants, shares: new Shares(config.tenantLimits), config, store: store as unknown as ContextService, listing: store, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });
   app.server.once('close', () => authenticator.close());
   return { app, store, logger, metrics, health, config };
 }

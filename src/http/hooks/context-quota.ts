@@ -4,7 +4,7 @@
  * same moment can together exceed the limit by these.
  */
 import type { Consistency } from '../../queries/index.ts';
-import type { StoreApi, TenantApi } from '../../service/index.ts';
+import type { RouteDeps } from '../operation.ts';
 import { ApiError, nullOn } from '../../base/errors.ts';
 
 /** Nodes that can use up their shares at once without exceeding the limit. */
@@ -13,11 +13,9 @@ const SHARES = 8;
 const SHARE_MS = 5000;
 const RETRY_SECONDS = 60;
 
-interface QuotaOptions {
+interface QuotaOptions extends Pick<RouteDeps, 'tenants' | 'store'> {
   readonly tenant: string;
   readonly max: number;
-  readonly tenants: Pick<TenantApi, 'count'>;
-  readonly store: Pick<StoreApi, 'get'>;
 }
 
 export class ContextQuota {
@@ -73,7 +71,7 @@ export class ContextQuota {
   }
 
   async #exists(id: string, consistency: Consistency): Promise<boolean> {
-    const context = this.#options.store.get(id, consistency);
+    const context = this.#options.store.reads.read(id, { verb: 'get' }, consistency);
     return (await context.catch(nullOn('context_not_found'))) !== null;
   }
 }

@@ -155,7 +155,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
 
   const getContext = operation({ call: { name: 'getContext', rights: ['read'] }, summary: 'Read a context', params: CONTEXT, query: FRESHNESS, success: { 200: ref('Context') }, errors: [...READ_ERRORS, 'conflict'] });
   api.get('/contexts/:id', { schema: getContext }, async (request, reply) => {
-    return sender.sendRead(reply, await answers.hold(request, reply, () => store.get(request.params.id, freshnessOf(request.query))));
+    return sender.sendRead(reply, await answers.hold(request, reply, () => store.reads.read(request.params.id, { verb: 'get' }, freshnessOf(request.query))));
   });
 
   const deleteContext = operation({

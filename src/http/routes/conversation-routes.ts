@@ -73,7 +73,7 @@ export function encodeConversationId({ url = '' }: { readonly url?: string | und
 }
 
 async function readConversation({ store }: Pick<ApiRouteDeps, 'store'>, id: string): Promise<Buffer> {
-  return conversationOf(id, (await store.get(id, 'linearizable')).body);
+  return conversationOf(id, (await store.reads.read(id, { verb: 'get' }, 'linearizable')).body);
 }
 
 /** The conversation as answers have it. `context`: the answer of the store. A deleted context is none. */
@@ -230,8 +230,8 @@ export async function sendItems(request: FastifyRequest, reply: FastifyReply, de
     const seq = next;
     const { body } = await answers.hold(request, reply, (client) =>
       order === 'desc'
-        ? store.tail(id, { offset: 0, limit: count, toSeq: seq }, 'linearizable', client)
-        : store.messages(id, { fromSeq: seq ?? 1, toSeq, afterVersion: null, limit: count }, 'linearizable', client),
+        ? store.reads.read(id, { verb: 'tail', offset: 0, limit: count, toSeq: seq }, 'linearizable', client)
+        : store.reads.read(id, { verb: 'messages', query: { fromSeq: seq ?? 1, toSeq, afterVersion: null, limit: count } }, 'linearizable', client),
     );
     const { messages, next_seq: following = null } = parseExact(body.toString()) as MessagePage;
     const found = messages.flatMap(itemsOf);
@@ -243,7 +243,7 @@ export async function sendItems(request: FastifyRequest, reply: FastifyReply, de
 }
 
 async function readMessage({ store }: ApiRouteDeps, id: string, item: string): Promise<StoredMessage> {
-  return parseExact((await store.message(id, nameOf(item), 'linearizable')).body.toString()) as StoredMessage;
+  return parseExact((await store.reads.read(id, { verb: 'message', ...nameOf(item) }, 'linearizable')).body.toString()) as StoredMessage;
 }
 
 /** Sends JSON with files in place. */

@@ -167,7 +167,9 @@ export function mountCostRoutes(
     const query = { ...from, limit: pageSize(limit), ...includedBy(include ?? []) };
     const { id } = request.params;
     const read = async () => {
-      const answer = await store.costs(id, query, consistency, () => clientOf(request));
+      const answer = await store.reads.read(id, { verb: 'costs', query }, consistency, () =>
+        clientOf(request),
+      );
       return query.isPriced ? { ...answer, body: await bill.priced(answer.body) } : answer;
     };
     return sender.sendRead(reply, await answers.hold(request, reply, read));

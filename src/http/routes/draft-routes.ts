@@ -16,7 +16,7 @@ const stop = { type: 'boolean', description: 'Somebody asked the writer to stop.
 const ADDED = closed({ offset: { ...count, description: 'Offset of the next chunk.' }, stop });
 
 export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
-  const { store: { drafts }, answers, sender, config, clientOf, shares } = deps;
+  const { store, answers, sender, config, clientOf, shares } = deps;
 
   const openDraft = operation({
     call: { name: 'openDraft', rights: ['append'] },
@@ -29,7 +29,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: [...WRITE_ERRORS, 'conflict', 'draft_ended'],
   });
   api.post('/contexts/:id/drafts', { schema: openDraft, ...smallBody(deps) }, async (request, reply) => {
-    const { body } = await drafts.open(request.params.id, parseDraft(bodyOf(request), config));
+    const { body } = await store.openDraft(request.params.id, parseDraft(bodyOf(request), config));
     return sender.send(reply, 201, body);
   });
 
@@ -42,7 +42,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: READ_ERRORS,
   });
   api.get('/contexts/:id/drafts', { schema: listDrafts }, async (request, reply) => {
-    return sender.sendRead(reply, await answers.hold(request, reply, () => drafts.list(request.params.id, request.query.consistency)));
+    return sender.sendRead(reply, await answers.hold(request, reply, () => store.reads.read(request.params.id, { verb: 'drafts' }, request.query.consistency)));
   });
 
   const addToDraft = operation({
@@ -56,7 +56,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/contexts/:id/drafts/:draft', { schema: addToDraft }, async (request, reply) => {
     const { id, draft } = request.params;
-    const added = await drafts.add(id, checkDraftId(draft, 'draft'), parseChunks(bodyOf(request), config), () => clientOf(request));
+    const added = await store.addToDraft(id, checkDraftId(draft, 'draft'), parseChunks(bodyOf(request), config), () => clientOf(request));
     return sender.send(reply, 200, `${JSON.stringify(added)}\n`);
   });
 
@@ -73,7 +73,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     const adds = parseAdds(bodyOf(request), config).map((add) => ({ id: grantedId(grant, add.context), add }));
     if (grant.tenant !== '') shares.pay(grant.tenant, 'short', adds.length * PRICE_MS.add);
     const client = (): string => clientOf(request);
-    const results = await Promise.all(adds.map(({ id, add }) => drafts.add(id, add.draft, add, client).catch(asResult)));
+    const results = await Promise.all(adds.map(({ id, add }) => store.addToDraft(id, add.draft, add, client).catch(asResult)));
     return sender.send(reply, 200, `${JSON.stringify({ results })}\n`);
   });
 
@@ -89,8 +89,8 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/contexts/:id/drafts/:draft/finish', { schema: finishDraft }, async (request, reply) => {
     const { id, draft } = request.params;
-    const options = { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), client: () => clientOf(request), rights: request.grant.rights };
-    const written = await drafts.finish(id, checkDraftId(draft, 'draft'), bodyOf(request), options);
+    const key = idempotencyKey(request.headers['idempotency-key']);
+    const written = await store.append(id, bodyOf(request), key, () => clientOf(request), { rights: request.grant.rights, draft: checkDraftId(draft, 'draft') });
     await sendWritten(deps, reply.code(201), written);
     return reply;
   });
@@ -105,7 +105,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/contexts/:id/drafts/:draft/stop', { schema: stopDraft, ...smallBody(deps) }, async (request, reply) => {
     const { id, draft } = request.params;
-    await drafts.stop(id, checkDraftId(draft, 'draft'));
+    await store.stopDraft(id, checkDraftId(draft, 'draft'));
     return sender.sendValue(reply, 202, { status: 'stopping' });
   });
 
@@ -119,7 +119,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.delete('/contexts/:id/drafts/:draft', { schema: deleteDraft }, async (request, reply) => {
     const { id, draft } = request.params;
-    await drafts.remove(id, checkDraftId(draft, 'draft'));
+    await store.removeDraft(id, checkDraftId(draft, 'draft'));
     return sender.sendEmpty(reply, 204);
   });
 }

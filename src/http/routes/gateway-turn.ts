@@ -52,7 +52,7 @@ export async function isProvidersChat(
   if (typeof previous === 'string') return previous !== '' && placeOfResponse(previous) === null;
   const id = isObject(conversation) ? conversation['id'] : conversation;
   if (typeof id !== 'string' || !PROVIDERS_CONVERSATION.test(id)) return false;
-  const stored = store.get(grantedId(grant, id), 'linearizable');
+  const stored = store.reads.read(grantedId(grant, id), { verb: 'get' }, 'linearizable');
   return (await stored.catch(nullOn('context_not_found'))) === null;
 }
 

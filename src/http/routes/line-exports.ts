@@ -39,7 +39,7 @@ export class LineExports {
   async send(request: FastifyRequest, reply: FastifyReply, { id, range, consistency }: { id: string; range: ExportQuery; consistency: Consistency }): Promise<FastifyReply> {
     const leave = await this.queue.enter(() => this.deps.clientOf(request));
     try {
-      return this.stream(request, reply, { id, opened: await this.deps.exports.open(id, range, consistency), leave });
+      return this.stream(request, reply, { id, opened: await this.deps.store.openExport(id, range, consistency), leave });
     } catch (error) {
       leave();
       throw error;

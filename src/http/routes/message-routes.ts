@@ -106,7 +106,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.get('/contexts/:id/tail', { schema: getTail }, async (request, reply) => {
     const { offset, limit, attachments } = request.query;
     const { id } = request.params;
-    const answer = await answers.hold(request, reply, (client) => store.tail(id, { offset, limit: pageSize(limit), withStandIns: true }, freshnessOf(request.query), client));
+    const answer = await answers.hold(request, reply, (client) => store.reads.read(id, { verb: 'tail', offset, limit: pageSize(limit), withStandIns: true }, freshnessOf(request.query), client));
     return sender.sendRead(reply, answer, store.attachments.renderTail(id, answer, attachments));
   });
 
@@ -146,7 +146,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     reply.header('vary', 'Origin, Accept');
     if (!acceptsLines(request.headers.accept)) {
       const query = { ...range, all: include === 'all', asItems: parts === 'items', limit: pageSize(limit), ...(replacedBefore === null ? {} : { replacedBefore }) };
-      const answer = await answers.hold(request, reply, (client) => store.messages(id, query, consistency, client));
+      const answer = await answers.hold(request, reply, (client) => store.reads.read(id, { verb: 'messages', query }, consistency, client));
       return sender.sendRead(reply, answer, store.attachments.render(id, answer, attachments));
     }
     if (include === 'all') throw invalid('include', 'include=all does not go with Accept: application/x-ndjson. Read pages of JSON.');
@@ -180,7 +180,7 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
   });
   api.get(path, { schema: getMessage }, async (request, reply) => {
     const { id } = request.params;
-    const answer = await answers.hold(request, reply, () => store.message(id, nameOf(request.params), freshnessOf(request.query)));
+    const answer = await answers.hold(request, reply, () => store.reads.read(id, { verb: 'message', ...nameOf(request.params) }, freshnessOf(request.query)));
     return sender.sendRead(reply, answer, store.attachments.render(id, answer, request.query.attachments));
   });
 

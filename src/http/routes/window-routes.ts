@@ -49,13 +49,13 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
       if (cacheTtl !== undefined) throw invalid('cache', 'explain=true returns no messages to mark: leave out cache.');
       if (fold && (fromSeq !== null || limit !== null)) throw invalid('fold', 'fold=true explains the whole log: leave out from_seq and limit.');
       const query = { ...selection, fromSeq: fromSeq ?? 1, limit: pageSize(limit), fold, ...(provider === null ? {} : { provider }) };
-      return sender.sendRead(reply, await answers.hold(request, reply, (client) => store.explain(id, query, consistency, client)));
+      return sender.sendRead(reply, await answers.hold(request, reply, (client) => store.reads.read(id, { verb: 'explain', query }, consistency, client)));
     }
     if (fold) throw invalid('fold', 'fold requires explain=true.');
     if (fromSeq !== null) throw invalid('from_seq', 'from_seq requires explain=true; a window has no pages.');
     if (limit !== null) throw invalid('limit', 'limit requires explain=true; a window has no pages.');
     const query = { ...selection, provider, cacheTtl, ...(turns ? { turns } : {}), asItems: parts === 'items', ifNoneMatch: request.headers['if-none-match'] ?? null };
-    const answer = await answers.hold(request, reply, (client) => store.window(id, query, consistency, client));
+    const answer = await answers.hold(request, reply, (client) => store.reads.read(id, { verb: 'window', query }, consistency, client));
     // Caches may keep the window but must revalidate it.
     reply.header('etag', answer.etag).header('cache-control', 'private, no-cache');
     return answer.notModified ? sender.sendEmpty(reply, 304) : sender.sendRead(reply, answer, store.attachments.render(id, answer, attachments));
@@ -135,7 +135,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   api.get('/contexts/:id/compactions', { schema: listCompactions }, async (request, reply) => {
     const { limit, cursor, consistency } = request.query;
     const page = { fromVersion: versionOf(cursor), limit: pageSize(limit) };
-    return sender.sendRead(reply, await answers.hold(request, reply, () => store.compactions(request.params.id, page, consistency)));
+    return sender.sendRead(reply, await answers.hold(request, reply, () => store.reads.read(request.params.id, { verb: 'compactions', query: page }, consistency)));
   });
 
   const report = { ...USAGE_BODY, properties: { ...USAGE_BODY.properties, create: CREATE } } as const;

@@ -27,7 +27,7 @@ async function ask({ store }: MeshNode, context: string) {
   const writes = await store.atomicCalls();
   const name = { context, call: `call-${++calls}`, client: () => '', model: '' };
   const report = madeCall({ id: name.call });
-  const stored = await store.get(context, 'linearizable').catch(() => null);
+  const stored = await store.reads.read(context, { verb: 'get' }, 'linearizable').catch(() => null);
   const version: number = stored === null ? 0 : JSON.parse(String(stored.body)).version;
   const unchanged = { replaces: null, key: null, settings: null, edits: [], rewindTo: null };
   const added = { messages: said('user'), copies: [] };
