@@ -7,7 +7,7 @@ import type { FastifyInstance } from 'fastify';
 import { ERROR_STATUS, type ErrorCode } from '../base/errors.ts';
 import { TENANT_PATTERN } from '../base/tenant-names.ts';
 import { errorFormOf, JSON_TYPE } from './error-answers.ts';
-import { toJson } from './operation.ts';
+import { toJson } from '../queries/index.ts';
 import { COMPONENTS, count, text } from './routes/schemas.ts';
 
 interface Parameter {

@@ -13,7 +13,7 @@ import { SETTINGS_BODY_BYTES_MAX } from '../ingest/index.ts';
 import type { ContextService } from '../service/index.ts';
 import type { Bill, DailySpend, Listing, Tenants } from '../catalog/index.ts';
 import type { Recall, Search } from '../search/index.ts';
-import type { ReadAnswer } from '../queries/index.ts';
+import { toJson, type ReadAnswer } from '../queries/index.ts';
 import type { Gateway } from '../gateway/index.ts';
 import type { UpstreamReport } from '../models/index.ts';
 import type { Apps } from '../config/apps.ts';
@@ -287,9 +287,4 @@ export class Sender {
     this.metrics.requestAnswered(status);
     return reply.code(status).send();
   }
-}
-
-/** Ends with a line break, for terminals. */
-export function toJson(value: unknown): Buffer {
-  return Buffer.from(`${JSON.stringify(value)}\n`);
 }

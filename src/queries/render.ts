@@ -5,6 +5,11 @@ import { CALIBRATION_ONE, NO_BUDGET, decodeMessageRow, rowParts, usedTokens, was
 import { savingsJson, tokenizerOf } from '../ingest/index.ts';
 import { itemsOfMessage, type ItemMessage } from '../providers/index.ts';
 
+/** Ends with a line break, for terminals. */
+export function toJson(value: unknown): Buffer {
+  return Buffer.from(`${JSON.stringify(value)}\n`);
+}
+
 /** RFC 3339 in UTC with milliseconds. */
 export function timestamp(ms: number): string {
   const at = new Date(ms);
@@ -46,7 +51,7 @@ export function renderMessage(seq: number | null, row: MessageRow, kept: readonl
 export function withItems(body: Buffer): Buffer {
   const answer = parseExact(body.toString()) as { readonly messages: readonly ItemMessage[] };
   const messages = answer.messages.map((message) => ({ ...message, parts: itemsOfMessage(message, { isPlain: true }) }));
-  return Buffer.from(`${JSON.stringify({ ...answer, messages })}\n`);
+  return toJson({ ...answer, messages });
 }
 
 /** The JSON object with one more field. A `value` that is a string must be ASCII. */

@@ -20,13 +20,7 @@ export interface ContextInfo {
   readonly app?: { readonly name: string; readonly follows: readonly string[] };
   readonly fixed_tokens: number;
   readonly metadata: JsonObject;
-  readonly model_fit?: {
-    readonly model: string;
-    readonly size: number | null;
-    readonly learnt_at: string | null;
-    readonly budget: number;
-    readonly is_budget_set: boolean;
-  };
+  readonly model_fit?: NonNullable<ReturnType<typeof fitOf>>;
   readonly policy: { readonly strategy: Strategy; readonly config?: JsonObject };
 }
 

@@ -18,20 +18,12 @@ import {
   type Rows,
 } from '../contexts/index.ts';
 import { invalid } from '../base/validation.ts';
-import { timestamp } from '../queries/index.ts';
+import { timestamp, toJson } from '../queries/index.ts';
 
 /** All that the price of a call depends on. Nodes of the previous release send and expect this form. */
 export interface UnpricedCall {
   readonly call: ModelCall;
   readonly model: string;
-}
-
-/** `Usd`: an UnpricedCall in the replica's answer, and dollars in the client's. */
-interface CostsAnswer<Usd> {
-  readonly calls: readonly { readonly usd?: Usd }[];
-  readonly total: object;
-  readonly by_cause: object;
-  readonly next_cursor: string | null;
 }
 
 export function parseCostsCursor(cursor: string): CostPosition {
@@ -45,7 +37,7 @@ export function costsAnswer(rows: Rows, id: string, query: CostsQuery): Buffer {
   const { calls, next, total, byCause, unmeasured } = listCosts(rows, id, query);
   const stored = new CostRows(rows, id);
   const unpriced = (call: ModelCall): UnpricedCall => ({ call, model: stored.modelOf(call) });
-  return bodyOf<UnpricedCall>({
+  return toJson({
     calls: calls.map((cost) => ({
       ...renderCall(cost),
       ...(query.isPriced === true && { usd: unpriced(cost.call) }),
@@ -56,18 +48,14 @@ export function costsAnswer(rows: Rows, id: string, query: CostsQuery): Buffer {
   });
 }
 
-/** `usdOf` returns null if the cost is unknown. */
+/** Replaces each UnpricedCall by dollars. `usdOf` returns null if the cost is unknown. */
 export function withPrices(body: Buffer, usdOf: (call: UnpricedCall) => number | null): Buffer {
-  const answer: CostsAnswer<UnpricedCall> = JSON.parse(String(body));
+  const answer: { calls: { usd?: UnpricedCall }[] } = JSON.parse(String(body));
   const calls = answer.calls.map(({ usd: unpriced, ...call }) => ({
     ...call,
     usd: unpriced === undefined ? null : usdOf(unpriced),
   }));
-  return bodyOf<number | null>({ ...answer, calls });
-}
-
-function bodyOf<Usd>(answer: CostsAnswer<Usd>): Buffer {
-  return Buffer.from(`${JSON.stringify(answer)}\n`);
+  return toJson({ ...answer, calls });
 }
 
 function renderCall({ call: { usage, stampMs }, miss }: CallCost): object {

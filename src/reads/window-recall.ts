@@ -1,6 +1,6 @@
 /** Finds the passages of a window on the replica that reads it. The next question finds the log cached. */
 import { setImmediate } from 'node:timers/promises';
-import { ApiError } from '../base/errors.ts';
+import { nullOn } from '../base/errors.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import type { Ingest } from '../ingest/index.ts';
 import type { RenderCache } from './render-cache.ts';
@@ -15,7 +15,7 @@ const CACHED_BYTES_MAX = 32 * 1024 * 1024;
 /** Of a read's time, for reading the log and for searching it each. */
 const TIME_SHARE = 1 / 4;
 /** A window without passages is better than none. */
-const TOLERATED = ['archive_unavailable', 'context_lost', 'overloaded'];
+const tolerate = nullOn('archive_unavailable', 'context_lost', 'overloaded');
 export const NO_PASSAGES: Passages = { text: '', tokens: 0, seqs: [], isComplete: false };
 
 /** One context on one replica. */
@@ -153,9 +153,4 @@ async function readBlock(
     fromSeq = nextSeq;
   }
   return slices;
-}
-
-function tolerate(error: unknown): null {
-  if (error instanceof ApiError && TOLERATED.includes(error.code)) return null;
-  throw error;
 }

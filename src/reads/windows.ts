@@ -3,7 +3,7 @@ import { ANSWER_BYTES_MAX, explain, hadVersion, isCut, isQuestion, isWholeWindow
 import { ApiError } from '../base/errors.ts';
 import { dialectOf, NO_DIALECT, type Dialect } from '../messages/dialects.ts';
 import { omittedFor, promptCacheKey, Prompts } from '../providers/index.ts';
-import { timestamp, withItems, type CompactionsQuery, type ExplainQuery, type ReadResult, type WindowQuery, type WindowSelection, type Passages, type RecallNeed, versionConflict } from '../queries/index.ts';
+import { timestamp, withItems, type CompactionsQuery, type ExplainQuery, type ReadResult, type WindowQuery, type WindowSelection, type Passages, type RecallNeed, versionConflict, toJson } from '../queries/index.ts';
 import { RenderedWindow, type RenderCache, type WindowText } from './render-cache.ts';
 import { needOf, recalledElement } from './recall-need.ts';
 
@@ -113,7 +113,7 @@ export function explainAnswer(rows: Rows, id: string, header: ContextHeader, que
   const omissions = provider === null ? undefined : omittedFor(provider, projectView(rows, id, view, query).elements, new Prompts({ rows, context: id, view, query }), dialectIn(view, query));
   const omitted = omissions?.map(({ seq, index, kind, reason }) => ({ seq: seq === 0 ? null : seq, index, type: kind, reason }));
   const recalled = recall === null ? undefined : recalledJson(recall.passages);
-  return { ...NO_ANSWER, body: Buffer.from(`${JSON.stringify({ ...explanation, omitted, recalled })}\n`) };
+  return { ...NO_ANSWER, body: toJson({ ...explanation, omitted, recalled }) };
 }
 
 function windowTooLarge(): ApiError {
@@ -125,7 +125,7 @@ export function compactionsAnswer(rows: Rows, id: string, query: CompactionsQuer
   const compactions = (page?.cuts ?? []).map(cutJson);
   const next = page?.nextVersion ?? null;
   const skipped = page?.skipped.length ? page.skipped : undefined;
-  return Buffer.from(`${JSON.stringify({ compactions, skipped_versions: skipped, next_cursor: next === null ? null : String(next) })}\n`);
+  return toJson({ compactions, skipped_versions: skipped, next_cursor: next === null ? null : String(next) });
 }
 
 function selected(rows: Rows, id: string, header: ContextHeader, query: WindowSelection): WindowView {

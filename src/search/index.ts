@@ -1,5 +1,4 @@
 /** Search and recall over the messages of one context or of many. */
-export { find, type FindQuery } from './find.ts';
 export { Recall, type Scope } from './recall/recall.ts';
 export { RecentSearch } from './recent-search.ts';
 export { Scanner } from './scan.ts';

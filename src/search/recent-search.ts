@@ -8,11 +8,10 @@ import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError, isLoss, nullOn } from '../base/errors.ts';
 import { parseForText } from '../base/exact-json.ts';
 import { hasPhrase } from '../messages/phrases.ts';
-import type { FindQuery } from './find.ts';
 import type { FoundMessage } from '../ranking/index.ts';
 import { cursorAfter, type Listing } from '../catalog/index.ts';
-import type { Freshness, ListSelection, ReadAnswer, TimeRange } from '../queries/index.ts';
-import type { ContextReads } from '../reads/index.ts';
+import { toJson, type ListSelection, type TimeRange } from '../queries/index.ts';
+import type { Scanner } from './scan.ts';
 import { phrasesOf } from './search.ts';
 
 /** A request ends with a cursor after this many contexts, or after this share of its timeout. */
@@ -36,16 +35,7 @@ export interface RecentQuery extends Pick<ListSelection, 'prefix' | 'terms'> {
 
 interface Sources {
   readonly listing: Pick<Listing, 'page'>;
-  readonly store: {
-    find(
-      id: string,
-      query: FindQuery,
-      freshness: Freshness,
-      client: ClientName,
-    ): Promise<ReadAnswer>;
-    readonly reads: Pick<ContextReads, 'read'>;
-  };
-  readonly timeoutMs: number;
+  readonly scanner: Pick<Scanner, 'find' | 'reads' | 'timeoutMs'>;
 }
 
 interface Listed {
@@ -95,13 +85,13 @@ export class RecentSearch {
   async page(): Promise<Buffer> {
     const cursor = await this.scan();
     const answer = { results: this.results, searched: this.searched, next_cursor: cursor };
-    return Buffer.from(`${JSON.stringify(answer)}\n`);
+    return toJson(answer);
   }
 
   /** Returns the next cursor. */
   private async scan(): Promise<string | null> {
     const { range, limit } = this.query;
-    const stopAt = performance.now() + this.sources.timeoutMs * TIMEOUT_SHARE;
+    const stopAt = performance.now() + this.sources.scanner.timeoutMs * TIMEOUT_SHARE;
     const page = await this.list();
     if (page === null) return null;
     // A context that last changed before the range has no message in it.
@@ -159,7 +149,7 @@ export class RecentSearch {
     const query = { text, also, range: this.query.range, limit: MESSAGES_MAX, toSeq: null };
     const freshness = { afterVersion: context.version };
     const id = this.storedIdOf(context);
-    const { body } = await this.sources.store.find(id, query, freshness, this.client);
+    const { body } = await this.sources.scanner.find(id, query, freshness, this.client);
     const { messages, next_to_seq: next } = JSON.parse(body.toString()) as {
       messages: FoundMessage[];
       next_to_seq: number | null;
@@ -188,7 +178,7 @@ export class RecentSearch {
     if (Date.parse(context.created_at) < time) return true;
     const query = { fromSeq: 1, toSeq: null, afterVersion: null, limit: 1 };
     const id = this.storedIdOf(context);
-    const { reads } = this.sources.store;
+    const { reads } = this.sources.scanner;
     const { body } = await reads.read(id, { verb: 'messages', query }, 'linearizable', this.client);
     const [first] = (JSON.parse(body.toString()) as { messages: FoundMessage[] }).messages;
     return first !== undefined && Date.parse(first.inserted_at) < time;

@@ -3,14 +3,24 @@
  * newest first, which every replica serves from hot storage or the archive. Threads search them.
  */
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
-import type { Freshness } from '../queries/index.ts';
+import { toJson, type Freshness, type ReadAnswer } from '../queries/index.ts';
 import { type ContextReads, decodeSlice } from '../reads/index.ts';
-import { SearchThreads } from '../ranking/index.ts';
+import { SearchThreads, type FoundMessage, type SliceSearch } from '../ranking/index.ts';
 
 /** The seqs of a slice double after each slice below this size. */
 const SMALL_SLICE_BYTES = 96 * 1024;
 /** The most messages that a slice has. */
 export const SPAN_MAX = 256;
+/** A `find` ends with `next_to_seq` after these bytes, or after this share of its timeout. */
+const FIND_BYTES_MAX = 16 * 1024 * 1024;
+const FIND_SHARE = 1 / 4;
+/** Seqs of its first slice. */
+const SPAN_START = 64;
+
+export interface FindQuery extends Omit<SliceSearch, 'lines'> {
+  /** Ignores later messages. */
+  readonly toSeq: number | null;
+}
 
 /** The fields of a context's JSON that a scan needs. */
 export interface LogInfo {
@@ -47,7 +57,7 @@ export function freshnessAfter({ version }: LogInfo, freshness: Freshness): Fres
 }
 
 export class Scanner {
-  readonly reads: ContextReads;
+  readonly reads: Pick<ContextReads, 'read'>;
   readonly timeoutMs: number;
   /**
    * Entered for each slice, so that a long scan does not delay a short one. A recall reads four
@@ -69,6 +79,38 @@ export class Scanner {
   }
 
   ask: SearchThreads['ask'] = (name, input, size) => this.#threads.ask(name, input, size);
+
+  /** GET …/find: scans one log backwards for a text. Throws as `step` does. */
+  async find(
+    id: string,
+    query: FindQuery,
+    freshness: Freshness,
+    client: ClientName,
+  ): Promise<ReadAnswer> {
+    const stopAt = performance.now() + this.timeoutMs * FIND_SHARE;
+    const { body, appliedIndex } = await this.reads.read(id, { verb: 'get' }, freshness, client);
+    const scan = scanOf(JSON.parse(body.toString()) as LogInfo, {
+      id,
+      freshness,
+      client,
+      span: SPAN_START,
+    });
+    const start = (scan.toSeq = Math.min(scan.toSeq, query.toSeq ?? Infinity));
+    const messages: FoundMessage[] = [];
+    for (let bytes = 0; scan.toSeq > 0 && messages.length < query.limit;) {
+      const isSpent = bytes >= FIND_BYTES_MAX || performance.now() >= stopAt;
+      // Each request advances, so that a client which follows next_to_seq reaches the end.
+      if (isSpent && scan.toSeq < start) break;
+      const lines = await this.step(scan);
+      if (lines.length === 0) continue;
+      bytes += lines.length;
+      const search = { ...query, lines, limit: query.limit - messages.length };
+      messages.push(...(await this.ask('find', search, { bytes: lines.length, client })));
+    }
+    const next = (messages[query.limit - 1]?.seq ?? scan.toSeq + 1) - 1;
+    const answer = { messages, next_to_seq: next === 0 ? null : next };
+    return { body: toJson(answer), appliedIndex };
+  }
 
   /**
    * The next slice: one message a line, oldest first. It is empty if the step has only found the

@@ -4,7 +4,7 @@ import { plainId } from '../contexts/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
 import { phrasesIn } from '../messages/phrases.ts';
-import { readCursor, writeCursor, timestamp } from '../queries/index.ts';
+import { readCursor, writeCursor, timestamp, toJson } from '../queries/index.ts';
 import { withoutWords } from '../ranking/index.ts';
 
 /** Searches that this node runs at a time, and those of one client. */
@@ -48,10 +48,10 @@ export class Search {
     const answer = await this.queue.run(client, () => archive.find({ phrases, prefix, metadata, range, after, limit: limit + 1 }));
     const results = answer.slice(0, limit);
     const last = answer.length > limit ? results.at(-1) : undefined;
-    return Buffer.from(`${JSON.stringify({
+    return toJson({
       results: results.map(({ context, seq, snippet, insertedAt, score }) => ({ context: plainId(context), seq, snippet, inserted_at: timestamp(insertedAt), score })),
       next_cursor: last === undefined ? null : writeCursor({ context: last.context, seq: last.seq, score: last.score, insertedAt: last.insertedAt }, query),
-    })}\n`);
+    });
   }
 }
 

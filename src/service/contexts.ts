@@ -17,10 +17,10 @@ import { AtomicCalls } from './calls/atomic-calls.ts';
 import { Attention } from './calls/attention.ts';
 import { Marks } from './calls/marks.ts';
 import { openExport, type ExportQuery } from './export.ts';
-import { find, type FindQuery, Scanner } from '../search/index.ts';
+import { Scanner } from '../search/index.ts';
 import { fork } from './fork.ts';
 import { ContextReads, type ContextReadsOptions, decodeSettings, NO_CLIENT } from '../reads/index.ts';
-import { calibrationRatio, timestamp, type Consistency, type Freshness, type MessageExport, type ReadAnswer, type WindowAnswer, accepted, contextNotFound, notApplied, replyError } from '../queries/index.ts';
+import { calibrationRatio, timestamp, type Consistency, type MessageExport, type WindowAnswer, accepted, contextNotFound, notApplied, replyError } from '../queries/index.ts';
 import { proposeRestoring } from './restored-messages.ts';
 import { Summaries } from './summaries.ts';
 import { Thaws, thawUrgency } from './thaws.ts';
@@ -296,10 +296,6 @@ export class ContextService {
     }
     const { calibration, fixedTokens, changed } = accepted(id, 'usage', reply);
     return { body: Buffer.from(`{"calibration":${calibrationRatio(calibration)},"fixed_tokens":${fixedTokens},"changed":${changed}}\n`) };
-  }
-
-  find(id: string, query: FindQuery, consistency: Freshness, client: ClientName = NO_CLIENT): Promise<ReadAnswer> {
-    return find(this.scanner, query, { id, freshness: consistency, client });
   }
 
   openExport(id: string, query: ExportQuery, consistency: Consistency): Promise<MessageExport> {

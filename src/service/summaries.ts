@@ -19,7 +19,7 @@ import {
   type Reply,
 } from '../contexts/index.ts';
 import { CLAIM_BODY, decodeClaimToken, unpackCommand, type MadeCommand } from '../ingest/index.ts';
-import { type PieceQuery, accepted } from '../queries/index.ts';
+import { type PieceQuery, accepted, toJson } from '../queries/index.ts';
 import {
   type ContextReads,
   headOf,
@@ -146,7 +146,7 @@ export class Summaries {
     const isGiven = due !== null && length !== null && (await claim(ttlSeconds));
     if (!isGiven && held !== null) await claim(0);
     const next = isGiven ? handedOut(due, token, promptOf(due, length)) : NO_PIECE;
-    return Buffer.from(`${JSON.stringify({ stored, ...next })}\n`);
+    return toJson({ stored, ...next });
   }
 
   async #messageOf(

@@ -564,11 +564,8 @@ test('a page of a recent search has a bound, and says what it left out', async (
       appliedIndex: null,
     };
   };
-  const sources = {
-    listing: { page },
-    store: { find, reads: { read: assert.fail } },
-    timeoutMs: 600_000,
-  };
+  const scanner = { find, reads: { read: assert.fail }, timeoutMs: 600_000 };
+  const sources = { listing: { page }, scanner };
   const query = { prefix: '', terms: [], range: { since: null, until: null }, cursor: null };
   const search = async (target: 'messages' | 'metadata'): Promise<unknown[]> => {
     const body = await new RecentSearch(

@@ -4,7 +4,6 @@ import { describe, test, type TestContext } from 'node:test';
 import fc from 'fast-check';
 import { ApiError } from '../../src/base/errors.ts';
 import { ServiceThread } from '../../src/base/threads.ts';
-import { find } from '../../src/search/find.ts';
 import { recallAnswer } from '../../src/ranking/passages.ts';
 import { Terms } from '../../src/ranking/terms.ts';
 import {
@@ -390,11 +389,7 @@ describe('large texts', () => {
       return own(...given);
     });
     const findIn = ({ prefix }: typeof small) =>
-      find(
-        scanner,
-        { text: 'gate', limit: 1, toSeq: null },
-        { id: `${prefix}0`, freshness: 'stale', client: () => '' },
-      );
+      scanner.find(`${prefix}0`, { text: 'gate', limit: 1, toSeq: null }, 'stale', () => '');
     const waiting = filler(4).flatMap(() => [large.recall('gate'), findIn(large)]);
     await allWait.promise;
     assert.deepEqual(textsOf(await small.recall('gate')), ['Gate 1.']);

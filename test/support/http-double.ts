@@ -34,7 +34,7 @@ export interface Call {
 const ANSWER = Buffer.from('{"ok":true}');
 export const ETAG = '"v1"';
 
-export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'summaries' | 'attachments'>> {
+export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'scanner' | 'summaries' | 'attachments'>> {
   readonly calls: Call[] = [];
   readonly ids = new Set<string>();
   /** Thrown by every verb while set. */
@@ -52,7 +52,7 @@ export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'summ
   readonly attachments: Partial<ContextService['attachments']> = { piece: async () => null, content: async function* () {}, renderTail: (_id, { body }) => body, render: (_id, { body }) => body };
 
   readonly reads = { read: (id: string, verb: ReadVerb, freshness: Freshness) => this.#read(id, verb, freshness) };
-  readonly find = this.#reader('find');
+  readonly scanner = { find: this.#reader('find'), timeoutMs: 5000 };
   tail = this.#reader('tail');
   readonly remove = this.#writer('remove', () => undefined);
   readonly undelete = this.#writer('undelete', () => ({ body: ANSWER }));

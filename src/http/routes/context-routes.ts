@@ -134,7 +134,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     if (q === '' && target === 'messages') throw invalid('q', 'The query parameter q is missing: the words to search for.');
     const terms = storedTerms(grant, request.query['metadata.KEY']);
     const query = { text: q || null, target, prefix: storedPrefix(grant, prefix), terms, range: timeRangeOf(request.query), limit: pageSize(limit), cursor };
-    const sources = { listing, store, timeoutMs: config.requestTimeoutMs };
+    const sources = { listing, scanner: store.scanner };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await new RecentSearch(sources, query, client).page(), appliedIndex: null })));
   });
 

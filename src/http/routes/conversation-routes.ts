@@ -17,7 +17,8 @@ import { withAppSettings } from '../../service/index.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import { appInOriginalUrl } from './app-calls.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
-import { bodyOf, operation, refuseBody, toJson, type Api, type ApiRouteDeps } from '../operation.ts';
+import { toJson } from '../../queries/index.ts';
+import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { anyObject, CONTEXT, count, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
 
 /** As documented by OpenAI. */

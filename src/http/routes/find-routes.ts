@@ -46,7 +46,7 @@ export function mountFindRoutes(api: Api, { store, sender, answers }: ApiRouteDe
     const { q, limit, to_seq: toSeq } = request.query;
     const query = { text: q, limit: Math.min(limit, LIMIT_MAX), toSeq };
     const answer = await answers.hold(request, reply, (client) =>
-      store.find(request.params.id, query, freshnessOf(request.query), client),
+      store.scanner.find(request.params.id, query, freshnessOf(request.query), client),
     );
     return sender.sendRead(reply, answer);
   });

@@ -7,7 +7,8 @@ import { parseFields, parseRestoreStep, RESTORE_BODY } from '../../ingest/index.
 import type { ErrorCode } from '../../base/errors.ts';
 import { JSON_TYPE } from '../error-answers.ts';
 import { limitStalls } from '../hooks/memory-limits.ts';
-import { bodyOf, operation, toJson, type Api, type RouteDeps, type ApiRouteDeps } from '../operation.ts';
+import { toJson } from '../../queries/index.ts';
+import { bodyOf, operation, type Api, type RouteDeps, type ApiRouteDeps } from '../operation.ts';
 import { instant, ref, text, WRITE_ERRORS } from './schemas.ts';
 import { timeOf } from './time-range.ts';
 
