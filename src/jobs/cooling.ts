@@ -19,7 +19,7 @@ import { inTurns } from '../base/in-turns.ts';
 import { Job, type JobLog } from '../base/job.ts';
 import type { ClusterNode } from '../cluster/index.ts';
 import {
-  COLD_FORMAT,
+  FACTS_FORMAT,
   encodeCommand,
   hasImage,
   hasPromisedRows,
@@ -297,7 +297,7 @@ export class Cooling {
 
   /** The context's image after the command; 0 if the command is outdated, or its fate unknown. */
   async #propose(command: Command): Promise<number> {
-    const bytes = encodeCommand(command, COLD_FORMAT);
+    const bytes = encodeCommand(command, FACTS_FORMAT);
     const proposed = this.#options.router.propose(groupOf(command.context), bytes, 'essential');
     const reply = (await proposed.catch(() => null)) as Reply | null;
     return reply?.ok === true && reply.type === 'cooling' ? reply.image : 0;

@@ -8,7 +8,7 @@ import {
   archiveErasure,
   encodeCommand,
   ERASED_TABLES,
-  RETENTION_FORMAT,
+  FACTS_FORMAT,
   type Command,
 } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
@@ -85,10 +85,6 @@ export class ExpiredRows {
 
   async #propose(group: GroupId, command: Command): Promise<void> {
     this.#groups.assertLeads(group);
-    await this.#options.router.propose(
-      group,
-      encodeCommand(command, RETENTION_FORMAT),
-      'essential',
-    );
+    await this.#options.router.propose(group, encodeCommand(command, FACTS_FORMAT), 'essential');
   }
 }

@@ -12,7 +12,7 @@ import {
   IMAGE_TABLES,
   incarnationOf,
   isCold,
-  LOSS_FORMAT,
+  POSITION_FORMAT,
   rebuild,
   type ColdHeader,
   type Command,
@@ -54,7 +54,7 @@ export class Losses implements LossKeeper {
   }
 
   get isReady(): boolean {
-    return this.#options.router.hasFormat(LOSS_FORMAT);
+    return this.#options.router.hasFormat(POSITION_FORMAT);
   }
 
   async mark(context: string, header: ContextHeader, lost: LostPart): Promise<void> {
@@ -144,7 +144,7 @@ export class Losses implements LossKeeper {
   }
 
   async #propose(command: Command): Promise<void> {
-    const bytes = packCommand(encodeCommand(command, LOSS_FORMAT));
+    const bytes = packCommand(encodeCommand(command, POSITION_FORMAT));
     if (!(await this.#options.router.proposeLed(groupOf(command.context), bytes)))
       throw new Error(`the command ${command.type} was not applied in time`);
   }

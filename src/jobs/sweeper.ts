@@ -12,7 +12,7 @@ import {
   archiveErasure,
   encodeCommand,
   hasReservationEnded,
-  RETENTION_FORMAT,
+  FACTS_FORMAT,
 } from '../contexts/index.ts';
 import type { ArchiveErasure } from '../contexts/index.ts';
 import type { Router } from '../replication/index.ts';
@@ -179,7 +179,7 @@ export class Sweeper {
   ): Promise<void> {
     await inTurns(contexts, COMMANDS_AT_ONCE, async (purged) => {
       this.#groups.assertLeads(group);
-      const command = encodeCommand({ type, ...purged }, RETENTION_FORMAT);
+      const command = encodeCommand({ type, ...purged }, FACTS_FORMAT);
       await this.#options.router.propose(group, command, 'essential');
     });
   }

@@ -4,7 +4,7 @@ import { groupOf } from '../base/context-id.ts';
 import { ApiError } from '../base/errors.ts';
 import { within } from '../base/pause.ts';
 import { repeatIfUnknown } from '../base/repeat-write.ts';
-import { COLD_FORMAT, encodeCommand, type Command, type Reply } from '../contexts/index.ts';
+import { FACTS_FORMAT, encodeCommand, type Command, type Reply } from '../contexts/index.ts';
 import { packCommand } from '../ingest/index.ts';
 import type { Router, Urgency } from '../replication/index.ts';
 import { accepted, notApplied } from '../queries/index.ts';
@@ -76,7 +76,7 @@ export class Thaws {
       const isLast = page === manifest.length - 1;
       const command = encodeCommand(
         { type: 'thaw', context, image, page, isLast, rows: pages.flat() },
-        COLD_FORMAT,
+        FACTS_FORMAT,
       );
       const propose = () => router.propose(groupOf(context), packCommand(command), urgency);
       const reply = await repeatIfUnknown(propose).catch((error: unknown) => {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   billedCalls,
-  COLD_FORMAT,
+  FACTS_FORMAT,
   encodeHeader,
   IMAGE_TABLES,
   isCold,
@@ -187,7 +187,7 @@ test('a salvage that began before a delete does not undo it', () => {
 test('a delete needs the image in an older format', () => {
   const rows = archived();
   rows.run(begin(rows).cool);
-  rows.format = COLD_FORMAT;
+  rows.format = FACTS_FORMAT;
   assert.equal(codeOf(rows.run({ type: 'tombstone', context }).reply), 'image_needed');
 });
 

@@ -8,7 +8,7 @@ import { PeerRequests, RequestKind, type PeerNetwork, type RequestHandler } from
 import { Erasure } from '../../src/jobs/erasure.ts';
 import { ExpiredRows, Sweeper } from '../../src/jobs/index.ts';
 import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
-import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, RETENTION_FORMAT, type ArchiveErasure, type Command, type ContextHeader } from '../../src/contexts/index.ts';
+import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, FACTS_FORMAT, type ArchiveErasure, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { parsePut } from '../../src/ingest/settings.ts';
 import { madeCall } from '../models/calls/made-call.ts';
@@ -102,7 +102,7 @@ describe('erasure', () => {
     await converse(first);
     await first.store.put('c', { ttlSeconds: 1 });
     aheadMs = 2000;
-    await first.router.propose(GROUP, encodeCommand({ type: 'expire', context: 'c' }, RETENTION_FORMAT), 'essential');
+    await first.router.propose(GROUP, encodeCommand({ type: 'expire', context: 'c' }, FACTS_FORMAT), 'essential');
     const deleteRows = ({ storage, router }: MeshNode, isArchiveUp: boolean): ExpiredRows => {
       const rows = new ExpiredRows({ leads: () => true, storage, router, archive: archiveOf(() => isArchiveUp), logger: SILENT });
       t.after(() => rows.job.close());

@@ -5,7 +5,6 @@
 import { indexedMarkWrites, unmarkWrites } from '../records/answer-marks.ts';
 import { releaseWrite } from '../records/archive/archive-journal.ts';
 import {
-  COLD_DELETE_FORMAT,
   hasLeft,
   idleSince,
   IMAGE_STEP_ROWS_MAX,
@@ -16,7 +15,7 @@ import {
   type ColdHeader,
 } from '../records/archive/cold.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
-import { encodeHeader, type ContextHeader } from '../records/context-record.ts';
+import { encodeHeader, POSITION_FORMAT, type ContextHeader } from '../records/context-record.ts';
 import { answer, refuse, type Outcome } from '../records/outcome.ts';
 import { packedCallsWrites } from '../records/calls/packed-calls.ts';
 import type { Rows, Write } from '../records/tables.ts';
@@ -54,7 +53,7 @@ export function refusalOfCold(
 ): Outcome | null {
   if (!isCold(header) || WITHOUT_IMAGE.has(type)) return null;
   if (header.lost?.isImage === true) return refuse('context_lost');
-  if (format >= COLD_DELETE_FORMAT && needsOnlyHeader(header, type)) return null;
+  if (format >= POSITION_FORMAT && needsOnlyHeader(header, type)) return null;
   const { image, digest, pagesBack } = header.cold;
   return answer({ ok: false, code: 'image_needed', image, digest, pagesBack });
 }

@@ -9,10 +9,9 @@
  */
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import { unmarkWrites } from '../records/answer-marks.ts';
-import { POSITION_FORMAT } from '../records/archive/archive-journal.ts';
 import { hasLeft } from '../records/archive/cold.ts';
 import { removalOf, type CommandOf } from '../records/commands.ts';
-import { CALL_FORMAT } from '../records/context-record.ts';
+import { CALL_FORMAT, POSITION_FORMAT } from '../records/context-record.ts';
 import { copiesOf } from '../records/copies.ts';
 import { listAside, listDrafts, readDraft } from '../records/draft-rows.ts';
 import { appLedgerOf, ledgerWrites } from '../records/calls/ledger.ts';

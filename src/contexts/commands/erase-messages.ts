@@ -3,14 +3,13 @@
  * replaces their rows, through the log, by rows without content: positions, times and counts stay, so that the log has no holes and
  * the history of the window keeps its sums. A listing ends when no replica's files hold the content.
  */
-import { POSITION_FORMAT } from '../records/archive/archive-journal.ts';
 import { isTrimmed } from '../records/archive/archive-marks.ts';
 import { readAttachment, withoutErased } from '../records/attachments.ts';
 import { withoutBranches } from '../records/branches.ts';
 import { needsCompaction } from '../records/budget.ts';
 import { decodeErasures, encodeErasures, erasedSeqs, erasedWrite, ERASURES_MAX, erasuresOf, type ErasedRange } from '../records/erasures.ts';
 import type { CommandOf } from '../records/commands.ts';
-import type { ContextHeader } from '../records/context-record.ts';
+import { POSITION_FORMAT, type ContextHeader } from '../records/context-record.ts';
 import { discardDrafts, isChunkLeft } from '../records/draft-rows.ts';
 import { afterStep, rewind } from './edit-messages.ts';
 import type { Step } from './edit-messages.ts';

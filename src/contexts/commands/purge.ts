@@ -5,15 +5,15 @@
  * An expiry takes a cheaper way: see records/retention.ts.
  */
 import type { CommandOf } from '../records/commands.ts';
-import { CALL_FORMAT, decodeConfig, LIFE_FORMAT, newHeader, writtenAt } from '../records/context-record.ts';
+import { CALL_FORMAT, decodeConfig, FACTS_FORMAT, FLOOR_FORMAT, LIFE_FORMAT, newHeader, writtenAt } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
 import { erasedWrite } from '../records/erasures.ts';
 import { appLedgerOf } from '../records/calls/ledger.ts';
-import { FINGERPRINT_FORMAT, indexWrites, termFingerprints } from '../records/metadata-index.ts';
+import { indexWrites, termFingerprints } from '../records/metadata-index.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Reply, Target } from '../records/outcome.ts';
-import { isIdleBefore, reservationWrite, RETENTION_FORMAT } from '../records/retention.ts';
+import { isIdleBefore, reservationWrite } from '../records/retention.ts';
 import { listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
 import { hasten, unlist } from './retention.ts';
@@ -82,10 +82,10 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
   const appLedger = (before.costKeys?.end ?? 0) > PURGE_STEP_ROWS_MAX ? appLedgerOf(rows, context, format) : undefined;
   const ownId = before.hasOwnId === true && { hasOwnId: true };
   // For `updatedBeforePurge`.
-  const age = format >= RETENTION_FORMAT && { lastMessageAt: before.updatedAt };
+  const age = format >= FACTS_FORMAT && { lastMessageAt: before.updatedAt };
   // Somebody waits for an erasure of messages, or for the id of an unfinished copy.
   const isAwaited = reply.type === 'purge' || before.erasing || before.status === 'copying';
-  const stage = isAwaited || format < RETENTION_FORMAT ? 'purging' : 'expired';
+  const stage = isAwaited || format < FACTS_FORMAT ? 'purging' : 'expired';
   return {
     reply,
     events: [{ type: 'purged', context, version }],
@@ -93,7 +93,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       { table: 'config', context, key: '', value: null },
       listing('unarchived', context, false),
       listing('expiring', context, false),
-      format >= FINGERPRINT_FORMAT ? { table: stage, context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
+      format >= FLOOR_FORMAT ? { table: stage, context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
       ...indexWrites(rows, context, metadata, null),
       ...(before.erasedVersion > 0 && rows.get('erased', context, '') !== undefined ? [erasedWrite(context, null)] : []),
     ],

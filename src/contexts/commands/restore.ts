@@ -13,15 +13,16 @@ import {
   DEFAULT_CONFIG,
   encodeConfig,
   FACTS_FORMAT,
+  FLOOR_FORMAT,
   isVisible,
   lastMessageAt,
   LIFE_FORMAT,
   newHeader,
+  POSITION_FORMAT,
   STAMP_MAX,
   validConfig,
 } from '../records/context-record.ts';
 import type { ContextHeader, Restoring } from '../records/context-record.ts';
-import { LOSS_FORMAT } from '../records/archive/losses.ts';
 import { decodeMessageRow, replacementKey } from '../records/message.ts';
 import { validIdBlock } from '../records/message-ids.ts';
 import { indexWrites } from '../records/metadata-index.ts';
@@ -36,7 +37,6 @@ import { decodeErasures } from '../records/erasures.ts';
 import { expiresAt, indexedMetadata, purge, type Proposal } from './purge.ts';
 import { hasten, unlist } from './retention.ts';
 import { withUsedVersions } from './skip-versions.ts';
-import { UNDO_FORMAT } from './tombstone.ts';
 
 export const RESTORE_ROWS_MAX = 1000;
 /** Bounds of one table's ranges. Only the trimmed messages of a backup come out of order. */
@@ -132,7 +132,7 @@ function obstacleOf(
   }
   if (before.restoring === undefined || !isFirst) return refuse('context_exists');
   // Rows of another backup must not mix with these.
-  const purged = purge(rows, context, before, { stampMs, format: Math.max(format, UNDO_FORMAT) });
+  const purged = purge(rows, context, before, { stampMs, format: Math.max(format, FLOOR_FORMAT) });
   return { ...purged, reply: progress('purging').reply };
 }
 
@@ -208,7 +208,7 @@ function validHeader(header: ContextHeader, format: number): boolean {
   )
     return false;
   if (header.lost !== undefined) return false;
-  if (header.salvagedVersion !== undefined && format < LOSS_FORMAT) return false;
+  if (header.salvagedVersion !== undefined && format < POSITION_FORMAT) return false;
   const { createdAt, updatedAt, version, lastSeq, leadingSeq, window, calibration } = header;
   if (!isVisible(header) || header.restoring !== undefined || header.cold !== undefined)
     return false;

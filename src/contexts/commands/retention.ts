@@ -21,7 +21,7 @@ export function forget(rows: Rows, context: string, stampMs: number): Outcome {
   return { ...RETENTION_DONE, writes };
 }
 
-/** No write unless the table lists the context: replicas before RETENTION_FORMAT lack the table. */
+/** No write unless the table lists the context: replicas before FACTS_FORMAT lack the table. */
 export function unlist(rows: Rows, table: 'uncleaned' | 'reserved', context: string): Write[] {
   return rows.get(table, context, '') === undefined ? [] : [deletion(table, context)];
 }

@@ -5,9 +5,6 @@ import type { Outcome, Target } from '../records/outcome.ts';
 import type { Write } from '../records/tables.ts';
 import { encodeCut, type CutRecord } from '../records/window-history.ts';
 
-/** The command format that brings `undelete` and the commands of restore.ts. */
-export const UNDO_FORMAT = 5;
-
 export function tombstone({ context, header, stampMs }: Target): Outcome {
   const outcome = answer({ ok: true, type: 'tombstone' });
   if (header.status === 'tombstoned') return outcome;

@@ -14,8 +14,6 @@
 import { minus, union, type SeqRanges } from '../../base/seq-ranges.ts';
 import type { ContextHeader } from './context-record.ts';
 
-/** The command format that brings branches. */
-export const BRANCH_FORMAT = 8;
 /** Adjacent branches share a range. Beyond this number, the oldest are merely removed messages. */
 const RANGES_MAX = 4096;
 

@@ -140,7 +140,7 @@ const BASE_TURN = record({
   /** The new message at `index` repeats the message `seq`. */
   copies: list(record({ index: UINT, seq: UINT })),
 });
-/** `keepsBranch`: the messages that `append` takes back become a branch. Needs BRANCH_FORMAT. */
+/** `keepsBranch`: the messages that `append` takes back become a branch. Needs FACTS_FORMAT. */
 const BRANCHING_TURN = withOptional(BASE_TURN, 'keepsBranch', BOOL);
 /** `checksumKey`: for a context that has none. Needs FACTS_FORMAT. */
 const TURN = withOptional(BRANCHING_TURN, 'checksumKey', STRING, 1);
@@ -211,9 +211,9 @@ const COMMANDS = {
   model_call: USAGE,
   /** Records the lifetime of the cache marks of the window that a write asked for. Needs FLOOR_FORMAT. */
   cache_marks: record({ isHour: BOOL }),
-  /** Takes back the tombstone. Needs UNDO_FORMAT. */
+  /** Takes back the tombstone. Needs FLOOR_FORMAT. */
   undelete: record({}),
-  /** Writes rows from a backup into a context that is hidden until the last of them. Needs UNDO_FORMAT. `config`: its row, in the first step; needs LIFE_FORMAT. */
+  /** Writes rows from a backup into a context that is hidden until the last of them. Needs FLOOR_FORMAT. `config`: its row, in the first step; needs LIFE_FORMAT. */
   restore: withOptional(record({
     /** Names the backup and the context in it. Steps of one source can be repeated in any order. */
     source: STRING,
@@ -254,16 +254,16 @@ const COMMANDS = {
     /** Messages of the call's question to take back, both included. */
     takeBack: nullable(record({ fromSeq: UINT, toSeq: UINT })),
   }), 'marks', list(STRING)),
-  /** Adds a call without a context to the ledger of the tenant of `context`. `tag`: random, the same in a repetition. Needs CALL_FORMAT, and APP_LEDGER_FORMAT for `app`. */
+  /** Adds a call without a context to the ledger of the tenant of `context`. `tag`: random, the same in a repetition. Needs CALL_FORMAT, and FACTS_FORMAT for `app`. */
   ledger_add: withOptional(record({ report: USAGE, atMs: UINT, tag: UINT }), 'app', STRING, 1),
-  /** Marks a context whose image is about to be made, unless it was written after `idleBefore`. These four need COLD_FORMAT (cold.ts). */
+  /** Marks a context whose image is about to be made, unless it was written after `idleBefore`. These four need FACTS_FORMAT (cold.ts). */
   cool_begin: record({ idleBefore: UINT }),
   /** The archive has committed the image. Also deletes the first rows. `position`: of the image; needs POSITION_FORMAT. */
   cool: withOptional(record({ digest: STRING, ...SWEEP }), 'position', GROUP_POSITION),
   cool_sweep: record(SWEEP),
   /** Brings one page of the image back. */
   thaw: record({ image: UINT, page: UINT, rows: IMAGE_ROWS, isLast: BOOL }),
-  /** As `purge`, but spares a context that was updated at or after this time. These four need RETENTION_FORMAT (retention.ts). */
+  /** As `purge`, but spares a context that was updated at or after this time. These four need FACTS_FORMAT (retention.ts). */
   purge_idle: record({ updatedBefore: UINT }),
   /** The rows of an expired context are deleted, in the archive too. */
   purge_defer: record({}),
@@ -280,7 +280,7 @@ const COMMANDS = {
   archive_trim: record({ position: GROUP_POSITION, acks: list(ARCHIVE_ACK), tailKeep: UINT }),
   /** The archive has lost the flush in this entry of the journal. */
   archive_rewind: record({ key: UINT }),
-  /** Says what the archive has lost of the context, which may be nothing any more. These two need LOSS_FORMAT (losses.ts). */
+  /** Says what the archive has lost of the context, which may be nothing any more. These two need POSITION_FORMAT (losses.ts). */
   mark_lost: record({ image: UINT, lost: LOST_PART }),
   /** Deletes and writes rows of a context whose `cold` has the first three fields. `attempt`: random. `header`: with the last step. */
   salvage: record({ image: UINT, digest: STRING, pagesBack: UINT, attempt: STRING, gone: list(IMAGE_KEY), rows: IMAGE_ROWS, header: nullable(BYTES) }),

@@ -12,6 +12,18 @@ import type { Codec, ValueOf } from '../../base/codec.ts';
 import { SUMMARY_STATE } from './summary.ts';
 import { EMPTY_WINDOW, WINDOW_STATE } from './window-state.ts';
 
+// Each command format has one name. Its comment says what it brings.
+/** The floor (floor.ts), refills (refill.ts), `undelete`, `restore`, and the fingerprints that a purge leaves. */
+export const FLOOR_FORMAT = 5;
+/** The lives of an id are kept apart, and a write is judged before its files are stored. */
+export const LIFE_FORMAT = 6;
+/** Calls of a model (calls.ts) and the ledger (ledger.ts). */
+export const CALL_FORMAT = 7;
+/** The archive's facts, cold contexts, branches, the links and ledgers of applications, and the stages of retention.ts. */
+export const FACTS_FORMAT = 8;
+/** Positions in the archive (archive-journal.ts), lost and salvaged contexts, and the delete of a cold context without its image. */
+export const POSITION_FORMAT = 9;
+
 const FIELDS = {
   tokenBudget: UINT,
   triggerRatio: DOUBLE,
@@ -27,7 +39,7 @@ const FIELDS = {
 const OWN_CONFIG = withOptional(record(FIELDS), 'dialect', STRING);
 /** `fit` and `givenBudget`: see model-fit.ts. Without a fit, `givenBudget` tells that somebody has chosen the default budget. */
 const FITTED_CONFIG = withOptional(withOptional(OWN_CONFIG, 'fit', MODEL_FIT, 1), 'givenBudget', UINT, 2);
-/** `app`: from APP_LINK_FORMAT on. */
+/** `app`: from FACTS_FORMAT on. */
 export const CONFIG = withOptional(FITTED_CONFIG, 'app', APP_LINK, 3);
 export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
@@ -132,8 +144,6 @@ const BASE_HEADER = record({
   forkedFrom: nullable(FORKED_FROM),
 });
 
-/** The command format that brings the floor (floor.ts) and refills (refill.ts). */
-export const FLOOR_FORMAT = 5;
 const BASE_RULES = record({
   /** The first version under these rules. Earlier versions are shown by the former ones. */
   since: UINT,
@@ -169,13 +179,6 @@ export function withRules(header: ContextHeader, change: Partial<Rules>): Contex
 const RESTORING = record({ source: STRING, message: ASCENDING, cut: ASCENDING, cost: ASCENDING });
 export interface Restoring extends ValueOf<typeof RESTORING> {}
 
-/** The command format that keeps the lives of an id apart, and that judges a write before its files are stored. */
-export const LIFE_FORMAT = 6;
-/** The command format that brings calls of a model (calls.ts) and the ledger (ledger.ts). */
-export const CALL_FORMAT = 7;
-/** The command format from which a fork counts its copied messages, and every member writes the archive's facts. */
-export const FACTS_FORMAT = 8;
-
 const RESTORED = record({
   /** A time after all earlier purges of the id, and not after the next. It fences late work on what the id held before. */
   incarnation: UINT,
@@ -202,21 +205,21 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
   // The purge was of an unfinished restore, whose calls were in no sum. Needs CALL_FORMAT.
   const withPurge = withOptional(withTimes, 'wasUnfinished', BOOL, 8);
-  // The store chose the id. Needs RETENTION_FORMAT.
+  // The store chose the id. Needs FACTS_FORMAT.
   const withOwnId = withOptional(withPurge, 'hasOwnId', BOOL, 15);
   // The last message that a fork has from its source. Needs FACTS_FORMAT.
   const withCopies = withOptional(withOwnId, 'copiedSeq', UINT, 9);
-  // Of a purged context, for the calls that the purge did not move at once (ledger.ts). Needs APP_LEDGER_FORMAT.
+  // Of a purged context, for the calls that the purge did not move at once (ledger.ts). Needs FACTS_FORMAT.
   const withLedger = withOptional(withCopies, 'appLedger', STRING, 12);
-  // Ranges of seqs (branches.ts). Needs BRANCH_FORMAT.
+  // Ranges of seqs (branches.ts). Needs FACTS_FORMAT.
   const withBranches = withOptional(withLedger, 'branches', ASCENDING, 16);
   // The first version whose window keeps tasks (first-messages.ts). The first turn of FACTS_FORMAT sets it.
   const withTasks = withOptional(withBranches, 'tasksSince', UINT, 17);
   // See src/messages/keyed-sums.ts. A turn of FACTS_FORMAT sets it, and any erasure deletes it.
   const withKey = withOptional(withTasks, 'checksumKey', STRING, 18);
-  // `salvagedVersion`: all messages got a version above it (salvage/rebuild.ts). Both need LOSS_FORMAT.
+  // `salvagedVersion`: all messages got a version above it (salvage/rebuild.ts). Both need POSITION_FORMAT.
   const withLosses = withOptional(withOptional(withKey, 'lost', LOST, 19), 'salvagedVersion', UINT, 20);
-  // `warmedAt`: when `cold` was removed last. Both need COLD_FORMAT.
+  // `warmedAt`: when `cold` was removed last. Both need FACTS_FORMAT.
   return withOptional(withOptional(withLosses, 'warmedAt', UINT, 10), 'cold', COLD, 11);
 }
 

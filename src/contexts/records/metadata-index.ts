@@ -27,8 +27,6 @@ export const { encode: encodeTerm, decode: decodeTerm } = row(TERM);
 
 const HAS_TERM = new Uint8Array([1]);
 
-/** The command format from which a purge leaves fingerprints. */
-export const FINGERPRINT_FORMAT = 5;
 const FINGERPRINTS = row(list(UINT));
 
 /** Numbers and booleans count as their text. JSON leaves no control characters, which storage keys cannot hold. */

@@ -16,9 +16,6 @@ import type { ListedHeader } from './context-record.ts';
 import { listDrafts } from './draft-rows.ts';
 import type { Rows, Write } from './tables.ts';
 
-/** The command format that brings all stages but `purging`, and the purge by age. */
-export const RETENTION_FORMAT = 8;
-
 /** In the order of the stages. Their rows are those of `purging`. */
 export const DEFERRED_TABLES = ['expired', 'uncleaned'] as const;
 
@@ -49,7 +46,7 @@ export function isIdleBefore(
   return header.updatedAt < timeMs && listDrafts(rows, context).open.length === 0;
 }
 
-/** The last `updatedAt` of a purged context while it was readable; 0 before RETENTION_FORMAT. */
+/** The last `updatedAt` of a purged context while it was readable; 0 before FACTS_FORMAT. */
 export function updatedBeforePurge(header: ListedHeader): number {
   return header.lastMessageAt ?? 0;
 }

@@ -7,7 +7,7 @@ import {
   CALL_FORMAT,
   encodeCommand,
   removalOf,
-  RETENTION_FORMAT,
+  FACTS_FORMAT,
   type Command,
   type CommandOf,
   type Reply,
@@ -252,7 +252,7 @@ export class AtomicCalls {
   }
 
   #propose(command: Command, client: ClientName): Promise<Reply> {
-    const format = command.type === 'call_begin' ? RETENTION_FORMAT : CALL_FORMAT;
+    const format = command.type === 'call_begin' ? FACTS_FORMAT : CALL_FORMAT;
     return this.#options.propose(
       command.context,
       packCommand(encodeCommand(command, format)),

@@ -13,9 +13,6 @@ import { list, oneOf, record, row, STRING, UINT, UINT_OR_NONE } from '../../../b
 import type { ValueOf } from '../../../base/codec.ts';
 import type { Rows, Write } from '../tables.ts';
 
-/** The command format that brings positions, the journal and the grace. */
-export const POSITION_FORMAT = 9;
-
 /** The Raft term of the leader that wrote, and the number of its transaction. */
 export const GROUP_POSITION = record({ term: UINT, count: UINT });
 export interface GroupPosition extends ValueOf<typeof GROUP_POSITION> {}

@@ -28,10 +28,6 @@ import { listAside } from '../draft-rows.ts';
 import { lacksCalls } from '../calls/model-calls.ts';
 import { IMAGE_TABLES, type Rows, type Table, type Write } from '../tables.ts';
 
-/** The command format that brings cold contexts. */
-export const COLD_FORMAT = 8;
-/** The command format from which a context is deleted without its image. */
-export const COLD_DELETE_FORMAT = 9;
 /** Rows that one command deletes or brings back. */
 export const IMAGE_STEP_ROWS_MAX = 1000;
 /** More calls would take too long to pack, or to move to the ledger. They stay as they are. */

@@ -9,9 +9,6 @@ import { NEW_RULES, type ContextHeader, type LostPart } from '../context-record.
 import type { MessageRow } from '../message.ts';
 import { EMPTY_WINDOW } from '../window-state.ts';
 
-/** The command format that brings lost and salvaged contexts. */
-export const LOSS_FORMAT = 9;
-
 /** A call's key in the archive begins with its version. */
 export interface CallPlace {
   readonly version: number;

@@ -4,8 +4,6 @@
  */
 import { BOOL, record, STRING, type ValueOf } from '../../../base/codec.ts';
 
-export const APP_LINK_FORMAT = 8;
-
 export const APP_LINK = record({
   name: STRING,
   /** False once somebody has set the context's own. */

@@ -30,9 +30,8 @@ import { chargeOf, isMeasured, isRefused } from './model-calls.ts';
 import { answer, type Outcome } from '../outcome.ts';
 import type { Rows, Write } from '../tables.ts';
 import { storedId, tenantOf } from '../tenants.ts';
+import { FACTS_FORMAT } from '../context-record.ts';
 
-/** The command format that brings the ledgers of applications. */
-export const APP_LEDGER_FORMAT = 8;
 /** Providers change their rates at multiples of this size of the input, such as 200,000. */
 const SIZE_STEP_TOKENS = 8000;
 /** Entries of a row. Further calls are summed without their names, and so have no price. */
@@ -88,7 +87,7 @@ export function ledgerName(tenant: string, app?: string): string {
 export function appLedgerOf(rows: Rows, context: string, format: number): string | undefined {
   const header = rows.header(context);
   if (header?.status === 'purged') return header.appLedger;
-  if (format < APP_LEDGER_FORMAT) return undefined;
+  if (format < FACTS_FORMAT) return undefined;
   const app = indexedFields(rows.config(context)?.metadataText ?? null).get('app');
   return app === undefined ? undefined : ledgerName(tenantOf(context), app);
 }
