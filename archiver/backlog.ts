@@ -34,8 +34,6 @@ export interface ArchiveNode extends ArchiveGroups {
   readonly groupOf: (context: string) => number;
   readonly rowsOf: (context: string) => Rows;
   readonly leads: (group: number) => boolean;
-  /** Whether every member writes facts, and none can go back to a release that does not. */
-  readonly isUpgraded: () => boolean;
   readonly prices: () => Promise<CallPrices>;
   /** A message and a policy as the API returns them. */
   readonly renderMessage: (seq: number, row: MessageRow) => Uint8Array;
@@ -202,24 +200,17 @@ export class Backlog {
     }
   }
 
-  /**
-   * Returns a check of whether this node backfills a context. The check first waits for the group to catch up.
-   * The leader backfills. During an upgrade every replica does, because a leader of the previous release cannot.
-   */
+  /** Returns a check of whether this node backfills a context, as its leader. The check first waits for the group to catch up. */
   fillShare(): (context: string) => Promise<boolean> {
-    const { groupOf, leads, hosts, catchUp, isUpgraded } = this.node;
+    const { groupOf, leads, catchUp } = this.node;
     const caughtUp = new Map<number, Promise<boolean>>();
     return async (context) => {
       const group = groupOf(context);
-      if (isUpgraded() ? !leads(group) : !hosts(group)) return false;
+      if (!leads(group)) return false;
       const isCurrent = caughtUp.get(group) ?? catchUp(group);
       caughtUp.set(group, isCurrent);
       return isCurrent;
     };
-  }
-
-  isUpgraded(): boolean {
-    return this.node.isUpgraded();
   }
 
   /** Proposes the marks of a flush over the writers that made it. A context whose command fails stays pending. */

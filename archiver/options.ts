@@ -17,7 +17,7 @@ export interface ArchiveOptions {
     readonly batchSize: number;
     readonly migrateOnBoot: boolean;
   };
-  readonly backlog: Pick<Backlog, 'pending' | 'read' | 'ack' | 'trim' | 'stateOf' | 'allCalls' | 'fillShare' | 'isUpgraded'>;
+  readonly backlog: Pick<Backlog, 'pending' | 'read' | 'ack' | 'trim' | 'stateOf' | 'allCalls' | 'fillShare'>;
   readonly metrics: Gauges<'pendingRows' | 'pendingContexts'> &
     Counters<'attempted' | 'inserted' | 'bytesAttempted' | 'bytesInserted' | 'jsonRefused' | 'rollbacks'> &
     ContextGauges<'lag' | 'tailSize' | 'llmTokenCount'> & { readonly flushDuration: { observe(milliseconds: number): void } };

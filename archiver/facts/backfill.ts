@@ -3,8 +3,9 @@
  * flush loop calls `step` in its pauses. All progress is in Postgres, and each step may be repeated.
  *
  *   1. list the contexts from before the migration in `fastpaca_unfilled`
- *   2. fill those ranges of the list whose contexts this node has
- *   3. switch the released views, once the list is empty and no earlier release can return
+ *   2. fill those ranges of the list whose contexts this node leads
+ *   3. switch the released views, once the list is empty. No release without facts can return:
+ *      jobs wait for the format (src/cluster/format-gate.ts)
  *
  * Messages are read from the archive, since they may be trimmed. Calls and labels come from the node.
  */
@@ -94,7 +95,7 @@ export class Backfill {
       this.#pass = { afterId: 0, lastId, fills: this.#options.backlog.fillShare() };
       return true;
     }
-    if (hasOldViews && this.#options.backlog.isUpgraded()) await this.#switchViews(client);
+    if (hasOldViews) await this.#switchViews(client);
     if (!hasOldViews && !this.#hasCheckedTenants) await this.#checkTenants(client);
     return false;
   }

@@ -4,7 +4,7 @@ import { hostsData, type ClusterNode, type NodeParts } from '../cluster/index.ts
 import { groupOf } from '../base/context-id.ts';
 import { TOPOLOGY_GROUP } from '../base/constants.ts';
 import type { OwnPrices } from '../config/prices-file.ts';
-import { decodeHeader, FACTS_FORMAT, isVisible, POSITION_FORMAT } from '../contexts/index.ts';
+import { decodeHeader, isVisible, POSITION_FORMAT } from '../contexts/index.ts';
 import { policyText, renderMessage } from '../queries/index.ts';
 import { Prices } from '../prices/index.ts';
 import type { Indexes } from '../catalog/index.ts';
@@ -36,7 +36,6 @@ export async function openNodeArchive({ config, storage, metrics, logger, identi
     groupRows: (group) => machine.rows(group),
     hosts: (group) => router.hosts(group),
     catchUp: (group) => router.barrier(group).catch(() => false),
-    isUpgraded: () => router.hasFormat(FACTS_FORMAT),
     prices: Prices.loader(prices),
     propose: (group, command) => router.proposeLed(group, command),
     renderMessage,

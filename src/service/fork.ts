@@ -2,7 +2,7 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { decodeCommand, encodeCommand, FACTS_FORMAT, findReferences, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
+import { decodeCommand, encodeCommand, findReferences, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
 import { packCommand, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
@@ -29,7 +29,7 @@ export async function fork({ reads, propose, attachments, format }: ForkAccess, 
     await propose(id, encodeCommand({ type: 'cancel_copy', context: id }, format));
     throw new ApiError(code, `Messages of context ${quotedId(source)} were erased during the copy. Nothing was copied. Fork again with another id.`);
   };
-  const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata, isCounted: format >= FACTS_FORMAT };
+  const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata, isCounted: true };
   for (let query = start; ; ) {
     const { body, mayHaveAttachments = false } = await reads.read(source, { verb: 'copy', query }, 'linearizable', client).catch((error: unknown) => {
       if (query.version === null) throw notApplied(error);

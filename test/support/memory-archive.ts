@@ -123,7 +123,6 @@ export class MemoryBacklog implements Pick<Backlog, keyof ArchiveOptions['backlo
   fillShare = () => async (context: string) => !this.elsewhere.has(context);
   /** It keeps all messages. */
   trim = async (): Promise<void> => undefined;
-  isUpgraded = (): boolean => true;
 
   stateOf(context: string): ArchiveContext | undefined {
     return this.contexts.get(context)?.state;

@@ -14,7 +14,6 @@ const COMMON = {
   groupOf,
   hosts: () => true,
   catchUp: async () => true,
-  isUpgraded: () => true,
   prices: async () => ({ usdOf: () => null }),
   renderMessage,
   renderPolicy: policyText,

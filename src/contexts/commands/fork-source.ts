@@ -34,7 +34,7 @@ export interface ForkQuery {
   readonly fromSeq: number;
   /** JSON text that replaces the source's metadata; null keeps them. */
   readonly metadata: Uint8Array | null;
-  /** The plan has `copiedSeq`. Needs FACTS_FORMAT. */
+  /** The plan has `copiedSeq`. Requests always set it, also for nodes of the previous release. */
   readonly isCounted?: boolean;
 }
 

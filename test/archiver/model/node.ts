@@ -151,7 +151,6 @@ export class ModelNode {
         return true;
       },
       propose: async (group, bytes) => (await this.#propose(group, bytes)) !== undefined,
-      isUpgraded: () => true,
       prices: async () => ({ usdOf: () => null }),
       renderMessage,
       renderPolicy: policyText,
