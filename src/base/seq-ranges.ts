@@ -81,6 +81,13 @@ export function forEachSeq(ranges: SeqRanges, visit: (seq: number) => void): voi
   for (let i = 0; i < ranges.length; i += 2) for (let seq = ranges[i] ?? 0; seq < (ranges[i + 1] ?? 0); seq++) visit(seq);
 }
 
+/** The seqs, ascending. */
+export function seqsOf(ranges: SeqRanges): number[] {
+  const seqs: number[] = [];
+  forEachSeq(ranges, (seq) => seqs.push(seq));
+  return seqs;
+}
+
 /** The first `count` seqs of the ranges. */
 export function firstOf(ranges: SeqRanges, count: number): SeqRanges {
   let left = count;

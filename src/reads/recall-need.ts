@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { readableText } from '../messages/message-texts.ts';
-import { forEachSeq, minus, type SeqRanges } from '../base/seq-ranges.ts';
+import { minus, seqsOf } from '../base/seq-ranges.ts';
 import {
   encodeMessageRow,
   erasuresOf,
@@ -107,7 +107,7 @@ export function linesAnswer(rows: Rows, id: string, query: LinesQuery): Buffer {
     (rest, erased) => minus(rest, [erased.fromSeq, erased.endSeq]),
     current,
   );
-  for (const seq of seqsIn(readable)) {
+  for (const seq of seqsOf(readable)) {
     if (bytes >= LINES_BYTES_MAX) {
       next = seq;
       break;
@@ -132,10 +132,4 @@ export function decodeLines(body: Buffer): { nextSeq: number; lines: Uint8Array 
   const lines = new Uint8Array(new SharedArrayBuffer(body.length - 8));
   lines.set(body.subarray(8));
   return { nextSeq: body.readDoubleBE(0), lines };
-}
-
-function seqsIn(ranges: SeqRanges): number[] {
-  const seqs: number[] = [];
-  forEachSeq(ranges, (seq) => seqs.push(seq));
-  return seqs;
 }

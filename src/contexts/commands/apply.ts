@@ -18,7 +18,7 @@ import { isCold } from '../records/archive/cold.ts';
 import { COMMAND_FORMAT } from '../records/commands.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { compact } from './compact.ts';
-import { CALL_FORMAT, encodeHeader, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
+import { CALL_FORMAT, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
 import { copy } from './fork.ts';
@@ -33,7 +33,7 @@ import { restoreMessages } from './restore-messages.ts';
 import { deferCleaning, forget, RETENTION_DONE } from './retention.ts';
 import { skipVersions } from './skip-versions.ts';
 import { summarise, withSummaryState } from './summarise.ts';
-import { listing } from '../records/tables.ts';
+import { headerWrite, listing } from '../records/tables.ts';
 import type { Rows } from '../records/tables.ts';
 import { plainId } from '../records/tenants.ts';
 import { tombstone, undelete } from './tombstone.ts';
@@ -100,7 +100,7 @@ function applyStep(stored: Rows, stampMs: number, command: StepCommand, format: 
   const isNewlyPending = outcome.header !== null && isPending(outcome.header) && (header === undefined || !isPending(header));
   if (isNewlyPending) writes.push(listing('unarchived', context, true));
   const changed = outcome.headers ?? (outcome.header === null ? [] : [[context, outcome.header] as const]);
-  for (const [id, next] of changed) writes.push({ table: 'header', context: id, key: '', value: encodeHeader(next) });
+  for (const [id, next] of changed) writes.push(headerWrite(id, next));
   return { ...outcome, writes };
 }
 

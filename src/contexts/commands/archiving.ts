@@ -20,9 +20,9 @@ import {
   markedUpto,
 } from '../records/archive/archive-marks.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
-import { encodeHeader, incarnationOf, type ContextHeader } from '../records/context-record.ts';
+import { incarnationOf, type ContextHeader } from '../records/context-record.ts';
 import { answer, refuse, type Outcome } from '../records/outcome.ts';
-import type { Rows, Write } from '../records/tables.ts';
+import { headerWrite, type Rows, type Write } from '../records/tables.ts';
 
 export type ArchiveCommand = Extract<
   Command,
@@ -133,9 +133,7 @@ function rewound(header: ContextHeader, former: FormerMarks): ContextHeader {
 }
 
 function outcomeOf({ headers, writes }: MarkChanges, groupWrites: readonly Write[]): Outcome {
-  const headerWrites = [...headers].map(([context, header]): Write => {
-    return { table: 'header', context, key: '', value: encodeHeader(header) };
-  });
+  const headerWrites = [...headers].map(([context, header]) => headerWrite(context, header));
   return {
     ...answer({ ok: true, type: 'ack_archived' }),
     writes: [...writes, ...headerWrites, ...groupWrites],

@@ -13,7 +13,7 @@ import { equalBytes } from '../../base/codec.ts';
 import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { markWrites } from '../records/answer-marks.ts';
 import { messageRoom, usedTokens, type CallResult, type Usage } from '../records/budget.ts';
-import { removalOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
+import { removalOf, rewindOf, type CommandOf, type TurnChanges } from '../records/commands.ts';
 import { FACTS_FORMAT, isVisible, type ContextHeader } from '../records/context-record.ts';
 import { copiesWrite } from '../records/copies.ts';
 import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
@@ -244,18 +244,7 @@ function takeBackQuestion(
 ): Refusal | null {
   const { context, header, config } = tx.target();
   if (header.lastSeq === toSeq) {
-    const reply = tx.run({
-      type: 'append',
-      context,
-      messages: [],
-      rewindTo: fromSeq - 1,
-      ifVersion: -1,
-      model: config.model,
-      idempotency: null,
-      erase: false,
-      upsert: false,
-      create: null,
-    });
+    const reply = tx.run({ type: 'append', context, ...rewindOf(fromSeq - 1, config.model) });
     if (!reply.ok) return reply;
     keepReturned(tx, fromSeq);
     return null;

@@ -15,10 +15,10 @@ import {
   type ColdHeader,
 } from '../records/archive/cold.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
-import { encodeHeader, POSITION_FORMAT, type ContextHeader } from '../records/context-record.ts';
+import { POSITION_FORMAT, type ContextHeader } from '../records/context-record.ts';
 import { answer, refuse, type Outcome } from '../records/outcome.ts';
 import { packedCallsWrites } from '../records/calls/packed-calls.ts';
-import type { Rows, Write } from '../records/tables.ts';
+import { headerWrite, type Rows, type Write } from '../records/tables.ts';
 import { withWrites } from '../window/window-items.ts';
 
 export type CoolingCommand = Extract<
@@ -168,7 +168,7 @@ function changed(context: string, header: ContextHeader, writes: readonly Write[
   const { image = 0, pagesBack = 0 } = header.cold ?? {};
   return {
     ...answer({ ok: true, type: 'cooling', image, pagesBack }),
-    writes: [...writes, { table: 'header', context, key: '', value: encodeHeader(header) }],
+    writes: [...writes, headerWrite(context, header)],
     header,
   };
 }

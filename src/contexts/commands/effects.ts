@@ -7,7 +7,7 @@
  *   an erasure of messages               also erases their copies (copies.ts)
  *   costs are deleted                    they move to the ledger (ledger.ts)
  */
-import type { SeqRanges } from '../../base/seq-ranges.ts';
+import { seqsOf, type SeqRanges } from '../../base/seq-ranges.ts';
 import { unmarkWrites } from '../records/answer-marks.ts';
 import { hasLeft } from '../records/archive/cold.ts';
 import { removalOf, type CommandOf } from '../records/commands.ts';
@@ -104,18 +104,15 @@ function eraseCopies(tx: Transaction, { withSummaries }: { withSummaries: boolea
   const { context } = tx;
   const erased = erasuresOf(tx.rows, context).at(-1);
   if (erased === undefined) return null;
-  const copies = rangesIn(copiesOf(tx.rows, context, [erased.fromSeq, erased.endSeq]));
+  const copies = copiesOf(tx.rows, context, [erased.fromSeq, erased.endSeq]);
   const removals = new Removals(tx.rows, context);
-  const current: number[] = [];
-  for (const { fromSeq, endSeq } of copies) {
-    for (let seq = fromSeq; seq < endSeq; seq++)
-      if (removals.versionOf(seq) === 0) current.push(seq);
-  }
+  const current = seqsOf(copies).filter((seq) => removals.versionOf(seq) === 0);
   for (const seq of current) {
     const reply = tx.run({ type: 'edit', context, ...removalOf(seq) });
     if (!reply.ok) return reply;
   }
-  if (copies.length > 0) tx.addWithHeader(eraseFurther(tx.target(), copies, withSummaries));
+  const ranges = rangesIn(copies);
+  if (ranges.length > 0) tx.addWithHeader(eraseFurther(tx.target(), ranges, withSummaries));
   return null;
 }
 

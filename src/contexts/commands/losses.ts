@@ -1,11 +1,11 @@
 /** The commands that settle a loss: `mark_lost`, and the steps of a salvage (salvage/rebuild.ts). */
 import { incarnationOf, isVisible } from '../records/context-record.ts';
-import { decodeHeader, encodeHeader, type ContextHeader } from '../records/context-record.ts';
+import { decodeHeader, type ContextHeader } from '../records/context-record.ts';
 import { hasLeft, IMAGE_STEP_ROWS_MAX, isCold } from '../records/archive/cold.ts';
 import type { Command, CommandOf } from '../records/commands.ts';
 import { hasLostAny, withLoss, withoutLog } from '../records/archive/losses.ts';
 import { answer, refuse, windowEvent, type Outcome } from '../records/outcome.ts';
-import { listing, type Rows, type Write } from '../records/tables.ts';
+import { headerWrite, listing, type Rows, type Write } from '../records/tables.ts';
 import { revisionWrite } from '../records/window-history.ts';
 import { unpackedCalls } from './salvage/unpacked-calls.ts';
 import type { Change } from './transaction.ts';
@@ -104,6 +104,5 @@ export function namingLoss(outcome: Outcome, header: ContextHeader): Outcome {
 }
 
 function changed(context: string, header: ContextHeader, writes: readonly Write[]): Outcome {
-  const value = encodeHeader(header);
-  return { ...DONE, header, writes: [...writes, { table: 'header', context, key: '', value }] };
+  return { ...DONE, header, writes: [...writes, headerWrite(context, header)] };
 }

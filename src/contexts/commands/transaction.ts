@@ -5,13 +5,12 @@
 import type { Command } from '../records/commands.ts';
 import {
   CALL_FORMAT,
-  encodeHeader,
   isVisible,
   writtenAt,
   type ContextHeader,
 } from '../records/context-record.ts';
 import type { ContextEvent, Outcome, Reply, Target } from '../records/outcome.ts';
-import type { RowKey, Rows, Table, Write } from '../records/tables.ts';
+import { headerWrite, type RowKey, type Rows, type Table, type Write } from '../records/tables.ts';
 import type { ArchiveCommand } from './archiving.ts';
 import type { CoolingCommand } from './cooling.ts';
 
@@ -113,8 +112,7 @@ export class Transaction {
   /** Also writes the header's row, which `run` does by itself. */
   addWithHeader(change: Change & { readonly header: ContextHeader }): void {
     this.add(change);
-    const value = encodeHeader(change.header);
-    this.add({ writes: [{ table: 'header', context: this.context, key: '', value }] });
+    this.add({ writes: [headerWrite(this.context, change.header)] });
   }
 
   outcome(reply: Reply): Outcome {

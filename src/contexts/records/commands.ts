@@ -125,6 +125,11 @@ export function removalOf(seq: number): ValueOf<typeof EDIT> {
   return { seq, idText: new Uint8Array(), message: null, ifVersion: -1, model: '', erase: false };
 }
 
+/** The append that only takes back the messages after `seq`, whatever the context's version. */
+export function rewindOf(seq: number, model: string): ValueOf<typeof APPEND> {
+  return { messages: [], ifVersion: -1, idempotency: null, model, rewindTo: seq, erase: false, upsert: false, create: null };
+}
+
 /** The changes with which a turn of a conversation begins, in the order in which they are applied. */
 const BASE_TURN = record({
   /** The version for which they were planned. A missing context has version 0. */

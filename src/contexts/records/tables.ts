@@ -1,6 +1,6 @@
 /** Rows of contexts: the tables they live in, and how apply reads and writes them. */
 import type { MessageHeads } from './apply-caches.ts';
-import type { ContextConfig, ContextHeader } from './context-record.ts';
+import { encodeHeader, type ContextConfig, type ContextHeader } from './context-record.ts';
 
 /**
  * `key` is a number (sorted big-endian), a string, or '' where a context has one row. src/storage/disk-format.ts turns tables and
@@ -69,6 +69,10 @@ export function listing(table: 'unarchived' | 'expiring' | 'purging', context: s
 }
 
 const LISTED = new Uint8Array([1]);
+
+export function headerWrite(context: string, header: ContextHeader): Write {
+  return { table: 'header', context, key: '', value: encodeHeader(header) };
+}
 
 /** Rows of one group, current to the last applied entry. */
 export interface Rows {

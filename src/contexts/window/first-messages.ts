@@ -10,7 +10,7 @@
  * seq, so that the rules before it are not taken for a task once it has left.
  */
 import { textOf } from '../../base/codec.ts';
-import { forEachSeq, lastOf, within } from '../../base/seq-ranges.ts';
+import { forEachSeq, lastOf, seqsOf, within } from '../../base/seq-ranges.ts';
 import { CALIBRATION_ONE, type Cost, type Policy } from '../records/budget.ts';
 import { inWindow, logRanges, SPAN_MAX, type WindowState } from '../records/window-state.ts';
 import { findDirectives } from './find-directives.ts';
@@ -118,12 +118,10 @@ export function findFirstMessages(source: RowSource, input: FirstMessagesInput):
   if (policy.pinsFirstMessages !== true) return NO_FIRST_MESSAGES;
   const tokensMax = (budget * SHARE_MAX * CALIBRATION_ONE) / cost.calibration;
   const countMax = Math.floor(policy.limit * SHARE_MAX);
-  const examined: number[] = [];
   const current = source.firstCurrent(leadingSeq + 1, lastSeq + 1, EXAMINED_MAX);
-  forEachSeq(current, (seq) => examined.push(seq));
 
   const first = { seqs: [] as number[], tokens: 0, end: leadingSeq + 1 };
-  for (const seq of examined) {
+  for (const seq of seqsOf(current)) {
     const row = inWindow(window, seq) ? source.peek(seq) : null;
     const mayBeAnswer = row === null ? seq >= (window.firstMessagesEnd ?? 0) : isOfModel(row);
     if (mayBeAnswer) break;

@@ -11,7 +11,7 @@ import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
 import { apply } from '../apply.ts';
 import { skipVersions } from '../skip-versions.ts';
 import { hasLeft } from '../../records/archive/cold.ts';
-import type { Command } from '../../records/commands.ts';
+import { rewindOf, type Command } from '../../records/commands.ts';
 import { lastMessageAt } from '../../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
 import { withoutLog, type Remains } from '../../records/archive/losses.ts';
@@ -186,19 +186,10 @@ class Replay {
     const { context, config } = this.#source;
     const { lastSeq } = this.#header;
     const { writtenMs = 0, isRemoved = false } = batch[0] ?? {};
-    const append = {
-      type: 'append',
-      context,
-      ifVersion: -1,
-      idempotency: null,
-      model: config.model,
-      erase: false,
-      upsert: false,
-      create: null,
-    } as const;
+    const rewind = { type: 'append', context, ...rewindOf(lastSeq, config.model) } as const;
     const messages = batch.map(({ message }) => message);
-    this.#apply(writtenMs, { ...append, messages, rewindTo: -1 });
-    if (isRemoved) this.#apply(writtenMs, { ...append, messages: [], rewindTo: lastSeq });
+    this.#apply(writtenMs, { ...rewind, messages, rewindTo: -1 });
+    if (isRemoved) this.#apply(writtenMs, rewind);
     for (const [i, { row }] of batch.entries()) {
       const key = lastSeq + 1 + i;
       if (row !== null && row.edit === undefined) continue;
