@@ -61,6 +61,8 @@ export interface CommandRequest {
   readonly linked?: LinkedAttachments;
   /** Command format of the cluster. */
   readonly format: number;
+  /** The command becomes part of a larger one, so it is not packed. */
+  readonly isPart?: boolean;
 }
 
 /** A message by its seq or, if that is 0, by the client's id. */
@@ -101,7 +103,6 @@ export interface ThreadRequest {
   readonly request: CommandRequest;
   readonly limits: IngestLimits;
   readonly isOutlined: boolean;
-  readonly isPacked: boolean;
 }
 
 export interface ThreadAnswer {
@@ -144,7 +145,7 @@ export class Ingest {
   /** Throws or rejects with the ApiErrors of makeCommand, and overloaded. */
   command(body: Buffer, request: CommandRequest, client: ClientName): MadeCommand | Promise<MadeCommand> {
     const count = this.counterHere(body, request);
-    return count === null ? this.askWorker(body, request, { client, isPacked: true }) : makeCommand(body, request, this.limits, count);
+    return count === null ? this.askWorker(body, request, client) : makeCommand(body, request, this.limits, count);
   }
 
   /** As `command`, for a part of a larger command. Messages are stored as JSON, so the value is written once. */
@@ -154,7 +155,7 @@ export class Ingest {
     const request = links.length === 0 ? fields : { ...fields, linked: await findLinked(links) };
     const count = this.counterHere(body, request);
     if (count !== null) return buildCommand(body, request, this.limits, count);
-    const made = await this.askWorker(body, request, { client, isPacked: false });
+    const made = await this.askWorker(body, { ...request, isPart: true }, client);
     return { ...made, command: decoded(decodeCommand(made.command), 'a command of a worker') };
   }
 
@@ -168,14 +169,14 @@ export class Ingest {
     return model === '' ? this.defaultEncoding : encodingOf(model);
   }
 
-  private askWorker(body: Buffer, request: CommandRequest, { client, isPacked }: { client: ClientName; isPacked: boolean }): Promise<MadeCommand> {
+  private askWorker(body: Buffer, request: CommandRequest, client: ClientName): Promise<MadeCommand> {
     const name = this.encodingName(request.model);
     const { queue, thread } = body.length <= MODERATE_BYTES_MAX ? this.moderate : this.large;
     return queue.run(client, async () => {
       // Copied and transferred: structured clone would copy the whole buffer that the body is a view of.
       const copy = new Uint8Array(body);
       const isOutlined = this.isAudited && body.length > OUTLINE_SYNC_BYTES_MAX;
-      const { made, table, outline } = await thread.ask({ encoding: name, table: this.encodings.table(name), body: copy, request, limits: this.limits, isOutlined, isPacked }, [copy.buffer]);
+      const { made, table, outline } = await thread.ask({ encoding: name, table: this.encodings.table(name), body: copy, request, limits: this.limits, isOutlined }, [copy.buffer]);
       if (table !== null) this.encodings.add(table);
       if (outline !== undefined) this.outlines.set(body, outline);
       return made;
@@ -208,14 +209,15 @@ function startWorker(name: string, bytesAtOnce: number) {
   };
 }
 
-/** As buildCommand, ready to be proposed. */
+/** As buildCommand, and encoded. */
 export function makeCommand(sent: Buffer, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): MadeCommand {
   const made = buildCommand(sent, request, limits, count);
-  return { ...made, command: packCommand(encodeCommand(made.command, request.format)) };
+  const encoded = encodeCommand(made.command, request.format);
+  return { ...made, command: request.isPart === true ? encoded : packCommand(encoded) };
 }
 
 /** `count` returns the tokens of a text. Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large. */
-export function buildCommand(sent: Buffer, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): MadeCommand<Command> {
+function buildCommand(sent: Buffer, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): MadeCommand<Command> {
   const { linked = NO_ATTACHMENTS } = request;
   const body = escapeReferences(sent);
   if (body.length < ATTACHMENT_CHARS_MIN && linked.size === 0) return commandOf({ body, sent, files: [] }, request, limits, count);
@@ -245,15 +247,13 @@ interface RequestBody {
   readonly keepPlain?: (text: Uint8Array) => void;
 }
 
-function commandOf({ body, sent, files, keepPlain }: RequestBody, request: CommandRequest, configured: IngestLimits, count: (text: string) => number): MadeCommand<Command> {
+function commandOf({ body, sent, files, keepPlain }: RequestBody, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): MadeCommand<Command> {
   const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, rights = RIGHTS } = request;
-  const isLarge = body.length > configured.messageBytesMax;
-  const limits = !isLarge ? configured : { ...configured, messageBytesMax: Infinity };
   const attachments = [...files];
   const complete = (drafts: readonly MessageDraft[]): NewMessage[] => {
-    if (!isLarge) return estimate(drafts, count, model);
+    if (body.length <= limits.messageBytesMax) return estimate(drafts, count, model);
     // Before the count, which takes seconds for a text that is refused.
-    const moved = drafts.map((each) => moveTexts(each, configured.messageBytesMax));
+    const moved = drafts.map((each) => moveTexts(each, limits.messageBytesMax));
     for (const texts of moved) if (texts !== null) attachments.push(...texts.attachments);
     return estimate(drafts, count, model).map((message, i) => withStandIns(message, moved[i] ?? null));
   };

@@ -19,7 +19,7 @@ import { invalid, shorten } from '../base/validation.ts';
 
 /** Soft limits, from configuration. */
 export interface IngestLimits {
-  /** FASTPACA_MAX_MESSAGE_BYTES: JSON text of one message. */
+  /** FASTPACA_MAX_MESSAGE_BYTES: JSON text of one message. large-texts.ts enforces it. */
   readonly messageBytesMax: number;
   /** FASTPACA_MAX_DEPTH: nesting, including the body's own object. */
   readonly depthMax: number;
@@ -288,10 +288,6 @@ function withinBounds(list: MessageDraft[], path: string): MessageDraft[] {
 function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, path: string, limits: IngestLimits): MessageDraft {
   if (!isObject(value)) throw invalid(path, `${path} must be an object with "role" and "parts".`);
   if (spans === undefined) throw new Error(`no span for ${path}`);
-  const bytes = spans.end - spans.start;
-  if (bytes > limits.messageBytesMax) {
-    throw new ApiError('payload_too_large', `${path} has ${bytes} bytes of JSON without its files; the limit is ${limits.messageBytesMax}. Split it. Files are base64 with padding and without line breaks, each up to 32 MiB.`, { path });
-  }
   const respelled = inApiSpelling(value, () => body.toString('utf8', spans.start, spans.end));
   if (respelled !== null) {
     const text = Buffer.from(`{"message":${respelled}}`);
@@ -312,7 +308,7 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
   return {
     path,
     partPath: (index) => chat?.paths[index] ?? (typeof content === 'string' ? `${path}.content` : `${path}.${content === undefined ? 'parts' : 'content'}[${index}]`),
-    bytes,
+    bytes: spans.end - spans.start,
     roleText: spans.text(body, 'role'),
     roleKind: RoleKind[STORED_ROLES.get(role) ?? 'other'],
     idText: id === undefined || id === '' ? EMPTY : idLiteral(id, spans.text(body, 'id')),

@@ -2,11 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import '../support/seed.ts';
-import { RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
+import { COMMAND_FORMAT, RoleKind, FILE_TOKENS } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { estimate } from '../../src/ingest/tokenizer/estimate.ts';
 import { assertNumbersSurvive } from '../../src/ingest/settings.ts';
 import { parseAppend, parseCompact } from '../../src/ingest/messages.ts';
+import { makeCommand } from '../../src/ingest/ingest.ts';
 import type { MessageDraft, ParsedAppend } from '../../src/ingest/messages.ts';
 
 const [MESSAGES_MAX, PARTS_MAX, CALLS_MAX, TOKEN_COUNT_MAX] = [1000, 10_000, 4096, 10_000_000];
@@ -128,9 +129,10 @@ test('bytes that are not UTF-8 are refused as JSON', () => {
 
 test('sizes are refused from one above the limit on', () => {
   const message = '{"role":"a","parts":[]}';
-  const limits = { ...LIMITS, messageBytesMax: message.length };
-  append(`{"message":${message}}`, limits);
-  assert.deepEqual(refusal(() => append(`{"message":${message.replace('a', 'ab')}}`, limits)), { code: 'payload_too_large', path: 'message' });
+  const request = { kind: 'append', context: 'c', model: '', idempotencyKey: null, format: COMMAND_FORMAT } as const;
+  const make = (text: string) => makeCommand(Buffer.from(`{"message":${text}}`), request, { ...LIMITS, messageBytesMax: message.length }, () => 1);
+  make(message);
+  assert.deepEqual(refusal(() => make(message.replace('a', 'ab'))), { code: 'payload_too_large', path: 'message' });
   assert.equal(append(`{"messages":[${Array(MESSAGES_MAX).fill(message).join()}]}`).messages.length, MESSAGES_MAX);
   assert.equal(refusal(() => append(`{"messages":[${Array(MESSAGES_MAX + 1).fill(message).join()}]}`)).path, 'messages');
   const parts = (count: number): string => `{"message":{"role":"a","parts":[${Array(count).fill('{"type":""}').join()}]}}`;
