@@ -40,12 +40,10 @@ export function parseAdds(body: Buffer, { depthMax }: { readonly depthMax: numbe
 
 /** Of a repeated field the last counts, as it did in the validation. */
 function chunksOfAdd(scanner: JsonScanner): Buffer {
-  let [start, end] = [0, 0];
+  let chunks: Buffer = Buffer.alloc(0);
   for (scanner.open(); scanner.nextMember();) {
-    const at = scanner.position;
-    const isChunks = scanner.keyIn(CHUNKS) === 0;
-    scanner.skipValue();
-    if (isChunks) [start, end] = [at, scanner.position];
+    if (scanner.keyIn(CHUNKS) === 0) chunks = scanner.readValue();
+    else scanner.skipValue();
   }
-  return scanner.bytes.subarray(start, end);
+  return chunks;
 }

@@ -75,6 +75,7 @@ const CONTENT_FIELD = MESSAGE_FIELDS.indexOf('content');
 /** Around the string of a `content`, to make one text part of it. */
 const TEXT_PART = [Buffer.from('[{"type":"text","text":'), Buffer.from('}]')] as const;
 const EMPTY = new Uint8Array(0);
+const NO_TEXT = Buffer.alloc(0);
 const EMPTY_OBJECT = Uint8Array.from(Buffer.from('{}'));
 /** Commands hold the number above it. */
 const VERSION = { min: 0, max: Number.MAX_SAFE_INTEGER - 1, absent: -1 };
@@ -153,7 +154,7 @@ function parseBody(body: Buffer, kind: keyof typeof BODY_FIELDS, limits: IngestL
   const fields = parseJson(body, () => scan.run(BODY_FIELDS[kind]));
   if (!isObject(fields)) throw invalid('', 'The body must be a JSON object.');
   if (scan.problem !== null) throw scan.problem;
-  return { messages: scan.messages, fields, create: body.subarray(...scan.create) };
+  return { messages: scan.messages, fields, create: scan.create };
 }
 
 /** Byte spans of a message in the body. */
@@ -177,8 +178,8 @@ class BodyScan {
   readonly messages: MessageSpans[] = [];
   /** Thrown only once the body is known to be JSON. */
   problem: ApiError | null = null;
-  /** Start and end of `create`. */
-  create: [start: number, end: number] = [0, 0];
+  /** Text of `create`. */
+  create: Buffer = NO_TEXT;
   private readonly scanner: JsonScanner;
 
   constructor(scanner: JsonScanner) {
@@ -196,9 +197,7 @@ class BodyScan {
     const { scanner, messages } = this;
     if (name === 'message' && scanner.peekIsObject()) return this.message('message');
     if (name === 'create') {
-      const start = scanner.position;
-      scanner.skipValue();
-      this.create = [start, scanner.position];
+      this.create = scanner.readValue();
       return;
     }
     if ((name !== 'messages' && name !== 'replacement') || !scanner.peekIsArray()) return scanner.skipValue();

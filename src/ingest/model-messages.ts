@@ -50,13 +50,8 @@ export function splitList(object: Buffer, name: string) {
   let messages: WireMessage[] = [];
   scanner.open();
   while (scanner.nextMember()) {
-    if (scanner.keyIn([name]) === 0) {
-      messages = scanMessages(scanner);
-      continue;
-    }
-    const start = scanner.position;
-    scanner.skipValue();
-    others[scanner.key()] = JSON.parse(object.toString('utf8', start, scanner.position));
+    if (scanner.keyIn([name]) === 0) messages = scanMessages(scanner);
+    else others[scanner.key()] = JSON.parse(scanner.readValue().toString());
   }
   return { messages, others };
 }

@@ -67,11 +67,10 @@ function shownOf(scanner: JsonScanner, name: string, level: number): unknown {
     for (scanner.open(); scanner.nextElement(); length++) scanner.skipValue();
     return length;
   }
-  const start = scanner.position;
   const isNested = scanner.peekIsObject() || scanner.peekIsArray();
-  scanner.skipValue();
+  const json = scanner.readValue();
   if (isNested) return true;
-  const value: unknown = JSON.parse(scanner.bytes.toString('utf8', start, scanner.position));
+  const value: unknown = JSON.parse(json.toString());
   if (typeof value !== 'string') return value;
   return name === 'strategy' && Object.hasOwn(POLICIES, value) ? value : true;
 }

@@ -39,10 +39,8 @@ export function parseFields<S extends Schema>(body: Buffer, schema: S, depthMax:
       scanner.open();
       while (scanner.nextMember()) {
         const key = scanner.key();
-        const start = scanner.position;
-        scanner.skipValue();
         if (texts.has(key)) repeated.push(key);
-        texts.set(key, body.subarray(start, scanner.position));
+        texts.set(key, scanner.readValue());
       }
     } else {
       scanner.skipValue();
@@ -117,6 +115,13 @@ export class JsonScanner {
     if (end === this.position) throw this.malformed();
     if (end > this.bytes.length) throw invalidJson(first === QUOTE ? 'a string does not end' : 'it ends inside an object or array, or in one of its strings');
     this.position = end;
+  }
+
+  /** As skipValue, and returns the bytes of the value. */
+  readValue(): Buffer {
+    const start = this.position;
+    this.skipValue();
+    return this.bytes.subarray(start, this.position);
   }
 
   /** Throws unless only white space is left. */
