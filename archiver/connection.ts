@@ -1,10 +1,5 @@
-/**
- * Connections to Postgres. Adds to the driver what libpq does on connecting: a
- * second try with the other transport, and channel binding that can be required. Both use private
- * members of pg, so package.json allows only the minor version that the tests have run with.
- */
-import { once } from 'node:events';
-import { connect } from 'node:net';
+/** Connections to Postgres. Adds to the driver what libpq does: a second try with the other transport. */
+import type { ConnectionOptions } from 'node:tls';
 import pg from 'pg';
 import {
   parseDatabase,
@@ -13,18 +8,15 @@ import {
   type DatabaseSettings,
 } from './database-url.ts';
 import { ArchiveSetupError, errorText } from './postgres.ts';
+import { NO_TLS, PostgresSocket } from './socket.ts';
 import { PostgresTls, type Transport } from './tls.ts';
 
 /** For all tries of one connection. */
 const CONNECT_MS = 5000;
 /** The driver gives up a silent server this long after the server itself should have cancelled the statement. */
 const SILENCE_MS = 5000;
-const CANCEL_MS = 1000;
-/** The protocol's code of a CancelRequest. */
-const CANCEL_CODE = 80_877_102;
 
-/** Messages of the driver and of PgBouncer; they have no code of their own. */
-const NO_TLS = /^The server does not support SSL/;
+/** Messages of PgBouncer and of Node.js; they have no code of their own. */
 const NO_TIMEOUT = /unsupported startup parameter: statement_timeout/;
 const NO_OPTIONS = /unsupported (options )?startup parameter(: options| in options|: only)/;
 const UNKNOWN_AUTHORITY =
@@ -41,7 +33,7 @@ export class Connector {
   readonly settings: DatabaseSettings;
   private readonly tls: PostgresTls;
   private readonly purpose: Purpose;
-  private readonly cancelRequests = new WeakMap<pg.Client, Buffer>();
+  private readonly sockets = new WeakMap<pg.Client, PostgresSocket>();
 
   constructor(config: DatabaseConfig, purpose: Purpose) {
     this.settings = parseDatabase(config);
@@ -65,7 +57,7 @@ export class Connector {
       }
     }
     throw explain(
-      errors.length > 1 ? errors.filter((error) => !NO_TLS.test(errorText(error))) : errors,
+      errors.length > 1 ? errors.filter((error) => errorText(error) !== NO_TLS) : errors,
     );
   }
 
@@ -79,54 +71,51 @@ export class Connector {
    * while that waits for a lock or a standby. Never rejects.
    */
   async abandon(client: pg.Client): Promise<void> {
-    const request = this.cancelRequests.get(client);
-    this.cancelRequests.delete(client);
-    if (request !== undefined && !client.connection.stream.destroyed) await cancel(client, request);
-    client.connection.stream.destroy();
+    const socket = this.sockets.get(client);
+    await socket?.cancelStatement();
+    socket?.destroy();
   }
 
   private async connectOver(transport: Transport, signal: AbortSignal): Promise<pg.Client> {
-    const { driverUrl, options, negotiation, channelBinding } = this.settings;
+    const { driverUrl, options, channelBinding } = this.settings;
     const { statementMs } = this;
-    const isTls = transport === 'tls';
+    const tls = transport === 'tls' ? this.tls.options() : null;
     const config = {
       connectionString: driverUrl,
       application_name: `fastpaca-archive-${this.purpose.role}`,
       options,
-      ssl: isTls && this.tls.options(),
-      sslnegotiation: isTls ? negotiation : 'postgres',
-      enableChannelBinding: isTls && channelBinding !== 'disable',
+      // The socket does TLS, whatever the PG variables say.
+      ssl: false,
+      sslnegotiation: 'postgres' as const,
+      enableChannelBinding: tls !== null && channelBinding !== 'disable',
       query_timeout: statementMs === 0 ? 0 : Math.min(statementMs + SILENCE_MS, TIMEOUT_MS_MAX),
-      keepAlive: true,
     };
     try {
       // In the URL, because the driver does not send the number 0.
-      return await this.open(
-        { ...config, connectionString: `${driverUrl}&statement_timeout=${statementMs}` },
-        signal,
-      );
+      const connectionString = `${driverUrl}&statement_timeout=${statementMs}`;
+      return await this.open({ ...config, connectionString }, tls, signal);
     } catch (error) {
       if (!NO_TIMEOUT.test(errorText(error))) throw error;
       // No SET instead: in a pooler it would stay on a connection that others use.
-      return await this.open(config, signal);
+      return await this.open(config, tls, signal);
     }
   }
 
-  private async open(config: pg.ClientConfig, signal: AbortSignal): Promise<pg.Client> {
+  private async open(
+    config: pg.ClientConfig,
+    tls: ConnectionOptions | null,
+    signal: AbortSignal,
+  ): Promise<pg.Client> {
     signal.throwIfAborted();
-    const client = new pg.Client(config);
+    const socket = new PostgresSocket(this.settings, tls);
+    const client = new pg.Client({ ...config, stream: () => socket });
+    this.sockets.set(client, socket);
     // Without a listener a connection that breaks ends the process.
     client.on('error', () => undefined);
-    client.connection.once('backendKeyData', (key: BackendKey) =>
-      this.cancelRequests.set(client, cancelRequest(key)),
-    );
-    const refusal =
-      this.settings.channelBinding === 'require' ? requireChannelBinding(client) : null;
-    const close = (): void => void client.connection.stream.destroy();
+    const close = (): void => void socket.destroy();
     signal.addEventListener('abort', close);
     try {
-      await client.connect().finally(() => refusal?.throwIfAborted());
-      return client;
+      return await client.connect();
     } catch (error) {
       close();
       throw error;
@@ -134,54 +123,6 @@ export class Connector {
       signal.removeEventListener('abort', close);
     }
   }
-}
-
-interface BackendKey {
-  readonly processID: number;
-  readonly secretKey: number;
-}
-
-function cancelRequest({ processID, secretKey }: BackendKey): Buffer {
-  const request = Buffer.alloc(16);
-  for (const [i, field] of [request.length, CANCEL_CODE, processID, secretKey].entries())
-    request.writeInt32BE(field, 4 * i);
-  return request;
-}
-
-/** Over a connection of its own, which counts against no limit. The server closes it when it has acted. */
-async function cancel({ host, port }: pg.Client, request: Buffer): Promise<void> {
-  const socket = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${port}`) : connect(port, host);
-  socket.resume().write(request);
-  await once(socket, 'close', { signal: AbortSignal.timeout(CANCEL_MS) }).catch(() => undefined);
-  socket.on('error', () => undefined).destroy();
-}
-
-/**
- * Closes a connection without channel binding, and aborts the signal with the reason.
- * Call it before `connect`: these listeners must run before those that send the password.
- */
-function requireChannelBinding({ connection, ssl }: pg.Client): AbortSignal {
-  const refusal = new AbortController();
-  let isBound = false;
-  const refuse = (): void => {
-    connection.stream.destroy();
-    refusal.abort(
-      new ArchiveSetupError(
-        'channel_binding=require, but the server does not offer it; it needs TLS and scram-sha-256, also in a pooler',
-      ),
-    );
-  };
-  connection.on('authenticationCleartextPassword', refuse);
-  connection.on('authenticationMD5Password', refuse);
-  connection.on('authenticationSASL', ({ mechanisms }: { mechanisms: readonly string[] }) => {
-    if (!ssl || !mechanisms.includes('SCRAM-SHA-256-PLUS')) refuse();
-  });
-  // The driver fails the connection if the signature in this message is wrong.
-  connection.on('authenticationSASLFinal', () => (isBound = true));
-  connection.once('readyForQuery', () => {
-    if (!isBound) refuse();
-  });
-  return refusal.signal;
 }
 
 /** Whether the handshake or the login failed. Postgres refuses a login with class 28, PgBouncer with 08P01. */
