@@ -4,6 +4,9 @@ import { test } from 'node:test';
 import { GroupWriter, type WriterParts } from '../../archiver/positions/group-writer.ts';
 import { StaleProof } from '../../archiver/positions/ports.ts';
 import { PostgresStore, type StoreOptions } from '../../archiver/positions/store.ts';
+import { Writers, type WritersOptions } from '../../archiver/positions/writers.ts';
+import { archiveErasure, archiveState, decodeCommand } from '../../src/contexts/records/index.ts';
+import { MemoryRows } from '../support/contexts-fixture.ts';
 
 const PROOF = { owner: 'cluster', cluster: { runs: ['run'], step: 3 }, moves: [] };
 
@@ -46,4 +49,37 @@ test('a write is settled only once its leader has seen it in Postgres after the 
   assert.equal(isSettled({ settledBefore: 100 }), false);
   assert.equal(isSettled({ isSeen: false }), false);
   assert.equal(isSettled({ term: 3 }), false);
+});
+
+test('an idle group drops its journal an hour after the grace, and then proposes nothing', async () => {
+  const hourMs = 3_600_000;
+  const writtenAt = 10 * hourMs;
+  const rows = new MemoryRows();
+  let proposals = 0;
+  const propose = async (_group: number, bytes: Uint8Array): Promise<boolean> => {
+    proposals++;
+    return rows.run(decodeCommand(bytes) ?? assert.fail(), writtenAt).reply.ok;
+  };
+  const positions = { groups: [{ term: 1, count: 1, repair: null }] };
+  const watch = {
+    mayWrite: true,
+    settledBefore: 0,
+    subscribe: () => undefined,
+    observe: async () => ({ verdict: 'current', positions }),
+  };
+  const group = { termLed: () => 1, groupRows: () => rows, catchUp: async () => true, propose };
+  const node = { ...group, groups: () => [0], tailKeep: 1 };
+  const parts = { node, watch, cluster: { hasPositions: () => true } };
+  const writers = new Writers(parts as unknown as WritersOptions<never>);
+  const passAfter = async (ms: number) => {
+    watch.settledBefore = writtenAt + ms;
+    await writers.dropIdleJournals();
+    const { firstKey, endKey } = archiveState(rows);
+    return { entries: endKey - firstKey, proposals };
+  };
+  await writers.open();
+  await writers.of(0)?.acknowledge({ erasures: [archiveErasure('words')] });
+  assert.deepEqual(await passAfter(hourMs / 2), { entries: 1, proposals: 1 });
+  assert.deepEqual(await passAfter(hourMs + 1), { entries: 0, proposals: 2 });
+  assert.deepEqual(await passAfter(3 * hourMs), { entries: 0, proposals: 2 });
 });

@@ -6,6 +6,7 @@ import fc from 'fast-check';
 import { EntryType } from '../../raft/types.ts';
 import { groupOf } from '../../src/base/context-id.ts';
 import { COMMAND_FORMAT, encodeCommand, setStamp, type Command, type RowKey, type Table, type Write } from '../../src/contexts/index.ts';
+import { archiveState, archiveStateWrite } from '../../src/contexts/records/index.ts';
 import { ContextCache, PackedContexts } from '../../src/replication/context-cache.ts';
 import { Machine } from '../../src/replication/machine.ts';
 import { created, MemoryRows, append, call, compact, message, policy, put, result, text, user } from '../support/contexts-fixture.ts';
@@ -170,4 +171,16 @@ it('keeps no view of a command in the cache', () => {
   run({ type: 'claim', context: 'a', ttlSeconds: 60, token: new Uint8Array(16) });
   const { config, header } = machine.cache.entry('a');
   assert.deepEqual([config?.metadataText.buffer.byteLength, header?.claim?.token.buffer.byteLength], [7, 16]);
+});
+
+it('reads the position in the archive again after a snapshot', () => {
+  const { storage, machine } = machineWith();
+  const rows = machine.rows(0);
+  const before = archiveState(rows);
+  const after = { ...before, acked: { term: 2, count: 7 } };
+  // As a snapshot does, this changes the row without a command.
+  storage.put(0, archiveStateWrite(after));
+  assert.deepEqual(archiveState(rows), before);
+  machine.restored(0);
+  assert.deepEqual(archiveState(rows), after);
 });
