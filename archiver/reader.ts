@@ -66,21 +66,17 @@ export interface ReaderOptions extends Pick<ArchiveOptions, 'log' | 'random'> {
 
 export class ArchiveReader {
   private readonly options: ReaderOptions;
-  private readonly pool: Pool;
   private readonly breaker: Breaker;
-  private readonly log: ArchiveOptions['log'];
 
   constructor(options: ReaderOptions) {
     this.options = options;
-    this.pool = options.pool;
-    this.log = options.log;
     this.breaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random: options.random, now: () => performance.now() });
   }
 
   /** Messages from `from` on, ascending without gaps; fewer than up to `to` where the page is full. */
   readRange(context: string, { from, to, bytesMax }: RangeQuery): Promise<ArchiveRead<readonly ArchivedMessage[]>> {
     return this.attempt(async () => {
-      const { rows } = await this.pool.query<ArchivedMessage>(RANGE, [context, from, to, bytesMax, this.options.owner()]);
+      const { rows } = await this.options.pool.query<ArchivedMessage>(RANGE, [context, from, to, bytesMax, this.options.owner()]);
       const gap = rows.findIndex(({ seq }, i) => seq !== from + i);
       if (rows.length === 0 || gap !== -1) throw new MissingRowsError(context, from + Math.max(0, gap));
       return this.options.withoutErased(context, rows);
@@ -90,7 +86,7 @@ export class ArchiveReader {
   /** The smallest seq up to `archivedSeq` whose version is above `version`; archivedSeq + 1 when there is none. */
   firstSeqAfter(context: string, version: number, archivedSeq: number): Promise<ArchiveRead<number>> {
     return this.attempt(async () => {
-      const { rows } = await this.pool.query<{ low: number; high: number }>(FIRST_AFTER, [context, version, archivedSeq, this.options.owner()]);
+      const { rows } = await this.options.pool.query<{ low: number; high: number }>(FIRST_AFTER, [context, version, archivedSeq, this.options.owner()]);
       const [found] = rows;
       if (found === undefined || found.low < found.high) throw new MissingRowsError(context, found === undefined ? 1 : Math.floor((found.low + found.high) / 2));
       return found.low;
@@ -99,42 +95,42 @@ export class ArchiveReader {
 
   /** Pages of a cold context, checked against its digest. */
   async readImage(name: ImageName, range: PageRange): Promise<ArchiveRead<ImagePart>> {
-    const read = await this.attempt(() => readImage(this.pool, name, range));
+    const read = await this.attempt(() => readImage(this.options.pool, name, range));
     if (!read.ok) return read;
     if (read.value !== null) return { ok: true, value: read.value };
     // The context has returned since this read began, or this replica lags.
-    const erased = await this.attempt(() => isImageErased(this.pool, name));
+    const erased = await this.attempt(() => isImageErased(this.options.pool, name));
     if (!erased.ok) return erased;
     if (erased.value) return unavailable('An erasure has changed this conversation while it was read from the archive. Retry.', 1);
-    if (!(await this.isPurged(name.context))) this.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the image of a cold context is missing from the archive, or damaged');
+    if (!(await this.isPurged(name.context))) this.options.log.error({ type: 'archive_incomplete', context_id: name.context, image: name.image }, 'the image of a cold context is missing from the archive, or damaged');
     return unavailable(`The conversation ${quotedId(name.context)} is cold, and the archive lacks it or has other bytes. A retry does not help. Correct DATABASE_URL, or recover Postgres to a later point. If it is lost for good, purge it, and restore it from a backup.`, PERMANENT_SECONDS);
   }
 
   readPages(names: readonly ImageName[], from: number): Promise<ArchiveRead<readonly StoredPage[]>> {
     // A backup would take all cold conversations for lost.
     if (this.options.isRefused()) return Promise.resolve(unavailable(ARCHIVE_UNUSABLE, PERMANENT_SECONDS));
-    return this.attempt(() => readPages(this.pool, names, from));
+    return this.attempt(() => readPages(this.options.pool, names, from));
   }
 
   findMarks(marks: readonly string[]): Promise<ArchiveRead<readonly ImageMark[]>> {
-    return this.attempt(() => findImageMarks(this.pool, marks));
+    return this.attempt(() => findImageMarks(this.options.pool, marks));
   }
 
   private async explain({ context, seq, message }: MissingRowsError): Promise<string> {
     if (this.options.isRefused()) return ARCHIVE_UNUSABLE;
     // Also after a purge that this replica has not applied yet: a retry then finds no context.
     if (await this.isPurged(context)) return 'This context was purged in the archive, and its older messages were only there. A retry does not help. Restore Postgres from the same backup as the cluster, or purge the context.';
-    this.log.error({ type: 'archive_incomplete', context_id: context, seq }, message);
+    this.options.log.error({ type: 'archive_incomplete', context_id: context, seq }, message);
     return `The archive lacks message ${seq} of this context. A retry does not help. Restore Postgres from a backup that is at least as new as the cluster.`;
   }
 
   private async isPurged(context: string): Promise<boolean> {
-    const answer = await this.pool.query(IS_PURGED, [context]).catch(() => null);
+    const answer = await this.options.pool.query(IS_PURGED, [context]).catch(() => null);
     return answer !== null && answer.rows.length > 0;
   }
 
   private async attempt<T>(work: () => Promise<T>): Promise<ArchiveRead<T>> {
-    if (this.pool.waitingCount >= WAITING_MAX) return unavailable('The archive has more reads waiting than it can answer. Try again.', 1);
+    if (this.options.pool.waitingCount >= WAITING_MAX) return unavailable('The archive has more reads waiting than it can answer. Try again.', 1);
     if (!this.breaker.enter()) return unavailable('The archive (Postgres) is not reachable, and older messages are only there. Try again later.', this.breaker.waitMs() / 1000);
     try {
       const value = await work();
@@ -152,7 +148,7 @@ export class ArchiveReader {
         return { ...unavailable(message, PERMANENT_SECONDS), isMissing: message !== ARCHIVE_UNUSABLE };
       }
       this.breaker.failed();
-      this.log.warn({ type: 'archive_read_failed', reason: errorText(error) }, 'archive read failed');
+      this.options.log.warn({ type: 'archive_read_failed', reason: errorText(error) }, 'archive read failed');
       return unavailable('The archive (Postgres) did not answer, and older messages are only there. Try again later.', this.breaker.waitMs() / 1000);
     }
   }

@@ -35,14 +35,11 @@ export interface Loss {
   readonly seqs: SeqRanges;
 }
 
-/**
- * Only reads. `client` is null where there is no archive. Without `rowsOf`, all trimmed messages
- * count as lost if the archive lacks any edit that it has acknowledged.
- */
+/** Only reads. `client` is null where there is no archive. */
 export async function findLosses(
   client: Queryable | null,
   contexts: readonly NamedHeader[],
-  rowsOf?: ArchiveNode['rowsOf'],
+  rowsOf: ArchiveNode['rowsOf'],
 ): Promise<Loss[]> {
   const visible = contexts.filter(({ header }) => isVisible(header));
   const names = visible.flatMap(({ context, header }) =>
@@ -81,17 +78,15 @@ function isSalvageable(header: ContextHeader, log: ArchivedLog): boolean {
 async function messageLosses(
   client: Queryable | null,
   contexts: readonly NamedHeader[],
-  rowsOf: ArchiveNode['rowsOf'] | undefined,
+  rowsOf: ArchiveNode['rowsOf'],
 ): Promise<Loss[]> {
   const logs = client && (await archivedLogs(client, contexts));
   const ids = contexts.map(({ context }) => context);
-  const stale = client && rowsOf && (await staleMessages(client, ids, rowsOf));
+  const stale = client && (await staleMessages(client, ids, rowsOf));
   return contexts.flatMap(({ context, header }): Loss[] => {
-    const { version, missing } = logs?.get(context) ?? emptyLog(header);
+    const { missing } = logs?.get(context) ?? emptyLog(header);
     const trimmed = trimmedRanges(header);
-    const lacksEdit =
-      version < header.editedVersion && header.editedVersion <= header.archivedVersion;
-    const edited = stale?.get(context) ?? (rowsOf === undefined && lacksEdit ? trimmed : []);
+    const edited = stale?.get(context) ?? [];
     const lacking = union(minus(trimmed, minus(trimmed, missing)), edited);
     const seqs = within(lacking, (header.lost?.clearedSeq ?? 0) + 1, header.lastSeq + 1);
     return seqs.length === 0 ? [] : [{ context, kind: 'messages', isRecoverable: false, seqs }];
