@@ -35,10 +35,10 @@ export class Archive {
   readonly watchLoop: WatchLoop;
   readonly keeper: Keeper;
   readonly store: PostgresStore;
+  readonly indexCleaner: IndexCleaner;
   readonly #options: ArchiveOptions;
   readonly #pools: Pools;
   readonly #writers: PostgresWriters;
-  readonly #indexCleaner: IndexCleaner;
   readonly #trimming: Job;
   readonly #erasureBreaker: Breaker;
 
@@ -57,7 +57,7 @@ export class Archive {
     this.#options = options;
     this.#pools = pools;
     this.#writers = writers;
-    this.#indexCleaner = indexCleaner;
+    this.indexCleaner = indexCleaner;
     this.#trimming = new Job('archive', log);
     this.#erasureBreaker = new Breaker({ stepMs: 100, stepMsMax: 2000, random, now });
     this.store = store;
@@ -136,14 +136,9 @@ export class Archive {
     }
   }
 
-  /** Call it after an erasure of the kind `words`. Ends within seconds, and never rejects. */
-  cleanIndex(): Promise<void> {
-    return this.#indexCleaner.clean();
-  }
-
   /** Lets a flush finish for a moment, then cancels all statements. */
   async close(): Promise<void> {
-    const others = [this.watchLoop.job, this.#trimming, this.search, this.#indexCleaner];
+    const others = [this.watchLoop.job, this.#trimming, this.search, this.indexCleaner];
     const closed = Promise.all(others.map((part) => part.close()));
     const cancel = () => Promise.all([this.#pools.writes.close(), this.#pools.reads.close()]);
     await this.flushes.close(cancel);
@@ -166,7 +161,7 @@ export class Archive {
       { type: 'archive_rolled_back', groups },
       'Postgres has lost recent writes, which the nodes repeat',
     );
-    this.#indexCleaner.resumeSoon();
+    this.indexCleaner.resumeSoon();
   }
 
   async #isUpToDate(parts: UpToDateParts): Promise<boolean> {

@@ -87,7 +87,7 @@ export class ArchiveControl {
 
   /** Call it after an erasure of the kind `words`. Ends within seconds, and never rejects. */
   async cleanIndex(): Promise<void> {
-    await this.#options.archive?.cleanIndex();
+    await this.#options.archive?.indexCleaner.clean();
   }
 
   async status(): Promise<ArchiveStatus> {

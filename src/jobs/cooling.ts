@@ -101,10 +101,6 @@ export class Cooling {
     this.job.start(() => this.#run());
   }
 
-  close(): Promise<void> {
-    return this.job.close();
-  }
-
   async #run(): Promise<void> {
     while (await this.job.pause(PASS_MS)) {
       try {

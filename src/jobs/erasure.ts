@@ -115,7 +115,7 @@ export class Erasure {
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.job.close(), this.cleaner.close(), this.sweepCleaner.close()]);
+    await Promise.all([this.job.close(), this.cleaner.job.close(), this.sweepCleaner.job.close()]);
   }
 
   /** This node became leader of the group, or applied a purge in it. */

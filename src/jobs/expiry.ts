@@ -62,10 +62,6 @@ export class Expiry {
     this.job.start(() => this.run());
   }
 
-  close(): Promise<void> {
-    return this.job.close();
-  }
-
   /** Counts the draft's ttl from now. This only delays a proposal, so replicas need not agree on it. */
   renewDraft(context: string, id: string): void {
     const key = `${id}/${context}`;

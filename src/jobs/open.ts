@@ -122,8 +122,8 @@ export class Jobs {
       this.erasure.close(),
       this.expiredRows.job.close(),
       this.sweeper.job.close(),
-      this.expiry.close(),
-      this.cooling?.close(),
+      this.expiry.job.close(),
+      this.cooling?.job.close(),
       // With the jobs, because it cancels the statements for which they may wait.
       this.#parts.archive?.close(),
     ]);

@@ -62,11 +62,6 @@ export class ReplicaCleaner {
     this.job = new Job('replica_cleaner', options.logger);
   }
 
-  /** Stops after the current step. */
-  close(): Promise<void> {
-    return this.job.close();
-  }
-
   answer({ ask, ...trace }: ErasureQuestion): boolean {
     const { host, storage } = this.options;
     if (this.job.isClosed) return false;

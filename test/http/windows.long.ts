@@ -5,7 +5,7 @@ import fastify from 'fastify';
 import { parseClaim } from '../../src/ingest/claim-requests.ts';
 import { readReport } from '../../src/prices/index.ts';
 import { COMPONENTS } from '../../src/http/routes/schemas.ts';
-import { Expiry } from '../../src/jobs/index.ts';
+import { Expiry } from '../../src/jobs/expiry.ts';
 import { LogDouble, operationsOf } from '../support/http-double.ts';
 import { at, clock, HI, list, play, range, startApi, talk, upTo, x } from './tables.ts';
 
@@ -260,7 +260,7 @@ test('drafts and contexts expire after their last write, and an ended draft is k
   const { host, storage, router, machine } = node;
   const expiry = new Expiry({ host, storage, router, logger: new LogDouble(), now: () => clock.now, scanIntervalMs: 5 });
   machine.subscribe({ draftRenewed: (context, draft) => expiry.renewDraft(context, draft) });
-  t.after(() => expiry.close());
+  t.after(() => expiry.job.close());
   expiry.open();
   await play(
     app,

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { COMMAND_FORMAT, formatOf, metadataTerm, storedId } from '../../src/contexts/index.ts';
-import { Expiry } from '../../src/jobs/index.ts';
+import { Expiry } from '../../src/jobs/expiry.ts';
 import { Tenants } from '../../src/catalog/index.ts';
 import { ALONE, OneGroup } from '../service/listed-rows.ts';
 
@@ -128,7 +128,7 @@ test('an expiry is proposed in the format that leaves fingerprints', async () =>
   });
   expiry.open();
   const command = await proposed;
-  await expiry.close();
+  await expiry.job.close();
   assert.equal(formatOf(command), COMMAND_FORMAT);
 });
 

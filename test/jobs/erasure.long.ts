@@ -6,7 +6,8 @@ import { afterEach, describe, it } from 'node:test';
 import { groupOf } from '../../src/base/context-id.ts';
 import { PeerRequests, RequestKind, type PeerNetwork, type RequestHandler } from '../../src/transport/peer-network.ts';
 import { Erasure } from '../../src/jobs/erasure.ts';
-import { ExpiredRows, Sweeper } from '../../src/jobs/index.ts';
+import { ExpiredRows } from '../../src/jobs/expired-rows.ts';
+import { Sweeper } from '../../src/jobs/sweeper.ts';
 import { ReplicaCleaner, type ErasureQuestion } from '../../src/jobs/replica-cleaner.ts';
 import { CALL_FORMAT, copyCommand, decodeCommand, decodeMessageRow, encodeCommand, ledgerName, ledgerSpans, RETENTION_FORMAT, type ArchiveErasure, type Command, type ContextHeader } from '../../src/contexts/index.ts';
 import { ApiError } from '../../src/base/errors.ts';
@@ -336,7 +337,7 @@ describe('many purges at once', () => {
     const groups = Array.from({ length: 20 }, (_, i) => i + 1);
     for (const group of groups) cleaner.answer({ ask: 'clean', group, upTo: 1, contexts: ['c'] });
     await until('a second turn', async () => cleaned.length > groups.length);
-    await cleaner.close();
+    await cleaner.job.close();
     assert.deepEqual(cleaned.slice(0, groups.length + 1), [...groups, 1]);
   });
 

@@ -49,7 +49,7 @@ test('a renewed draft lasts for its whole ttl from the renewal, and no longer', 
   };
   expiry.renewDraft('c', 'd');
   expiry.open();
-  t.after(() => expiry.close());
+  t.after(() => expiry.job.close());
   assert.deepEqual(await proposedAt(109_999), []);
   assert.deepEqual(await proposedAt(110_000), ['draft_end']);
 });

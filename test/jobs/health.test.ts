@@ -7,7 +7,9 @@ import { publicText } from '../../archiver/postgres.ts';
 import { ApiError } from '../../src/base/errors.ts';
 import { Job, reasonOf, type JobReport } from '../../src/base/job.ts';
 import { backupJob } from '../../src/cluster/backup-records.ts';
-import { CompactionWebhook, Erasure, Expiry } from '../../src/jobs/index.ts';
+import { CompactionWebhook } from '../../src/jobs/webhook.ts';
+import { Erasure } from '../../src/jobs/erasure.ts';
+import { Expiry } from '../../src/jobs/expiry.ts';
 import { Scrubber } from '../../src/storage/scrubber.ts';
 import { SILENT } from '../storage/stores.ts';
 
@@ -143,7 +145,7 @@ for (const [place, type] of [
       logger,
       now: Date.now,
     });
-    t.after(() => expiry.close());
+    t.after(() => expiry.job.close());
     expiry.open();
     await assertRecovers(() => expiry.job.report(), type);
   });

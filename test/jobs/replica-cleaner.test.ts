@@ -55,7 +55,7 @@ async function clean(t: TestContext, { asksAtMs, blocked, workMs = 0, pausedMs =
     t.mock.timers.tick(TICK_MS);
     await turn();
   }
-  await cleaner.close();
+  await cleaner.job.close();
   t.mock.reset();
   t.mock.timers.reset();
   syncBuiltinESMExports();
@@ -95,5 +95,5 @@ test('a replica that cannot clean its disk logs erasure_failed, and is not clean
   });
   const isClean = () => cleaner.answer({ ask: 'clean', group: 1, upTo: 1, contexts: ['c'] });
   assert.deepEqual([isClean(), (await logged).type, isClean()], [false, 'erasure_failed', false]);
-  await cleaner.close();
+  await cleaner.job.close();
 });

@@ -11,7 +11,7 @@ import { DAY_MS, dayOf } from '../../src/base/time.ts';
 import { parsePrices } from '../../src/config/prices-file.ts';
 import * as contexts from '../../src/contexts/index.ts';
 import { metadataTerm, storedId, type Command } from '../../src/contexts/index.ts';
-import { indexedIdle } from '../../src/jobs/index.ts';
+import { indexedIdle } from '../../src/jobs/idle-contexts.ts';
 import { GroupCalls, type CallFilter } from '../../src/catalog/bill/group-calls.ts';
 import { Sums } from '../../src/prices/sums.ts';
 import { timeOf } from '../../src/catalog/context-scan.ts';

@@ -113,7 +113,7 @@ it('a group in which nothing was applied is searched for expired contexts and dr
   const sleep = t.mock.method(timers, 'setTimeout', () => timers.setImmediate(true));
   syncBuiltinESMExports();
   expiry.open();
-  t.after(() => expiry.close());
+  t.after(() => expiry.job.close());
   await enough;
   assert.equal(sleep.mock.calls[0]?.arguments[0], 5000, 'a context ends a few seconds after its ttl');
   assert.deepEqual(searched, ['7 expiring', '7 draft', '7 expiring', '7 draft'], 'in the first lap, and in the one after something was applied');

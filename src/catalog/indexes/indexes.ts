@@ -11,7 +11,6 @@ import { GROUP_COUNT } from '../../base/constants.ts';
 import { messageOf } from '../../base/errors.ts';
 import { inTurns } from '../../base/in-turns.ts';
 import { Job, reasonOf, type JobLog } from '../../base/job.ts';
-import { pause } from '../../base/pause.ts';
 import { TimeSlices } from '../../base/time-slices.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import { VoidRowsError, type Storage } from '../../storage/index.ts';
@@ -47,12 +46,11 @@ export interface IndexesOptions {
 export type IndexReader = Pick<Indexes, 'of' | 'update'>;
 
 export class Indexes {
-  /** Reports failures. It runs no work. */
+  /** Reports failures, and ends the pauses. It runs no work. */
   readonly job: Job<'indexes'>;
   readonly #options: IndexesOptions;
   readonly #parts: IndexParts;
   readonly #groups = new Map<number, GroupIndex>();
-  readonly #closing = new AbortController();
   #running: Promise<unknown> = Promise.resolve();
 
   constructor(options: IndexesOptions) {
@@ -63,7 +61,7 @@ export class Indexes {
       basis: crc32(JSON.stringify([LAYOUT_VERSION, priceTableVersion(), [...options.prices]])),
       loadPrices: Prices.loader(options.prices),
       slices: new TimeSlices(SLICE_MS),
-      mayWrite: () => !this.#closing.signal.aborted && options.storage.spaceState !== 'hard',
+      mayWrite: () => !this.job.isClosed && options.storage.spaceState !== 'hard',
     };
   }
 
@@ -77,7 +75,7 @@ export class Indexes {
     const repeat = async (ms: number, work: () => Promise<unknown>): Promise<void> => {
       do {
         await work();
-      } while (await pause(ms, this.#closing.signal));
+      } while (await this.job.pause(ms));
     };
     this.#running = Promise.all([
       repeat(PASS_MS, () => this.build()),
@@ -86,8 +84,7 @@ export class Indexes {
   }
 
   async close(): Promise<void> {
-    this.#closing.abort();
-    await this.#running;
+    await Promise.all([this.job.close(), this.#running]);
   }
 
   /** Null while the group has no indexes. They lack the changes since the last `update`. */

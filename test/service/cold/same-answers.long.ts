@@ -7,7 +7,7 @@ import { hash } from 'node:crypto';
 import { after, mock, test } from 'node:test';
 import { ArchiveReads } from '../../../archiver/index.ts';
 import { isCold } from '../../../src/contexts/index.ts';
-import { Cooling } from '../../../src/jobs/index.ts';
+import { Cooling } from '../../../src/jobs/cooling.ts';
 import { Dice } from '../../providers/simulation/dice.ts';
 import { json, say, serveModel } from '../../support/model/index.ts';
 import { PostgresServer } from '../../support/postgres.ts';
