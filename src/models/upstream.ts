@@ -244,13 +244,12 @@ export class Upstream {
     if (status < 300) return { ...answer, text: '', error: null };
     const text = withoutSecrets(await answer.body.text());
     const retryAfterMs = delayOf(String(answer.headers['retry-after']));
-    const isOfContent = readRefusal(status, text).kind === 'content';
-    const advice = isOfContent ? ': it refuses the contents' : adviceFor(status, this.names);
-    const error = new UpstreamError(`the upstream answered ${status}${advice}`, {
-      status,
-      body: text,
-      retryAfterMs,
-    });
+    const details = { status, body: text, retryAfterMs };
+    const error = new UpstreamError(`the upstream answered ${status}`, details);
+    error.message +=
+      error.refusal.kind === 'content'
+        ? ': it refuses the contents'
+        : adviceFor(status, this.names);
     return { ...answer, text, error };
   }
 }

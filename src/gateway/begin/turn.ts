@@ -64,12 +64,13 @@ export async function beginTurn(
   const open = await OpenCall.prepare(parts, { context, client, meter, abort });
   const { version: ifVersion, last_seq: lastSeq } = info ?? { version: 0, last_seq: 0 };
   const recording = await recordingOf(planned);
+  const key = keyOf(call);
   const turn = {
     ifVersion,
     ifRevision,
     arrivalVersion: planned.arrivalVersion ?? ifVersion,
     replaces: planned.replaces?.draft ?? null,
-    key: callKeyOf(call),
+    key: callKeyOf(key, body.digest),
     settings: info && withMetadata(settings.change, metadata),
     settingsRevision: settings.revision,
     edits: plan.edits,
@@ -109,7 +110,7 @@ export async function beginTurn(
     isRequestWhole,
     receipt: {
       request: body.digest,
-      key: keyOf(call),
+      key,
       isRetry: (call.isRetry && turn.key === null) || undefined,
       history: plan.wholeCount ?? undefined,
       echo: ownPlaces(plan.echo, info),
@@ -206,10 +207,9 @@ async function replayOf(
   return { kind: 'replay', conversation, last };
 }
 
-function callKeyOf(call: Turn): CallKey | null {
-  const key = keyOf(call);
+function callKeyOf(key: string | undefined, digest: string): CallKey | null {
   if (key === undefined) return null;
-  return { key: `${TURN_PREFIX}${key}`, digest: Buffer.from(call.body.digest, 'hex') };
+  return { key: `${TURN_PREFIX}${key}`, digest: Buffer.from(digest, 'hex') };
 }
 
 export function withMetadata(

@@ -1,7 +1,7 @@
 /** Checksums of the messages sent to the model. Readers match them against the log. */
 import { crc32 } from 'node:zlib';
 import { idKey, SUM_BYTES, type SentChecksums } from '../../messages/item-keys.ts';
-import { keyedSum } from '../../messages/keyed-sums.ts';
+import { keyedSum, type KeyedSum } from '../../messages/keyed-sums.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import { itemsOf } from '../plan/history.ts';
 import { itemId, namedId } from '../plan/item-references.ts';
@@ -35,19 +35,24 @@ export function checksumsOf(messages: readonly ItemMessage[], { keys, before = '
     before.count >= count - (count % WHOLE_EVERY) &&
     before.digest === digestOf(before.count);
   const first = Math.max(isExtension ? before.count : 0, count - SUMS_MAX);
+  let listed: string | undefined;
   return {
     count,
     key: sumOf(0),
     digest: digestOf(count),
     // Lazy, because a cut or another attempt replaces this record before it is stored.
     get sums(): string {
-      const sums = Buffer.from(crcs.subarray(SUM_BYTES * first));
-      for (let at = 0; at < sums.length; at += SUM_BYTES)
-        sums.writeUInt32BE(sumOf(sums.readUInt32BE(at)), at);
-      return sums.toString('base64');
+      return (listed ??= keyedList(crcs.subarray(SUM_BYTES * first), sumOf));
     },
     ...(isExtension && { after: before.digest }),
   };
+}
+
+function keyedList(crcs: Buffer, sumOf: KeyedSum): string {
+  const sums = Buffer.alloc(crcs.length);
+  for (let at = 0; at < sums.length; at += SUM_BYTES)
+    sums.writeUInt32BE(sumOf(crcs.readUInt32BE(at)), at);
+  return sums.toString('base64');
 }
 
 function crcsOf(messages: readonly ItemMessage[]): Buffer {

@@ -61,6 +61,7 @@ export class Omissions {
   #sums: ReadonlySet<number> = new Set();
   /** The receipt's description of the last attempt. Null if it left nothing out. */
   #record: PromptFacts | null = null;
+  #summing: ((value: string) => number) | undefined;
 
   constructor(options: Options) {
     const { call, turn, memory } = options;
@@ -163,7 +164,7 @@ export class Omissions {
     if (!wasDeclined) return this.#before;
     return {
       ...this.#before,
-      refused: [...new Set([...this.#before.refused, ...values.map(this.#summing())])],
+      refused: [...new Set([...this.#before.refused, ...values.map(this.#sumOf)])],
     };
   }
 
@@ -179,12 +180,11 @@ export class Omissions {
     this.#options.memory.noteQuestion(this.#scope, question, 'declined');
     const parts = protocol.answerOf(response)?.messages.flatMap((message) => message.parts) ?? [];
     const words = parts.flatMap(({ text }) => (typeof text === 'string' ? text.trim() : []));
-    const turn = [...question, ...words].map(this.#summing());
+    const turn = [...question, ...words].map(this.#sumOf);
     return this.#begunSearch().afterDecline(turn, this.#suspectsIn(splitMessages(body.chosenJson)));
   }
 
   #suspectsIn(chosen: MessageList): Suspect[] {
-    const sumOf = this.#summing();
     // A window may join the question with older messages, so position cannot identify it.
     const asked = this.#unanswered();
     const kept = this.#options.memory.failedAmong(this.#scope, asked).values;
@@ -193,7 +193,7 @@ export class Omissions {
     const start = chosen.length - unanswered(chosen).length;
     return contentsOf(chosen).map((content) => ({
       ...content,
-      sum: sumOf(content.value),
+      sum: this.#sumOf(content.value),
       hasFailed: failed.has(content.value),
       // Equal screenshots count against a limit, so only the newest is safe.
       isNew: values.has(content.value) && (content.index >= start || !isFile(content)),
@@ -210,16 +210,27 @@ export class Omissions {
     }
   }
 
-  /** A content that the stored state names by an XTEA checksum keeps that name. */
-  #summing(): (value: string) => number {
-    const { keys } = this.#options.turn.recording;
-    const sumOf = keyedSum(keys, hmac);
-    const oldSumOf = xteaSum(keys);
-    const stored = new Set(sumsIn(this.#before));
-    return (value) => {
-      const crc = crc32(value);
-      const oldSum = oldSumOf(crc);
-      return stored.has(oldSum) ? oldSum : sumOf(crc);
-    };
+  get #sumOf(): (value: string) => number {
+    return (this.#summing ??= summing(this.#options.turn.recording.keys, this.#before));
   }
+}
+
+/**
+ * Computes the checksum of each content once, because every attempt needs those of the whole history.
+ * A content that `before` names by an XTEA checksum keeps that name.
+ */
+function summing(keys: readonly string[], before: SearchState): (value: string) => number {
+  const sumOf = keyedSum(keys, hmac);
+  const stored = new Set(sumsIn(before));
+  const oldSumOf = stored.size === 0 ? undefined : xteaSum(keys);
+  const sums = new Map<number, number>();
+  return (value) => {
+    const crc = crc32(value);
+    const known = sums.get(crc);
+    if (known !== undefined) return known;
+    const oldSum = oldSumOf?.(crc);
+    const sum = oldSum !== undefined && stored.has(oldSum) ? oldSum : sumOf(crc);
+    sums.set(crc, sum);
+    return sum;
+  };
 }

@@ -114,9 +114,9 @@ function withoutBrokenAnswer(log: LogEnd, earlier: StoredMessage | undefined): L
 
 /** Whether a program that always sends its history now sends none, as when it asks for a title. */
 export function isSideRequest(log: LogEnd, { messages, digest, isRetry }: TurnRequest): boolean {
-  const sent = history.itemsOf(messages.filter((message) => !isSystem(message)));
-  if (sent.some(({ isAnswer }) => isAnswer)) return false;
+  if (messages.some((message) => history.itemsOf([message])[0]?.isAnswer)) return false;
   if (isRetry && receiptOf(log.messages.at(-1))?.request === digest) return false;
+  const sent = history.itemsOf(messages.filter((message) => !isSystem(message)));
   return history.itemsOf(log.messages).some(({ key }, i) => key !== sent[i]?.key);
 }
 

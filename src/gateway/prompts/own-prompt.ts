@@ -73,11 +73,12 @@ export class OwnPrompt extends Prompt {
 
   /** Tries ever smaller windows, until the cut fits the budget or the window cannot be smaller. */
   async #search(budget: number, tokensOf: (cut: Cut) => number): Promise<Cut> {
-    let cut = await this.#cutTo(null, budget);
+    const request = this.call.protocol.messagesOf(this.call.body);
+    let cut = await this.#cutTo(request, null, budget);
     while (tokensOf(cut) > budget) {
       const used = cut.window.fields.used_tokens;
       const step = Math.min(STEP_SHARE, budget / tokensOf(cut));
-      const shorter = await this.#cutTo(Math.max(1, Math.floor(used * step)), budget);
+      const shorter = await this.#cutTo(request, Math.max(1, Math.floor(used * step)), budget);
       if (shorter.window.fields.used_tokens >= used) break;
       cut = shorter;
     }
@@ -85,13 +86,16 @@ export class OwnPrompt extends Prompt {
   }
 
   /** Cuts to the window for `windowBudget`, or for the context's own budget if that is null. */
-  async #cutTo(windowBudget: number | null, budget: number): Promise<Cut> {
+  async #cutTo(
+    request: readonly ItemMessage[],
+    windowBudget: number | null,
+    budget: number,
+  ): Promise<Cut> {
     const { protocol, body } = this.call;
     const { isExact, conversation, count } = this.#own;
     const window = await conversation.window(protocol.format, windowBudget);
     const { fields, messages: list } = window;
     const shown = list.length === 0 ? [] : protocol.messagesOf({ fields: {}, messages: list });
-    const request = protocol.messagesOf(body);
     const alternates = dialectOf('', fields.dialect).alternates === true;
     const chosen = new Set(chooseMessages(request, shown, { isExact, alternates, budget }));
     // A system prompt that is a member of its own counts as a message.

@@ -131,11 +131,12 @@ export class Attempts {
   /** The share of the refused messages that fits. 0 or less if the room for the answer takes it all. */
   #shareThatFits({ limit, sent }: TooLong): number {
     if (limit === null) return SHRINK;
+    const answerTokens = this.#answerTokens;
     // The input alone would fit, so the server counts the answer too.
-    const countsAnswer = sent !== null && sent < limit && this.#answerTokens > 0;
-    const room = countsAnswer ? limit - this.#answerTokens : budgetWithin(limit, this.#call, 0);
+    const countsAnswer = sent !== null && sent < limit && answerTokens > 0;
+    const room = countsAnswer ? limit - answerTokens : budgetWithin(limit, this.#call, 0);
     // vLLM stops counting at its limit, and not every version says so.
-    const isCounted = sent !== null && Math.abs(sent + this.#answerTokens - limit) > 1;
+    const isCounted = sent !== null && Math.abs(sent + answerTokens - limit) > 1;
     const share = room / (isCounted ? sent : this.prompt.tokens);
     return share < 1 ? share : SHRINK;
   }

@@ -8,6 +8,7 @@ import { chatCompletions } from '../../../src/gateway/protocols/chat-completions
 import { ModelSizes } from '../../../src/models/sizes.ts';
 import { readRefusal } from '../../../src/models/refusal.ts';
 import { SUMMARY_PREFIX } from '../../../src/reads/index.ts';
+import { hmacsDuring } from '../../support/hmac-count.ts';
 import { listOf, madeRequest, sentFields } from './made-request.ts';
 
 const HISTORY = Array.from({ length: 41 }, (_, i) => ({
@@ -282,4 +283,20 @@ test('a content that a receipt names by an XTEA checksum is still left out', asy
   assert.equal(attempts.version, null);
   const facts = attempts.finish({ choices: [{ message: { content: 'Yes' } }] });
   assert.partialDeepStrictEqual(facts, { omitted, leftOut: { texts: 1, files: 0 } });
+});
+
+test('further attempts of a turn compute no HMAC of its contents again', async () => {
+  const { refuse } = await start({ own: {} });
+  const filter = async () => assert.ok(await refuse('Your input was flagged.'));
+  assert.ok((await hmacsDuring(filter)) >= HISTORY.length);
+  // The key and the digest of the attempt's record.
+  assert.equal(await hmacsDuring(filter), 2);
+});
+
+test('a write that is repeated computes no HMAC of its record again', async () => {
+  const { prompt } = await start({ own: {} });
+  const record = prompt.checksumsOf(listOf(HISTORY));
+  const write = () => JSON.stringify(record);
+  assert.equal(await hmacsDuring(write), HISTORY.length);
+  assert.equal(await hmacsDuring(write), 0);
 });
