@@ -56,10 +56,10 @@ export async function summarise(rows: MemoryRows, stampMs: number): Promise<numb
   };
   // The cost is counted above, so the calls need no record.
   const writes = { begin: async () => ({ kind: 'unrecorded' }), end: async () => undefined };
-  const sizes = { of: async () => ({ source: 'default' }), observe() {} };
+  const sizes = { of: async () => ({ source: 'default' }), took() {} };
   const upstream = { api: 'openai', sizes, reader: reportReader('dummy'), timeoutMs: 60_000, call };
   const parts: object = {
-    router: { upstreamOf: async () => upstream },
+    upstreams: [upstream],
     store: { summaries, atomicCalls: async () => writes },
     metrics: { modelCalled() {} },
   };

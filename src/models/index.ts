@@ -9,9 +9,8 @@ import { openUpstream } from './echo/echo-upstream.ts';
 import type { CallParts } from './open-call.ts';
 import { Summariser } from './summaries/summariser.ts';
 import { SummaryJob, type SummaryJobOptions } from './summaries/summary-job.ts';
-import { SummaryRouter } from './summaries/summary-router.ts';
 import { checkUpstreams } from './upstream-check.ts';
-import type { Upstream, UpstreamSettings } from './upstream.ts';
+import type { Upstream } from './upstream.ts';
 
 export { withReaders } from './answer-body.ts';
 export { AppUpstreams } from './app-upstreams.ts';
@@ -24,20 +23,15 @@ export type { ModelSizes, SizeKey } from './sizes.ts';
 export { isTruncated, leastTokensIn } from './truncation.ts';
 export { isStoreFailure, UnbilledCalls, warnUnrecorded } from './unbilled-calls.ts';
 export { type UpstreamReport } from './upstream-check.ts';
-export {
-  errorWithin,
-  failureOf,
-  UpstreamError,
-  type Upstream,
-  type UpstreamAnswer,
-} from './upstream.ts';
+export { errorWithin, failureOf, type Upstream, type UpstreamAnswer } from './upstream.ts';
 
 type Settings = NonNullable<Config['upstream']>;
 export type Parts = Omit<SummaryJobOptions, 'writer' | 'concurrency'> & Omit<CallParts, 'upstream'>;
 
 /** Makes a client for each upstream of the node. */
 export function openUpstreams(config: Settings): Promise<Upstream[]> {
-  return Promise.all(settingsOfEach(config).map(openUpstream));
+  const { timeoutMs } = config;
+  return Promise.all(endpointsOf(config).map((each) => openUpstream({ ...each, timeoutMs })));
 }
 
 export function openModels(
@@ -45,15 +39,9 @@ export function openModels(
   upstreams: Upstream[],
   parts: Parts & { readonly appUpstreams?: AppUpstreams },
 ) {
-  const { summaryModel: model } = config;
-  const router = upstreams.length === 0 ? null : new SummaryRouter(upstreams, model);
-  const writer = new Summariser({ ...parts, router, model });
+  const writer = new Summariser({ ...parts, upstreams, model: config.summaryModel });
   return {
     summaries: new SummaryJob({ ...parts, writer, concurrency: config.summaryConcurrency }),
     checkUpstream: () => checkUpstreams(upstreams, parts.appUpstreams),
   };
-}
-
-function settingsOfEach(config: Settings): UpstreamSettings[] {
-  return endpointsOf(config).map((endpoint) => ({ ...endpoint, timeoutMs: config.timeoutMs }));
 }

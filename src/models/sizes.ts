@@ -44,16 +44,6 @@ interface Shortfall {
   readonly taken: number;
 }
 
-export type Observation =
-  /** A call with so many tokens has succeeded; 0 if its usage is unknown. */
-  | { readonly kind: 'took'; readonly tokens: number }
-  /** A refusal has stated the size. */
-  | { readonly kind: 'stated'; readonly tokens: number }
-  /** The model has refused `sent` tokens, and then taken fewer. */
-  | ({ readonly kind: 'refused'; readonly answerTokens: number } & Shortfall)
-  /** The model has read less than it was sent: see truncation.ts. */
-  | ({ readonly kind: 'truncated' } & Shortfall);
-
 interface Model {
   learnt: Learnt | null;
   /** The size in the upstream's list of models, and when it last changed. */
@@ -109,28 +99,9 @@ export class ModelSizes {
     return bytes >= (learnt?.tokens ?? listed ?? SIZE_MAX);
   }
 
-  /** Returns whether it has learnt a size from this. */
-  observe(key: SizeKey, seen: Observation): boolean {
+  /** A call with so many tokens has succeeded; 0 if its usage is unknown. */
+  took(key: SizeKey, tokens: number): void {
     const model = this.#model(key);
-    const before = model.learnt;
-    switch (seen.kind) {
-      case 'took':
-        this.#took(model, seen.tokens);
-        break;
-      case 'stated':
-        this.#stated(model, seen.tokens);
-        break;
-      case 'refused':
-        this.#refused(model, seen, seen.answerTokens);
-        break;
-      case 'truncated':
-        this.#truncated(model, seen);
-        break;
-    }
-    return model.learnt !== before;
-  }
-
-  #took(model: Model, tokens: number): void {
     this.list.noteAnswer();
     model.largest = Math.max(model.largest, tokens);
     if (model.unconfirmed !== null && tokens >= model.unconfirmed.sent) model.unconfirmed = null;
@@ -138,7 +109,9 @@ export class ModelSizes {
     if (learnt !== null && tokens > learnt.tokens) this.#learn(model, tokens);
   }
 
-  #stated(model: Model, tokens: number): void {
+  /** A refusal has stated the size. */
+  stated(key: SizeKey, tokens: number): void {
+    const model = this.#model(key);
     if (tokens === model.listed && this.#learntOf(model) === null) return;
     this.#learn(model, tokens);
   }
@@ -147,7 +120,8 @@ export class ModelSizes {
    * Learns from a refusal that named no size. One that contradicts other evidence counts only when
    * it recurs, because a provider's search results can overflow any request.
    */
-  #refused(model: Model, { taken, sent }: Shortfall, answerTokens: number): void {
+  refused(key: SizeKey, { taken, sent }: Shortfall, answerTokens: number): void {
+    const model = this.#model(key);
     // `sent` is a rough estimate, unless the request was fitted to a learnt size.
     const hasTakenMore =
       model.largest >= (this.#learntOf(model) === null ? ESTIMATE_ERROR : 1) * sent;
@@ -161,19 +135,25 @@ export class ModelSizes {
     }
   }
 
-  /** The tokens that a model has read are its size if it reads about as many of a larger request. */
-  #truncated(model: Model, { taken, sent }: Shortfall): void {
+  /**
+   * The model has read less than it was sent (truncation.ts). Those tokens are its size if it reads
+   * about as many of a larger request. Returns whether it has learnt the size.
+   */
+  truncated(key: SizeKey, { taken, sent }: Shortfall): boolean {
+    const model = this.#model(key);
     const before = model.unconfirmed;
     const most = Math.max(taken, before?.taken ?? 0);
     model.unconfirmed = { taken, sent };
-    if (before === null || before.sent >= sent || most > 2 * Math.min(taken, before.taken)) return;
-    this.#learn(model, model.largest < before.sent ? Math.max(model.largest, most) : most);
+    if (before === null || before.sent >= sent || most > 2 * Math.min(taken, before.taken))
+      return false;
+    return this.#learn(model, model.largest < before.sent ? Math.max(model.largest, most) : most);
   }
 
-  #learn(model: Model, tokens: number): void {
-    if (tokens < SIZE_MIN || tokens > SIZE_MAX) return;
+  #learn(model: Model, tokens: number): boolean {
+    if (tokens < SIZE_MIN || tokens > SIZE_MAX) return false;
     model.learnt = { tokens, learntAt: this.#now() };
     model.largest = Math.min(model.largest, tokens);
+    return true;
   }
 
   #learntOf({ learnt, changedAt }: Model): Learnt | null {

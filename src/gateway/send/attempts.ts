@@ -91,22 +91,14 @@ export class Attempts {
   #learn(read: number): boolean {
     const { sizes } = this.#parts.upstream;
     const least = this.#tokensIfTruncated(read);
-    if (
-      least !== null &&
-      sizes.observe(this.#model, { kind: 'truncated', taken: read, sent: least })
-    )
+    if (least !== null && sizes.truncated(this.#model, { taken: read, sent: least }))
       this.prompt.isTooLong = true;
     if (this.#refusedTokens !== null) {
       const taken = read || this.prompt.tokens;
       const sent = (this.#refusedTokens * taken) / this.prompt.tokens;
-      sizes.observe(this.#model, {
-        kind: 'refused',
-        taken,
-        sent,
-        answerTokens: this.#answerTokens,
-      });
+      sizes.refused(this.#model, { taken, sent }, this.#answerTokens);
     }
-    sizes.observe(this.#model, { kind: 'took', tokens: read });
+    sizes.took(this.#model, read);
     this.#wasTruncated = least !== null;
     this.#isFitDue = this.#wasTruncated || this.#shortenings > 0;
     return this.#wasTruncated;
@@ -119,7 +111,7 @@ export class Attempts {
     const { isOfModel, limit } = refusal;
     this.prompt.isTooLong ||= isOfModel;
     if (isOfModel && limit !== null) {
-      this.#parts.upstream.sizes.observe(this.#model, { kind: 'stated', tokens: limit });
+      this.#parts.upstream.sizes.stated(this.#model, limit);
       this.#isFitDue = true;
     }
     const revealsSize = isOfModel && limit === null && !protocol.hasUncounted(body.sentJson);

@@ -4,20 +4,14 @@ import { ECHO } from '../../config/upstream-settings.ts';
 import { Upstream, type UpstreamSettings } from '../upstream.ts';
 import { createEchoServer } from './server.ts';
 
-export class EchoUpstream extends Upstream {
+class EchoUpstream extends Upstream {
   /** The provider in the bill. The server's port changes with each start. */
   override readonly url = ECHO;
   readonly #server: FastifyInstance;
 
-  private constructor(settings: UpstreamSettings, server: FastifyInstance) {
+  constructor(settings: UpstreamSettings, server: FastifyInstance) {
     super({ ...settings, isInProcess: true });
     this.#server = server;
-  }
-
-  static async start(settings: UpstreamSettings): Promise<EchoUpstream> {
-    const server = createEchoServer();
-    const url = await server.listen({ host: '127.0.0.1', port: 0 });
-    return new EchoUpstream({ ...settings, url, key: null }, server);
   }
 
   override async close(): Promise<void> {
@@ -28,5 +22,8 @@ export class EchoUpstream extends Upstream {
 
 /** Makes the client of an upstream, and starts the stand-in if the settings name it. */
 export async function openUpstream(settings: UpstreamSettings): Promise<Upstream> {
-  return settings.url === ECHO ? EchoUpstream.start(settings) : new Upstream(settings);
+  if (settings.url !== ECHO) return new Upstream(settings);
+  const server = createEchoServer();
+  const url = await server.listen({ host: '127.0.0.1', port: 0 });
+  return new EchoUpstream({ ...settings, url, key: null }, server);
 }

@@ -24,7 +24,7 @@ import {
 import type { Answer, Task } from './summary-calls.ts';
 import { losesMuch, withExcerpts, withoutExcerpts } from './summary-check.ts';
 import { FAULTS, modelError, SummaryFaults, type Failure } from './summary-faults.ts';
-import type { SummaryRouter } from './summary-router.ts';
+import { upstreamFor } from './summary-router.ts';
 
 /** Answers for one piece that may fail the check. A pause follows the first round. */
 const ANSWERS = { round: 2, max: 4 };
@@ -39,8 +39,8 @@ const CONTEXTS_MAX = 50_000;
 const LEFT_OUT = '[Some content was left out after a refusal.]';
 
 export interface SummariserOptions extends Omit<CallParts, 'upstream'> {
-  /** Chooses among the node's upstreams; null if only applications have any. */
-  readonly router: Pick<SummaryRouter, 'upstreamOf'> | null;
+  /** The node's own upstreams; none if only applications have any. */
+  readonly upstreams: readonly Upstream[];
   readonly appUpstreams?: AppUpstreams;
   readonly configOf?: (context: string) => ContextConfig | undefined;
   /** The model that writes summaries; null to use each context's own. */
@@ -108,7 +108,7 @@ export class Summariser {
 
   /** Null if no upstream serves the context. FASTPACA_SUMMARY_MODEL is a model of the node's own. */
   async #writerOf(context: string, contextModel: string) {
-    const { router, appUpstreams, configOf } = this.#options;
+    const { upstreams, appUpstreams, configOf } = this.#options;
     if (appUpstreams !== undefined) {
       const config = configOf?.(context);
       if (config === undefined) return null;
@@ -116,7 +116,8 @@ export class Summariser {
       if (upstream !== null) return { upstream, model: contextModel };
     }
     const model = this.#options.model ?? contextModel;
-    return router && { upstream: await router.upstreamOf(model), model };
+    const upstream = await upstreamFor(model, upstreams, this.#options.model);
+    return upstream ? { upstream, model } : null;
   }
 
   /** Null if the piece needs another step. */

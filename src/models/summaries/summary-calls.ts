@@ -13,7 +13,7 @@ import { brokenOff, CallMeter, completed, refused } from '../call-meter.ts';
 import { OpenCall, type CallParts } from '../open-call.ts';
 import { withoutQuotes } from '../refusal.ts';
 import { isTruncated, leastTokensIn } from '../truncation.ts';
-import { UpstreamError, type Upstream } from '../upstream.ts';
+import { UpstreamError } from '../upstream.ts';
 import { SUMMARY_APIS, type Completion, type SummaryRequest } from './summary-apis.ts';
 import { losesMuch } from './summary-check.ts';
 import { FAULTS, modelError, type Failure, type Fault } from './summary-faults.ts';
@@ -72,9 +72,11 @@ export class SummaryCalls {
 
   /** Throws the errors that no text can cause. */
   async write(task: Task, lastFault: Fault | null): Promise<Result> {
-    const { context, upstream, model } = task;
     const request = requestOf(task, lastFault);
-    const answer = await this.#ask(upstream, context, { model, ...request.body });
+    const abort = new AbortController();
+    const asking = this.#ask(task, { model: task.model, ...request.body }, abort);
+    this.#calls.set(abort, asking);
+    const answer = await asking.finally(() => this.#calls.delete(abort));
     if (answer instanceof UpstreamError) return this.#readError(task, request, answer);
     return this.#readAnswer(task, request, answer);
   }
@@ -126,28 +128,14 @@ export class SummaryCalls {
     return { kind: 'answer', text, fault: isLossy ? 'lossy' : null };
   }
 
-  #ask(
-    upstream: Upstream,
-    context: string,
-    request: SummaryRequest,
-  ): Promise<Completion | UpstreamError> {
-    const abort = new AbortController();
-    const answer = this.#askAside(upstream, request, { context, abort }).finally(() =>
-      this.#calls.delete(abort),
-    );
-    this.#calls.set(abort, answer);
-    return answer;
-  }
-
   /** Calls the model, and leaves a record of the call however it ends. */
-  async #askAside(
-    upstream: Upstream,
+  async #ask(
+    { context, upstream, model }: Caller,
     request: SummaryRequest,
-    { context, abort }: { readonly context: string; readonly abort: AbortController },
+    abort: AbortController,
   ): Promise<Completion | UpstreamError> {
     const parts = { ...this.#options, upstream };
     const api = SUMMARY_APIS[upstream.api];
-    const { model } = request;
     const meter = new CallMeter(parts, { prefix: 'summary-', model, isAside: true });
     const open = await OpenCall.prepare(parts, { context, client: CLIENT, meter, abort });
     await open.begin({ request: '', rights: [], create: null, model, turn: null });

@@ -79,8 +79,7 @@ export class SummaryLimits {
     own.bound = { tokens: Math.min(smaller, limit ?? smaller), until: Date.now() + BOUND_MS };
     own.largest = 0;
     own.refusedInput = isOfModel && limit === null ? input : null;
-    if (isOfModel && limit !== null)
-      caller.upstream.sizes.observe(sizeKeyOf(caller), { kind: 'stated', tokens: limit });
+    if (isOfModel && limit !== null) caller.upstream.sizes.stated(sizeKeyOf(caller), limit);
     return true;
   }
 
@@ -88,11 +87,9 @@ export class SummaryLimits {
   noteSuccess(caller: Caller, { input, room }: CallSize, read: number): void {
     const { sizes } = caller.upstream;
     const own = this.#ownOf(caller);
-    if (own.refusedInput !== null) {
-      const shortfall = { sent: own.refusedInput, taken: read || input, answerTokens: room };
-      sizes.observe(sizeKeyOf(caller), { kind: 'refused', ...shortfall });
-    }
-    sizes.observe(sizeKeyOf(caller), { kind: 'took', tokens: read });
+    if (own.refusedInput !== null)
+      sizes.refused(sizeKeyOf(caller), { sent: own.refusedInput, taken: read || input }, room);
+    sizes.took(sizeKeyOf(caller), read);
     own.refusedInput = null;
     own.largest = Math.max(own.largest, read || input);
     if (own.form !== null) this.#forms.keep(formKeyOf(caller), own.form);

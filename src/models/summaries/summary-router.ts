@@ -7,39 +7,30 @@ import { UpstreamError, type Upstream } from '../upstream.ts';
 /** Anthropic's list lacks aliases such as claude-haiku-4-5. */
 const CLAUDE = /^claude/i;
 
-export class SummaryRouter {
-  readonly #openai: Upstream;
-  readonly #anthropic: Upstream;
-  readonly #summaryModel: string | null;
-
-  /** One upstream, or OpenAI's and then Anthropic's. */
-  constructor([first, second]: readonly Upstream[], summaryModel: string | null) {
-    if (first === undefined) throw new Error('summaries need an upstream');
-    this.#openai = first;
-    this.#anthropic = second ?? first;
-    this.#summaryModel = summaryModel;
-  }
-
-  /** `model` '': the context has none. Throws if no upstream is known to have the model. */
-  async upstreamOf(model: string): Promise<Upstream> {
-    if (this.#openai === this.#anthropic || model === '') return this.#openai;
-    const isClaude = CLAUDE.test(model);
-    const failures: unknown[] = [];
-    for (const upstream of isClaude
-      ? [this.#anthropic, this.#openai]
-      : [this.#openai, this.#anthropic]) {
-      try {
-        if ((await idsAt(upstream)).includes(model)) return upstream;
-      } catch (error) {
-        failures.push(error);
-      }
+/**
+ * Takes none, one, or OpenAI's and then Anthropic's. `model` '': the context has none. Throws if no
+ * upstream is known to have the model.
+ */
+export async function upstreamFor(
+  model: string,
+  [openai, anthropic]: readonly Upstream[],
+  summaryModel: string | null,
+): Promise<Upstream | undefined> {
+  if (openai === undefined || anthropic === undefined || model === '') return openai;
+  const isClaude = CLAUDE.test(model);
+  const failures: unknown[] = [];
+  for (const upstream of isClaude ? [anthropic, openai] : [openai, anthropic]) {
+    try {
+      if ((await idsAt(upstream)).includes(model)) return upstream;
+    } catch (error) {
+      failures.push(error);
     }
-    if (failures.length > 0) throw failures[0];
-    if (isClaude) return this.#anthropic;
-    // Lists lack some names that work, such as those of Azure's deployments.
-    if (model === this.#summaryModel) return this.#openai;
-    throw new Error(`no upstream lists the model ${model}: set FASTPACA_SUMMARY_MODEL`);
   }
+  if (failures.length > 0) throw failures[0];
+  if (isClaude) return anthropic;
+  // Lists lack some names that work, such as those of Azure's deployments.
+  if (model === summaryModel) return openai;
+  throw new Error(`no upstream lists the model ${model}: set FASTPACA_SUMMARY_MODEL`);
 }
 
 function idsAt(upstream: Upstream): Promise<readonly string[]> {

@@ -1,7 +1,7 @@
 /** Rarer histories of the Messages API in a cut or a window. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { SummaryRouter } from '../../../src/models/summaries/summary-router.ts';
+import { upstreamFor } from '../../../src/models/summaries/summary-router.ts';
 import { refuse, say } from '../../support/model/index.ts';
 import { call } from '../../support/processes.ts';
 import {
@@ -221,14 +221,15 @@ test('the summary of a model that only the first upstream lists is written there
     hasKey: true,
     sizes: { list: { ids: async () => [id] } },
   });
-  const router = new SummaryRouter(
+  const chosen = await upstreamFor(
+    'claude-private-bedrock',
     [
       upstream('openai', 'claude-private-bedrock'),
       upstream('anthropic', 'claude-haiku-4-5'),
     ] as never,
     null,
   );
-  assert.equal((await router.upstreamOf('claude-private-bedrock')).api, 'openai');
+  assert.equal(chosen?.api, 'openai');
 });
 
 test('context_management of the Responses API comes before a cut too', async () => {

@@ -70,7 +70,8 @@ rule('a long task stays among outputs, and a replay tells of the cut', async ({ 
 });
 
 rule('a failure to learn costs no answer', async (chat, t) => {
-  t.mock.method(ModelSizes.prototype, 'observe', () => assert.fail('a fault in learning'));
+  for (const lesson of ['took', 'stated', 'refused', 'truncated'] as const)
+    t.mock.method(ModelSizes.prototype, lesson, () => assert.fail('a fault in learning'));
   await chat.ask(['Question'], 'Answer');
   assert.deepEqual(await chat.stored(), [['Question', 'Answer']]);
 });

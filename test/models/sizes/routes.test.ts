@@ -12,7 +12,7 @@ test('a learnt size does not reach other hosts or the beta for long contexts', a
     route: messages.routeOf(fields, { 'anthropic-beta': beta }),
   });
   await sizes.list.refresh();
-  sizes.observe(keyOf(), { kind: 'stated', tokens: 1000 });
+  sizes.stated(keyOf(), 1000);
   for (const [key, tokens] of [
     [keyOf({}, 'context-management-2025-06-27'), 1000],
     [keyOf({}, 'other,context-1m-2025-08-07'), 9000],

@@ -28,7 +28,7 @@ function start(listed: number | null) {
 
 test('a learnt size holds for an hour', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.observe(M, { kind: 'stated', tokens: 4096 });
+  sizes.stated(M, 4096);
   assert.equal(await sizeAfter(HOUR_MS), '4096 learnt');
   assert.equal(await sizeAfter(1), '128000 default');
 });
@@ -36,7 +36,7 @@ test('a learnt size holds for an hour', async () => {
 test('a learnt size overrules the list, until the list changes', async () => {
   const { server, sizes, sizeAfter } = start(8192);
   assert.equal(await sizeAfter(), '8192 listed');
-  sizes.observe(M, { kind: 'stated', tokens: 2048 });
+  sizes.stated(M, 2048);
   assert.equal(await sizeAfter(10_000), '2048 learnt');
   server.listed = 32_768;
   assert.equal(await sizeAfter(10_000), '32768 listed');
@@ -44,8 +44,8 @@ test('a learnt size overrules the list, until the list changes', async () => {
 
 test('a larger call that succeeds raises a learnt size', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.observe(M, { kind: 'stated', tokens: 2048 });
-  sizes.observe(M, { kind: 'took', tokens: 5000 });
+  sizes.stated(M, 2048);
+  sizes.took(M, 5000);
   assert.equal(await sizeAfter(), '5000 learnt');
 });
 
@@ -57,7 +57,7 @@ test('a context brings a learnt size to a node that lacks it', async () => {
 
 test("of a context's learnt size and the node's own, the newer one holds", async () => {
   const { server, sizes, sizeAfter } = start(null);
-  sizes.observe(M, { kind: 'stated', tokens: 8192 });
+  sizes.stated(M, 8192);
   await sizes.of(M, { tokens: 2048, learntAt: server.now - 1000 });
   assert.equal(await sizeAfter(2000), '8192 learnt');
   await sizes.of(M, { tokens: 4096, learntAt: server.now - 1000 });
@@ -67,18 +67,18 @@ test("of a context's learnt size and the node's own, the newer one holds", async
 test('against the list, only a second refusal in a row teaches', async () => {
   const { sizes, sizeAfter } = start(100_000);
   await sizeAfter();
-  sizes.observe(M, { kind: 'refused', taken: 2000, sent: 3000, answerTokens: 0 });
-  sizes.observe(M, { kind: 'took', tokens: 3100 });
-  sizes.observe(M, { kind: 'refused', taken: 2000, sent: 3000, answerTokens: 0 });
+  sizes.refused(M, { taken: 2000, sent: 3000 }, 0);
+  sizes.took(M, 3100);
+  sizes.refused(M, { taken: 2000, sent: 3000 }, 0);
   assert.equal(await sizeAfter(), '100000 listed');
-  sizes.observe(M, { kind: 'refused', taken: 2100, sent: 3200, answerTokens: 0 });
+  sizes.refused(M, { taken: 2100, sent: 3200 }, 0);
   assert.equal(await sizeAfter(), '3100 learnt');
 });
 
 test('a size that no model has is not learnt', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.observe(M, { kind: 'stated', tokens: 8 });
-  sizes.observe(M, { kind: 'refused', taken: 30, sent: 60, answerTokens: 0 });
+  sizes.stated(M, 8);
+  sizes.refused(M, { taken: 30, sent: 60 }, 0);
   assert.equal(await sizeAfter(), '128000 default');
 });
 
@@ -96,7 +96,7 @@ test('a server without a list is not asked for it by every call', async () => {
   const { server, sizes, sizeAfter } = start(null);
   server.status = 500;
   await sizes.of(M);
-  sizes.observe(M, { kind: 'took', tokens: 10 });
+  sizes.took(M, 10);
   await sizeAfter(10_000);
   await sizeAfter(1000);
   assert.equal(server.lists, 2);
@@ -104,39 +104,38 @@ test('a server without a list is not asked for it by every call', async () => {
 
 test('a request far below the refused one shows no size', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.observe(M, { kind: 'refused', taken: 600, sent: 40_000, answerTokens: 0 });
+  sizes.refused(M, { taken: 600, sent: 40_000 }, 0);
   assert.equal(await sizeAfter(), '128000 default');
 });
 
 test('the room for an answer is part of a size', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.observe(M, { kind: 'refused', taken: 1600, sent: 2400, answerTokens: 30_000 });
+  sizes.refused(M, { taken: 1600, sent: 2400 }, 30_000);
   assert.equal(await sizeAfter(), '31600 learnt');
 });
 
 test('a usage shows a size only if it stays while requests grow', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.observe(M, { kind: 'truncated', taken: 1100, sent: 6000 });
-  sizes.observe(M, { kind: 'truncated', taken: 4000, sent: 7000 });
+  sizes.truncated(M, { taken: 1100, sent: 6000 });
+  sizes.truncated(M, { taken: 4000, sent: 7000 });
   assert.equal(await sizeAfter(), '128000 default');
-  sizes.observe(M, { kind: 'truncated', taken: 3900, sent: 8000 });
+  sizes.truncated(M, { taken: 3900, sent: 8000 });
   assert.equal(await sizeAfter(), '4000 learnt');
 });
 
 test('the largest call is the size, also if the refused one is estimated below it', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.observe(M, { kind: 'took', tokens: 23_400 });
-  sizes.observe(M, { kind: 'refused', taken: 12_000, sent: 21_000, answerTokens: 0 });
+  sizes.took(M, 23_400);
+  sizes.refused(M, { taken: 12_000, sent: 21_000 }, 0);
   assert.equal(await sizeAfter(), '23400 learnt');
-  for (const taken of [11_000, 11_500])
-    sizes.observe(M, { kind: 'refused', taken, sent: 10_500 + taken / 2, answerTokens: 0 });
+  for (const taken of [11_000, 11_500]) sizes.refused(M, { taken, sent: 10_500 + taken / 2 }, 0);
   assert.equal(await sizeAfter(), '11500 learnt');
 });
 
 test('only a history that may exceed a known size waits for a cut', () => {
   const { sizes } = start(null);
   assert.equal(sizes.mayBeTooLong(M, 5_000_000), false);
-  sizes.observe(M, { kind: 'stated', tokens: 500 });
+  sizes.stated(M, 500);
   assert.deepEqual([sizes.mayBeTooLong(M, 499), sizes.mayBeTooLong(M, 500)], [false, true]);
 });
 
@@ -144,19 +143,19 @@ type Step = (sizes: ModelSizes) => unknown;
 const took =
   (tokens: number): Step =>
   (sizes) =>
-    sizes.observe(M, { kind: 'took', tokens });
+    sizes.took(M, tokens);
 const stated =
   (tokens: number): Step =>
   (sizes) =>
-    sizes.observe(M, { kind: 'stated', tokens });
+    sizes.stated(M, tokens);
 const refused =
   (taken: number, sent: number, answerTokens = 0): Step =>
   (sizes) =>
-    sizes.observe(M, { kind: 'refused', taken, sent, answerTokens });
+    sizes.refused(M, { taken, sent }, answerTokens);
 const truncated =
   (taken: number, sent: number): Step =>
   (sizes) =>
-    sizes.observe(M, { kind: 'truncated', taken, sent });
+    sizes.truncated(M, { taken, sent });
 
 // prettier-ignore
 const LESSONS: [name: string, listed: number | null, steps: Step[], size: string][] = [
@@ -191,10 +190,7 @@ for (const [name, listed, steps, size] of LESSONS) {
 test('against the bundled prices, one refusal teaches nothing', async () => {
   const { sizes } = start(null);
   await sizes.of({ ...M, model: 'gpt-4o' });
-  sizes.observe(
-    { ...M, model: 'gpt-4o' },
-    { kind: 'refused', taken: 2000, sent: 3000, answerTokens: 0 },
-  );
+  sizes.refused({ ...M, model: 'gpt-4o' }, { taken: 2000, sent: 3000 }, 0);
   assert.equal((await sizes.of({ ...M, model: 'gpt-4o' })).source, 'catalogue');
 });
 
@@ -211,7 +207,7 @@ test('the list is read once for all calls, and again after a pause that depends 
   ] as const) {
     const { server, sizes, sizeAfter } = start(8192);
     server.status = status;
-    if (status === 500) sizes.observe(M, { kind: 'took', tokens: 10 });
+    if (status === 500) sizes.took(M, 10);
     await Promise.all([sizeAfter(), sizeAfter()]);
     await sizeAfter(ms - 1);
     assert.equal(server.lists, 1, `status ${status}`);
@@ -236,7 +232,7 @@ test('a list that is too slow for one call serves the later ones', async () => {
 
 test('nothing that one tenant learns reaches another', async () => {
   const { sizes, sizeAfter } = start(null);
-  sizes.observe({ ...M, tenant: 'a' }, { kind: 'stated', tokens: 2048 });
+  sizes.stated({ ...M, tenant: 'a' }, 2048);
   assert.equal(await sizeAfter(), '128000 default');
 });
 
@@ -254,7 +250,7 @@ test("others raise or renew a running conversation's size, and never lower it", 
   const sizeWith = async (tokens: number, age: number) =>
     (await sizes.of(M, { tokens, learntAt: server.now - age }, { mayShrink: false })).tokens;
   await sizes.of(M);
-  sizes.observe(M, { kind: 'stated', tokens: 2048 });
+  sizes.stated(M, 2048);
   assert.equal(await sizeWith(1024, 1), 2048);
   assert.equal(await sizeWith(4096, 1), 4096);
   assert.equal(await sizeWith(2048, HOUR_MS + 1), 2048);

@@ -8,7 +8,7 @@ import { Summariser, type SummariserOptions } from '../../../src/models/summarie
 import { SUMMARY_APIS, type SummaryRequest } from '../../../src/models/summaries/summary-apis.ts';
 import { SummaryFaults } from '../../../src/models/summaries/summary-faults.ts';
 import { SummaryJob } from '../../../src/models/summaries/summary-job.ts';
-import { SummaryRouter } from '../../../src/models/summaries/summary-router.ts';
+import { upstreamFor } from '../../../src/models/summaries/summary-router.ts';
 import { ModelSizes } from '../../../src/models/sizes.ts';
 import { UpstreamError, type Upstream } from '../../../src/models/upstream.ts';
 import { reportReader } from '../../../src/prices/index.ts';
@@ -74,7 +74,7 @@ function summariser(replies: object[], changes: Partial<Piece> = {}, models = ['
   const options = {
     store,
     model: null,
-    router: { upstreamOf: async () => ({ ...upstream, sizes }) },
+    upstreams: [{ ...upstream, sizes }],
     metrics: { modelCalled() {} },
     logger: { warn() {} },
   };
@@ -369,21 +369,16 @@ test('a summary goes to the upstream that lists its model, and the list is cache
     return { api, hasKey, sizes: new ModelSizes({ call, url: '' }) } as unknown as Upstream;
   };
   const ids = ['both', 'claude-both', 'claude-proxied'];
-  const router = new SummaryRouter(
-    [listing('openai', ids), listing('anthropic', ids.slice(0, 2))],
-    null,
-  );
-  const apis = await Promise.all(['', ...ids].map(async (id) => (await router.upstreamOf(id)).api));
+  const both = [listing('openai', ids), listing('anthropic', ids.slice(0, 2))];
+  const route = (model: string) => upstreamFor(model, both, null);
+  const apis = await Promise.all(['', ...ids].map(async (id) => (await route(id))?.api));
   assert.deepEqual(apis, ['openai', 'openai', 'anthropic', 'openai']);
   ids.push('new');
-  await assert.rejects(router.upstreamOf('new'), /no upstream lists/);
+  await assert.rejects(route('new'), /no upstream lists/);
   t.mock.timers.tick(60_000);
-  await router.upstreamOf('new');
+  await route('new');
   const beside = (status: number, hasKey: boolean, model = 'claude-alias') =>
-    new SummaryRouter(
-      [listing('openai', status, hasKey), listing('anthropic', ['own'])],
-      null,
-    ).upstreamOf(model);
+    upstreamFor(model, [listing('openai', status, hasKey), listing('anthropic', ['own'])], null);
   await Promise.all([
     beside(405, true),
     beside(401, false),
