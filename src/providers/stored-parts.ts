@@ -9,7 +9,7 @@ import {
   type PartRole,
 } from '../contexts/index.ts';
 import { fromDetail } from './chat-fields.ts';
-import { asObject, withoutSpace, isObject } from './json.ts';
+import { asObject, withoutSpace, isObject, partOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { fromNative } from './native.ts';
 import { fromPydantic } from './pydantic.ts';
@@ -56,6 +56,17 @@ export function readPart(value: JsonObject, text: string, isLegacy = false): Sto
     fromDetail(fromPydantic({ kind: String(pairType(value)), value, text })),
     isLegacy,
   );
+}
+
+/** An item of the Responses API, a part of Pydantic AI, or what a user said to a running agent. */
+export function innerMessage(part: StoredPart): { role?: string; parts: StoredPart[] } {
+  const { kind, value } = part;
+  const isSteering = kind === 'steering-message';
+  const inner = isSteering ? value['parts'] : kind === 'message' && value['content'];
+  const content = typeof inner === 'string' ? [{ type: 'text', text: inner }] : inner;
+  if (!Array.isArray(content) || !content.every(isObject)) return { parts: [part] };
+  const role = isSteering ? 'user' : stringOf(value, 'role');
+  return { ...(role !== '' && { role }), parts: content.map(partOf) };
 }
 
 export function metadataOf(row: MessageRow): JsonObject {

@@ -17,8 +17,8 @@ import { isReasoning } from '../contexts/index.ts';
 import { authorOf } from './chat-fields.ts';
 import { readContent } from './content.ts';
 import type { Content, Decision, Output } from './conversation.ts';
-import { isObject, objectOf, partOf, stringOf, type JsonObject, type StoredPart } from './json.ts';
-import { readPart } from './stored-parts.ts';
+import { objectOf, partOf, stringOf, type JsonObject, type StoredPart } from './json.ts';
+import { innerMessage, readPart } from './stored-parts.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
 
 export interface TranscriptMessage {
@@ -204,17 +204,6 @@ function contentText(item: Content): string {
 /** JSON loses its quotes and escapes, which cost tokens and hide the spelling of names. */
 function dataText(text: string): string {
   return partText({ output: text });
-}
-
-/** An item of the Responses API, a part of Pydantic AI, or what a user said to a running agent. */
-function innerMessage(part: StoredPart): { role?: string; parts: StoredPart[] } {
-  const { kind, value } = part;
-  const isSteering = kind === 'steering-message';
-  const inner = isSteering ? value['parts'] : kind === 'message' && value['content'];
-  const content = typeof inner === 'string' ? [{ type: 'text', text: inner }] : inner;
-  if (!Array.isArray(content) || !content.every(isObject)) return { parts: [part] };
-  const role = isSteering ? 'user' : stringOf(value, 'role');
-  return { ...(role !== '' && { role }), parts: content.map(partOf) };
 }
 
 /** The provider ran the call, and the part has its result. */

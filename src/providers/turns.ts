@@ -20,7 +20,7 @@ import type { Answered, AssistantItem, AssistantTurn, Call, Content, Origin, Pro
 import { isAnswerOfClaude, isUnsent, readContent, signatureOf } from './content.ts';
 import type { Dialect } from '../messages/dialects.ts';
 import { CallIds } from './ids.ts';
-import { isObject, objectOf, partOf, stringOf } from './json.ts';
+import { objectOf, stringOf } from './json.ts';
 import type { JsonObject, StoredPart } from './json.ts';
 import { sentItems } from './omissions.ts';
 import { Opening } from './opening.ts';
@@ -29,7 +29,7 @@ import { RequestFiles, retype, type Slot } from './request-files.ts';
 import type { ShownElement } from './result-notes.ts';
 import { SignedThinking } from './signed-thinking.ts';
 import { joinPassages } from './spelling/passages.ts';
-import { partAt, roleOf, speakerOf } from './stored-parts.ts';
+import { innerMessage, partAt, roleOf, speakerOf } from './stored-parts.ts';
 import type { MessagePart } from './stored-parts.ts';
 import { decisionOf, readCall, readOutput } from './tools.ts';
 import { isHosted, NO_STEPS, sawUiSteps, uiSteps, withoutLostItems } from './ui-steps.ts';
@@ -247,17 +247,9 @@ export class TurnBuilder {
       this.ownsLast = false;
       return;
     }
-    // A message inside a part: an item of the Responses API, or what the user of the AI SDK said to a running agent.
-    const isSteering = part.kind === 'steering-message';
-    const inner = part.kind === 'message' ? part.value['content'] : isSteering ? part.value['parts'] : null;
-    const content = typeof inner === 'string' ? [{ type: 'text', text: inner }] : inner;
-    if (!Array.isArray(content) || !content.every(isObject)) {
-      this.addContent(message, part, origin);
-      return;
-    }
-    const role = isSteering ? 'user' : stringOf(part.value, 'role');
-    const named = role === '' ? message : { ...message, speaker: speakerNamed(role), isDeveloper: role === 'developer' };
-    for (const value of content) this.addContent(named, partOf(value), origin);
+    const { role, parts } = innerMessage(part);
+    const named = role === undefined ? message : { ...message, speaker: speakerNamed(role), isDeveloper: role === 'developer' };
+    for (const inner of parts) this.addContent(named, inner, origin);
   }
 
   private addContent(message: Message, part: StoredPart, origin: Origin): void {
