@@ -29,9 +29,9 @@ const TOTAL_FACTOR = 6;
 const LAST_WRITES_MS = 1500;
 const CHECKPOINTS_MAX = 4096;
 
-type OfUpstream = 'upstream' | 'sender' | 'pacer' | 'checkpoints' | 'omissions';
+type OwnParts = 'upstream' | 'sender' | 'pacer' | 'checkpoints' | 'omissions' | 'later';
 
-export interface GatewayOptions extends Omit<GatewayParts, OfUpstream | 'later'> {
+export interface GatewayOptions extends Omit<GatewayParts, OwnParts> {
   /** One upstream for each API. If OpenAI's is the only one, it serves Anthropic's API too. */
   readonly upstreams: readonly Upstream[];
   readonly appUpstreams?: AppUpstreams;
@@ -39,8 +39,7 @@ export interface GatewayOptions extends Omit<GatewayParts, OfUpstream | 'later'>
 }
 
 export class Gateway {
-  readonly #store: GatewayParts['store'];
-  readonly #options: GatewayOptions & Pick<GatewayParts, 'later'>;
+  readonly #options: GatewayOptions;
   readonly #parts = new Map<Upstream, GatewayParts>();
   readonly #queue: FairQueue;
   readonly #calls = new Set<AbortController>();
@@ -52,8 +51,7 @@ export class Gateway {
     const bounds = { running, runningPerClient: Math.ceil(running / 2) };
     const noWaiting = { waiting: 0, waitingPerClient: 0 };
     this.#queue = new FairQueue({ what: 'calls of the model', ...bounds, ...noWaiting });
-    this.#store = options.store;
-    this.#options = { ...options, later: (work: Promise<unknown>) => void this.#track(work) };
+    this.#options = options;
   }
 
   /** Lets calls finish, ends those that take too long, and closes the upstreams. Never rejects. */
@@ -88,7 +86,7 @@ export class Gateway {
 
   /** A call such as for a count of tokens that names a stored conversation. The upstream gets its window. */
   async passOnAfter(path: string, call: ModelCall, context: string): Promise<void> {
-    const conversation = new StoredConversation(this.#store, context, call.client);
+    const conversation = new StoredConversation(this.#options.store, context, call.client);
     const info = await conversation.info();
     if (info === null) throw contextNotFound(context);
     const { upstream } = await this.#partsOf(call);
@@ -102,7 +100,7 @@ export class Gateway {
 
   /** A stored response of the Responses API. `remove` takes its input too. Throws ApiError not_found. */
   async response(context: string, id: string, client: ClientName) {
-    const store = this.#store;
+    const { store } = this.#options;
     const conversation = new StoredConversation(store, context, client);
     const { last, seqs } = await conversation.response(id);
     const response = responses.responseOf(await conversation.answerEndingWith(last));
@@ -140,7 +138,15 @@ export class Gateway {
       ? await this.#options.appUpstreams?.at(endpoint)
       : this.#upstreamFor(api);
     if (upstream === undefined) throw new Error('the gateway lacks the upstreams of applications');
-    const parts = this.#parts.get(upstream) ?? partsAt(upstream, this.#options);
+    const parts: GatewayParts = this.#parts.get(upstream) ?? {
+      ...this.#options,
+      upstream,
+      later: (work) => void this.#track(work),
+      checkpoints: new LruCache(CHECKPOINTS_MAX, () => 1),
+      sender: new Sender(upstream),
+      pacer: new Pacer(),
+      omissions: new OmissionMemory(),
+    };
     this.#parts.set(upstream, parts);
     return parts;
   }
@@ -164,16 +170,4 @@ export class Gateway {
     this.#work.add(work);
     return work.finally(() => this.#work.delete(work));
   }
-}
-
-function partsAt(upstream: Upstream, options: Omit<GatewayParts, OfUpstream>): GatewayParts {
-  const checkpoints: GatewayParts['checkpoints'] = new LruCache(CHECKPOINTS_MAX, () => 1);
-  return {
-    ...options,
-    upstream,
-    checkpoints,
-    sender: new Sender(upstream),
-    pacer: new Pacer(),
-    omissions: new OmissionMemory(),
-  };
 }

@@ -3,7 +3,7 @@ import { crc32 } from 'node:zlib';
 import { idKey, SUM_BYTES, type SentChecksums } from '../../messages/item-keys.ts';
 import { keyedSum, type KeyedSum } from '../../messages/keyed-sums.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import { itemsOf } from '../plan/history.ts';
+import { itemKeysOf } from '../plan/history.ts';
 import { itemId, namedId } from '../plan/item-references.ts';
 import { hmac } from './hmac.ts';
 
@@ -63,7 +63,7 @@ function crcsOf(messages: readonly ItemMessage[]): Buffer {
 }
 
 function keysOf(message: ItemMessage): string[] {
-  const items = namedId(message) === undefined ? itemsOf([message]) : [];
+  const keys = namedId(message) === undefined ? itemKeysOf([message]) : [];
   const id = itemId(message);
-  return items.length === 0 && id !== undefined ? [idKey(id)] : items.map(({ key }) => key);
+  return keys.length === 0 && id !== undefined ? [idKey(id)] : keys;
 }

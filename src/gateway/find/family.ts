@@ -6,7 +6,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { hmac } from '../end/hmac.ts';
 import { receiptOf } from '../end/receipt.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
-import { itemsOf } from '../plan/history.ts';
+import { itemKeysOf } from '../plan/history.ts';
 import { overlapAfter, type AnchoredRequest } from '../plan/rewind-or-fork.ts';
 import type { Found } from './finding.ts';
 
@@ -76,9 +76,7 @@ export function continuationDigest(
   const last = messages.findIndex(receiptOf);
   const receipt = receiptOf(messages[last]);
   const asked = receipt ? messages.slice(0, last + 1 - receipt.count) : messages;
-  const text = itemsOf(asked)
-    .map(({ key }) => key)
-    .join();
+  const text = itemKeysOf(asked).join();
   const nameOf = (hex: string) => `#${hex.slice(0, DIGEST_CHARS)}`;
   const older = nameOf(hash('sha256', secret + text));
   return counted.includes(older) ? older : nameOf(hmac(secret, text).toString('hex'));

@@ -17,9 +17,9 @@ import { createHash, hash, type Hash } from 'node:crypto';
 import type { LruCache } from '../../base/lru-cache.ts';
 import { speakerNamed } from '../../messages/roles.ts';
 import type { ItemMessage } from '../../providers/index.ts';
-import { itemsOf } from '../plan/history.ts';
+import { itemKeysOf } from '../plan/history.ts';
 import { namedId } from '../plan/item-references.ts';
-import { promptOf } from '../plan/log-changes.ts';
+import { isReference, promptOf } from '../plan/log-changes.ts';
 
 const FINGERPRINT_CHARS = 22;
 const CHAIN_CHARS = 8;
@@ -107,7 +107,7 @@ export class HistoryHasher {
   constructor(scope: string, messages: readonly ItemMessage[], lookup?: CheckpointLookup) {
     const prompt = promptOf(messages);
     this.#scope = scope;
-    this.#prompt = hash('sha256', JSON.stringify(itemsOf(prompt).map(({ key }) => key)));
+    this.#prompt = hash('sha256', JSON.stringify(itemKeysOf(prompt)));
     const unread = lookup && this.#resume(lookup);
     const runs = runsOf(messages, unread ? messages.length - unread : prompt.length);
     const answerRuns = runs.filter(({ isAnswer }) => isAnswer);
@@ -232,12 +232,8 @@ export class HistoryHasher {
 }
 
 /** The fingerprints as keys of the index. The store keeps three, so a prefill may displace `exact`. */
-export function indexKeysOf({
-  exact,
-  answerOnly,
-  beforeAnswer,
-  afterPrefill = null,
-}: Fingerprints): string[] {
+export function indexKeysOf(fingerprints: Fingerprints): string[] {
+  const { exact, answerOnly, beforeAnswer, afterPrefill = null } = fingerprints;
   return [answerOnly, beforeAnswer, afterPrefill, exact].filter((key) => key !== null);
 }
 
@@ -253,7 +249,7 @@ export function detachedKeyOf({ exact, answerOnly, beforeAnswer, chain }: Finger
 function runsOf(messages: readonly ItemMessage[], from: number): Run[] {
   const runs: Run[] = [];
   for (const [index, message] of messages.slice(from).entries()) {
-    const keys = keysOf(message);
+    const keys = isReference(message) ? [`${ITEM}${namedId(message)}`] : itemKeysOf([message]);
     if (keys.length === 0) continue;
     const isAnswer = speakerNamed(message.role) === 'assistant';
     const last = runs.at(-1);
@@ -265,9 +261,4 @@ function runsOf(messages: readonly ItemMessage[], from: number): Run[] {
     }
   }
   return runs;
-}
-
-function keysOf(message: ItemMessage): string[] {
-  if (message.parts[0]?.['type'] === 'item_reference') return [`${ITEM}${namedId(message)}`];
-  return itemsOf([message]).map(({ key }) => key);
 }

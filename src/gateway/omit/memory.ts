@@ -1,7 +1,7 @@
 /** Per-node caches of refusals, for calls that stored no receipt or have not read one yet. */
 import { hash } from 'node:crypto';
 import { LruCache } from '../../base/lru-cache.ts';
-import type { SearchState } from './search.ts';
+import { sumsIn, type SearchState } from './search.ts';
 
 const SCOPES_MAX = 10_000;
 const QUESTIONS_MAX = 10_000;
@@ -17,7 +17,7 @@ export class OmissionMemory {
   /** Search states of calls that the model declined without output, which stored no receipt. */
   readonly unanswered = new LruCache<SearchState>(
     SUMS_MAX,
-    (state) => ENTRY_SUMS + sumCount(state),
+    (state) => ENTRY_SUMS + sumsIn(state).length,
   );
   /** Expiry times of the scopes in which a conversation leaves something out. */
   readonly #scopes = new LruCache<number>(SCOPES_MAX, () => 1);
@@ -46,10 +46,6 @@ export class OmissionMemory {
   hasScope(scope: string): boolean {
     return (this.#scopes.get(scope) ?? 0) > Date.now();
   }
-}
-
-export function sumCount({ refused, groups }: SearchState): number {
-  return groups.reduce((count, { sums }) => count + sums.length, refused.length);
 }
 
 /** One digest for each prefix of the list. */

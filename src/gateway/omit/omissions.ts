@@ -22,7 +22,7 @@ import {
   unanswered,
   without,
 } from '../protocols/contents.ts';
-import { sumCount, type OmissionMemory } from './memory.ts';
+import type { OmissionMemory } from './memory.ts';
 import {
   isFile,
   NOTHING_REFUSED,
@@ -101,7 +101,7 @@ export class Omissions {
   #apply(): void {
     const { call, prompt } = this.#options;
     const { protocol, body } = call;
-    if (this.#search === null && sumCount(this.#firstState()) === 0) return;
+    if (this.#search === null && sumsIn(this.#firstState()).length === 0) return;
     const chosen = splitMessages(body.chosenJson);
     const leftOut = this.#begunSearch().leftOut(this.#suspectsIn(chosen));
     this.#sums = new Set(leftOut.map(({ sum }) => sum));
@@ -141,15 +141,15 @@ export class Omissions {
       : this.#search?.afterAnswer(this.#sums);
     if (hasDeclined && state) memory.unanswered.keep(this.#key, state);
     else if (hasOutput) memory.unanswered.delete(this.#key);
-    if (state === undefined || sumCount(state) === 0 || sumCount(state) > SUMS_MAX)
-      return undefined;
+    const count = state === undefined ? 0 : sumsIn(state).length;
+    if (state === undefined || count === 0 || count > SUMS_MAX) return undefined;
     memory.noteScope(this.#scope);
     return { ...state, model: this.#model };
   }
 
   /** The request was sent before its conversation was known, so it still had the refused contents. */
   get #wasSentEarly(): boolean {
-    return this.#search === null && sumCount(this.#before) > 0;
+    return this.#search === null && sumsIn(this.#before).length > 0;
   }
 
   #begunSearch(): OmissionSearch {

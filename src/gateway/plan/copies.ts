@@ -6,7 +6,7 @@
 import { COPY_MARK } from '../../contexts/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
 import type { StoredMessage, TurnWrite } from '../../service/index.ts';
-import { itemsOf } from './history.ts';
+import { itemKeysOf } from './history.ts';
 
 type Copies = TurnWrite['copies'];
 
@@ -87,10 +87,8 @@ function withMatches(
 /** Reasoning is no item of a history, so such a message is compared as it is written. */
 function keysOf(messages: readonly ItemMessage[]): { key: string; owner: number }[] {
   return messages.flatMap((message, owner) => {
-    const keys = itemsOf([message]).map(({ key }) => key);
-    return (keys.length > 0 ? keys : [JSON.stringify(message.parts)]).map((key) => ({
-      key,
-      owner,
-    }));
+    const keys = itemKeysOf([message]);
+    if (keys.length === 0) return { key: JSON.stringify(message.parts), owner };
+    return keys.map((key) => ({ key, owner }));
   });
 }

@@ -45,6 +45,10 @@ export function itemsOf(messages: readonly ItemMessage[]): Item[] {
   });
 }
 
+export function itemKeysOf(messages: readonly ItemMessage[]): string[] {
+  return itemsOf(messages).map(({ key }) => key);
+}
+
 type Keyed = Pick<Item, 'key'> & Partial<Item>;
 
 function keysOf(message: ItemMessage, speaker: string): Keyed[] {

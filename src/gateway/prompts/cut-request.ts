@@ -14,7 +14,7 @@ import { loneTaskMax, tasksAmong, TASKS_SHARE, tokensOf } from '../../contexts/i
 import type { ItemMessage } from '../../providers/index.ts';
 import { CHARS_PER_TOKEN } from '../plan/budgets.ts';
 import { itemsOf } from '../plan/history.ts';
-import { isSystem, promptOf } from '../plan/log-changes.ts';
+import { isReference, isSystem, promptOf } from '../plan/log-changes.ts';
 
 /** The first messages' share of the budget. It is below the window's quarter, because bytes only estimate tokens. */
 const OPENING_SHARE = 0.2;
@@ -121,12 +121,9 @@ function answerStarts(messages: Messages): number[] {
   const starts: number[] = [];
   let start: number | null = null;
   for (const [i, message] of messages.entries()) {
-    if (speakerNamed(message.role) !== 'assistant') start = null;
-    else start ??= i;
-    const says =
-      start !== null &&
-      (itemsOf([message]).length > 0 || message.parts[0]?.['type'] === 'item_reference');
-    if (says && start !== null && starts.at(-1) !== start) starts.push(start);
+    start = isAnswer(message) ? (start ?? i) : null;
+    if (start === null || starts.at(-1) === start) continue;
+    if (itemsOf([message]).length > 0 || isReference(message)) starts.push(start);
   }
   return starts;
 }

@@ -8,7 +8,7 @@ import type { ItemMessage } from '../../providers/index.ts';
 import { SUMMARY_PREFIX } from '../../reads/index.ts';
 import { CHARS_PER_TOKEN, sizedName } from '../plan/budgets.ts';
 import type { ModelCall } from '../call.ts';
-import { itemsOf } from '../plan/history.ts';
+import { itemKeysOf } from '../plan/history.ts';
 import { isSystem, promptOf } from '../plan/log-changes.ts';
 import type { OpenTurn, OwnHistory } from '../begin/turn.ts';
 import { chooseMessages, isAnswer, isCompaction, isQuestion } from './cut-request.ts';
@@ -144,9 +144,7 @@ function isSummary({ parts: [part] }: ItemMessage): boolean {
 
 /** A window of the Responses API has its system prompt elsewhere. */
 function keysOf(messages: readonly ItemMessage[]): string {
-  return JSON.stringify(
-    itemsOf(messages.filter((message) => !isSystem(message))).map(({ key }) => key),
-  );
+  return JSON.stringify(itemKeysOf(messages.filter((message) => !isSystem(message))));
 }
 
 function tokensByBytes({ messages }: Cut): number {

@@ -35,7 +35,6 @@ export const chatCompletions: Protocol = {
   validCut: ({ kept }) => withKnownCalls(kept),
   namesContext: false,
   ownOf: () => ({}),
-  withOwn: (response) => response,
   accumulator: (request) => new ChatAccumulator(asksForUsage(request)),
   answerOf({ choices, ...head }) {
     const { message, finish_reason } = firstChoice(choices);

@@ -25,16 +25,11 @@ const ATTRIBUTION = 'x-anthropic-billing-header:';
 const UNANSWERED: readonly unknown[] = ['refusal', 'max_tokens'];
 
 export const messages: Protocol = {
+  // Servers that have both APIs often give OpenAI's errors and headers in this one too.
+  ...openai,
   path: '/messages',
   format: FORMAT,
   member: 'messages',
-  // Servers that have both APIs often give OpenAI's errors and headers in this one too.
-  answerHeaders: openai.answerHeaders,
-  errorOf: openai.errorOf,
-  stopErrorOf: openai.stopErrorOf,
-  routeOf: openai.routeOf,
-  modelOf: openai.modelOf,
-  isStreamed: openai.isStreamed,
   hasOutput: ({ content }) => blocksOf(content).some((block) => asObject(block)['text'] !== ''),
 
   messagesOf(request) {
@@ -52,7 +47,6 @@ export const messages: Protocol = {
     return typeof own === 'string' ? own : id;
   },
   roomOf: ({ max_tokens, tools }) => openai.roomOf({ max_tokens, tools }),
-  isEditedByProvider: openai.isEditedByProvider,
 
   hasUncounted: (window) => UNCOUNTED.test(window.toString('latin1')),
   leastTokensOf(list, request) {
@@ -75,7 +69,6 @@ export const messages: Protocol = {
 
   namesContext: false,
   ownOf: () => ({}),
-  withOwn: (response) => response,
   accumulator: () => new MessageAccumulator(),
   isOpening: ({ type }) => type === 'message_start' || type === 'ping',
   isLast: ({ event, data }) => event === 'message_stop' || data === '[DONE]',

@@ -111,8 +111,8 @@ export interface Protocol extends Vendor {
   readonly namesContext: boolean;
   /** Members of the response that are the gateway's. `seq`: at or before its first message. */
   ownOf(request: JsonObject, place: { readonly context: string; readonly seq: number }): JsonObject;
-  /** The response as the program gets it; the same object if that is the upstream's. */
-  withOwn(response: JsonObject, own: JsonObject): JsonObject;
+  /** The response as the program gets it; absent if that is the upstream's. */
+  withOwn?(response: JsonObject, own: JsonObject): JsonObject;
   accumulator(request: JsonObject, own: JsonObject): Accumulator;
   /** Whether a chunk before the first output is one that opens any answer. */
   isOpening(chunk: JsonObject): boolean;

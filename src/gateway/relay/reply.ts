@@ -45,7 +45,8 @@ export class Reply {
     const relay = { ...this.#options, vendor: protocol };
     const isStreamed = !(answer instanceof ApiError) && this.#isStream(answer);
     const relayed = await relayAnswer(answer, relay, (given) => {
-      if (!isStreamed) return relayWhole(given, relay, (whole) => protocol.withOwn(whole, own));
+      if (!isStreamed)
+        return relayWhole(given, relay, (whole) => protocol.withOwn?.(whole, own) ?? whole);
       this.#stream ??= new ProgramStream(relay.respond);
       const accumulator = protocol.accumulator(body.fields, own);
       return relayStream(given, { ...relay, protocol, accumulator, stream: this.#stream });
