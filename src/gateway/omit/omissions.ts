@@ -22,7 +22,7 @@ import {
   unanswered,
   without,
 } from '../protocols/contents.ts';
-import { sumCount, type OmissionMemory } from './memory.ts';
+import type { OmissionMemory } from './memory.ts';
 import {
   isFile,
   NOTHING_REFUSED,
@@ -61,6 +61,7 @@ export class Omissions {
   #sums: ReadonlySet<number> = new Set();
   /** The receipt's description of the last attempt. Null if it left nothing out. */
   #record: PromptFacts | null = null;
+  #summing: ((value: string) => number) | undefined;
 
   constructor(options: Options) {
     const { call, turn, memory } = options;
@@ -100,7 +101,7 @@ export class Omissions {
   #apply(): void {
     const { call, prompt } = this.#options;
     const { protocol, body } = call;
-    if (this.#search === null && sumCount(this.#firstState()) === 0) return;
+    if (this.#search === null && sumsIn(this.#firstState()).length === 0) return;
     const chosen = splitMessages(body.chosenJson);
     const leftOut = this.#begunSearch().leftOut(this.#suspectsIn(chosen));
     this.#sums = new Set(leftOut.map(({ sum }) => sum));
@@ -140,15 +141,15 @@ export class Omissions {
       : this.#search?.afterAnswer(this.#sums);
     if (hasDeclined && state) memory.unanswered.keep(this.#key, state);
     else if (hasOutput) memory.unanswered.delete(this.#key);
-    if (state === undefined || sumCount(state) === 0 || sumCount(state) > SUMS_MAX)
-      return undefined;
+    const count = state === undefined ? 0 : sumsIn(state).length;
+    if (state === undefined || count === 0 || count > SUMS_MAX) return undefined;
     memory.noteScope(this.#scope);
     return { ...state, model: this.#model };
   }
 
   /** The request was sent before its conversation was known, so it still had the refused contents. */
   get #wasSentEarly(): boolean {
-    return this.#search === null && sumCount(this.#before) > 0;
+    return this.#search === null && sumsIn(this.#before).length > 0;
   }
 
   #begunSearch(): OmissionSearch {
@@ -163,7 +164,7 @@ export class Omissions {
     if (!wasDeclined) return this.#before;
     return {
       ...this.#before,
-      refused: [...new Set([...this.#before.refused, ...values.map(this.#summing())])],
+      refused: [...new Set([...this.#before.refused, ...values.map(this.#sumOf)])],
     };
   }
 
@@ -179,12 +180,11 @@ export class Omissions {
     this.#options.memory.noteQuestion(this.#scope, question, 'declined');
     const parts = protocol.answerOf(response)?.messages.flatMap((message) => message.parts) ?? [];
     const words = parts.flatMap(({ text }) => (typeof text === 'string' ? text.trim() : []));
-    const turn = [...question, ...words].map(this.#summing());
+    const turn = [...question, ...words].map(this.#sumOf);
     return this.#begunSearch().afterDecline(turn, this.#suspectsIn(splitMessages(body.chosenJson)));
   }
 
   #suspectsIn(chosen: MessageList): Suspect[] {
-    const sumOf = this.#summing();
     // A window may join the question with older messages, so position cannot identify it.
     const asked = this.#unanswered();
     const kept = this.#options.memory.failedAmong(this.#scope, asked).values;
@@ -193,7 +193,7 @@ export class Omissions {
     const start = chosen.length - unanswered(chosen).length;
     return contentsOf(chosen).map((content) => ({
       ...content,
-      sum: sumOf(content.value),
+      sum: this.#sumOf(content.value),
       hasFailed: failed.has(content.value),
       // Equal screenshots count against a limit, so only the newest is safe.
       isNew: values.has(content.value) && (content.index >= start || !isFile(content)),
@@ -210,16 +210,27 @@ export class Omissions {
     }
   }
 
-  /** A content that the stored state names by an XTEA checksum keeps that name. */
-  #summing(): (value: string) => number {
-    const { keys } = this.#options.turn.recording;
-    const sumOf = keyedSum(keys, hmac);
-    const oldSumOf = xteaSum(keys);
-    const stored = new Set(sumsIn(this.#before));
-    return (value) => {
-      const crc = crc32(value);
-      const oldSum = oldSumOf(crc);
-      return stored.has(oldSum) ? oldSum : sumOf(crc);
-    };
+  get #sumOf(): (value: string) => number {
+    return (this.#summing ??= summing(this.#options.turn.recording.keys, this.#before));
   }
+}
+
+/**
+ * Computes the checksum of each content once, because every attempt needs those of the whole history.
+ * A content that `before` names by an XTEA checksum keeps that name.
+ */
+function summing(keys: readonly string[], before: SearchState): (value: string) => number {
+  const sumOf = keyedSum(keys, hmac);
+  const stored = new Set(sumsIn(before));
+  const oldSumOf = stored.size === 0 ? undefined : xteaSum(keys);
+  const sums = new Map<number, number>();
+  return (value) => {
+    const crc = crc32(value);
+    const known = sums.get(crc);
+    if (known !== undefined) return known;
+    const oldSum = oldSumOf?.(crc);
+    const sum = oldSum !== undefined && stored.has(oldSum) ? oldSum : sumOf(crc);
+    sums.set(crc, sum);
+    return sum;
+  };
 }

@@ -91,22 +91,14 @@ export class Attempts {
   #learn(read: number): boolean {
     const { sizes } = this.#parts.upstream;
     const least = this.#tokensIfTruncated(read);
-    if (
-      least !== null &&
-      sizes.observe(this.#model, { kind: 'truncated', taken: read, sent: least })
-    )
+    if (least !== null && sizes.truncated(this.#model, { taken: read, sent: least }))
       this.prompt.isTooLong = true;
     if (this.#refusedTokens !== null) {
       const taken = read || this.prompt.tokens;
       const sent = (this.#refusedTokens * taken) / this.prompt.tokens;
-      sizes.observe(this.#model, {
-        kind: 'refused',
-        taken,
-        sent,
-        answerTokens: this.#answerTokens,
-      });
+      sizes.refused(this.#model, { taken, sent }, this.#answerTokens);
     }
-    sizes.observe(this.#model, { kind: 'took', tokens: read });
+    sizes.took(this.#model, read);
     this.#wasTruncated = least !== null;
     this.#isFitDue = this.#wasTruncated || this.#shortenings > 0;
     return this.#wasTruncated;
@@ -119,7 +111,7 @@ export class Attempts {
     const { isOfModel, limit } = refusal;
     this.prompt.isTooLong ||= isOfModel;
     if (isOfModel && limit !== null) {
-      this.#parts.upstream.sizes.observe(this.#model, { kind: 'stated', tokens: limit });
+      this.#parts.upstream.sizes.stated(this.#model, limit);
       this.#isFitDue = true;
     }
     const revealsSize = isOfModel && limit === null && !protocol.hasUncounted(body.sentJson);
@@ -131,11 +123,12 @@ export class Attempts {
   /** The share of the refused messages that fits. 0 or less if the room for the answer takes it all. */
   #shareThatFits({ limit, sent }: TooLong): number {
     if (limit === null) return SHRINK;
+    const answerTokens = this.#answerTokens;
     // The input alone would fit, so the server counts the answer too.
-    const countsAnswer = sent !== null && sent < limit && this.#answerTokens > 0;
-    const room = countsAnswer ? limit - this.#answerTokens : budgetWithin(limit, this.#call, 0);
+    const countsAnswer = sent !== null && sent < limit && answerTokens > 0;
+    const room = countsAnswer ? limit - answerTokens : budgetWithin(limit, this.#call, 0);
     // vLLM stops counting at its limit, and not every version says so.
-    const isCounted = sent !== null && Math.abs(sent + this.#answerTokens - limit) > 1;
+    const isCounted = sent !== null && Math.abs(sent + answerTokens - limit) > 1;
     const share = room / (isCounted ? sent : this.prompt.tokens);
     return share < 1 ? share : SHRINK;
   }
