@@ -18,7 +18,7 @@ const PAUSED_MS_MAX = 10_000;
 /** `ended`: there is nothing to send (server-sent events only). */
 type DialOutcome = { readonly ws: WebSocket } | { readonly refused: ApiError } | { readonly ended: true };
 
-interface DialOptions {
+export interface DialOptions {
   /** Connects to another node and authenticates with the key of the cluster. */
   readonly createConnection: typeof createConnection;
   readonly timeoutMs: number;

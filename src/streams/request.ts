@@ -4,7 +4,6 @@ import { plainId } from '../contexts/index.ts';
 import { checkDraftId, LATEST_DRAFT } from '../ingest/index.ts';
 import { invalid, shorten } from '../base/validation.ts';
 import { checkContextId } from '../base/context-id.ts';
-import { ApiError } from '../base/errors.ts';
 
 export interface StreamRequest {
   readonly context: string;
@@ -25,25 +24,19 @@ export interface DraftSelection {
   readonly isResumed: boolean;
 }
 
-const CLIENT_PATH = /^\/v1\/contexts\/([^/?#]*)\/stream$/;
+export const CLIENT_STREAM_PATH = /^\/v1\/contexts\/[^/?#]*\/stream$/;
 /** The number is the version of the `peer` encoding. */
 export const PEER_STREAM_PATH = '/stream/1';
 /** Above any version, and exact in a double. */
 const CURSOR = /^\d{1,15}$/;
 
-/** The percent-encoded context id if `url` is a stream of a client, else null. */
-export function streamTarget(url: string): string | null {
-  return CLIENT_PATH.exec(pathOf(url))?.[1] ?? null;
-}
-
-/** `url` must be a streamTarget. Throws ApiError invalid_context_id, invalid_request. */
-export function parseStreamRequest(url: string, headers: IncomingHttpHeaders): StreamRequest {
-  const context = checkContextId(decode(streamTarget(url) ?? ''));
+/** `path.id` is a stored id, with the caller's tenant. Throws ApiError invalid_request. */
+export function parseStreamRequest(path: { readonly id: string }, url: string, headers: IncomingHttpHeaders): StreamRequest {
   const query = checkedQuery(url, ['cursor', 'include_messages', 'drafts']);
   // Clients reconnect with their first URL, so Last-Event-ID is newer.
   const lastEventId = headers['last-event-id'];
   const cursor = typeof lastEventId === 'string' && lastEventId !== '' ? parseCursor('Last-Event-ID', lastEventId) : parseCursor('cursor', query.get('cursor'));
-  return { context, cursor, withMessages: flag(query, 'include_messages', true), withDrafts: flag(query, 'drafts', false), draft: null };
+  return { context: path.id, cursor, withMessages: flag(query, 'include_messages', true), withDrafts: flag(query, 'drafts', false), draft: null };
 }
 
 /** A draft's own stream. `path.id` is a stored id. Throws ApiError invalid_request. */
@@ -118,12 +111,4 @@ export function pathOf(url: string): string {
 function queryOf(url: string): URLSearchParams {
   const start = url.indexOf('?');
   return new URLSearchParams(start < 0 ? '' : url.slice(start + 1));
-}
-
-function decode(text: string): string {
-  try {
-    return decodeURIComponent(text);
-  } catch {
-    throw new ApiError('invalid_context_id', 'The context id is not valid percent-encoded UTF-8. Encode it with encodeURIComponent.');
-  }
 }

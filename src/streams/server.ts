@@ -2,10 +2,9 @@
  * Opens and serves the streams of a node. Clients' upgrades go through fastify's router to the same route as server-sent
  * events, so access checks, rate limits and traces apply as to every call under /v1.
  */
-import { ServerResponse, STATUS_CODES } from 'node:http';
-import type { IncomingMessage } from 'node:http';
-import type { Duplex } from 'node:stream';
-import type { createConnection } from 'node:net';
+import { createServer } from 'node:http';
+import type { IncomingMessage, ServerResponse } from 'node:http';
+import { Duplex } from 'node:stream';
 import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { WebSocketServer, type WebSocket } from 'ws';
 import { isVisible, type ContextHeader } from '../contexts/index.ts';
@@ -17,8 +16,8 @@ import { loggedUrl, type Logger } from '../telemetry/log.ts';
 import { selectDraft } from './draft-feed.ts';
 import { keepEventSource } from './event-source.ts';
 import { StreamHub, type HubSource } from './hub.ts';
-import { dialPeer, Relay } from './relay.ts';
-import { parseDraftStreamRequest, parsePeerStreamTarget, parseStreamRequest, pathOf, PEER_STREAM_PATH, peerStreamTarget, streamTarget, type StreamRequest } from './request.ts';
+import { dialPeer, Relay, type DialOptions } from './relay.ts';
+import { CLIENT_STREAM_PATH, parseDraftStreamRequest, parsePeerStreamTarget, parseStreamRequest, pathOf, PEER_STREAM_PATH, peerStreamTarget, type StreamRequest } from './request.ts';
 import { CloseCode, SocketSink, SseSink, type Sink } from './sinks.ts';
 
 /** Clients send only pings and pongs. */
@@ -27,6 +26,7 @@ const INBOUND_BYTES_MAX = 4 * 1024;
 const INBOUND_FRAGMENTS_MAX = 32;
 /** A connection is cut this long after closing began. */
 const CLOSE_TIMEOUT_MS = 5_000;
+const EVENT_STREAM = /\btext\/event-stream\b/i;
 const STREAM_CALL = { rights: ['read'], lasting: 'stream', takesQueryToken: true } as const;
 const WEB_SOCKETS = {
   noServer: true,
@@ -42,16 +42,13 @@ const WEB_SOCKETS = {
 const STOP_TIMEOUT_MS = 1_000;
 const TICK_MS = 1_000;
 
-interface StreamServerOptions extends HubSource {
+interface StreamServerOptions extends HubSource, DialOptions {
   readonly hosts: (group: number) => boolean;
   /** host:port of the nodes with a replica of the group, the most likely to answer first. */
   readonly hostAddresses: (group: number) => readonly string[];
-  /** Connects to another node and authenticates with the key of the cluster. */
-  readonly createConnection: typeof createConnection;
   readonly connectionsMax: number;
   /** Streams relayed by other nodes. */
   readonly peerConnectionsMax: number;
-  readonly timeoutMs: number;
   readonly requestAnswered: (status: number) => void;
   readonly logger: Logger;
 }
@@ -73,9 +70,8 @@ export class StreamServer {
   /** Upgrades in the router, with the bytes that followed each. */
   private readonly upgrades = new WeakMap<IncomingMessage, Buffer>();
   private readonly sinks = new WeakMap<Duplex, Sink>();
-  /** fastify's router; set by `mount`. */
-  private route: ((request: IncomingMessage, response: ServerResponse) => void) | null = null;
-  /** Set by `mount`. */
+  /** Both are set by `mount`. */
+  private api: FastifyInstance | null = null;
   private onOpen: OnOpen | undefined;
   private relaysEvicted = 0;
   private isClosing = false;
@@ -136,22 +132,25 @@ export class StreamServer {
   /** Handles an upgrade by a client. */
   handleUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
     socket.on('error', () => socket.destroy());
-    if (request.method !== 'GET' || streamTarget(request.url ?? '') === null) {
+    if (request.method !== 'GET' || !CLIENT_STREAM_PATH.test(pathOf(request.url ?? ''))) {
       return this.refuseUpgrade(request, socket, webSocketRefusal(request.url ?? '') ?? new ApiError('not_found', 'There is no WebSocket at this path. Streams are at GET /v1/contexts/:id/stream.'));
     }
-    if (this.route === null) throw new Error('mount must be called before the first upgrade');
+    const { api } = this;
+    if (api === null) throw new Error('mount must be called before the first upgrade');
     this.upgrades.set(request, head);
-    this.route(request, responseTo(request));
+    openResponse(socket, (response) => api.routing(request, response));
   }
 
   /** Mounts the route of both transports. Calls `onOpen` before the first frame of each stream. */
   mount(api: FastifyInstance, onOpen?: OnOpen): void {
     this.onOpen = onOpen;
-    this.route = (request, response) => api.routing(request, response);
+    this.api = api;
     api.get<{ Params: { id: string } }>('/contexts/:id/stream', { schema: { hide: true, call: { name: 'streamContext', ...STREAM_CALL } }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
       const head = this.upgrades.get(request.raw);
-      // The parameter is the stored id, with the caller's tenant.
-      const stream = { ...(head === undefined ? parseEventsRequest(request) : parseStreamRequest(request.url, request.headers)), context: request.params.id };
+      if (head === undefined && !EVENT_STREAM.test(request.headers.accept ?? '')) {
+        throw new ApiError('invalid_request', 'A stream is a WebSocket (Upgrade: websocket) or server-sent events (Accept: text/event-stream).', { path: 'Accept' });
+      }
+      const stream = parseStreamRequest(request.params, request.url, request.headers);
       return head === undefined ? this.openEvents(request, reply, stream) : this.openSocket(reply, stream, head);
     });
     api.get<{ Params: { id: string; draft: string } }>('/contexts/:id/drafts/:draft/stream', { schema: { hide: true, call: { name: 'streamDraft', ...STREAM_CALL } }, exposeHeadRoute: false, onSend: keepEventSource }, (request, reply) => {
@@ -186,15 +185,12 @@ export class StreamServer {
 
   /** A WebSocket. Throws ApiError. */
   private async openSocket(reply: FastifyReply, stream: StreamRequest, head: Buffer): Promise<FastifyReply> {
-    const response = reply.raw;
-    const request = response.req;
+    const request = reply.request.raw;
     const { socket } = request;
     socket.once('close', () => this.clients.delete(socket));
     const origin = await this.admit(socket, stream, false);
     if (origin === null) throw new Error('a WebSocket stream always has an origin');
     reply.hijack();
-    // The stream uses the socket from here on, and must not keep the response in memory.
-    response.detachSocket(socket);
     let isOpen = false;
     this.server.handleUpgrade(request, socket, head, (ws) => {
       isOpen = true;
@@ -205,9 +201,9 @@ export class StreamServer {
     // The handshake was refused, or the client has disconnected.
     if (!isOpen) this.onOpen?.(reply, 400);
     if (!isOpen && origin.at === 'peer') origin.ws.terminate();
-    // Without its socket the response does not emit `close`, which ends its trace.
-    response.statusCode = isOpen ? 101 : 400;
-    response.emit('close');
+    // `ws` has answered. Closing the response ends its trace and frees it; the socket stays open.
+    reply.raw.statusCode = isOpen ? 101 : 400;
+    reply.raw.destroy();
     return reply;
   }
 
@@ -305,51 +301,37 @@ export class StreamServer {
     const known = error instanceof ApiError ? error : new ApiError('internal', 'Internal error; the details are in the log of this node.');
     if (known !== error) this.options.logger.error({ type: 'request_failed', err: error, method: request.method, url: loggedUrl(request.url) }, 'unexpected error while opening a stream');
     this.options.requestAnswered(known.status);
-    refuse(socket, known);
+    openResponse(socket, (response) => {
+      response.statusCode = known.status;
+      response.sendDate = false;
+      response.setHeader('Content-Type', 'application/json; charset=utf-8');
+      if (known.retryAfterSeconds !== null) response.setHeader('Retry-After', known.retryAfterSeconds);
+      response.end(`${JSON.stringify(known.toBody())}\n`);
+    });
   }
 }
 
-/** Throws ApiError. */
-function parseEventsRequest({ raw, headers }: FastifyRequest): StreamRequest {
-  if (!/\btext\/event-stream\b/i.test(headers.accept ?? '')) {
-    throw new ApiError('invalid_request', 'A stream is a WebSocket (Upgrade: websocket) or server-sent events (Accept: text/event-stream).', { path: 'Accept' });
-  }
-  return parseStreamRequest(raw.url ?? '', headers);
-}
-
-/** Response for an upgrade in the router. If it is refused, the answer goes to the socket, which is then closed. */
-function responseTo(request: IncomingMessage): ServerResponse {
-  const { socket } = request;
-  const response = new ServerResponse(request);
-  response.setHeader('Connection', 'close');
-  response.assignSocket(socket);
-  response.once('finish', () => {
-    cutAfterTimeout(socket);
-    socket.end();
+/**
+ * Node.js makes no response for an upgrade. So a server that never listens makes one, for a placeholder request
+ * on a stream that writes to `socket`. Ending its response closes the socket; destroying it does not.
+ */
+function openResponse(socket: Duplex, onResponse: (response: ServerResponse) => void): void {
+  const carrier = new Duplex({
+    read: () => undefined,
+    write: (bytes, _encoding, done) => {
+      // Refusals are small, and `final` must cut off a client that neither reads nor closes.
+      socket.write(bytes);
+      done();
+    },
+    final: (done) => {
+      const timer = setTimeout(() => socket.destroy(), CLOSE_TIMEOUT_MS);
+      socket.once('close', () => clearTimeout(timer));
+      socket.end(done);
+    },
   });
-  return response;
-}
-
-/** Answers an upgrade outside the router, and closes the connection. */
-function refuse(socket: Duplex, error: ApiError): void {
-  if (socket.destroyed || !socket.writable) {
-    socket.destroy();
-    return;
-  }
-  const body = `${JSON.stringify(error.toBody())}\n`;
-  const headers = [
-    `HTTP/1.1 ${error.status} ${STATUS_CODES[error.status] ?? ''}`,
-    'Content-Type: application/json; charset=utf-8',
-    `Content-Length: ${Buffer.byteLength(body)}`,
-    ...(error.retryAfterSeconds === null ? [] : [`Retry-After: ${error.retryAfterSeconds}`]),
-    'Connection: close',
-  ];
-  cutAfterTimeout(socket);
-  socket.end(`${headers.join('\r\n')}\r\n\r\n${body}`);
-}
-
-/** For clients that neither read nor close. */
-function cutAfterTimeout(socket: Duplex): void {
-  const timer = setTimeout(() => socket.destroy(), CLOSE_TIMEOUT_MS);
-  socket.once('close', () => clearTimeout(timer));
+  const destroy = (): void => void carrier.destroy();
+  socket.once('close', destroy);
+  carrier.once('close', () => socket.off('close', destroy));
+  createServer((_placeholder, response) => onResponse(response)).emit('connection', carrier);
+  carrier.push('GET / HTTP/1.1\r\nHost: upgrade\r\nConnection: close\r\n\r\n');
 }

@@ -5,7 +5,7 @@ import { describe, test } from 'node:test';
 import { ApiError } from '../../src/base/errors.ts';
 import { Batch, compactionFrame, contextFrame, decodePeerFrame, encodeFrame, gapFrame, removedFrame, rewoundFrame, textFrame, versionFrame } from '../../src/streams/frames.ts';
 import { BEHIND_BYTES_MAX, BEHIND_MS_MAX } from '../../src/streams/hub.ts';
-import { parsePeerStreamTarget, parseStreamRequest, peerStreamTarget, streamTarget } from '../../src/streams/request.ts';
+import { CLIENT_STREAM_PATH, parsePeerStreamTarget, parseStreamRequest, pathOf, peerStreamTarget } from '../../src/streams/request.ts';
 import { CLIENT_HEARTBEAT, CloseCode } from '../../src/streams/sinks.ts';
 
 const sse = (json: string, isLast = true): string => {
@@ -83,26 +83,22 @@ describe('frames', () => {
 });
 
 describe('requests', () => {
-  const parse = (url: string, headers = {}) => parseStreamRequest(url, headers);
+  const parse = (url: string, headers = {}) => parseStreamRequest({ id: 'c' }, url, headers);
 
   test('say which context, from where, with what', () => {
-    assert.deepEqual(parse('/v1/contexts/a%2Fb%20%C3%A9/stream?cursor=12&include_messages=false'), { context: 'a/b é', cursor: 12, withMessages: false, withDrafts: false, draft: null });
+    assert.deepEqual(parse('/v1/contexts/c/stream?cursor=12&include_messages=false'), { context: 'c', cursor: 12, withMessages: false, withDrafts: false, draft: null });
     assert.deepEqual(parse('/v1/contexts/c/stream?drafts=true'), { context: 'c', cursor: null, withMessages: true, withDrafts: true, draft: null });
     assert.equal(parse('/v1/contexts/c/stream?cursor=1', { 'last-event-id': '9' }).cursor, 9, 'what was seen since goes before the URL');
     assert.equal(parse('/v1/contexts/c/stream?cursor=1', { 'last-event-id': '' }).cursor, 1);
   });
 
   test('are known by their path alone', () => {
-    assert.equal(streamTarget('/v1/contexts/c/stream?x=/v1'), 'c');
-    for (const url of ['/', '/v1/contexts/c/streams', '/v1/contexts/a/b/stream', '/v1/contexts/c', '/v2/contexts/c/stream']) assert.equal(streamTarget(url), null, url);
+    assert.match(pathOf('/v1/contexts/c/stream?x=/v1'), CLIENT_STREAM_PATH);
+    for (const url of ['/', '/v1/contexts/c/streams', '/v1/contexts/a/b/stream', '/v1/contexts/c', '/v2/contexts/c/stream']) assert.doesNotMatch(url, CLIENT_STREAM_PATH);
   });
 
   test('that are wrong name what is wrong', () => {
     const wrong: readonly (readonly [url: string, headers: Record<string, string>, code: string])[] = [
-      ['/v1/contexts/%/stream', {}, 'invalid_context_id'],
-      ['/v1/contexts/%C3%28/stream', {}, 'invalid_context_id'],
-      [`/v1/contexts/${'a'.repeat(257)}/stream`, {}, 'invalid_context_id'],
-      ['/v1/contexts//stream', {}, 'invalid_context_id'],
       ['/v1/contexts/c/stream?cursor=1.5', {}, 'invalid_request'],
       ['/v1/contexts/c/stream?cursor=1e3', {}, 'invalid_request'],
       ['/v1/contexts/c/stream?cursor=9999999999999999', {}, 'invalid_request'],

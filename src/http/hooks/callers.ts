@@ -184,8 +184,8 @@ export function authorizeCallers(api: FastifyInstance, deps: CallerDeps): void {
 }
 
 /** Calls `ended` once the answer is sent or abandoned, or its WebSocket has closed. */
-export function onceEnded({ raw }: FastifyReply, ended: () => void): void {
-  const { socket } = raw.req;
+export function onceEnded({ raw, request }: FastifyReply, ended: () => void): void {
+  const { socket } = request.raw;
   if (raw.closed || socket.destroyed) return ended();
   raw.once('close', () => {
     if (raw.statusCode === 101 && !socket.destroyed) socket.once('close', ended);
