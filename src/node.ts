@@ -27,7 +27,6 @@ import { readPricesFile, type OwnPrices } from './config/prices-file.ts';
 import { StartError, messageOf } from './base/errors.ts';
 import type { Logger, NodeLogger } from './telemetry/log.ts';
 import { createMetrics } from './telemetry/metrics.ts';
-import { sampleNode } from './telemetry/node-sample.ts';
 import type { OtlpTraces } from './telemetry/tracing.ts';
 
 const SCRUB_ROWS_PER_SECOND = 1000;
@@ -382,8 +381,7 @@ function connectEvents({ storage, metrics, indexes }: Base, cluster: ClusterNode
 /** Names the parts that each scrape reads. */
 function connectMetrics(base: Base, { host, sender, links, membership, view }: ClusterNode, { jobs, streams, unbilled, authenticator }: Services): void {
   const { config, metrics, storage, indexes, apps } = base;
-  metrics.jobsFrom(() => jobs.reports());
-  metrics.sampleFrom(() => sampleNode({
+  metrics.sampleFrom(() => ({
     host, streams, apps, authenticator, unbilled,
     tls: base.tls,
     cluster: { members: view.members().size || config.clusterSize, peersUp: links.up().length, snapshotsSent: sender.sent },
@@ -392,6 +390,7 @@ function connectMetrics(base: Base, { host, sender, links, membership, view }: C
     cooling: jobs.coolingReport(),
     backups: lastBackups(view.table?.backups),
     contextsLost: indexes.countLost(host.groups()),
+    jobs: jobs.reports(),
   }));
 }
 

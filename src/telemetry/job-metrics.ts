@@ -19,15 +19,11 @@ const GAUGES: readonly (readonly [string, string, (job: JobReport) => number])[]
   ],
 ];
 
-/** Returns the function that sets their source. A job that is off has no series. */
-export function createJobMetrics(registry: Registry): (jobs: () => readonly JobReport[]) => void {
-  let source: (() => readonly JobReport[]) | null = null;
-  const running = () => source?.().filter(({ state }) => state !== 'off') ?? [];
+/** A job that is off has no series. */
+export function addJobMetrics(registry: Registry, jobs: () => readonly JobReport[]): void {
+  const running = () => jobs().filter(({ state }) => state !== 'off');
   for (const [name, help, valueOf] of GAUGES) {
     const metric = { name: `fastpaca_job_${name}`, help, labelNames: ['name'] };
     addScraped(registry, metric, () => running().map((job) => [valueOf(job), job.name]));
   }
-  return (jobs) => {
-    source = jobs;
-  };
 }

@@ -4,8 +4,11 @@
  */
 import { createHistogram } from 'node:perf_hooks';
 import { collectDefaultMetrics, Counter, Gauge, Histogram, Registry } from 'prom-client';
+import type { RaftHost } from '../../raft/host.ts';
+import type { RaftStatus } from '../../raft/types.ts';
 import { ERROR_STATUS } from '../base/errors.ts';
-import { createJobMetrics } from './job-metrics.ts';
+import type { JobReport } from '../base/job.ts';
+import { addJobMetrics } from './job-metrics.ts';
 import { createModelMetrics } from './model-metrics.ts';
 import { addScraped } from './scraped.ts';
 import { createTenantMetrics } from './tenant-metrics.ts';
@@ -79,7 +82,6 @@ export function createMetrics() {
     auditLost: new Counter({ name: 'fastpaca_audit_lost_total', help: 'Audit lines that could not be written. Alert on any.', registers }),
     /** Sets the source of the sampled metrics. */
     sampleFrom: sampled,
-    jobsFrom: createJobMetrics(registry),
     archive: createArchiveMetrics(registry),
     totals: () => readTotals(registry),
     spans: {
@@ -138,50 +140,73 @@ function createRefusalCounter(registry: Registry): (reason: PeerRefusal) => void
   return (reason) => counter.inc({ reason });
 }
 
-/** Metrics sampled at each scrape. Totals never decrease while the process runs. */
-const SAMPLED = {
-  raftGroups: { name: 'fastpaca_raft_groups', help: 'Groups with a replica on this node.' },
-  raftLeaders: { name: 'fastpaca_raft_leaders', help: 'Groups led by this node.' },
-  raftApplyLagEntries: { name: 'fastpaca_raft_apply_lag_entries', help: 'Committed entries that are not applied yet, over all groups.' },
-  raftTermChangesTotal: { name: 'fastpaca_raft_term_changes_total', help: 'Term changes on this node.' },
-  raftElectionsTotal: { name: 'fastpaca_raft_elections_total', help: 'Elections won by this node.' },
-  raftProposalsTotal: { name: 'fastpaca_raft_proposals_total', help: 'Proposals accepted by leaders on this node.' },
-  raftSnapshotsSentTotal: { name: 'fastpaca_raft_snapshots_sent_total', help: 'Snapshots of groups sent to other nodes and to backups.' },
-  raftSnapshotsInstalledTotal: { name: 'fastpaca_raft_snapshots_installed_total', help: 'Snapshots installed on this node.' },
-  stateComparisonsTotal: { name: 'fastpaca_state_comparisons_total', help: 'Completed comparisons of the replicas of a group, by its leader on this node.' },
-  stateMismatchesTotal: { name: 'fastpaca_state_mismatches_total', help: 'Comparisons that found different states. Alert on any.' },
-  clusterMembers: { name: 'fastpaca_cluster_members', help: 'Members of the cluster, up or not. Before this node has joined: the founding members.' },
-  peersUp: { name: 'fastpaca_peers_up', help: 'Peers with a live link.' },
-  peerBytesSentTotal: { name: 'fastpaca_peer_bytes_sent_total', help: 'Bytes of Raft frames sent to peers.' },
-  peerBytesReceivedTotal: { name: 'fastpaca_peer_bytes_received_total', help: 'Bytes of Raft frames received from peers.' },
-  certificateExpiresAt: { name: 'fastpaca_tls_certificate_expires_seconds', help: 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.' },
-  appsStale: { name: 'fastpaca_apps_stale', help: '1 while the file of applications cannot be used, and the former settings stay in force.' },
-  keysStale: { name: 'fastpaca_keys_stale', help: '1 while the keys file or the key set cannot be read, and the former keys stay in force.' },
-  callsUnbilled: { name: 'fastpaca_calls_unbilled', help: 'Records of model calls that wait on this node until the store takes them.' },
-  streamsOpen: { name: 'fastpaca_streams_open', help: 'Open streams.' },
-  streamsEvictedTotal: { name: 'fastpaca_streams_evicted_total', help: 'Streams closed because the client read too slowly.' },
-  levelZeroFiles: { name: 'fastpaca_storage_level0_files', help: 'LevelDB files at level 0. Writes slow down from 8 files on.' },
-  storageBytes: { name: 'fastpaca_storage_bytes', help: 'Bytes in LevelDB.' },
-  diskFreeBytes: { name: 'fastpaca_disk_free_bytes', help: 'Free bytes on the disk of the data directory.' },
-  contextsHot: { name: 'fastpaca_contexts_hot', help: 'Contexts whose content is on this node.' },
-  contextsCold: { name: 'fastpaca_contexts_cold', help: 'Contexts of this node whose content is only in the archive.' },
-  contextsLost: { name: 'fastpaca_contexts_lost', help: 'Contexts of this node that the archive has lost for good, in whole or in part.' },
-  diskGuarded: { name: 'fastpaca_disk_guarded', help: '1 while contexts become cold as the disk needs it, the archive works, and at least a fifth of the disk is free.' },
-  backupFinishedAt: { name: 'fastpaca_backup_finished_seconds', help: 'Time of the last finished backup of the cluster, in seconds since 1970; 0 without one.' },
-  backupFailedAt: { name: 'fastpaca_backup_failed_seconds', help: 'Time of the last failed backup among the last 30, in seconds since 1970; 0 without one.' },
-} as const satisfies Readonly<Record<string, { readonly name: string; readonly help: string }>>;
-export type NodeSample = Readonly<Record<keyof typeof SAMPLED, number>>;
+type Counts<Name extends string> = Readonly<Record<Name, number>>;
 
-function createSampledMetrics(registry: Registry): (sample: () => NodeSample) => void {
-  let source: (() => NodeSample) | null = null;
-  let values: Readonly<Record<string, number>> = {};
-  const [first] = Object.keys(SAMPLED);
-  // Metrics are collected in the order of registration, so the first one samples for all.
-  const read = (field: string): number => {
-    if (field === first && source !== null) values = { ...source() };
-    return values[field] ?? 0;
-  };
-  for (const [field, metric] of Object.entries(SAMPLED)) addScraped(registry, metric, () => [[read(field)]]);
+/** State of a node's parts at a scrape. The rooms that own these come after telemetry, so only their shapes are named. */
+interface NodeState {
+  readonly host: Pick<RaftHost, 'groups' | 'status' | 'stats'>;
+  readonly cluster: Counts<'members' | 'peersUp' | 'snapshotsSent'>;
+  readonly comparison: Counts<'comparisons' | 'mismatches'>;
+  readonly disk: Counts<'level0Files' | 'sizeBytes' | 'freeBytes'>;
+  readonly cooling: { readonly contexts: Counts<'hot' | 'cold'>; readonly isDiskGuarded: boolean };
+  readonly backups: Partial<Record<'finished' | 'failed', Counts<'at'> | null | undefined>>;
+  readonly streams: Counts<'open' | 'evicted'>;
+  readonly tls: { readonly certificate: { readonly validToDate: Date } } | null;
+  readonly apps: { readonly problem: unknown };
+  readonly authenticator: { readonly isStale: boolean };
+  readonly unbilled: Counts<'size'> | null;
+  readonly contextsLost: number;
+  readonly jobs: readonly JobReport[];
+}
+
+/** Metrics sampled at each scrape. Totals never decrease while the process runs. */
+const SAMPLED: readonly (readonly [name: string, help: string, read: (state: NodeState) => number])[] = [
+  ['fastpaca_raft_groups', 'Groups with a replica on this node.', ({ host }) => host.groups().length],
+  ['fastpaca_raft_leaders', 'Groups led by this node.', ({ host }) => statusesOf(host).filter(({ role }) => role === 'leader').length],
+  ['fastpaca_raft_apply_lag_entries', 'Committed entries that are not applied yet, over all groups.', ({ host }) => statusesOf(host).reduce((sum, { commit, applied }) => sum + commit - applied, 0)],
+  ['fastpaca_raft_term_changes_total', 'Term changes on this node.', ({ host }) => host.stats.termChanges],
+  ['fastpaca_raft_elections_total', 'Elections won by this node.', ({ host }) => host.stats.elections],
+  ['fastpaca_raft_proposals_total', 'Proposals accepted by leaders on this node.', ({ host }) => host.stats.proposals],
+  ['fastpaca_raft_snapshots_sent_total', 'Snapshots of groups sent to other nodes and to backups.', ({ cluster }) => cluster.snapshotsSent],
+  ['fastpaca_raft_snapshots_installed_total', 'Snapshots installed on this node.', ({ host }) => host.stats.snapshotsInstalled],
+  ['fastpaca_state_comparisons_total', 'Completed comparisons of the replicas of a group, by its leader on this node.', ({ comparison }) => comparison.comparisons],
+  ['fastpaca_state_mismatches_total', 'Comparisons that found different states. Alert on any.', ({ comparison }) => comparison.mismatches],
+  ['fastpaca_cluster_members', 'Members of the cluster, up or not. Before this node has joined: the founding members.', ({ cluster }) => cluster.members],
+  ['fastpaca_peers_up', 'Peers with a live link.', ({ cluster }) => cluster.peersUp],
+  ['fastpaca_peer_bytes_sent_total', 'Bytes of Raft frames sent to peers.', ({ host }) => host.stats.bytesOut],
+  ['fastpaca_peer_bytes_received_total', 'Bytes of Raft frames received from peers.', ({ host }) => host.stats.bytesIn],
+  ['fastpaca_tls_certificate_expires_seconds', 'Expiry of the certificate of FASTPACA_TLS_CERT, in seconds since 1970; 0 without TLS.', ({ tls }) => tls === null ? 0 : tls.certificate.validToDate.getTime() / 1000],
+  ['fastpaca_apps_stale', '1 while the file of applications cannot be used, and the former settings stay in force.', ({ apps }) => Number(apps.problem !== null)],
+  ['fastpaca_keys_stale', '1 while the keys file or the key set cannot be read, and the former keys stay in force.', ({ authenticator }) => Number(authenticator.isStale)],
+  ['fastpaca_calls_unbilled', 'Records of model calls that wait on this node until the store takes them.', ({ unbilled }) => unbilled?.size ?? 0],
+  ['fastpaca_streams_open', 'Open streams.', ({ streams }) => streams.open],
+  ['fastpaca_streams_evicted_total', 'Streams closed because the client read too slowly.', ({ streams }) => streams.evicted],
+  ['fastpaca_storage_level0_files', 'LevelDB files at level 0. Writes slow down from 8 files on.', ({ disk }) => disk.level0Files],
+  ['fastpaca_storage_bytes', 'Bytes in LevelDB.', ({ disk }) => disk.sizeBytes],
+  ['fastpaca_disk_free_bytes', 'Free bytes on the disk of the data directory.', ({ disk }) => disk.freeBytes],
+  ['fastpaca_contexts_hot', 'Contexts whose content is on this node.', ({ cooling }) => cooling.contexts.hot],
+  ['fastpaca_contexts_cold', 'Contexts of this node whose content is only in the archive.', ({ cooling }) => cooling.contexts.cold],
+  ['fastpaca_contexts_lost', 'Contexts of this node that the archive has lost for good, in whole or in part.', ({ contextsLost }) => contextsLost],
+  ['fastpaca_disk_guarded', '1 while contexts become cold as the disk needs it, the archive works, and at least a fifth of the disk is free.', ({ cooling }) => Number(cooling.isDiskGuarded)],
+  ['fastpaca_backup_finished_seconds', 'Time of the last finished backup of the cluster, in seconds since 1970; 0 without one.', ({ backups }) => (backups.finished?.at ?? 0) / 1000],
+  ['fastpaca_backup_failed_seconds', 'Time of the last failed backup among the last 30, in seconds since 1970; 0 without one.', ({ backups }) => (backups.failed?.at ?? 0) / 1000],
+];
+
+function statusesOf(host: NodeState['host']): RaftStatus[] {
+  return host.groups().flatMap((group) => host.status(group) ?? []);
+}
+
+function createSampledMetrics(registry: Registry): (sample: () => NodeState) => void {
+  let source: (() => NodeState) | undefined;
+  let state: NodeState | undefined;
+  for (const [i, [name, help, read]] of SAMPLED.entries()) {
+    addScraped(registry, { name, help }, () => {
+      // Metrics are collected in the order of registration, so the first one samples for all.
+      if (i === 0) state = source?.();
+      return [[state === undefined ? 0 : read(state)]];
+    });
+  }
+  addJobMetrics(registry, () => state?.jobs ?? []);
   return (sample) => {
     source = sample;
   };
