@@ -26,12 +26,6 @@ interface ComparisonOptions {
   readonly logger: Logger;
 }
 
-export interface ComparisonStats {
-  /** Of two replicas or more at one index. */
-  readonly comparisons: number;
-  readonly mismatches: number;
-}
-
 interface CompareRequest {
   readonly group: GroupId;
   readonly replica: ReplicaId;
@@ -70,9 +64,10 @@ export function compareMarks(marks: ReadonlyMap<ReplicaId, readonly StateMark[]>
 }
 
 export class StateComparison {
+  /** A comparison is of two replicas or more at one index. */
+  readonly stats = { comparisons: 0, mismatches: 0 };
   private readonly options: ComparisonOptions;
   private readonly requests: PeerRequests<CompareRequest, Marks>;
-  private counts = { comparisons: 0, mismatches: 0 };
   /** Last index at which all replicas of a group were equal. */
   private readonly equalAt = new Map<GroupId, number>();
   private readonly undecidedGroups = new Map<GroupId, string>();
@@ -81,10 +76,6 @@ export class StateComparison {
   constructor(options: ComparisonOptions) {
     this.options = options;
     this.requests = new PeerRequests(options.network, RequestKind.compare, (request) => this.serve(request));
-  }
-
-  get stats(): ComparisonStats {
-    return this.counts;
   }
 
   /** One line for each group led here whose replicas differ without a majority. */
@@ -124,8 +115,8 @@ export class StateComparison {
     }));
     const verdict = compareMarks(marks, status.conf.voters);
     if (verdict.type === 'unknown') return;
-    const { comparisons, mismatches } = this.counts;
-    this.counts = { comparisons: comparisons + 1, mismatches: mismatches + (verdict.type === 'equal' ? 0 : 1) };
+    this.stats.comparisons++;
+    if (verdict.type !== 'equal') this.stats.mismatches++;
     if (verdict.type === 'undecided') return this.noteUndecided(group, verdict.index, verdict.replicas);
     this.undecidedGroups.delete(group);
     if (verdict.type === 'diverged') {

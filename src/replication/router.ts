@@ -99,7 +99,9 @@ export class Router {
 
   /** Retries the requests that wait for a leader of the group. */
   onLeader(group: GroupId): void {
-    this.wake(group);
+    const waiting = this.waiting.get(group) ?? [];
+    this.waiting.delete(group);
+    for (const attempt of waiting) attempt();
   }
 
   /**
@@ -272,13 +274,7 @@ export class Router {
 
   private wakeAll(): void {
     this.retry = null;
-    for (const group of [...this.waiting.keys()]) this.wake(group);
-  }
-
-  private wake(group: GroupId): void {
-    const waiting = this.waiting.get(group) ?? [];
-    this.waiting.delete(group);
-    for (const attempt of waiting) attempt();
+    for (const group of [...this.waiting.keys()]) this.onLeader(group);
   }
 }
 
