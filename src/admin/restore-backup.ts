@@ -125,8 +125,7 @@ async function build(directory: string, { backup, config, batch }: { backup: Bac
     let archived = 0;
     for (let group = 0; group < GROUP_COUNT; group++) {
       await load(storage, group, backup);
-      await markLost(storage, group, backup);
-      if (manifest.formats.command >= LIFE_FORMAT) await skipLostVersions(storage, group, lostVersions);
+      await markLosses(storage, group, backup, lostVersions);
       for await (const { header } of visibleContexts(storage, group)) archived += archivedCountOf(header);
       const restore = new ArchivedRestore(storage, group, backup);
       if (batch !== null) await restore.toArchive(batch);
@@ -143,22 +142,14 @@ function archivedCountOf(header: ContextHeader): number {
   return isCold(header) && header.lost === undefined ? header.lastSeq : countOf(archivedRanges(header));
 }
 
-/** What the backup has left out is lost for the restored cluster. */
-async function markLost(storage: Storage, group: GroupId, { lost }: BackupFolder): Promise<void> {
-  if (lost.size === 0) return;
-  for await (const { context, header } of visibleContexts(storage, group)) {
+/** Marks what the backup has left out as lost, and skips the versions that the context may have had since. */
+async function markLosses(storage: Storage, group: GroupId, { lost, manifest }: BackupFolder, lostVersions: number): Promise<void> {
+  for await (const { context, header: saved } of visibleContexts(storage, group)) {
     const lacks = lost.get(context);
-    if (lacks === undefined || lacks === 'marked') continue;
-    const value = encodeHeader(withLoss(header, { isImage: lacks === 'image', seqs: trimmedRanges(header) }));
-    storage.put(group, { table: 'header', context, key: '', value });
-  }
-  await flushRows(storage);
-}
-
-async function skipLostVersions(storage: Storage, group: GroupId, count: number): Promise<void> {
-  for await (const { context, header } of visibleContexts(storage, group)) {
-    const value = encodeHeader(withUsedVersions(header, (header.skipTo ?? header.version) + count));
-    storage.put(group, { table: 'header', context, key: '', value });
+    let header = saved;
+    if (lacks === 'image' || lacks === 'messages') header = withLoss(header, { isImage: lacks === 'image', seqs: trimmedRanges(header) });
+    if (manifest.formats.command >= LIFE_FORMAT) header = withUsedVersions(header, (header.skipTo ?? header.version) + lostVersions);
+    if (header !== saved) storage.put(group, { table: 'header', context, key: '', value: encodeHeader(header) });
   }
   await flushRows(storage);
 }
