@@ -3,7 +3,8 @@
  * aside, or deleted if it was drained, and an empty one takes its place. The new store has only what the node needs to join
  * its cluster again, like a node whose disk was replaced. A crash at any step is safe.
  */
-import { access, mkdir, open, rename, rm } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, open, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { NodeFacts, Storage } from '../storage/index.ts';
 import { asList, asObject, asString, asText, encodeDocument, isPermanent, openIdentity, readFact, readFenced, readFounded, storedIdentity } from '../transport/index.ts';
@@ -103,15 +104,12 @@ function wasDrained(storage: Storage, name: string): boolean {
 
 /** After a crash between the two renames there is no live store, and the next one is complete. */
 async function finishReplacement(directory: string): Promise<void> {
-  if (!(await exists(directory, LIVE)) && (await exists(directory, SET_ASIDE)) && (await exists(directory, NEXT, LIVE))) {
+  const has = (...path: string[]): boolean => existsSync(join(directory, ...path));
+  if (!has(LIVE) && has(SET_ASIDE) && has(NEXT, LIVE)) {
     await rename(join(directory, NEXT, LIVE), join(directory, LIVE));
     await syncDirectory(directory);
   }
-  if (await exists(directory, LIVE)) await rm(join(directory, NEXT), { recursive: true, force: true });
-}
-
-function exists(...path: string[]): Promise<boolean> {
-  return access(join(...path)).then(() => true, () => false);
+  if (has(LIVE)) await rm(join(directory, NEXT), { recursive: true, force: true });
 }
 
 export async function syncDirectory(path: string): Promise<void> {

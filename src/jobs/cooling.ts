@@ -26,8 +26,6 @@ import {
   IMAGE_STEP_ROWS_MAX,
   IMAGE_TABLES,
   isCold,
-  isLeaving,
-  isReturning,
   markedAnswers,
   mayCool,
   POSITION_FORMAT,
@@ -276,11 +274,11 @@ export class Cooling {
   /** Ends the work of a node that has failed. */
   async #takeUp(context: string, header: ColdHeader): Promise<void> {
     const { cold } = header;
-    if (isReturning(header)) {
+    if (header.cold?.phase === 'returning') {
       // A later pass tries again.
       const waiting = { urgency: 'essential', deadline: performance.now() + PASS_MS } as const;
       await this.#options.thaws.thaw(context, cold, waiting).catch(() => undefined);
-    } else if (isLeaving(header)) {
+    } else if (header.cold?.phase === 'leaving') {
       const keys: SizedKey[] = [];
       const rows = this.#options.storage.allRows(groupOf(context), context, IMAGE_TABLES);
       for await (const row of rows) keys.push(sizedKey(row));

@@ -49,16 +49,6 @@ export function isFullyCold(header: ContextHeader): boolean {
   return header.cold?.phase === 'cold';
 }
 
-/** Whether some rows still wait for `cool_sweep`. */
-export function isLeaving(header: ContextHeader): boolean {
-  return header.cold?.phase === 'leaving';
-}
-
-/** Whether a thaw has begun and not ended. */
-export function isReturning(header: ContextHeader): boolean {
-  return header.cold?.phase === 'returning';
-}
-
 /** Whether the header names this image, in any phase. */
 export function hasImage(
   header: ContextHeader | null | undefined,
