@@ -71,6 +71,13 @@ test('any claim or setting that limits a person lets the token in, as does *', a
   assert.deepEqual((await former({ ...person, contexts: 'a*' })).contexts, ['a*']);
 });
 
+test('an admin of only some contexts is no operator', async (t) => {
+  const access = await open(t, {});
+  const admin = { sub: 'backend', scope: 'read admin' };
+  assert.equal((await access(admin)).operator, true);
+  assert.equal((await access({ ...admin, contexts: 'a*' })).operator, false);
+});
+
 test('a person shows without the scope openid too', async (t) => {
   const access = await open(t, { RIGHTS: 'read' });
   const identity = { iss: 'i', sub: 'ada', aud: 'web', iat: 1 };

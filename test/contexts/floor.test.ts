@@ -114,6 +114,12 @@ describe('the steps of one answer', () => {
     });
   }
 
+  it("leave, but the user's words between them stay", () => {
+    const first: Part[] = [{ type: 'step-start' }, text(), { type: 'steering-message' }];
+    const answer = message('assistant', [...first, { type: 'step-start' }, text()], { each: 250 });
+    assert.equal(sent(context(policy(), user(), answer, user())), '2[2 3 4],3');
+  });
+
   it('are all shown again after an edit to a short answer', () => {
     const rows = context(policy(), user(), longAnswer(12));
     rows.run(edit(2, longAnswer(2)));

@@ -16,6 +16,8 @@ const BODIES = {
 const env = { FASTPACA_API_KEY: KEY };
 const keyed = await startGateway({ env });
 const keyless = await startGateway({ env, hasKey: false });
+const open = await startGateway();
+const openKeyless = await startGateway({ hasKey: false });
 
 const failure = { type: 'error', error: { message: `No credit for ${UPSTREAM_KEY}.` } };
 const failInStream: Script = (seen) => {
@@ -27,6 +29,19 @@ const FAILURES: readonly { stream: boolean; script: Script }[] = [
   { stream: false, script: (seen) => json(seen, failure) },
   { stream: true, script: failInStream },
 ];
+
+test("an open node passes a program's key and account only if it has no key of its own", async () => {
+  const own = { authorization: 'Bearer own', 'x-api-key': 'own', 'openai-project': 'own' };
+  for (const hasKey of [true, false]) {
+    const { url, model } = hasKey ? open : openKeyless;
+    await call(`${url}/v1/chat/completions`, 'POST', { model: 'm', messages: [user('Q')] }, own);
+    const { headers } = model.seen.at(-1) ?? assert.fail('the model got no call');
+    assert.deepEqual(
+      Object.keys(own).map((name) => headers[name]),
+      hasKey ? [`Bearer ${UPSTREAM_KEY}`, undefined, undefined] : Object.values(own),
+    );
+  }
+});
 
 for (const base of ['/v1', '/v1/contexts/keys/v1', '/v1/apps/keys/v1']) {
   for (const [api, body] of Object.entries(BODIES)) {

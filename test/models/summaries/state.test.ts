@@ -119,6 +119,18 @@ test('a summary that is written in time enters with the cut, and costs no versio
   assert.deepEqual([prompt?.seq, summary?.source], [1, 'replacement']);
 });
 
+test('by default a summary may take a fifth of the budget, and at most 4000 tokens', () => {
+  const sizes = [10_000, 100_000].map((tokenBudget) => {
+    const chat = new Chat();
+    chat.must(put({ tokenBudget }));
+    for (let i = 0; i < 12; i++) {
+      chat.add(message(i % 2 ? 'assistant' : 'user', [text()], { each: tokenBudget / 10 }));
+    }
+    return chat.piece()?.summaryTokens;
+  });
+  assert.deepEqual(sizes, [2000, 4000]);
+});
+
 test('without a model, windows are those of last_n, and needs_compaction tells of the gap', () => {
   const [chat, plain] = [new Chat().turns(30), new Chat({}).turns(30)];
   assert.equal(chat.shown(), plain.shown());
