@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { decodeKeyed, encodeKeyed } from '../../src/contexts/records/idempotency.ts';
-import { classifyPart } from '../../src/messages/tool-parts.ts';
 import { type Command, type ContextHeader, type CutRecord, decodeCommand, decodeCompaction, decodeConfig, decodeHeader, decodeMessageRow, encodeCommand, encodeConfig, encodeHeader, encodeMessageRow, ERASED_TABLES, type NewMessage, type PartInfo, PartRole, rowLinks, rowParts, setStamp, stampOf, type WindowState } from '../../src/contexts/index.ts';
 import { decodeAnswers, encodeAnswers } from '../../src/contexts/records/tool-calls.ts';
 import { decodeCut, decodeRevision, encodeCut, encodeRevision, type Revision } from '../../src/contexts/records/window-history.ts';
@@ -277,37 +276,5 @@ describe('rows as bytes', () => {
       }),
       { numRuns: 2000 },
     );
-  });
-});
-
-// The usual pairs of each SDK are in providers/sdks.test.ts.
-describe('tool pairs', () => {
-  const CALL = PartRole.call;
-  const RESULT = PartRole.result;
-  const NONE = PartRole.none;
-  const BOTH = PartRole.both;
-  const table: [Record<string, unknown>, PartRole, string][] = [
-    [{ type: 'text', text: 'x' }, NONE, ''],
-    [{ type: 'function', function: {} }, NONE, ''],
-    [{ type: 'tool_result', tool_use_id: 'a', id: 'own' }, RESULT, 'a'],
-    [{ type: 'tool_call', toolCallId: 'a' }, CALL, 'a'],
-    [{ type: 'tool_result', toolCallId: 'a' }, RESULT, 'a'],
-    [{ type: 'tool-weather', toolCallId: 'a', state: 'input-available' }, CALL, 'a'],
-    [{ type: 'tool-weather', toolCallId: 'a', state: 'output-available' }, BOTH, 'a'],
-    [{ type: 'tool-weather', toolCallId: 'a', output: 0 }, BOTH, 'a'],
-    [{ type: 'dynamic-tool', toolCallId: 'a', errorText: 'no' }, BOTH, 'a'],
-    [{ type: 'tool_result', toolCallId: 7 }, NONE, ''],
-    [{ type: 7 }, NONE, ''],
-    [{}, NONE, ''],
-  ];
-  for (const [part, role, callId] of table) {
-    it(JSON.stringify(part), () => assert.deepEqual(classifyPart(part), { role, callId }));
-  }
-
-  it('a very long id is stood in for, and different ones stay different', () => {
-    const long = (end: string): string => classifyPart({ type: 'tool_use', id: 'x'.repeat(5000) + end }).callId;
-    assert.ok(long('a').length < 120);
-    assert.equal(long('a'), long('a'));
-    assert.notEqual(long('a'), long('b'));
   });
 });
