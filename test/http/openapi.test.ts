@@ -14,6 +14,7 @@ interface Operation {
   operationId: string;
   summary: string;
   tags: string[];
+  'x-needs'?: { rights: string[]; on: string };
   parameters?: { name: string; in: string; required: boolean; schema: unknown }[];
   requestBody?: { content: Record<string, { schema: unknown; examples?: Record<string, { value: unknown }>; example?: unknown }> };
   responses: Record<string, { description: string; content?: Record<string, { schema: unknown }> }>;
@@ -50,6 +51,27 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     ...['getModel', 'createCompletion', 'createModeration', 'rerank', 'compactResponse', 'countInputTokens', 'countMessageTokens', 'createSpeech', 'createTranscription',
       'createTranslation', 'createImage', 'createImageEdit', 'createImageVariation'].flatMap((name) => [name, `${name}InContext`, `${name}InApp`]),
   ].sort());
+});
+
+test('every call needs the rights of docs/security.md, and those of operators are on the cluster', () => {
+  // The first match counts.
+  const rules: [call: RegExp, rights: string][] = [
+    [/^(getAccess|createToken)$/, ''],
+    [/^(backupGroup|listTenants)$/, 'admin read'],
+    [/^restoreContext$/, 'admin write'],
+    [/^eraseTenant$|Cluster|Archive|Node$|^(transferGroup|recordBackup|getUpstream)$/, 'admin'],
+    [/^create(ChatCompletion|Response|Message)In/, 'append generate read'],
+    [/Completion|Model|Embeddings|Moderation|Speech|Trans(cription|lation)|Image|^(rerank|count|compactResponse|createResponse|createMessage)/, 'generate'],
+    [/^(get|list|search|find|read|recall|sumCosts)/, 'read'],
+    [/Drafts?$|^(putContext|appendMessages|reportUsage|createConversation|createItems)$/, 'append'],
+    [/^(forkContext|summarise)$/, 'read write'],
+    [/./, 'write'],
+  ];
+  for (const { path, operation } of operations.filter((each) => each.path.startsWith('/v1/'))) {
+    const { operationId, 'x-needs': needs } = operation;
+    assert.equal(needs?.rights.toSorted().join(' '), rules.find(([call]) => call.test(operationId))?.[1], operationId);
+    assert.equal(needs?.on === 'cluster', /^\/v1\/(cluster|tenants$)/.test(path), operationId);
+  }
 });
 
 test('every operation is described: summary, tag, path parameters, responses, errors in their one shape', () => {
