@@ -47,6 +47,14 @@ test('each variable sets its own field, and has the documented default if it is 
     ['FASTPACA_CORS_ORIGINS', 'corsOrigins', [], '*', ['*']],
     ['FASTPACA_AUDIT', 'audit', 'off', 'File', { path: 'data/audit.jsonl' }],
     ['FASTPACA_JWT_ISSUER', 'jwt', null, ' ', null],
+    ['FASTPACA_ADVERTISE', 'advertise', null, '[::1]:65535', '[::1]:65535'],
+    ['FASTPACA_ALLOWED_HOSTS', 'allowedHosts', [], 'Store.example, .b.example', ['store.example', '.b.example']],
+    ['FASTPACA_ALLOWED_HOSTS', 'allowedHosts', [], '*', ['*']],
+    ['FASTPACA_AUDIT_READS', 'auditReads', 'operators', 'ALL', 'all'],
+    ['FASTPACA_COLD_AFTER_MS', 'coldAfterMs', null, '0'],
+    ['FASTPACA_COLD_AFTER_MS', 'coldAfterMs', null, '1000'],
+    ['FASTPACA_APPS_FILE', 'appsFile', null, 'apps.json', 'apps.json'],
+    ['FASTPACA_PRICES_FILE', 'pricesFile', null, 'prices.json', 'prices.json'],
   ];
   for (const [variable, field, unset, text, set = Number(text)] of rows) {
     assert.deepEqual(['', text].map((value) => loadConfig({ [variable]: value })[field]), [unset, set], variable);
@@ -98,6 +106,18 @@ test('a bad value is refused by name, with what was given and what is allowed', 
     [{ FASTPACA_CORS_ORIGINS: 'null' }, /origins/],
     [{ OTEL_EXPORTER_OTLP_ENDPOINT: 'collector:4318' }, /http:/],
     [{ FASTPACA_POSTGRES_URL: 'mysql://x' }, /postgres/],
+    [{ FASTPACA_COLD_AFTER_MS: '999' }, /at least 1000/],
+    [{ FASTPACA_COLD_AFTER_MS: '1' }, /at least 1000/],
+    [{ FASTPACA_ZONE: 'z'.repeat(129) }, /"z{60}…".*128/],
+    [{ FASTPACA_JWT_JWKS: 'ftp://issuer.example/keys' }, /https:/],
+    [{ FASTPACA_JWT_JWKS: 'https://me@issuer.example/keys' }, /user name/],
+    [{ FASTPACA_JWT_AUDIENCE: '["a"]' }, /brackets/],
+    [{ FASTPACA_JWT_AUDIENCE: '', FASTPACA_JWT_SECRET: SECRET }, /set but empty/],
+    [{ FASTPACA_JWT_USER: '' }, /set but empty/],
+    [{ FASTPACA_METRICS_TOKEN: `${SECRET},${SECRET}` }, /a secret of/],
+    [{ FASTPACA_API_KEY: 's'.repeat(513) }, /512/],
+    [{ FASTPACA_API_KEY: Array(17).fill(SECRET).join() }, /at most 16/],
+    [{ FASTPACA_COMPACTION_WEBHOOK: 'https://me@example.com/' }, /user name/],
   ];
   for (const [env, message] of cases) {
     const [variable = ''] = Object.keys(env);
@@ -106,6 +126,44 @@ test('a bad value is refused by name, with what was given and what is allowed', 
     assert.match(error.message, message);
     assert.ok(error.message.startsWith(variable), error.message);
   }
+});
+
+test('each number has its range', () => {
+  const ranges = {
+    FASTPACA_CLUSTER_SIZE: 'from 1 to 1000',
+    FASTPACA_MAX_MESSAGE_BYTES: 'from 1024 to 67108864',
+    FASTPACA_MAX_BODY_BYTES: 'from 1024 to 268435456',
+    FASTPACA_MAX_DRAFT_BYTES: 'from 1024 to 67108864',
+    FASTPACA_MAX_DRAFTS: 'from 1 to 256',
+    FASTPACA_MAX_DEPTH: 'from 8 to 512',
+    FASTPACA_REQUEST_TIMEOUT_MS: 'from 100 to 600000',
+    FASTPACA_TAIL_KEEP: 'from 1 to 10000000',
+    FASTPACA_NODE_DEAD_AFTER_MS: 'of at least 1000',
+    FASTPACA_LOG_KEEP_BYTES: 'of at least 65536',
+    FASTPACA_ARCHIVE_GRACE_MS: 'from 0 to 86400000',
+    FASTPACA_ARCHIVE_FLUSH_INTERVAL_MS: 'from 10 to 3600000',
+    FASTPACA_ARCHIVER_BATCH_SIZE: 'from 1 to 100000',
+    FASTPACA_UPSTREAM_TIMEOUT_MS: 'from 100 to 86400000',
+    FASTPACA_GATEWAY_CALLS: 'from 1 to 100000',
+  };
+  for (const [name, range] of Object.entries(ranges)) assert.equal(refused({ [name]: '-1' }).message, `${name} is "-1"; allowed: an integer ${range}.`);
+  assert.equal(loadConfig({ PORT: '65535' }).port, 65_535);
+  assert.equal(refused({ PORT: '65536' }).variable, 'PORT');
+});
+
+test('the grace is a minute, or the time until a conversation is cold if that is less', () => {
+  const on = { FASTPACA_ARCHIVER_ENABLED: 'true', DATABASE_URL: 'postgres://db/fastpaca' };
+  const grace = (cold: string, given = '') => loadConfig({ ...on, FASTPACA_COLD_AFTER_MS: cold, FASTPACA_ARCHIVE_GRACE_MS: given }).archiver?.graceMs;
+  assert.deepEqual([grace('0'), grace('5000'), grace('90000'), grace('5000', '0'), grace('5000', '70000')], [60_000, 5000, 60_000, 0, 70_000]);
+  const migrates = (word: string) => loadConfig({ ...on, MIGRATE_ON_BOOT: word }).archiver?.migrateOnBoot;
+  assert.deepEqual(['TRUE', '1', 'yes', 'on', 'False', '0', 'no', 'off'].map(migrates), [true, true, true, true, false, false, false, false]);
+});
+
+test('each setting of JWTs has its field, and needs a way to verify them', () => {
+  const given = { ISSUER: 'a, b', AUDIENCE: 'c', CONTEXTS: '{sub}/*', TENANT: '{org}', USER: '{email}', RIGHTS: 'read' };
+  const env = Object.entries(given).map(([name, value]) => [`FASTPACA_JWT_${name}`, value] as const);
+  assert.deepEqual(loadConfig({ ...Object.fromEntries(env), FASTPACA_JWT_JWKS: 'keys.json' }).jwt, { secrets: [], jwks: 'keys.json', issuers: ['a', 'b', 'a, b'], audiences: ['c'], contexts: '{sub}/*', tenant: '{org}', user: '{email}', rights: 'read' });
+  for (const [name, value] of env) assert.equal(refused({ [name]: value }).requiredBy, name);
 });
 
 test('a secret that is set but empty is refused, and a bad one is not repeated in the message', () => {

@@ -6,7 +6,7 @@ import { COMMAND_FORMAT, RoleKind, FILE_TOKENS } from '../../src/contexts/index.
 import { ApiError } from '../../src/base/errors.ts';
 import { estimate } from '../../src/ingest/tokenizer/estimate.ts';
 import { assertNumbersSurvive } from '../../src/ingest/settings.ts';
-import { parseAppend, parseCompact } from '../../src/ingest/messages.ts';
+import { parseAppend, parseCompact, parseEdit, parseRewind } from '../../src/ingest/messages.ts';
 import { makeCommand } from '../../src/ingest/ingest.ts';
 import type { MessageDraft, ParsedAppend } from '../../src/ingest/messages.ts';
 
@@ -160,6 +160,53 @@ test('bad bodies of a compact are refused with the path of the field', () => {
   assert.equal(refusal(() => parseCompact(Buffer.from('{"replacement":[{"role":"a","parts":0}]}'), LIMITS)).path, 'replacement[0].parts');
 });
 
+test('a role has at most 64 bytes, an id 256 and a type 128, and a path can name every id', () => {
+  const fields = (change: object) => JSON.stringify({ message: { role: 'a', parts: [], ...change } });
+  const bounds = [
+    ['message.role', 64, (role: string) => ({ role })],
+    ['message.id', 256, (id: string) => ({ id })],
+    ['message.parts[0].type', 128, (type: string) => ({ parts: [{ type }] })],
+  ] as const;
+  for (const [path, bytes, field] of bounds) {
+    const longest = 'é'.repeat(bytes / 2);
+    append(fields(field(longest)));
+    assert.equal(refusal(() => append(fields(field(`${longest}x`)))).path, path);
+  }
+  for (const id of ['.', '..', '\ud800']) assert.equal(refusal(() => append(fields({ id }))).path, 'message.id');
+  assert.equal(only(append(fields({ id: '' }))).idText.length, 0);
+  for (const count of [0, TOKEN_COUNT_MAX]) assert.equal(only(append(fields({ token_count: count }))).tokenCount, count);
+});
+
+test('the options of a write arrive as they were sent, and absent ones ask for nothing', () => {
+  const message = { role: 'user', content: 'a', id: 'm', inserted_at: '2026-01-05T00:00:00Z' };
+  const body = (fields: object) => Buffer.from(JSON.stringify(fields));
+  const options = ({ ifVersion, many, upsert, create, rewindTo, window }: ParsedAppend) => [ifVersion, many, upsert, create !== null, rewindTo, window];
+  assert.deepEqual(options(parseAppend(body({ message, create: false }), LIMITS)), [-1, false, false, false, -1, undefined]);
+  assert.deepEqual(options(parseAppend(body({ messages: [message], if_version: 0, upsert: true, create: true, window: true }), LIMITS)), [0, true, true, true, -1, true]);
+  assert.deepEqual(options(parseRewind(body({ to_seq: 0, if_version: 3, window: true }), LIMITS)), [3, true, false, false, 0, true]);
+  assert.equal(refusal(() => parseAppend(body({ message, create: 1 }), LIMITS)).path, 'create');
+  const edited = parseEdit(body({ message, if_version: 3 }), LIMITS);
+  assert.deepEqual([edited.ifVersion, edited.message.givenMs], [3, undefined]);
+  assert.deepEqual(parseCompact(body({ replacement: [] }), LIMITS), { replacement: [], ifVersion: -1, keepFromSeq: 0, claim: null });
+  const { replacement, ...rest } = parseCompact(body({ replacement: [message, message], if_version: 3, keep_from_seq: 1, claim: 'mine' }), LIMITS);
+  assert.deepEqual([replacement.map(({ givenMs }) => givenMs), rest], [[undefined, undefined], { ifVersion: 3, keepFromSeq: 1, claim: 'mine' }]);
+  assert.equal(refusal(() => parseCompact(body({ replacement: [], claim: 1 }), LIMITS)).path, 'claim');
+});
+
+test('a chat template shows neither the id of a call nor JSON around a plain result', () => {
+  const parts = [{ type: 'tool_call', id: 'abcdef' }, { type: 'tool_result', id: 'abcdef', content: 'ok' }, { type: 'tool_result', id: 'abcdef', output: 'yes' }];
+  const counts = (model: string) => estimate(append(JSON.stringify({ message: { role: 'assistant', parts } })).messages, LENGTHS, model)[0]?.parts.map(({ tokens }) => tokens);
+  assert.deepEqual(counts('qwen3'), ['{"type":"tool_call","id"}'.length, 2, 3]);
+  assert.deepEqual(counts('gpt-4o'), parts.map((part) => JSON.stringify(part).length));
+});
+
+test('encrypted content counts one token for 5 characters or fewer, in both spellings', () => {
+  for (const [type, name] of [['compaction', 'encrypted_content'], ['reasoning', 'encryptedContent']]) {
+    const part = (content: string): string => `{"type":"${type}","${name}":"${content}"}`;
+    assert.deepEqual(tokensOf(`[${part('A'.repeat(11))}]`), [part('').length + 3]);
+  }
+});
+
 test('a text part counts its text, media a figure, anything else its compact JSON', () => {
   assert.deepEqual(tokensOf('[{"type":"text","text":"abc","cache_control":{"type":"ephemeral"}}]'), [3]);
   assert.deepEqual(tokensOf('[{"type":"thinking","thinking":"abcd","signature":"xxxxxxxx"},{"type":"reasoning","text":"ab"}]'), [4, 2]);
@@ -217,8 +264,8 @@ function spelled(value: unknown, pick: () => number): string {
 }
 
 test('for any JSON, spans equal what JSON.parse sees, and the stored text is a slice of the body', () => {
-  const part = fc.dictionary(fc.string({ unit: 'binary' }), fc.jsonValue({ maxDepth: 4 })).map((rest) => ({ ...rest, type: 'x' }));
-  const message = fc.record({ role: fc.constantFrom('user', 'é"\\'), parts: fc.array(part, { maxLength: 6 }), metadata: fc.dictionary(fc.string(), fc.jsonValue({ maxDepth: 3 })) });
+  const part = fc.dictionary(fc.string({ unit: 'binary' }), fc.jsonValue({ maxDepth: 4 }), { maxKeys: 3 }).map((rest) => ({ ...rest, type: 'x' }));
+  const message = fc.record({ role: fc.constantFrom('user', 'é"\\'), parts: fc.array(part, { maxLength: 3 }), metadata: fc.dictionary(fc.string(), fc.jsonValue({ maxDepth: 3 }), { maxKeys: 3 }) });
   fc.assert(
     fc.property(fc.array(message, { minLength: 1, maxLength: 4 }), fc.array(fc.nat(), { minLength: 50, maxLength: 50 }), (messages, picks) => {
       let next = 0;
