@@ -1,8 +1,9 @@
 /** Windows by example: policies, pinning, units, late results, budgets. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { append, assistant, call, compact, created, explained, MemoryRows, message, policy, put, reasoning, result, system, text, tool, user } from '../support/contexts-fixture.ts';
+import { append, assistant, call, compact, created, explained, MemoryRows, message, policy, put, reasoning, result, system, text, tool, usage, user } from '../support/contexts-fixture.ts';
 import { type ContextConfig, type NewMessage, type Savings } from '../../src/contexts/index.ts';
+import { decodeCut } from '../../src/contexts/records/window-history.ts';
 import { SPAN_MAX } from '../../src/contexts/records/window-state.ts';
 import { LISTED_MAX } from '../../src/contexts/window/cut-window.ts';
 import { ANSWER_BYTES_MAX } from '../../src/contexts/window/fit-window.ts';
@@ -15,6 +16,13 @@ describe('last_n', () => {
     assert.equal(rows.shown(), '1,2,3,4,5,6,7');
     rows.run(append([user()]));
     assert.equal(rows.shown(), '4,5,6,7,8');
+  });
+
+  it('keeps the system prompt without pin if only a report makes the cut due', () => {
+    const rows = created({ tokenBudget: 1000, policy: policy({ pin: false }) }, [system(100), user(100), user(100), user(100)]);
+    rows.run(usage(4, 800));
+    rows.run(append([user(100)]));
+    assert.equal(rows.shown(), '1,5');
   });
 
   it('slides when target equals trigger', () => {
@@ -248,6 +256,13 @@ describe('shrunk results', () => {
     const old = [user(), ...step(600), ...step(16), ...step(40), ...step(40, 'computer_call_output'), ...custom];
     const rows = created({ tokenBudget: 1000, policy: saving({ mask: true }, ['tool', 'function', 'custom']) }, [...old, user()]);
     assert.deepEqual([rows.shown(), shrunk(rows)], ['1,2,3,4,5,6,7,8,9,10,11,12', [3, 7]]);
+  });
+
+  it('a mask spares the tools of keep_tools, and its cut is recorded as skip_parts', () => {
+    const run = (name: string): NewMessage[] => [assistant({ type: 'function_call', call_id: 'a', name }), ...step(name === 'kept' ? 200 : 600).slice(1)];
+    const rows = created({ tokenBudget: 1000, policy: saving({ mask: true, keepTools: ['kept'] }) }, [user(), ...run('kept'), ...run('other'), user()]);
+    assert.deepEqual([rows.shown(), shrunk(rows)], ['1,2,3,4,5,6', [5]]);
+    assert.equal(decodeCut(rows.get('cut', 'c', rows.head.cutCount))?.kind, 'skip_parts');
   });
 
   it('a mask spares a newest turn within the target, and of a longer one half the target', () => {
