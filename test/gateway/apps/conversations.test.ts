@@ -143,7 +143,8 @@ test('a program that rewrites its answers keeps one conversation', async () => {
 });
 
 test('a side request beside each turn makes no call wait, and the store grows with the calls', async () => {
-  let history = await chat('beside', 17);
+  const middle = Array.from({ length: 31 }, (_, i) => (i % 2 ? assistant : user)(`M${i}`));
+  let history = await ask('beside', [...(await chat('beside', 1)), ...middle], telling('A2'));
   const stored = async () =>
     (await contextsOf('beside')).reduce((sum, { last_seq }) => sum + last_seq, 0);
   const before = await stored();

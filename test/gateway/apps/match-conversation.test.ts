@@ -2,11 +2,18 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
+  anchorAtQuestion,
   answerSameQuestion,
+  longestHistoryMatches,
+  newestRecorded,
   uniqueMatch,
   exactMatches,
 } from '../../../src/gateway/find/match-conversation.ts';
-import { HistoryHasher, type SentAnswer } from '../../../src/gateway/find/fingerprints.ts';
+import {
+  detachedKeyOf,
+  HistoryHasher,
+  type SentAnswer,
+} from '../../../src/gateway/find/fingerprints.ts';
 
 const said = (role: string, text: string) => ({ role, parts: [{ type: 'text', text }] });
 /** `A1*32` has 32 characters. */
@@ -134,4 +141,38 @@ test('a question is the same if it is equal, or long and wrapped in the other', 
     [true, true, true, false, false],
   );
   assert.equal(answerSameQuestion(messagesOf('A'), messagesOf('A')), false);
+});
+
+// prettier-ignore
+const RECORDED: [name: string, hits: string, longest: string, recordedEnd?: number][] = [
+  ['the newest of two histories', 'a:exact1 b:exact2 c:exact2 d:asked2', 'bc', 2],
+  ['a detached exchange', `a:exact1 b:asked2 c:${detachedKeyOf(answerOf(2))}`, 'c', 2],
+  ['the messages before an answer', 'a:exact1 b:asked2', 'b', 1],
+  ['the words of an answer', 'a:said2', ''],
+  ['a short history', 'a:exact0', '', 0],
+];
+
+for (const [name, hits, longest, recordedEnd] of RECORDED) {
+  test(`the longest known history and the newest recorded answer, by ${name}`, () => {
+    const answers = [answerOf(2), answerOf(1), answerOf(0, false)];
+    assert.equal(longestHistoryMatches(answers, hitsOf(hits)).join(''), longest);
+    assert.equal(newestRecorded(answers, hitsOf(hits))?.end, recordedEnd);
+  });
+}
+
+test('an anchor moves back to its question, if the log has the same', () => {
+  const messages = messagesOf('Q1 A1 Q2 A2 A3 Q3 A4').map((each, i) => ({
+    ...each,
+    seq: i + 1,
+    version: 0,
+    inserted_at: '',
+  }));
+  const moved = (sent: string) =>
+    anchorAtQuestion(
+      { answer: answerOf(3), seq: 5 },
+      { prompt: [], messages, isWhole: true },
+      messagesOf(sent),
+    );
+  assert.deepEqual(moved('A1 Q2 A9 Q4 A5'), { answer: { ...answerOf(3), end: 2 }, seq: 3 });
+  assert.equal(moved('A1 Q9 A9 Q2'), undefined);
 });

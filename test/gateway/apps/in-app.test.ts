@@ -1,11 +1,12 @@
 /** Rarer ways in which a call at an application's URL finds its conversation. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ApiError } from '../../../src/base/errors.ts';
 import { say } from '../../support/model/index.ts';
 import { textsOf, user } from '../calls/setup.ts';
 import { assistant, startApps, system, telling, type Message } from './setup.ts';
 
-const { model, url, get, ask, contextsOf, hold } = await startApps();
+const { model, url, node, get, post, ask, contextsOf, hold } = await startApps();
 const textsIn = async (app: string) => (await contextsOf(app)).map(({ texts }) => texts);
 const RETRY = { 'x-stainless-retry-count': '1' };
 const KEY = { 'idempotency-key': 'k' };
@@ -133,4 +134,96 @@ test('a log that has once differed from its program stays different', async () =
 test("a log that lacks the request's system prompt differs from it", async () => {
   await ask('prompt', [system('S'), ...(await chat('prompt', 2)), user('Q3')], 'A3');
   assert.deepEqual(await exactness('prompt'), [true, true, false]);
+});
+
+/** Resolves to the context of a call, whose answer is `telling(answer)`. */
+async function contextOf(app: string, messages: readonly Message[], answer = 'B', headers = {}) {
+  model.next.push((seen) => say(seen, telling(answer)));
+  return (await post(app, { messages }, headers)).headers.get('fastpaca-context') ?? assert.fail();
+}
+
+const metadataOf = async (id: string) => (await get(id))['metadata'];
+const TITLE = { 'fastpaca-task': 'title' };
+
+/** For each message, `c` if it is marked as a copy. */
+async function copiesIn(id: string): Promise<string> {
+  const messages = (await get(`${id}/messages`))['messages'] as { metadata?: object }[];
+  return messages.map(({ metadata = {} }) => ('fastpaca_copy' in metadata ? 'c' : '.')).join('');
+}
+
+test('a side request is billed to its chat, or else to a new context of the application', async () => {
+  const id = await contextOf('aside', [user('Q1')], 'A1');
+  const history = [user('Q1'), assistant(telling('A1')), user('A title?')];
+  assert.equal(await contextOf('aside', history, 'Title', TITLE), id);
+  const other = await contextOf('aside', [user('A title?')], 'Title', TITLE);
+  assert.deepEqual(await metadataOf(other), { app: 'aside' });
+  assert.deepEqual(await textsIn('aside'), [['Q1', telling('A1')], []]);
+});
+
+test('a busy chat gets a copy of up to 32 messages, and above that only the new ones', async () => {
+  const opening = Array.from({ length: 29 }, (_, i) => (i % 2 ? assistant : user)(`M${i}`));
+  const id = await contextOf('busy', opening, 'A');
+  const history = [...opening, assistant(telling('A')), user('Q')];
+  const { end } = await hold('busy', history);
+  const copy = await contextOf('busy', [...history, user('32')]);
+  const detached = await contextOf('busy', [...history, user('32'), user('33')], 'C');
+  await end(telling('Verdict'));
+  assert.deepEqual(await metadataOf(copy), { app: 'busy', root_context: id });
+  assert.deepEqual(await metadataOf(detached), { app: 'busy', root_context: id, continues: id });
+  assert.deepEqual(
+    [await copiesIn(copy), await copiesIn(detached)],
+    [`${'c'.repeat(31)}..`, 'c...'],
+  );
+});
+
+test("a long chat's own answer replaces that of its guardrail", async () => {
+  const opening = Array.from({ length: 33 }, (_, i) => (i % 2 ? assistant : user)(`M${i}`));
+  const request = [...(await ask('guard', opening, telling('A'))), user('Q')];
+  const { end } = await hold('guard', request);
+  const history = await ask('guard', request, telling('Own'));
+  await end(telling('Verdict'));
+  const next = await ask('guard', [...history, user('Thanks')], 'Bye');
+  assert.deepEqual(await textsIn('guard'), [textsOf(next), ['Q', telling('Own')]]);
+});
+
+test('a new conversation joins the family that has had its history, unless two have', async () => {
+  const question = user(telling('Where is my order?'));
+  const history = [question, assistant(telling('A1'))];
+  const first = await contextOf('family', [question], 'A1');
+  const { end } = await hold('family', [...history, user('Q2')]);
+  for (const answer of ['A2', 'A2']) await contextOf('family', [...history, user('Q2')], answer);
+  await end(telling('Verdict'));
+  const longer = [...history, user('Q2'), assistant(telling('A2')), user('Q3')];
+  for (const answer of ['B', 'C']) await contextOf('family', longer, answer);
+  const third = await contextOf('family', longer, 'D');
+  assert.deepEqual(await metadataOf(third), { app: 'family', root_context: first });
+  assert.equal(await copiesIn(third), 'cccc..');
+
+  for (const answer of ['A1', 'A1']) await contextOf('strangers', [question], answer);
+  for (const answer of ['B', 'C']) await contextOf('strangers', [...history, user('Q2')], answer);
+  const alone = await contextOf('strangers', [...history, user('Q2')], 'D');
+  assert.deepEqual(await metadataOf(alone), { app: 'strangers' });
+});
+
+test('the fourth continuation of a first answer is another chat, except within a session', async () => {
+  for (const [app, headers, count] of [
+    ['greeting', {}, 2],
+    ['session', { 'fastpaca-session': 's' }, 1],
+  ] as const) {
+    const history = await ask(app, [user('Q1')], telling('A1'), headers);
+    const ids = new Set<string>();
+    for (const n of [1, 2, 3, 4])
+      ids.add(await contextOf(app, [...history, user(`R${n}`)], `B${n}`, headers));
+    const known = [...history, user('R1'), assistant(telling('B1')), user('More')];
+    ids.add(await contextOf(app, known, 'C', headers));
+    assert.equal(ids.size, count, app);
+  }
+});
+
+test('a match that only an unreadable archive has gives way to a new conversation', async (t) => {
+  t.mock.method(node.store.marks, 'find', () =>
+    Promise.reject(new ApiError('archive_unavailable', '')),
+  );
+  const history = await ask('cold', [user('Q1'), assistant('A1'), user('Q2')], 'A2');
+  assert.deepEqual(await textsIn('cold'), [textsOf(history)]);
 });
