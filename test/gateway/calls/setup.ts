@@ -32,6 +32,7 @@ export async function startGateway({
   callsMax = 100,
   upstream = '',
   hasKey = true,
+  mayRefuseWrites = (): boolean => false,
 } = {}) {
   const model = await startModel();
   const config = { url: upstream || model.url, key: hasKey ? UPSTREAM_KEY : null, timeoutMs };
@@ -47,7 +48,7 @@ export async function startGateway({
         metrics: { ...metrics, callsUnstored: { inc() {} } },
         unbilled: new UnbilledCalls({ store, logger, file: null }),
         callsMax,
-        mayRefuseWrites: () => false,
+        mayRefuseWrites,
         upstreams: [new Upstream(config)],
       }),
   });

@@ -421,3 +421,25 @@ test('a search ends at its bound, although the log has older messages', () => {
     code: 'invalid_request',
   });
 });
+
+test('a plan asks for as many older messages as it may need', () => {
+  for (const [request, more, count] of [
+    ['Q6', { afterSeq: 2 }, 8],
+    ['Q1 A1 Q2', {}, 50_000],
+    ['&A1 Q6', {}, 50_000],
+    ['S Q6', {}, 1001],
+  ] as const) {
+    assert.deepEqual(planTurn(logOf('… Q5 A5'), requestOf(request, more)), {
+      kind: 'readMore',
+      count,
+    });
+  }
+});
+
+test('a system message that changes a setting is no part of the system prompt', () => {
+  const directive = {
+    role: 'system',
+    parts: [{ type: 'configuration_update', reasoning: { effort: 'low' } }],
+  };
+  assert.equal(promptOf([messageOf('S1'), directive, messageOf('S2')]).length, 1);
+});
