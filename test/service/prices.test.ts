@@ -6,6 +6,8 @@ import { test } from 'node:test';
 import { calcPrice, waitForUpdate } from '@pydantic/genai-prices';
 import { parsePrices, readPricesFile } from '../../src/config/prices-file.ts';
 import { CACHE_PRESETS } from '../../src/ingest/savings.ts';
+import { withResult } from '../../src/contexts/records/calls/model-calls.ts';
+import { readReport } from '../../src/prices/report.ts';
 import { Prices } from '../../src/prices/prices.ts';
 import { newDirectory } from '../storage/stores.ts';
 
@@ -114,6 +116,92 @@ test("the manual's file adds and overrides prices", async () => {
     ['claude-sonnet-5-5', { at: '2026-10-31T00:00Z' }, 1.92],
   ] as const;
   for (const [model, call, usd] of expected) assert.equal(usdOf(own, model, call), usd, model);
+});
+
+const rate = (input_mtok: unknown) => ({ input_mtok, output_mtok: 0 });
+const INPUT = { input_tokens: 1e6 };
+
+async function callOf(report: Parameters<typeof readReport>[0]) {
+  return { usage: await readReport(report), stampMs: Date.parse(NOW), ttlSeconds: 300 };
+}
+
+test('an own price is found by provider and model, then by the model, then by a pattern', async () => {
+  const file = {
+    'groq/m': rate(1),
+    m: rate(2),
+    'm*': rate(3),
+    'x/m': rate(4),
+    'gpt-4o': rate(5),
+    'gpt*': rate(6),
+  };
+  const own = await Prices.load(parsePrices(file));
+  for (const [provider, model, usd] of [
+    ['groq', 'm', 1],
+    ['openai', ' M ', 2],
+    ['openai', 'm2', 3],
+    ['openai', 'x/m', 4],
+    ['openai', 'gpt-4o-2024-08-06', 5],
+    ['openai', 'am', null],
+    ['openai', 'x/other', null],
+  ] as const) {
+    assert.equal(own.usdOf(model, await callOf({ ...INPUT, provider })), usd, model);
+  }
+});
+
+test('the highest tier that a call exceeds applies, in any order', async () => {
+  const tiers = [
+    { start: 500_000, price: 3 },
+    { start: 100_000, price: 2 },
+  ];
+  const own = await Prices.load(parsePrices({ m: rate({ base: 1, tiers }) }));
+  assert.deepEqual(
+    [100_000, 500_000, 1_000_000].map((size) => usdOf(own, 'm', { size })),
+    [0.1, 1, 3],
+  );
+});
+
+test("a local server's model has no listed price, and another behind Anthropic's API has", async () => {
+  for (const provider of ['llamacpp', 'llama_cpp', 'lmstudio', 'lm-studio', 'vllm', 'hosted_vllm'])
+    assert.equal(bundled.usdOf('gpt-4o', await callOf({ ...INPUT, provider })), null, provider);
+  assert.equal(bundled.usdOf('gpt-4o', await callOf({ ...INPUT, provider: 'anthropic' })), 2.5);
+});
+
+test("a provider's model may have the prefix of Gemini's API, but not another maker's", async () => {
+  const at = async (model: string) =>
+    bundled.usdOf(model, await callOf({ ...INPUT, provider: 'google' }));
+  assert.deepEqual(
+    [await at('models/gemini-2.5-flash'), await at('openai/gemini-2.5-flash')],
+    [0.3, null],
+  );
+});
+
+test('a refusal is free, a call without counts has no price, and a charge overrides the table', async () => {
+  const ended = {
+    status: 'completed',
+    isRefused: false,
+    error: null,
+    firstTokenMs: 0,
+    durationMs: 0,
+  } as const;
+  const call = await callOf({ ...INPUT, provider: 'openai' });
+  const resulting = (result: object, inputTokens = 1e6) => ({
+    ...call,
+    usage: withResult({ ...call.usage, inputTokens }, { ...ended, ...result }),
+  });
+  const calls = [
+    call,
+    resulting({ isRefused: true }),
+    resulting({}, 0),
+    resulting({ chargedNanos: 0 }),
+  ];
+  assert.deepEqual(
+    calls.map((each) => bundled.usdOf('gpt-4o', each)),
+    [2.5, 0, null, 0],
+  );
+  const threeOf = [call, resulting({ chargedNanos: 7 })].map((each) =>
+    bundled.nanosOf('gpt-4o', each, 3),
+  );
+  assert.deepEqual(threeOf, [7.5e9, 21]);
 });
 
 test('a wrong file is refused with the place and the remedy', async () => {
