@@ -39,3 +39,24 @@ test('the only replica that answers decides, and without any there is no search'
 test('a group that is being written again may have erased text at any position', async () => {
   assert.equal(await check([acked(5)], { ...STORED, repair: 'rewrite' }), false);
 });
+
+test('a search needs the own database at the confirmed step, also during an upgrade', async () => {
+  const mayRead = (owner: string, step: number | null) => {
+    const found = { owner, cluster: step && { step }, groups: [] };
+    const cluster = { hasPositions: () => false, record: () => ({ confirmed: { step: 7 } }) };
+    return isUpToDate('us', { store: { read: async () => found }, cluster, node } as never);
+  };
+  const answers = [mayRead('us', 7), mayRead('us', 6), mayRead('us', null), mayRead('them', 7)];
+  assert.deepEqual(await Promise.all(answers), [true, false, false, false]);
+});
+
+test('a write that is acknowledged while the database is read does not count as lost', async () => {
+  const late = Promise.withResolvers<AckedGroup[]>();
+  const read = async (owner: string) => {
+    late.resolve(acked(6));
+    await new Promise(setImmediate);
+    return { owner, groups: GROUPS.map(() => STORED) };
+  };
+  const cluster = { ...memoryCluster(), askAcked: () => [acked(5), acked(5), late.promise] };
+  assert.equal(await isUpToDate('us', { store: { read }, cluster, node } as never), true);
+});
