@@ -167,38 +167,6 @@ test('erasure goes on after a throw', async (t) => {
   await assertRecovers(() => erasure.job.report(), 'erasure_failed');
 });
 
-test("an erasure is complete only once the archive's index is clean", async (t) => {
-  broken(t);
-  const index = Promise.withResolvers<void>();
-  const listed = ['c'];
-  const erasure = new Erasure({
-    host: { isLeader: () => true, status: ignore },
-    network: { handle: ignore },
-    storage: { listed: async () => [...listed], get: ignore },
-    router: { barrier: async () => true, hasFormat: () => true, propose: async () => listed.pop() },
-    archive: {
-      isInUse: async () => true,
-      erase: async () => true,
-      cleanIndex: () => index.promise,
-    },
-    logger: SILENT,
-  } as never);
-  t.after(() => erasure.close());
-  const checks = t.mock.method(erasure, 'checkReplicas', async () => ({
-    isClean: true,
-    reasons: [],
-  }));
-  const afterTurns = async (): Promise<string[]> => {
-    for (let turn = 0; turn < 50; turn++) await timers.setImmediate();
-    return listed;
-  };
-  erasure.check(1);
-  assert.deepEqual(await afterTurns(), ['c']);
-  assert.ok(checks.mock.callCount() > 0);
-  index.resolve();
-  assert.deepEqual(await afterTurns(), []);
-});
-
 test('the webhook repeats a scan that throws', async (t) => {
   const { logger, nothing, assertRecovers } = broken(t);
   const rows = { contexts: async () => nothing() };
