@@ -1,7 +1,7 @@
 /** Formats in the table: raised only to what every member speaks, never lowered, and the same for founders of all versions. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { isSameFormats, OWN_FORMATS, raisableFormats, tooOldFor, type Formats } from '../../src/cluster/formats.ts';
+import { isSameFormats, mayRaise, OWN_FORMATS, raisableFormats, tooOldFor, type Formats } from '../../src/cluster/formats.ts';
 import { decodeTopologyCommand } from '../../src/cluster/topology-machine.ts';
 import { encodeDocument } from '../../src/transport/documents.ts';
 import { applyTopology, foundingTopology, type Topology, type TopologyCommand } from '../../src/cluster/topology.ts';
@@ -52,6 +52,16 @@ describe('formats', () => {
     assert.deepEqual(code(raised, { type: 'formats', ifEpoch: raised.epoch, formats: formats(1, 2) }), { ok: false, code: 'invalid_command' });
     assert.deepEqual(code(table, { type: 'formats', ifEpoch: table.epoch - 1, formats: formats(2, 2) }), { ok: false, code: 'stale_epoch' });
     assert.equal(raisableFormats(apply(raised, speaks('a', formats(1, 1)))), null, 'a member that speaks less lowers nothing');
+  });
+
+  it('of the disk, the wire and commands follow the same rules', () => {
+    for (const kind of ['disk', 'wire', 'command'] as const) {
+      const at = (version: number): Formats => ({ ...OWN_FORMATS, [kind]: OWN_FORMATS[kind] + version });
+      const table = { formats: at(1), nodes: [3, 2].map((version) => ({ state: 'draining', formats: at(version) })) };
+      assert.deepEqual(raisableFormats(table), at(2), kind);
+      assert.deepEqual([0, 1, 2, 3].map((version) => mayRaise(table, at(version))), [false, true, true, false], kind);
+      assert.match(tooOldFor(at(1)) ?? '', new RegExp(`uses ${kind} format`));
+    }
   });
 
   it('of a member are forgotten with its disk: what comes in its place may be older', () => {

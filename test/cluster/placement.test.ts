@@ -1,7 +1,7 @@
 /** Placement and the topology table: the same answer on every node, evenly spread, and changed only on the epoch it was seen at. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { Rendezvous, spreadLeaders, successorRank, topologyVoterCount } from '../../src/cluster/placement.ts';
+import { balancedLeaders, Rendezvous, spreadLeaders, successorRank, topologyVoterCount } from '../../src/cluster/placement.ts';
 import { decodeTopology, decodeTopologyCommand } from '../../src/cluster/topology-machine.ts';
 import { applyTopology, foundingConf, foundingTopology, placedOn, type Topology, type TopologyCommand } from '../../src/cluster/topology.ts';
 import { encodeDocument } from '../../src/transport/documents.ts';
@@ -65,6 +65,28 @@ describe('placement', () => {
     assert.ok(placement !== undefined);
     const { voters, learners } = foundingConf(placement);
     assert.deepEqual([voters.length, learners.length], [5, 4]);
+  });
+
+  it('hosts are ordered by the SHA-256 of name/group, highest first, in every release', () => {
+    const sites = ['a', 'b', 'c', 'd', 'e'].map((name) => ({ name }));
+    assert.deepEqual([0, 1, 255].map((group) => new Rendezvous().order(sites, group).join('')), ['cabed', 'cbdae', 'dcabe']);
+  });
+
+  it('the first hosts are in different zones, and a node without one is its own', () => {
+    const sites = [...['x1', 'x2', 'x3'].map((name) => ({ name, zone: 'x' })), { name: 'x' }, { name: 'y' }];
+    for (let group = 0; group < 16; group++) {
+      const hosts = new Rendezvous().order(sites, group).slice(0, 3);
+      assert.ok(hosts.includes('x') && hosts.includes('y'), `${hosts}`);
+    }
+  });
+
+  it('leaders move only from a node that cannot lead, or to even out a difference of two', () => {
+    const moves = (preferred: string, hosts: string[], isEven: boolean): string => balancedLeaders(preferred.split(''), hosts.map((nodes) => nodes.split('')), isEven).map(({ group, node }) => `${group}${node}`).join();
+    assert.equal(moves('axx', ['ab', 'ab', ''], false), '1b');
+    assert.equal(moves('aa', ['a', 'ab'], false), '');
+    assert.equal(moves('aa', ['a', 'ab'], true), '1b');
+    assert.equal(moves('aab', ['ab', 'ab', 'ab'], true), '');
+    assert.equal(moves('aab', ['a', 'ab', 'bc'], true), '1b,2c');
   });
 
   it('leaders go to the host with the fewest', () => {

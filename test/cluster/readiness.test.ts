@@ -115,6 +115,7 @@ test('a damaged replica is awaited only if its group can rebuild it', () => {
 function openHealth(
   t: TestContext,
   links: { up: string[]; unlinked: string[]; stopped: string; low?: string },
+  options: Partial<ConstructorParameters<typeof Health>[0]> = {},
 ) {
   t.mock.timers.enable({ apis: ['setInterval', 'Date'] });
   t.mock.method(performance, 'now', () => Date.now());
@@ -129,6 +130,7 @@ function openHealth(
     starting: () => null,
     hasSettledFormats: () => true,
     logger: { info: () => undefined, warn: () => undefined },
+    ...options,
   });
   health.open();
   t.after(() => health.close());
@@ -185,4 +187,62 @@ test('a node that has never been ready is no last resort', (t) => {
   assert.equal(health.isLastResort(), false);
   health.stop('read_only', 'the disk is full');
   assert.equal(health.isLastResort(), false);
+});
+
+test('a start waits for a barrier in every group, and then for the formats', (t) => {
+  const state = { index: -1, isSettled: false };
+  const health = openHealth(
+    t,
+    { up: ['b', 'c'], unlinked: [], stopped: '' },
+    {
+      host: { readIndex: (group, done) => done(group === 7 ? state.index : 1) },
+      hasSettledFormats: () => state.isSettled,
+    },
+  );
+  const after = (change: Partial<typeof state>) => {
+    Object.assign(state, change);
+    t.mock.timers.tick(100);
+    return [health.ready().ready, health.ready().reason];
+  };
+  assert.deepEqual(after({}), [false, '1 groups have no leader or are catching up (7)']);
+  assert.deepEqual(after({ index: 0 }), [false, 'the members are agreeing on formats']);
+  assert.deepEqual(after({ isSettled: true }), [true, null]);
+});
+
+test('a node without a cluster is no member, and logs the reason once', (t) => {
+  const lines: string[] = [];
+  const note = (level: string) => (): void => void lines.push(level);
+  const health = openHealth(
+    t,
+    { up: [], unlinked: [], stopped: '' },
+    {
+      cluster: () => null,
+      starting: () => ({ status: 'refused', reason: 'too old' }),
+      logger: { info: note('info'), warn: note('warn') },
+    },
+  );
+  health.logChange();
+  health.logChange();
+  assert.deepEqual(health.ready(), { ready: false, status: 'refused', reason: 'too old' });
+  assert.deepEqual([health.wasMember, lines], [false, ['warn']]);
+});
+
+test('half of the members are no majority, and removed ones do not count', (t) => {
+  const all = founded('abcde');
+  const nodes = all.nodes.map((node) =>
+    node.name === 'e' ? { ...node, state: 'removed' as const } : node,
+  );
+  const links = { up: ['b', 'c', 'd'], unlinked: [], stopped: '' };
+  const cluster = () => ({ table: { ...all, nodes }, damaged: [], up: links.up });
+  const health = openHealth(t, links, { cluster });
+  const reasonWith = (...up: string[]) => {
+    links.up = up;
+    t.mock.timers.tick(10_000);
+    return health.ready().reason;
+  };
+  assert.equal(reasonWith('b', 'c'), null);
+  assert.equal(reasonWith('b'), 'too few members are up for a majority');
+  health.stop('read_only', 'the disk is full');
+  links.up = ['a', 'b', 'c', 'e'];
+  assert.deepEqual([health.ready().ready, health.isLastResort()], [false, true]);
 });

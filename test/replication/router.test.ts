@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { RaftHost } from '../../raft/host.ts';
+import { stampOf } from '../../src/contexts/index.ts';
 import { encodeOutcome, type Outcome } from '../../src/replication/proposal-codec.ts';
 import { Router } from '../../src/replication/router.ts';
 import type { PeerNetwork, RequestFailure } from '../../src/transport/peer-network.ts';
@@ -34,7 +35,7 @@ function propose(attempts: readonly Attempt[], timeoutMs = 60_000) {
   // The router's timers do not keep a process alive.
   const keepAlive = setInterval(() => undefined, 1000);
   const reply = router.propose(0, Uint8Array.of(1), 'normal');
-  return { asked, reply: reply.finally(() => clearInterval(keepAlive)) };
+  return { router, asked, reply: reply.finally(() => clearInterval(keepAlive)) };
 }
 
 test('a write that cannot commit is sent again', async () => {
@@ -61,4 +62,131 @@ test('at its deadline, a write is not_applied only if no attempt is open', async
     code: 'raft_unavailable',
     fields: { outcome: 'not_applied' },
   });
+});
+
+test('a refusal for load or disk space is final', async () => {
+  for (const reason of ['overloaded', 'read_only']) {
+    const { reply } = propose([{ ...REDIRECT, reason }, APPLIED]);
+    await assert.rejects(reply, { code: reason, fields: { outcome: 'not_applied' } });
+  }
+});
+
+test('a write pauses after three redirects, or one to the same node, until a leader is known', async () => {
+  const back = { ...REDIRECT, leaderNode: 'b' };
+  for (const redirects of [[REDIRECT, back, REDIRECT, back], [back]]) {
+    const { router, asked, reply } = propose([...redirects, APPLIED]);
+    assert.deepEqual([asked.length, router.pending], [redirects.length, 1]);
+    router.onLeader(0);
+    assert.equal(router.pending, 0);
+    await reply;
+  }
+});
+
+const LEADER = {
+  leader: 1,
+  serves: true,
+  isLow: false,
+  format: 1,
+  screened: null as unknown,
+  down: '',
+};
+
+/** Node b, whose barriers end when the test says so. */
+function onHost(change: Partial<typeof LEADER> = {}) {
+  const state = { ...LEADER, ...change };
+  const stamps: number[] = [];
+  const barriers: ((index: number) => void)[] = [];
+  const host = {
+    leader: () => state.leader,
+    isLeader: () => state.leader === 1,
+    serves: () => state.serves,
+    readIndex: (_group: number, done: (index: number) => void) => barriers.push(done),
+    propose: (_group: number, command: Uint8Array, done: (outcome: Outcome) => void) => {
+      stamps.push(stampOf(command));
+      done(APPLIED);
+    },
+  };
+  const network = { handle: () => undefined, isUp: (node: string) => node !== state.down };
+  const all = [
+    ...replicas,
+    { id: 3, node: 'new', phase: 'changing' },
+    { id: 4, node: 'd', phase: 'settled' },
+  ];
+  const router = new Router(host as never, network as never, {
+    self: 'b',
+    timeoutMs: 60_000,
+    isReadOnly: () => state.isLow,
+    placement: () => ({ formats: { command: state.format }, groups: [{ replicas: all }] }),
+    screen: () => state.screened,
+    now: () => 77,
+  });
+  const command = new Uint8Array(16).fill(1, 0, 1);
+  const write = (urgency: 'normal' | 'essential' = 'normal') => router.propose(0, command, urgency);
+  return { state, router, stamps, barriers, command, write };
+}
+
+test('a leader with a low disk takes only essential writes, and stamps them', async () => {
+  const { router, stamps, command, write } = onHost({ isLow: true });
+  await assert.rejects(write(), { code: 'read_only' });
+  assert.deepEqual(
+    [await write('essential'), await router.proposeLed(0, command)],
+    ['stored', true],
+  );
+  assert.deepEqual(stamps, [77, 77]);
+});
+
+test('a command for the groups led here is false on a follower, or if it is not applied', async () => {
+  for (const change of [{ leader: 2 }, { format: 0 }]) {
+    const { router, command } = onHost(change);
+    assert.equal(await router.proposeLed(0, command), false);
+  }
+});
+
+test('a write waits for its format, and closing the router ends the wait', async () => {
+  const { router, stamps, write } = onHost({ format: 0 });
+  const reply = write();
+  router.close();
+  assert.deepEqual([router.pending, stamps], [0, []]);
+  await assert.rejects(reply, { code: 'raft_unavailable', fields: { outcome: 'not_applied' } });
+});
+
+test('a command is answered without the log only by the state after a barrier', async () => {
+  const { state, router, stamps, barriers, write } = onHost({ screened: 'stale' });
+  const reply = write();
+  barriers.shift()?.(-1);
+  router.onLeader(0);
+  state.screened = 'current';
+  barriers.shift()?.(0);
+  assert.deepEqual([await reply, stamps], ['current', []]);
+});
+
+test('a read waits for a barrier that passes, and is false without a replica', async () => {
+  const { state, router, barriers } = onHost();
+  const read = router.barrier(0);
+  barriers.shift()?.(-1);
+  assert.equal(router.pending, 1);
+  router.onLeader(0);
+  barriers.shift()?.(0);
+  assert.deepEqual([router.pending, await read], [0, true]);
+  state.serves = false;
+  const elsewhere = router.barrier(0);
+  barriers.shift()?.(-1);
+  assert.deepEqual([router.pending, await elsewhere], [0, false]);
+  router.close();
+  await assert.rejects(router.barrier(0), { code: 'raft_unavailable' });
+});
+
+test('pending writes hold at most 256 MiB, and an ended one frees its bytes', async () => {
+  const { router } = onHost({ leader: 0 });
+  const write = (length: number) => router.propose(0, { length } as Uint8Array, 'normal');
+  const [fitting, beyond] = [write(256 * 1024 * 1024), write(1)];
+  router.close();
+  await assert.rejects(fitting, { code: 'raft_unavailable' });
+  await assert.rejects(beyond, { code: 'overloaded' });
+  await assert.rejects(write(1), { code: 'raft_unavailable' });
+});
+
+test('other hosts are asked in order: linked ones first, and new replicas last', () => {
+  assert.deepEqual(onHost().router.hostsOf(0), ['c', 'd', 'new']);
+  assert.deepEqual(onHost({ down: 'c' }).router.hostsOf(0), ['d', 'new', 'c']);
 });

@@ -70,3 +70,52 @@ test('after a failed write, nothing is written or acknowledged', async () => {
   assert.match(String(errors[0]), /no space left/);
   assert.deepEqual(results, [errors[0], errors[0], errors[0]]);
 });
+
+test('a batch has urgent jobs first, and 256 KiB of bulk work beside them or 1 MiB alone', async () => {
+  const { writer, writes } = openWriter();
+  const batches: string[] = [];
+  const note = (kind: string) => (): void =>
+    void (batches[writes.length] = (batches[writes.length] ?? '') + kind);
+  void writer.run(note('u'));
+  for (let job = 0; job < 11; job++) void writer.runBulk(128 * 1024, note('b'));
+  void writer.run(note('u'));
+  let isDrained = false;
+  void writer.drained().then(() => (isDrained = true));
+  for (const write of writes) {
+    assert.equal(isDrained, false);
+    write.resolve();
+    await turn();
+  }
+  assert.deepEqual([batches, isDrained], [['u', 'ubb', 'bbbbbbbb', 'b'], true]);
+});
+
+test('jobs that callbacks submit share the next batch', async () => {
+  const { writer, writes } = openWriter();
+  let done = 0;
+  writer.submit(putRow, () => [1, 2].forEach(() => writer.submit(putRow, () => done++)));
+  for (const write of writes) {
+    write.resolve();
+    await turn();
+  }
+  assert.deepEqual([writes.length, done], [2, 2]);
+});
+
+test('after its end or a throwing encoder, the writer refuses jobs, never inside the call', async () => {
+  const throwing = (): never => assert.fail('cannot encode');
+  for (const isEnded of [true, false]) {
+    const { writer, writes } = openWriter();
+    if (isEnded) writer.end();
+    const results: unknown[] = [];
+    writer.submit(isEnded ? putRow : throwing, (error) => results.push(error));
+    assert.equal(results.length, 0);
+    await assert.rejects(writer.runBulk(1, putRow), isEnded ? /closed/ : /cannot encode/);
+    await assert.rejects(writer.run(putRow));
+    assert.deepEqual([writes, results], [[], [writer.failure]]);
+  }
+});
+
+test('a batch waits while the database is behind', () => {
+  const { writer, writes } = openWriter({ isBehind: true });
+  void writer.run(putRow);
+  assert.equal(writes.length, 0);
+});
