@@ -56,7 +56,7 @@ export interface PendingContext {
 }
 
 /** Columns of the table `contexts`, and what the facts depend on. */
-export interface ArchiveContext extends ForkOrigin, Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'clearedVersion' | 'branches' | 'cold' | 'updatedAt' | 'restored' | 'salvagedVersion'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText'> {
+export interface ArchiveContext extends ForkOrigin, Pick<ContextHeader, 'version' | 'configRevision' | 'lastSeq' | 'clearedVersion' | 'branches' | 'cold' | 'updatedAt' | 'restored' | 'salvagedVersion'>, Pick<ContextConfig, 'tokenBudget' | 'triggerRatio' | 'model' | 'metadataText' | 'ownership'> {
   readonly status: ContextStatus;
   readonly policyText: string;
   readonly windowTokens: number;

@@ -305,7 +305,7 @@ function buildServices(base: Base, cluster: ClusterNode, { archive, archiveContr
   const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, archive: archiveReads, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const bill = new Bill({ rows: storage, indexes, router, network, prices, timeoutMs });
   const listing = new Listing({ rows: storage, indexes, bill, archive: archiveReads, router, network, timeoutMs });
-  const tenants = new Tenants({ rows: storage, indexes, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), archive: archiveControl, timeoutMs });
+  const tenants = new Tenants({ rows: storage, indexes, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), people: store.people, archive: archiveControl, timeoutMs });
   const search = new Search(archive?.search ?? null);
   const recall = new Recall({ scanner: store.scanner, listing, ingest });
   const shares = new Shares(config.tenantLimits);

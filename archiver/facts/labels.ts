@@ -1,6 +1,6 @@
 /** Labels of a context: its tenant, the metadata that bills and listings know it by, and its branches. */
 import type { SeqRanges } from '../../src/base/seq-ranges.ts';
-import { indexedFields, plainId, storedId, tenantOf } from '../../src/contexts/records/index.ts';
+import { labelledFields, plainId, storedId, tenantOf } from '../../src/contexts/records/index.ts';
 import type { ContextSlice } from '../backlog.ts';
 import { fromExcluded, storableText } from '../parameters.ts';
 
@@ -22,7 +22,7 @@ export const insertLabels = (labels: string): string => `
 
 /** A row of `fastpaca_labels`. */
 export function labelRow({ context, state }: ContextSlice): object {
-  const fields = indexedFields(state.metadataText);
+  const fields = labelledFields(state);
   // Outside a family, the field may be a client's own.
   const continues = fields.has('root_context') ? fields.get('continues') : undefined;
   return {

@@ -102,7 +102,7 @@ function storeCopy(
     const own = config ? encodeConfig({ ...config, metadataText }) : value;
     storage.put(group, { table, context, key, value: own });
   }
-  for (const write of indexWrites(rows, context, null, metadataText)) storage.put(group, write);
+  for (const write of indexWrites(rows, context, null, { metadataText })) storage.put(group, write);
   // All marks are new, and a lookup of each would make LevelDB compact.
   const unmarked: Rows = {
     ...rows,

@@ -68,7 +68,7 @@ export async function fillYear(directory: string, count: number, kind: Kind): Pr
           value: contexts.encodeHeader({ ...header, ...times }),
         },
         { table: 'config', context, key: '', value: config },
-        ...contexts.indexWrites(stored, context, null, metadataText),
+        ...contexts.indexWrites(stored, context, null, { metadataText }),
       ];
       for (const write of writes) storage.put(group, write);
     }

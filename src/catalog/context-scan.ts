@@ -3,7 +3,7 @@
  * run out. For the orders by time, see time-order.ts.
  * Contexts outside the prefix may be another user's: they are neither read nor counted.
  */
-import { decodeListedHeader, decodeTerm, lastMessageAt, plainId, type ListedHeader, type TermRow } from '../contexts/index.ts';
+import { alternativesOf, decodeListedHeader, decodeTerm, lastMessageAt, plainId, type ListedHeader, type TermRow } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
 import type { IdRange, Storage } from '../storage/index.ts';
 import { compareIds, type Position, type ListSelection } from '../queries/index.ts';
@@ -115,12 +115,20 @@ export async function* contextsWithin(rows: ListedRows, group: number, { prefix,
   }
 }
 
+/** A term of a query, with the rows of those of its alternatives that the group has. */
+interface FoundTerm {
+  readonly term: string;
+  /** At most so many contexts match. */
+  readonly count: number;
+  readonly alternatives: readonly (TermRow & { readonly term: string })[];
+}
+
 /** Contexts of one group that have all terms of a query, by the rarest of them. */
 export class GroupTerms {
   readonly group: number;
   private readonly rows: ListedRows;
-  private readonly rarest: TermRow & { readonly term: string };
-  private readonly others: readonly (TermRow & { readonly term: string })[];
+  private readonly rarest: FoundTerm;
+  private readonly others: readonly FoundTerm[];
 
   private constructor(rows: ListedRows, group: number, [rarest, ...others]: readonly [GroupTerms['rarest'], ...GroupTerms['others']]) {
     this.rows = rows;
@@ -133,9 +141,12 @@ export class GroupTerms {
   static read(rows: ListedRows, group: number, terms: readonly string[]): GroupTerms | null {
     const found: GroupTerms['rarest'][] = [];
     for (const term of terms) {
-      const bytes = rows.get(group, 'metadata', term, '');
-      if (bytes === undefined) return null;
-      found.push({ term, ...decoded(decodeTerm(bytes)) });
+      const alternatives = alternativesOf(term).flatMap((each) => {
+        const bytes = rows.get(group, 'metadata', each, '');
+        return bytes === undefined ? [] : { term: each, ...decoded(decodeTerm(bytes)) };
+      });
+      if (alternatives.length === 0) return null;
+      found.push({ term, count: alternatives.reduce((sum, { count }) => sum + count, 0), alternatives });
     }
     const [rarest, ...others] = found.sort((a, b) => a.count - b.count);
     return rarest === undefined ? null : new GroupTerms(rows, group, [rarest, ...others]);
@@ -148,10 +159,13 @@ export class GroupTerms {
 
   /** Those in a range of ids, in order. */
   async contexts({ after, prefix, descending = false, limit }: IdRange & { readonly prefix: string }): Promise<readonly string[]> {
-    const { contexts, term } = this.rarest;
-    if (contexts === null) return this.rows.contextsOfTerm(this.group, term, { ...(after === undefined ? {} : { after }), prefix, descending, limit });
     const compare = (a: string, b: string): number => (descending ? compareIds(b, a) : compareIds(a, b));
-    return contexts.filter((id) => id.startsWith(prefix) && (after === undefined || compare(id, after) > 0)).sort(compare).slice(0, limit);
+    const found = new Set<string>();
+    for (const { contexts, term } of this.rarest.alternatives) {
+      const ids = contexts?.filter((id) => id.startsWith(prefix) && (after === undefined || compare(id, after) > 0));
+      for (const id of ids ?? (await this.rows.contextsOfTerm(this.group, term, { ...(after === undefined ? {} : { after }), prefix, descending, limit }))) found.add(id);
+    }
+    return [...found].sort(compare).slice(0, limit);
   }
 
   /** The same terms by the one that is rarest within a prefix, and up to `max` of its contexts there. */
@@ -178,8 +192,8 @@ export class GroupTerms {
     return this.others.every((term) => this.hasTerm(id, term));
   }
 
-  private hasTerm(id: string, { term, contexts }: GroupTerms['rarest']): boolean {
-    return contexts?.includes(id) ?? this.rows.get(this.group, 'metadata', term, id) !== undefined;
+  private hasTerm(id: string, { alternatives }: FoundTerm): boolean {
+    return alternatives.some(({ term, contexts }) => contexts?.includes(id) ?? this.rows.get(this.group, 'metadata', term, id) !== undefined);
   }
 }
 

@@ -3,7 +3,7 @@
  * the one before, so nothing that stays in its place is skipped or repeated. Groups are not read at one moment.
  */
 import { ArchiveReads } from '../../archiver/index.ts';
-import { decodeConfig, decodeHeader, needsCompaction, Removals, type ContextHeader, type Rows } from '../contexts/index.ts';
+import { decodeConfig, decodeHeader, needsCompaction, personAmong, shareOf, Removals, type ContextHeader, type Rows } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
 import { nullIfUnreadable } from '../base/errors.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
@@ -147,12 +147,14 @@ export class Listing {
   }
 
   /** Null if the context has changed and no longer matches. */
-  private render(rows: Rows, id: string, { status, lastMessage, preview }: PageQuery, calls: object | undefined): Buffer | null {
+  private render(rows: Rows, id: string, { status, terms, lastMessage, preview }: PageQuery, calls: object | undefined): Buffer | null {
     const header = rows.header(id);
     const config = rows.config(id);
     if (header === undefined || config === undefined) return null;
     if (status !== null && header.status !== status) return null;
-    const context = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
+    const info = renderContext(id, config, header, needsCompaction(config, header.window.tokens, header));
+    const person = personAmong(terms);
+    const context = person === null ? info : withField(info, 'share', `"${shareOf(rows, { context: id, config }, person)}"`);
     if (preview) return withField(context, 'preview', Buffer.from(JSON.stringify({ ...previewOf(rows, id, header.lastSeq), calls })));
     return lastMessage ? withField(context, 'last_message', this.newestMessage(rows, id, header)) : context;
   }

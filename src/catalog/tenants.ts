@@ -1,17 +1,23 @@
 /** Operations on many contexts of a tenant: counting all, and erasing all or those of a filter. */
 import {
   decodeConfig,
+  decodeErasures,
   decodeListedHeader,
   DEFERRED_TABLES,
   isIdleBefore,
   mayHaveHadTerms,
+  personAmong,
+  personHash,
+  plainId,
+  shareOf,
   storedId,
   storedTerms,
   tenantOf,
   tenantTerm,
   updatedBeforePurge,
+  type Rows as ContextRows,
 } from '../contexts/index.ts';
-import type { Storage } from '../storage/index.ts';
+import { rowsOf, type Storage } from '../storage/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../transport/index.ts';
 import { decoded } from '../base/codec.ts';
 import { ApiError, ARCHIVE_UNUSABLE, nullOn, PERMANENT_SECONDS } from '../base/errors.ts';
@@ -19,6 +25,7 @@ import { readAllGroups, readHostedGroups, type GroupRouter } from './all-groups.
 import { GroupTerms, listedHeaderOf, type Found, type ListedRows } from './context-scan.ts';
 import type { Position, ListSelection } from '../queries/index.ts';
 import type { IndexReader } from './indexes/indexes.ts';
+import { unattributedList } from './indexes/layout.ts';
 import { findByTime } from './time-order.ts';
 import { inTurns } from '../base/in-turns.ts';
 
@@ -44,8 +51,18 @@ interface TenantsOptions {
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly purge: (id: string) => Promise<unknown>;
   readonly purgeIdle: (id: string, updatedBefore: number) => Promise<boolean>;
+  readonly people: {
+    erase(
+      id: string,
+      erasure: { person: string; updatedBefore: number | null; deadline: number },
+    ): Promise<Erased>;
+    fence(tenant: string, person: string): Promise<void>;
+  };
   readonly timeoutMs: number;
 }
+
+/** `redacted`: a shared context has lost a person's messages. */
+type Erased = 'purged' | 'redacted' | 'left';
 
 interface Filter extends Pick<ListSelection, 'prefix' | 'terms'> {
   /** Only apply decides by it. */
@@ -61,6 +78,8 @@ interface CensusQuery {
   readonly isForErasure: boolean;
   /** Also find `expired`, which reads all expiries since the last sweep. */
   readonly withExpired?: boolean;
+  /** Also find `hasUnattributed`. */
+  readonly withUnattributed?: boolean;
 }
 
 interface Census {
@@ -72,6 +91,8 @@ interface Census {
   readonly isPurging: boolean;
   /** Some that may have matched, and whose bytes wait for a sweep. */
   readonly expired?: readonly string[];
+  /** A context with the prefix may be older than the authors of messages. */
+  readonly hasUnattributed?: boolean;
 }
 
 type CensusRequest = CensusQuery & { readonly groups: readonly number[] };
@@ -83,6 +104,10 @@ interface ErasureProgress {
   readonly contexts: number;
   /** Contexts that this call purged. */
   readonly purged: number;
+  /** Shared contexts from which this call erased the last of a person's messages. */
+  readonly redacted: number;
+  /** The complete erasure of a person may have missed messages that name no author. */
+  readonly hasUnattributed: boolean;
 }
 
 export class Tenants {
@@ -104,17 +129,9 @@ export class Tenants {
   /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
   async erase(tenant: string, filter?: Filter): Promise<ErasureProgress> {
     const query = { tenant, filter, isForErasure: true };
-    let census = await this.#census(query);
-    let purged = 0;
-    const end = performance.now() + this.#options.timeoutMs;
-    while (census.ids.length > 0 && performance.now() < end) {
-      await inTurns(census.ids, PURGES_AT_ONCE, async (id) => {
-        if (performance.now() >= end) return;
-        // An unfinished fork that is cancelled meanwhile leaves no header.
-        if (await this.#purge(id, filter).catch(nullOn('context_not_found'))) purged += 1;
-      });
-      census = await this.#census(query);
-    }
+    const first = await this.#eraseFound(query);
+    const { purged, redacted } = first;
+    let { census } = first;
     // At the start of the wait and at its end, not with each poll.
     if (census.count === 0 && (purged > 0 || !census.isPurging)) census = await this.#hasten(query);
     const { isUnusable = false, isUnchecked = false } = this.#options.archive ?? {};
@@ -122,16 +139,52 @@ export class Tenants {
       const message = `The nodes have purged their copies, but the archive may still have content. ${ARCHIVE_UNUSABLE}`;
       throw new ApiError('archive_unavailable', message, {}, PERMANENT_SECONDS);
     }
-    const complete = census.count === 0 && !census.isPurging && !isUnchecked;
-    return { complete, contexts: census.count, purged };
+    const isClean = (): boolean => census.count === 0 && !census.isPurging && !isUnchecked;
+    const person = personAmong(filter?.terms ?? []);
+    // An erasure by age spares what is being written.
+    if (person !== null && isClean()) {
+      if (filter?.updatedBefore === undefined) await this.#options.people.fence(tenant, person);
+      census = await this.#census({ ...query, withUnattributed: true });
+    }
+    const hasUnattributed = census.hasUnattributed === true;
+    return { complete: isClean(), contexts: census.count, purged, redacted, hasUnattributed };
   }
 
-  /** False if a write has saved the context. */
-  async #purge(id: string, filter: Filter | undefined): Promise<boolean> {
-    const { purge, purgeIdle } = this.#options;
-    if (filter?.updatedBefore !== undefined) return purgeIdle(id, filter.updatedBefore);
+  /** A context that fails must not keep the others from being erased, so its error comes last. */
+  async #eraseFound(query: CensusQuery) {
+    const counts = { purged: 0, redacted: 0 };
+    const deadline = performance.now() + this.#options.timeoutMs;
+    const left = new Set<string>();
+    let failure: unknown;
+    for (;;) {
+      const census = await this.#census(query);
+      const ids = census.ids.filter((id) => !left.has(id));
+      if (ids.length === 0 || performance.now() >= deadline) {
+        if (failure !== undefined) throw failure;
+        return { ...counts, census };
+      }
+      await inTurns(ids, PURGES_AT_ONCE, async (id) => {
+        if (performance.now() >= deadline) return;
+        const erased = await this.#eraseOne(id, query.filter, deadline).catch((error: unknown) => {
+          // An unfinished fork that is cancelled meanwhile leaves no header.
+          if (!(error instanceof ApiError) || error.code !== 'context_not_found') failure ??= error;
+          return 'left' as const;
+        });
+        if (erased === 'left') left.add(id);
+        else counts[erased] += 1;
+      });
+    }
+  }
+
+  async #eraseOne(id: string, filter: Filter | undefined, deadline: number): Promise<Erased> {
+    const { purge, purgeIdle, people } = this.#options;
+    const { terms = [], updatedBefore = null } = filter ?? {};
+    const person = personAmong(terms);
+    if (person !== null) return people.erase(id, { person, updatedBefore, deadline });
+    // A write may have saved the context.
+    if (updatedBefore !== null) return (await purgeIdle(id, updatedBefore)) ? 'purged' : 'left';
     await purge(id);
-    return true;
+    return 'purged';
   }
 
   /** Makes matching expiries part of the erasure. */
@@ -157,6 +210,7 @@ export class Tenants {
       ids: parts.flatMap(({ ids }) => ids),
       expired: parts.flatMap(({ expired = [] }) => expired),
       isPurging: parts.some(({ isPurging }) => isPurging),
+      hasUnattributed: parts.some(({ hasUnattributed }) => hasUnattributed),
     };
   }
 
@@ -188,8 +242,24 @@ export class Tenants {
         const purging = await findPurged(rows, { group, table: 'purging', limit: 1 }, sought);
         if (purging.length > 0) census.isPurging = true;
       });
-      return census;
+      if (request.withUnattributed !== true) return census;
+      const hasUnattributed = await this.#hasUnattributed(groups, { tenant, ...sought });
+      return { ...census, hasUnattributed };
     });
+  }
+
+  /** In doubt, as while an index is rebuilt, there is one. */
+  async #hasUnattributed(
+    groups: readonly number[],
+    { tenant, prefix }: { tenant: string; prefix: string },
+  ): Promise<boolean> {
+    const indexes = await this.#options.indexes?.update(groups);
+    const range = { prefix: unattributedList(tenant) + plainId(prefix), limit: 1 };
+    for (const group of groups) {
+      const index = indexes?.get(group);
+      if (index === undefined || (await index.rows.scan(range)).length > 0) return true;
+    }
+    return false;
   }
 }
 
@@ -208,7 +278,7 @@ async function unpurged(rows: Rows, group: number, { prefix, terms }: Filter): P
           }))
         : (await index.contexts(range)).map((id) => ({
             id,
-            matches: hasTerms(rows.get(group, 'config', id, ''), id, terms),
+            matches: hasTerms(rowsOf(rows, group), id, terms),
           }));
     ids.push(...read.filter(({ matches }) => matches).map(({ id }) => id));
     const last = read[READ_ROWS - 1];
@@ -227,7 +297,7 @@ async function longestIdle(
   const matches = (id: string): boolean => {
     const header = listedHeaderOf(sources.rows, group, id);
     if (!header || !isIdleBefore({ get }, id, { header, timeMs })) return false;
-    return hasTerms(get('config', id, ''), id, terms);
+    return hasTerms({ get }, id, terms);
   };
   const query = { prefix, terms, status: null, order: 'updated_at', descending: false } as const;
   for (let after: Position | null = null; ;) {
@@ -243,10 +313,19 @@ async function longestIdle(
 }
 
 /** Before LIFE_FORMAT, a purged unfinished fork stayed in the index, and its id can be reused. */
-function hasTerms(config: Uint8Array | undefined, id: string, terms: readonly string[]): boolean {
-  if (config === undefined) return false;
-  const own = storedTerms(tenantOf(id), decoded(decodeConfig(config)).metadataText);
-  return terms.every((term) => own.has(term));
+function hasTerms(
+  rows: Pick<ContextRows, 'get'>,
+  context: string,
+  terms: readonly string[],
+): boolean {
+  const row = rows.get('config', context, '');
+  if (row === undefined) return false;
+  const config = decoded(decodeConfig(row));
+  const own = storedTerms(tenantOf(context), config);
+  return terms.every((term) => {
+    const person = personAmong([term]);
+    return person === null ? own.has(term) : shareOf(rows, { context, config }, person) !== 'none';
+  });
 }
 
 interface Stage {
@@ -262,12 +341,15 @@ async function findPurged(
   { group, table, limit }: Stage,
   { prefix, terms, updatedBefore }: Filter,
 ): Promise<string[]> {
+  const person = personAmong(terms);
   const matches = (id: string): boolean => {
     const row = id.startsWith(prefix) ? rows.get(group, table, id, '') : undefined;
-    if (row === undefined || !mayHaveHadTerms(row, terms)) return false;
+    if (row === undefined) return false;
     const header = listedHeaderOf(rows, group, id);
     // `purging` also lists contexts of which only some messages are erased.
-    if (header?.status !== 'purged') return false;
+    if (header?.status !== 'purged')
+      return person !== null && isErasing(row, personHash(tenantOf(id), person));
+    if (!mayHaveHadTerms(row, terms)) return false;
     return updatedBefore === undefined || updatedBeforePurge(header) < updatedBefore;
   };
   // Ids without a tenant begin at a space.
@@ -281,4 +363,8 @@ async function findPurged(
     after = last;
   }
   return found;
+}
+
+function isErasing(purgingRow: Uint8Array, person: number): boolean {
+  return decodeErasures(purgingRow)?.some((erasure) => erasure.person === person) === true;
 }

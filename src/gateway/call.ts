@@ -6,6 +6,7 @@ import type { Right } from '../base/rights.ts';
 import type { Apps } from '../config/apps.ts';
 import type { Endpoint } from '../config/upstream-settings.ts';
 import type { ModelBody, ModelRequest } from '../ingest/index.ts';
+import type { Requester } from '../service/index.ts';
 import type { Protocol } from './protocols/protocol.ts';
 
 /** Begins the answer to the program. Errors that are thrown before it become its answer. */
@@ -55,6 +56,7 @@ export interface Turn {
   readonly mode: 'new' | 'whole' | 'any';
   /** Application, user and session, as metadata. The context gets those that it lacks. */
   readonly owner: Readonly<Record<string, string>>;
+  readonly from: Requester;
   /** The call may continue a conversation of another user. */
   readonly isShared: boolean;
   /** Whether `Fastpaca-Task` declares a side request; null without that header. */

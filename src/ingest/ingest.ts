@@ -4,7 +4,7 @@
  */
 import { hash } from 'node:crypto';
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { BODY_AT, PACKED_COMMAND, decodeCommand, encodeCommand, formatOf, typeCodeOf, type Command, type NewMessage } from '../contexts/index.ts';
+import { BODY_AT, PACKED_COMMAND, decodeCommand, encodeCommand, formatOf, typeCodeOf, type Command, type NewMessage, type Origin } from '../contexts/index.ts';
 import { decoded } from '../base/codec.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { ATTACHMENT_CHARS_MIN } from '../messages/message-limits.ts';
@@ -59,6 +59,8 @@ export interface CommandRequest {
   readonly draft?: string;
   /** Attachments that the body links to. */
   readonly linked?: LinkedAttachments;
+  /** Its person becomes the author of the messages. Absent before POSITION_FORMAT, and then they get none. */
+  readonly origin?: Origin | undefined;
   /** Command format of the cluster. */
   readonly format: number;
   /** The command becomes part of a larger one, so it is not packed. */
@@ -248,9 +250,15 @@ interface RequestBody {
 }
 
 function commandOf({ body, sent, files, keepPlain }: RequestBody, request: CommandRequest, limits: IngestLimits, count: (text: string) => number): MadeCommand<Command> {
-  const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, rights = RIGHTS } = request;
+  const { kind, context, model, idempotencyKey, draft, message: name = { seq: 0, id: '' }, erase, rights = RIGHTS, origin } = request;
   const attachments = [...files];
-  const complete = (drafts: readonly MessageDraft[]): NewMessage[] => {
+  const from = origin && { origin };
+  const complete = (drafts: readonly MessageDraft[]): NewMessage[] =>
+    counted(drafts).map((message, i) => {
+      const author = origin && (origin.person || drafts[i]?.author);
+      return author ? { ...message, author } : message;
+    });
+  const counted = (drafts: readonly MessageDraft[]): NewMessage[] => {
     if (body.length <= limits.messageBytesMax) return estimate(drafts, count, model);
     // Before the count, which takes seconds for a text that is refused.
     const moved = drafts.map((each) => moveTexts(each, limits.messageBytesMax));
@@ -259,8 +267,8 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
   };
   if (kind === 'edit') {
     const { message, ifVersion } = parseEdit(body, limits);
-    const [counted = null] = complete([message]);
-    const command: Command = { type: 'edit', context, seq: name.seq, idText: idTextOf(name), message: counted, ifVersion, model, erase: false };
+    const [edited = null] = complete([message]);
+    const command: Command = { type: 'edit', context, ...from, seq: name.seq, idText: idTextOf(name), message: edited, ifVersion, model, erase: false };
     return { command, roles: [roleOf(message)], many: false, attachments };
   }
   if (kind === 'append' || kind === 'rewind') {
@@ -274,11 +282,11 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
     const idempotency = idempotencyKey === null ? null : { key: idempotencyKey, digest: hash('sha256', digested, 'buffer').subarray(0, 16) };
     const retry = request.firstSentAt !== undefined && { firstSentAt: request.firstSentAt };
     const append = { ...retry, messages: complete(messages), ifVersion, idempotency, model, rewindTo, erase: erase === true, upsert, create, ...(imported === undefined ? {} : { imported }) };
-    const command: Command = draft === undefined ? { type: 'append', context, ...append } : { type: 'draft_finish', context, draft, append };
+    const command: Command = draft === undefined ? { type: 'append', context, ...from, ...append } : { type: 'draft_finish', context, ...from, draft, append };
     return { command, roles: messages.map(roleOf), many, window, attachments };
   }
   const { replacement, ifVersion, keepFromSeq, claim } = parseCompact(body, limits);
-  const command: Command = { type: 'compact', context, replacement: complete(replacement), ifVersion, keepFromSeq, claim: claim === null ? null : decodeClaimToken(claim) };
+  const command: Command = { type: 'compact', context, ...from, replacement: complete(replacement), ifVersion, keepFromSeq, claim: claim === null ? null : decodeClaimToken(claim) };
   return { command, roles: replacement.map(roleOf), many: true, attachments };
 }
 

@@ -7,12 +7,12 @@ import { unknownMember } from '../messages/native-parts.ts';
 import { STORED_ROLES } from '../messages/roles.ts';
 import { partType } from '../messages/part-types.ts';
 import { classifyPart } from '../messages/tool-parts.ts';
-import { PartRole, RoleKind, type OriginalTimes, type PartInfo, type NewMessage } from '../contexts/index.ts';
+import { PartRole, PERSON_LENGTH_MAX, RoleKind, type OriginalTimes, type PartInfo, type NewMessage } from '../contexts/index.ts';
 import { ApiError } from '../base/errors.ts';
 import { assertChatMessage, CHAT_MESSAGE_FIELDS, chatParts } from '../messages/chat-messages.ts';
 import { inApiSpelling } from '../messages/gemini-spelling.ts';
 import { givenTime, originalTimes } from './given-time.ts';
-import { isObject, SIGNS, type JsonObject } from '../base/json.ts';
+import { asObject, isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
 import { settingsToCreate, type NewSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from '../base/validation.ts';
@@ -68,7 +68,7 @@ interface ParsedCompact {
 }
 
 const BODY_FIELDS = { append: ['message', 'messages', 'if_version', 'upsert', 'create', 'imported', 'window'], rewind: ['to_seq', 'messages', 'if_version', 'window'], edit: ['message', 'if_version'], compact: ['replacement', 'if_version', 'keep_from_seq', 'claim'] } as const;
-const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version', 'branch', ...CHAT_MESSAGE_FIELDS] as const;
+const MESSAGE_FIELDS = ['role', 'parts', 'content', 'metadata', 'id', 'token_count', 'seq', 'version', 'inserted_at', 'edited_at', 'replaced_at_version', 'branch', 'author', ...CHAT_MESSAGE_FIELDS] as const;
 const FIRST_CHAT_FIELD = MESSAGE_FIELDS.length - CHAT_MESSAGE_FIELDS.length;
 const PARTS_FIELD = MESSAGE_FIELDS.indexOf('parts');
 const CONTENT_FIELD = MESSAGE_FIELDS.indexOf('content');
@@ -87,8 +87,9 @@ export function parseAppend(body: Buffer, limits: IngestLimits): ParsedAppend {
   if (many === 'message' in fields) throw invalid(many ? 'messages' : 'message', 'Send either "message" (one object) or "messages" (a list), not both.');
   const upsert = fields['upsert'] ?? false;
   if (typeof upsert !== 'boolean') throw invalid('upsert', 'upsert must be true or false.');
+  const list = many ? drafts(body, messages, fields['messages'], { name: 'messages', min: 1 }, limits) : withinBounds([draft(body, messages[0], fields['message'], 'message', limits)], 'message');
   return {
-    messages: many ? drafts(body, messages, fields['messages'], { name: 'messages', min: 1 }, limits) : withinBounds([draft(body, messages[0], fields['message'], 'message', limits)], 'message'),
+    messages: fields['imported'] === undefined ? list : withImportedAuthors(list, [fields['messages'] ?? fields['message']].flat()),
     ifVersion: integer(fields['if_version'], 'if_version', VERSION),
     many,
     upsert,
@@ -318,6 +319,15 @@ function draft(body: Buffer, spans: MessageSpans | undefined, value: unknown, pa
     tokenCount: value['inserted_at'] === undefined ? tokenCount : -1,
     givenMs: givenTime(value),
   };
+}
+
+/** Only an import takes `author` from the body. Elsewhere it is ignored, so that a message that was read can be sent again. */
+function withImportedAuthors(list: readonly MessageDraft[], values: readonly unknown[]): MessageDraft[] {
+  return list.map((message, i) => {
+    const author = asObject(values[i])['author'] ?? '';
+    if (typeof author === 'string' && author.length <= PERSON_LENGTH_MAX) return author === '' ? message : { ...message, author };
+    throw invalid(`${message.path}.author`, `author must be a string of at most ${PERSON_LENGTH_MAX} characters.`);
+  });
 }
 
 function withoutTime(message: MessageDraft): MessageDraft {

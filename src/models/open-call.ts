@@ -11,6 +11,7 @@ import type {
   CallName,
   ContextService,
   Ending,
+  Requester,
 } from '../service/index.ts';
 import type { CallMeter, CallOutcome, MeterParts } from './call-meter.ts';
 import { DraftWriter } from './draft-writer.ts';
@@ -35,6 +36,9 @@ interface CallOptions {
   readonly meter: CallMeter;
   readonly context: string;
   readonly client: ClientName;
+  readonly from?: Requester;
+  /** Of the answer, if the question is not the requester's. */
+  readonly author?: string | undefined;
   /** Aborted if the call is stopped, or is ended by another command. */
   readonly abort: AbortController;
 }
@@ -53,15 +57,17 @@ export class OpenCall {
   readonly #name: CallName;
   readonly #abort: AbortController;
   readonly #writes: AtomicCalls;
+  readonly #author: string;
   #contextModel = '';
   /** Set from the beginning of the call to its end. */
   #draft: { readonly writer: DraftWriter; readonly unlisten: () => void } | null = null;
 
   private constructor(parts: CallParts, options: CallOptions, writes: AtomicCalls) {
-    const { context, client, meter, abort } = options;
+    const { context, client, from, meter, abort } = options;
     this.meter = meter;
     this.#parts = parts;
-    this.#name = { context, client, call: this.meter.id };
+    this.#name = { context, client, from, call: this.meter.id };
+    this.#author = options.author ?? from?.person ?? '';
     this.#abort = abort;
     this.#writes = writes;
   }
@@ -150,6 +156,8 @@ export class OpenCall {
     const chunks = this.#draft?.writer.lastWrites() ?? [];
     return {
       ...this.#name,
+      // No fence must refuse an answer: an erasure that concerns it has ended its call.
+      from: { person: this.#author, sentAt: performance.now() },
       report,
       chunks,
       model: this.#contextModel,

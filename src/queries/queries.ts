@@ -1,5 +1,6 @@
 /** Queries of the API and their answers. Bodies are JSON with stored bytes copied into it, and end with a line break. */
-import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage, RecallTurn } from '../contexts/index.ts';
+import type { SeqRanges } from '../base/seq-ranges.ts';
+import type { ContextStatus, CostsQuery, ForkQuery, ProjectionQuery, ExplainQuery as ExplainedPage, RecallTurn, AuthoredCursor, AuthoredQuery, Share } from '../contexts/index.ts';
 import type { CacheTtl, Provider } from '../providers/index.ts';
 import type { ContextInfo, OpenDraft, WindowFields } from './values.ts';
 
@@ -141,6 +142,8 @@ export type ReadVerb =
   /** The next piece of a summary, as the JSON of a Piece. */
   | { readonly verb: 'piece'; readonly query: PieceQuery }
   | { readonly verb: 'costs'; readonly query: CostsQuery }
+  /** A page of a person's messages, as the JSON of an AuthoredAnswer. */
+  | { readonly verb: 'authored'; readonly query: AuthoredQuery }
   /** The next command of a fork. */
   | { readonly verb: 'copy'; readonly query: CopyQuery }
   | ({ readonly verb: 'drafts' } & AsValue)
@@ -148,6 +151,14 @@ export type ReadVerb =
   | { readonly verb: 'attachment'; readonly sha: string; readonly piece: number }
   /** Which of these attachments the context has, in the form of decodeStoredAttachments. */
   | { readonly verb: 'stored_attachments'; readonly shas: readonly string[] };
+
+export interface AuthoredAnswer {
+  readonly share: Share;
+  readonly version: number;
+  /** Only with the share `part`. */
+  readonly seqs: SeqRanges;
+  readonly next: AuthoredCursor | null;
+}
 
 /** As ForkQuery; the metadata are JSON text. */
 export type CopyQuery = Omit<ForkQuery, 'metadata'> & { readonly metadata: string | null };

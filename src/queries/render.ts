@@ -1,7 +1,7 @@
 /** Stored rows as the JSON of the API. Text of clients is copied as it was sent, never parsed. */
 import { parseExact } from '../base/exact-json.ts';
 import { decoded } from '../base/codec.ts';
-import { CALIBRATION_ONE, NO_BUDGET, decodeMessageRow, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
+import { CALIBRATION_ONE, NO_BUDGET, decodeMessageRow, isShared, retainedFields, rowParts, usedTokens, wasEdited, plainId, quotedId, type ContextConfig, type ContextHeader, type MessageRow, type Policy, type Rows, type Usage } from '../contexts/index.ts';
 import { savingsJson, tokenizerOf } from '../ingest/index.ts';
 import { itemsOfMessage, type ItemMessage } from '../providers/index.ts';
 
@@ -28,8 +28,8 @@ export function messageRow(bytes: Uint8Array): MessageRow {
   return decoded(decodeMessageRow(bytes), 'a message row');
 }
 
-/** JSON of a message. `seq` null: a message of a replacement. `kept`: indices of the parts to show; null: all. */
-export function renderMessage(seq: number | null, row: MessageRow, kept: readonly number[] | null = null, tokens = row.tokens): Buffer {
+/** JSON of a message. `seq` null: a message of a replacement. `kept`: indices of the parts to show; null: all. A window shows no `author`. */
+export function renderMessage(seq: number | null, row: MessageRow, kept: readonly number[] | null = null, tokens = row.tokens, author = row.author): Buffer {
   const { bytes, partsStart } = row;
   const id = row.idEnd > row.idStart ? ['"id":', bytes.subarray(row.idStart, row.idEnd), ','] : [];
   const shown = new Set(kept);
@@ -43,6 +43,7 @@ export function renderMessage(seq: number | null, row: MessageRow, kept: readonl
     ...(kept === null ? [bytes.subarray(partsStart, row.partsEnd)] : ['[', ...parts.flatMap(({ start, end }, i) => [i === 0 ? '' : ',', bytes.subarray(partsStart + start, partsStart + end)]), ']']),
     `,"token_count":${tokens},"metadata":`,
     bytes.subarray(row.metadataStart, row.metadataEnd),
+    author === '' ? '' : Buffer.from(`,"author":${JSON.stringify(author)}`),
     `,"inserted_at":"${timestamp(row.stampMs)}"${wasEdited(row) ? `,"edited_at":"${timestamp(row.edit.stampMs)}"` : ''}${row.isErased === true ? ',"erased":true' : ''}}`,
   ]);
 }
@@ -125,6 +126,13 @@ export function appOf({ app }: ContextConfig) {
   return { name: app.name, follows: follows.filter((name) => name !== false) };
 }
 
+/** The fields of a context that tell whose it is, where its metadata does not. */
+export function belongingOf(config: ContextConfig): { retained?: Record<string, string>; shared?: true } {
+  const retained = retainedFields(config);
+  const shared = config.ownership !== undefined && isShared(config.ownership);
+  return { ...(Object.keys(retained).length > 0 && { retained }), ...(shared && { shared }) };
+}
+
 function optionalField(name: string, value: object | null): string {
   return value === null ? '' : `,"${name}":${JSON.stringify(value)}`;
 }
@@ -133,6 +141,7 @@ function optionalField(name: string, value: object | null): string {
 export function renderContext(id: string, config: ContextConfig, header: ContextHeader, needsCompaction: boolean): Buffer {
   const text = (value: unknown): string => JSON.stringify(value);
   const { forkedFrom } = header;
+  const { retained = null, shared } = belongingOf(config);
   return Buffer.concat([
     Buffer.from(
       `{"id":${quotedId(id)},"status":"${header.status}","token_budget":${config.givenBudget || config.tokenBudget}${optionalField('model_fit', fitOf(config))}${optionalField('app', appOf(config))},"trigger_ratio":${config.triggerRatio},` +
@@ -140,7 +149,7 @@ export function renderContext(id: string, config: ContextConfig, header: Context
     ),
     config.metadataText,
     Buffer.from(
-      `,"ttl_seconds":${config.ttlSeconds === 0 ? 'null' : config.ttlSeconds},"version":${header.version},"config_revision":${header.configRevision},"last_seq":${header.lastSeq},"message_count":${header.lastSeq - header.removedCount},"archived_seq":${header.archivedSeq},"trimmed_seq":${header.trimmedSeq},` +
+      `${optionalField('retained', retained)}${shared ? ',"shared":true' : ''},"ttl_seconds":${config.ttlSeconds === 0 ? 'null' : config.ttlSeconds},"version":${header.version},"config_revision":${header.configRevision},"last_seq":${header.lastSeq},"message_count":${header.lastSeq - header.removedCount},"archived_seq":${header.archivedSeq},"trimmed_seq":${header.trimmedSeq},` +
         `"used_tokens":${usedTokens(header.window.tokens, header)},"needs_compaction":${needsCompaction},` +
         `"calibration":${calibrationRatio(header.calibration)},"fixed_tokens":${header.fixedTokens},"last_usage":${usageText(header.lastUsage)},` +
         (header.checksumKey === undefined ? '' : `"checksum_key":${text(header.checksumKey)},`) +

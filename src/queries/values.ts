@@ -2,9 +2,9 @@
 import type { JsonObject } from '../base/json.ts';
 import { DEFAULT_CONFIG } from '../contexts/index.ts';
 import type { ContextConfig, ContextHeader, Strategy } from '../contexts/index.ts';
-import { appOf, fitOf, policyOf } from './render.ts';
+import { appOf, belongingOf, fitOf, policyOf } from './render.ts';
 
-export interface ContextInfo {
+export interface ContextInfo extends Readonly<ReturnType<typeof belongingOf>> {
   readonly version: number;
   readonly config_revision: number;
   readonly last_seq: number;
@@ -62,6 +62,7 @@ export function contextInfo(config: ContextConfig, header: ContextHeader): Conte
     fixed_tokens: header.fixedTokens,
     metadata: JSON.parse(Buffer.from(config.metadataText).toString()),
     policy: policyOf(config.policy),
+    ...belongingOf(config),
     ...(fit && { model_fit: fit }),
     ...(app && { app }),
     ...(checksumKey !== undefined && { checksum_key: checksumKey }),

@@ -86,7 +86,7 @@ class StoredWindow {
   add(element: ProjectionElement, { texts }: Prompts): void {
     const { source, seq, kept, tokens } = element;
     // The metadata may have large texts too.
-    const json = texts.inline(renderMessage(source === 'message' ? seq : null, shownRow(element), kept, tokens));
+    const json = texts.inline(renderMessage(source === 'message' ? seq : null, shownRow(element), kept, tokens, ''));
     this.messages.push(Buffer.from(json.buffer, json.byteOffset, json.length));
   }
 

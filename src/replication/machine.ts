@@ -47,8 +47,8 @@ class GroupRows implements Rows {
   private readonly cache: ContextCache;
   private readonly marks: MarkFilters;
   private readonly onDamage: DamageHandler;
-  /** The archive reads this row of every group every few seconds. Null: it is not cached. */
-  private archiveState: { readonly value: Uint8Array | undefined } | null = null;
+  /** Cache of the rows of `isGroupRow`. */
+  private readonly ownRows = new Map<Table, Uint8Array | undefined>();
 
   constructor(storage: StateRows, group: GroupId, { cache, marks }: { cache: ContextCache; marks: MarkFilters }, onDamage: DamageHandler) {
     this.storage = storage;
@@ -103,7 +103,7 @@ class GroupRows implements Rows {
     if (isFiltered(table)) return this.filteredRow(table, context, key);
     if (table === 'mark' && this.marks.lacks(this.group, key)) return undefined;
     if (table === 'keyedRing') return this.ringRow(context, key);
-    if (table === 'archiveState') return this.archiveStateRow();
+    if (isGroupRow(table, key)) return this.groupRow(table);
     const row = this.storage.get(this.group, table, context, key);
     // This row is read only for contexts that must have it, so its absence is damage.
     if (row === undefined && table === 'packedCalls') throw this.missing(table, context, key);
@@ -127,18 +127,18 @@ class GroupRows implements Rows {
     return row;
   }
 
-  private archiveStateRow(): Uint8Array | undefined {
-    if (this.archiveState === null) this.setArchiveState(this.storage.get(this.group, 'archiveState', '', ''));
-    return this.archiveState?.value;
+  private groupRow(table: Table): Uint8Array | undefined {
+    if (!this.ownRows.has(table)) this.setGroupRow(table, this.storage.get(this.group, table, '', ''));
+    return this.ownRows.get(table);
   }
 
-  setArchiveState(row: Uint8Array | undefined): void {
+  setGroupRow(table: Table, row: Uint8Array | undefined): void {
     // A copy, because an unwritten row is a view of shared memory.
-    this.archiveState = { value: row && new Uint8Array(row) };
+    this.ownRows.set(table, row && new Uint8Array(row));
   }
 
-  forgetArchiveState(): void {
-    this.archiveState = null;
+  forgetGroupRows(): void {
+    this.ownRows.clear();
   }
 
   /** Windows skip messages that are gone. If a disk lost a row, this replica would silently cut another window than the others. */
@@ -196,13 +196,13 @@ export class Machine implements StateMachine {
     // All groups share the cache; a snapshot is rare enough to clear it.
     this.cache.clear();
     this.marks.forget(group);
-    this.groupRows.get(group)?.forgetArchiveState();
+    this.groupRows.get(group)?.forgetGroupRows();
     for (const listener of this.listeners) listener.restored?.(group);
   }
 
   /** Clears the cache after a group's replica was removed or replaced. */
   forget(group: GroupId): void {
-    this.groupRows.get(group)?.forgetArchiveState();
+    this.groupRows.get(group)?.forgetGroupRows();
     this.groupRows.delete(group);
     this.cache.clear();
     this.marks.forget(group);
@@ -245,7 +245,7 @@ export class Machine implements StateMachine {
     for (const write of outcome.writes) {
       this.storage.put(group, write);
       if (write.table === 'mark' && write.value !== null) this.marks.add(group, write.key);
-      if (write.table === 'archiveState') this.rows(group).setArchiveState(write.value ?? undefined);
+      if (isGroupRow(write.table, write.key)) this.rows(group).setGroupRow(write.table, write.value ?? undefined);
       // These rows repeat the command's bytes; all others are decisions, and those must agree.
       if (!CONTENT_TABLES.has(write.table) && write.value !== null) hash = crc32(write.value, hash);
     }
@@ -261,6 +261,11 @@ export class Machine implements StateMachine {
     }
     return outcome.reply;
   }
+}
+
+/** Whether it is one of the group's own rows that many commands read, and that are cached. */
+function isGroupRow(table: Table, key: RowKey): boolean {
+  return table === 'archiveState' || (table === 'fence' && key === '');
 }
 
 /** Contexts of other groups must not be touched: what this replica has cached of them would decide the outcome. */

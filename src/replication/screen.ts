@@ -8,6 +8,8 @@ import {
   commandHead,
   decodeCommand,
   formatOf,
+  isFenced,
+  newestFence,
   stampOf,
   withHeader,
   type Command,
@@ -36,13 +38,19 @@ const WITH_CONTENT = new Set<string | undefined>([
   'cool_sweep',
   'thaw',
   'salvage',
+  'purge_owned',
+  'erase_author',
 ] satisfies Command['type'][]);
 
 /** The reply to a command that may have erased content and would write nothing; else null. */
 export function screen(stored: Rows, data: Uint8Array): Reply | null {
   const plain = unpackCommand(data);
   if (plain === null) return null;
-  const { type, context } = commandHead(plain);
+  const { type, context, origin } = commandHead(plain);
+  const late =
+    origin !== undefined && origin.beganAt < newestFence(stored) ? decodeCommand(plain) : null;
+  if (late !== null && isFenced(stored, late, { round: 1 }))
+    return { ok: false, code: 'person_erased' };
   // A copy or a restore has another context's content, whose erasure does not clean this group.
   const isCopy = type === 'copy' || type === 'restore';
   if (!isCopy && !WITH_CONTENT.has(type)) return null;

@@ -2,7 +2,7 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, encodeConfig, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type Reply, type Usage } from '../contexts/index.ts';
+import { encodeCommand, encodeConfig, POSITION_FORMAT, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type Origin, type Reply, type Usage } from '../contexts/index.ts';
 import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ChunksRequest, type ClaimRequest, type CommandRequest, type DraftRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
@@ -21,6 +21,7 @@ import { Scanner } from '../search/index.ts';
 import { fork } from './fork.ts';
 import { ContextReads, type ContextReadsOptions, decodeSettings, NO_CLIENT } from '../reads/index.ts';
 import { calibrationRatio, timestamp, type Consistency, type MessageExport, type WindowAnswer, accepted, contextNotFound, notApplied, replyError } from '../queries/index.ts';
+import { People, type Requester } from './people.ts';
 import { proposeRestoring } from './restored-messages.ts';
 import { Summaries } from './summaries.ts';
 import { Thaws, thawUrgency } from './thaws.ts';
@@ -44,11 +45,16 @@ const COMMAND_BYTES_MIN = 16 * 1024;
 const LEDGER_GROUPS = 64;
 
 /** A request whose messages are counted for the context's model. */
-interface CountedRequest extends Omit<CommandRequest, 'context' | 'model' | 'linked' | 'format'> {
+interface CountedRequest extends Omit<CommandRequest, 'context' | 'model' | 'linked' | 'format' | 'origin'>, From {
   readonly kind: 'append' | 'rewind' | 'edit';
 }
 
-interface Retry {
+interface From {
+  /** Absent for the store's own writes. */
+  readonly from?: Requester | undefined;
+}
+
+interface Retry extends From {
   /** Time since the client's first attempt. */
   readonly retryAgeMs?: number | undefined;
 }
@@ -74,6 +80,7 @@ export class ContextService {
   readonly attention: Attention;
   readonly marks: Marks;
   readonly thaws: Thaws;
+  readonly people: People;
   private readonly calls: AtomicCalls;
   private readonly options: ContextServiceOptions;
   private readonly groupQueues = new Map<number, FairQueue>();
@@ -95,12 +102,14 @@ export class ContextService {
     this.attention = new Attention(options.network);
     this.thaws = new Thaws(options);
     this.marks = new Marks(options);
+    this.people = new People({ reads: this.reads, router: options.router, propose: (command) => this.propose(command, 'essential') });
     this.calls = new AtomicCalls({
       draftBytesMax: options.drafts.bytesMax,
       metrics: options.metrics,
       attachments: this.attachments,
       propose: (id, command, client) => this.proposeInTurn(id, command, client),
       ingest: options.ingest,
+      originOf: (from) => this.originOf(from),
       putOf: async (id, settings) => {
         const current = await this.settings(id);
         const changed = changedSettings(settings, mergeSettings(current?.config ?? null, settings));
@@ -110,7 +119,7 @@ export class ContextService {
   }
 
   /** Creates or updates a context. `body`: the context as `get` returns it. Without the right `write`, an update must change nothing. */
-  async put(id: string, settings: PutSettings, rights: readonly Right[] = RIGHTS): Promise<{ created: boolean; body: Buffer }> {
+  async put(id: string, settings: PutSettings, rights: readonly Right[] = RIGHTS, from?: Requester): Promise<{ created: boolean; body: Buffer }> {
     assertStorable(settings, rights);
     const isAppendOnly = !rights.includes('write');
     const hasBudget = settings.tokenBudget !== undefined;
@@ -129,15 +138,15 @@ export class ContextService {
       // The defaults of a new context depend on its budget and its policy, so the command has them.
       const hasOwnDefaults = current === null && (hasBudget || merged.policy.savings !== undefined);
       return changedSettings(hasOwnDefaults ? { ...settings, policy: merged.policy, triggerRatio: merged.triggerRatio } : settings, merged);
-    }, isAppendOnly || hasBudget);
+    }, { createsAlone: isAppendOnly || hasBudget, from });
   }
 
   /** Applies a JSON merge patch (RFC 7396) to the metadata. `body`: the context. */
-  async patchMetadata(id: string, patch: Record<string, unknown>): Promise<{ body: Buffer }> {
+  async patchMetadata(id: string, patch: Record<string, unknown>, from?: Requester): Promise<{ body: Buffer }> {
     return this.changeSettings(id, async (current) => {
       if (current === null) throw await this.absent(id);
       return { metadataText: patchMetadataText(current.metadataText, patch) };
-    });
+    }, { from });
   }
 
   /** Deletes a context; idempotent. It remains readable. */
@@ -193,10 +202,21 @@ export class ContextService {
     await this.propose({ type: 'own_id', context: id }).catch(() => null);
   }
 
+  /** Notes that the request had all messages of this anonymous context as its history, so that an erasure of its person takes it. */
+  async noteHistory(id: string, lastSeq: number, from: Requester): Promise<void> {
+    const origin = await this.originOf(from);
+    if (origin !== undefined) accepted(id, 'repeat_history', await this.propose({ type: 'repeat_history', context: id, origin, lastSeq }));
+  }
+
+  /** Whether the cluster keeps authors and owners yet. Throws ApiError while its format is unknown. */
+  async keepsPeople(): Promise<boolean> {
+    return (await this.options.commandFormat(this.newDeadline())) >= POSITION_FORMAT;
+  }
+
   /** Copies the context into a new one. `body`: the new context. */
-  async fork(id: string, request: ForkRequest, client: ClientName = NO_CLIENT): Promise<{ body: Buffer }> {
+  async fork(id: string, request: ForkRequest, client: ClientName = NO_CLIENT, from?: Requester): Promise<{ body: Buffer }> {
     const format = await this.options.commandFormat(this.newDeadline());
-    await fork({ reads: this.reads, attachments: this.attachments, format, propose: (to, command) => this.proposeInTurn(to, command, client) }, id, request, client);
+    await fork({ reads: this.reads, attachments: this.attachments, format, origin: this.originIn(format, from), propose: (to, command) => this.proposeInTurn(to, command, client) }, id, request, client);
     return { body: await this.readBack(request.id) };
   }
 
@@ -217,8 +237,8 @@ export class ContextService {
   }
 
   /** Replaces a current message. `body`: {"message":…}. */
-  async replaceMessage(id: string, message: MessageName, body: Buffer, client: ClientName = NO_CLIENT): Promise<{ body: string }> {
-    const { reply } = await this.proposeCounted(id, body, { kind: 'edit', idempotencyKey: null, message }, client);
+  async replaceMessage(id: string, message: MessageName, body: Buffer, client: ClientName = NO_CLIENT, from?: Requester): Promise<{ body: string }> {
+    const { reply } = await this.proposeCounted(id, body, { kind: 'edit', idempotencyKey: null, message, from }, client);
     return editAnswer(id, reply);
   }
 
@@ -235,8 +255,8 @@ export class ContextService {
   }
 
   /** Opens a draft: a message that a writer adds to chunk by chunk. Repeated with the same id and settings, it returns the current offset. */
-  async openDraft(id: string, request: DraftRequest): Promise<{ body: string }> {
-    const reply = await this.propose({ type: 'draft_open', context: id, ...request, ...this.options.drafts });
+  async openDraft(id: string, request: DraftRequest, from?: Requester): Promise<{ body: string }> {
+    const reply = await this.propose({ type: 'draft_open', context: id, origin: await this.originOf(from), ...request, ...this.options.drafts });
     if (!reply.ok && reply.code === 'draft_conflict') throw new ApiError('conflict', `The draft ${request.draft} is open with another ttl_seconds or metadata. Nothing was applied. Repeat the first settings, or use another id.`, { offset: reply.offset });
     const { offset } = accepted(id, 'draft', reply);
     return { body: `{"draft":${JSON.stringify(request.draft)},"offset":${offset}}\n` };
@@ -261,18 +281,18 @@ export class ContextService {
   }
 
   /** `body`: the request body, {"replacement":[…],"if_version"?,"keep_from_seq"?,"claim"?}. */
-  async compact(id: string, body: Buffer, client: ClientName = NO_CLIENT): Promise<{ body: Buffer }> {
-    const { made } = await this.prepareCompaction(id, body, client);
+  async compact(id: string, body: Buffer, client: ClientName = NO_CLIENT, from?: Requester): Promise<{ body: Buffer }> {
+    const { made } = await this.prepareCompaction(id, body, client, from);
     const { version } = accepted(id, 'compact', await this.proposeWithFiles(id, made, client, this.newDeadline()));
     return { body: Buffer.from(`{"version":${version}}\n`) };
   }
 
   /** Apply cannot check the model of such a command, so it is read first: the count must not depend on the node. */
-  private async prepareCompaction(id: string, body: Buffer, client: ClientName): Promise<{ made: MadeCommand; config: ContextConfig }> {
+  private async prepareCompaction(id: string, body: Buffer, client: ClientName, from?: Requester): Promise<{ made: MadeCommand; config: ContextConfig }> {
     const { config } = (await this.settings(id)) ?? {};
     if (config === undefined) throw await this.absent(id);
     const format = await this.options.commandFormat(this.newDeadline());
-    return { config, made: await this.prepare(id, body, { kind: 'compact', model: config.model, idempotencyKey: null, format }, client) };
+    return { config, made: await this.prepare(id, body, { kind: 'compact', model: config.model, idempotencyKey: null, format, origin: this.originIn(format, from) }, client) };
   }
 
   /** Gives one worker the exclusive right to compact until the claim expires. */
@@ -282,14 +302,14 @@ export class ContextService {
   }
 
   /** Calibrates the context's token estimate, and stores the call. `create`: settings for a context that does not exist. */
-  async usage(id: string, report: Usage, create: Partial<ContextConfig> | null = null, rights: readonly Right[] = RIGHTS): Promise<{ body: Buffer }> {
+  async usage(id: string, report: Usage, create: Partial<ContextConfig> | null = null, rights: readonly Right[] = RIGHTS, from?: Requester): Promise<{ body: Buffer }> {
     const deadline = this.newDeadline();
     if (create !== null) assertStorable(create, rights);
     const send = (): Promise<Reply> => this.propose({ type: 'model_call', context: id, ...report }, 'normal', deadline);
     let reply = await send();
     // A new context has no later version, so such a report would leave an empty one behind.
     if (!reply.ok && reply.code === 'context_not_found' && create !== null && report.version === 0) {
-      const put = await this.propose({ type: 'put', context: id, settings: create, ifConfigRevision: 0, mustExist: false }, 'normal', deadline);
+      const put = await this.propose({ type: 'put', context: id, origin: await this.originOf(from), settings: create, ifConfigRevision: 0, mustExist: false }, 'normal', deadline);
       // After a conflict, the context has the settings of a write that was faster.
       if (!put.ok && put.code !== 'revision_conflict') accepted(id, 'put', put);
       reply = await send();
@@ -319,11 +339,12 @@ export class ContextService {
    * Reads the settings, computes the change and applies it if nobody changed them in between. `createsAlone`: the change is also
    * computed again if another call creates the context first.
    */
-  private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>, createsAlone = false): Promise<{ created: boolean; body: Buffer }> {
+  private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>, { createsAlone = false, from }: From & { readonly createsAlone?: boolean }): Promise<{ created: boolean; body: Buffer }> {
+    const origin = await this.originOf(from);
     for (let attempt = 0; attempt < SETTINGS_ATTEMPTS; attempt++) {
       const current = await this.settings(id);
       const settings = await change(current?.config ?? null);
-      const reply = await this.propose({ type: 'put', context: id, settings, ifConfigRevision: current?.revision ?? (createsAlone ? 0 : -1), mustExist: current !== null });
+      const reply = await this.propose({ type: 'put', context: id, origin, settings, ifConfigRevision: current?.revision ?? (createsAlone ? 0 : -1), mustExist: current !== null });
       if (!reply.ok && reply.code === 'revision_conflict') continue;
       const { created } = accepted(id, 'put', reply);
       return { created, body: await this.readBack(id) };
@@ -370,15 +391,16 @@ export class ContextService {
   }
 
   /** Counts tokens for the model in the local settings. If apply finds another one, counts again for that. */
-  private async proposeCounted(id: string, body: Buffer, request: CountedRequest, client: ClientName): Promise<{ reply: Reply; made: MadeCommand; window: WindowRequest | null }> {
+  private async proposeCounted(id: string, body: Buffer, { from, ...request }: CountedRequest, client: ClientName): Promise<{ reply: Reply; made: MadeCommand; window: WindowRequest | null }> {
     const askedAt = performance.now();
     const known = this.options.commandFormat(askedAt + this.options.timeoutMs);
     const format = known instanceof Promise ? await known : known;
     const waitedMs = known instanceof Promise ? performance.now() - askedAt : 0;
+    const origin = this.originIn(format, from);
     let model = this.localModel(id);
     let deadline: number | undefined;
     for (let attempt = 1; ; attempt++) {
-      const prepared = this.prepare(id, body, { ...request, model, format }, client);
+      const prepared = this.prepare(id, body, { ...request, model, format, origin }, client);
       const made = prepared instanceof Promise ? await prepared : prepared;
       const window = windowRequest(made.window);
       if (deadline === undefined || made.attachments.length > 0) deadline = this.newDeadline() - waitedMs;
@@ -435,6 +457,15 @@ export class ContextService {
   /** By the clock that stamps commands. It is read on arrival, because the command may wait long for a leader. */
   private timeBefore(ms: number | undefined): number | undefined {
     return ms === undefined ? undefined : Math.max(0, Math.floor(this.options.now() - ms));
+  }
+
+  private async originOf(from: Requester | undefined): Promise<Origin | undefined> {
+    return from && this.originIn(await this.options.commandFormat(this.newDeadline()), from);
+  }
+
+  private originIn(format: number, from: Requester | undefined): Origin | undefined {
+    if (from === undefined || format < POSITION_FORMAT) return undefined;
+    return { person: from.person, beganAt: this.timeBefore(performance.now() - from.sentAt) ?? 0 };
   }
 
   /** One deadline covers the queue, every proposal and the archive. */

@@ -2,7 +2,7 @@
  * Forks: reads the source in slices, all as of one version, and proposes each slice to the group of the new context. Readers find
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
-import { decodeCommand, encodeCommand, findReferences, quotedId, type CommandOf, type Reply } from '../contexts/index.ts';
+import { decodeCommand, encodeCommand, findReferences, quotedId, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
 import { packCommand, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
@@ -19,26 +19,28 @@ interface ForkAccess {
   readonly attachments: Pick<Attachments, 'copy'>;
   /** Command format of the cluster. */
   readonly format: number;
+  readonly origin?: Origin | undefined;
 }
 
 /** Resolves once readers find the new context. Throws ApiError context_exists, and those of reads and writes. */
-export async function fork({ reads, propose, attachments, format }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
+export async function fork({ reads, propose, attachments, format, origin }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
   const cancel = async (error: unknown): Promise<never> => {
     const code = error instanceof ApiError ? error.code : null;
     if (code !== 'conflict' && code !== 'context_not_found') throw error;
     await propose(id, encodeCommand({ type: 'cancel_copy', context: id }, format));
     throw new ApiError(code, `Messages of context ${quotedId(source)} were erased during the copy. Nothing was copied. Fork again with another id.`);
   };
-  const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata, isCounted: true };
+  const start: CopyQuery = { to: id, atSeq, version: null, fromSeq: 1, metadata, isCounted: true, hasOwnership: origin !== undefined };
   for (let query = start; ; ) {
     const { body, mayHaveAttachments = false } = await reads.read(source, { verb: 'copy', query }, 'linearizable', client).catch((error: unknown) => {
       if (query.version === null) throw notApplied(error);
       return cancel(error);
     });
-    const slice = mayHaveAttachments ? copyOf(body) : null;
+    const command = copyOf(body);
+    const slice = mayHaveAttachments ? command : null;
     const hasReferences = slice !== null && findReferences(body).length > 0;
     // Readers must not find the new context before its attachments, so another command follows.
-    const reply = await propose(id, packCommand(hasReferences ? encodeCommand({ ...slice, isLast: false }) : body));
+    const reply = await propose(id, packCommand(encodeCommand({ ...command, origin, isLast: command.isLast && !hasReferences })));
     // The unfinished fork had expired: it begins again.
     if (!reply.ok && reply.code === 'context_not_found') {
       query = start;

@@ -19,7 +19,10 @@ interface ThawOptions {
 
 /** Only a delete or an erasure may put the rows of a cold context on a full disk. */
 export function thawUrgency(command: Command): Urgency {
-  const isErasure = command.type === 'clear' || (command.type === 'edit' && command.erase === true);
+  const isErasure =
+    command.type === 'clear' ||
+    command.type === 'erase_author' ||
+    (command.type === 'edit' && command.erase === true);
   return isErasure || command.type === 'tombstone' ? 'essential' : 'normal';
 }
 

@@ -134,6 +134,8 @@ const TABLE: Record<Table, { readonly code: number; readonly isNumeric: boolean 
   archiveState: { code: 32, isNumeric: false },
   archiveJournal: { code: 33, isNumeric: true },
   erased: { code: 34, isNumeric: false },
+  author: { code: 35, isNumeric: false },
+  fence: { code: 36, isNumeric: false },
   expired: { code: 40, isNumeric: false },
   uncleaned: { code: 41, isNumeric: false },
   reserved: { code: 42, isNumeric: false },

@@ -14,6 +14,7 @@ function entry(calls: number): Entry {
   return {
     status: 'active',
     app: '',
+    predatesAuthors: false,
     updatedAt: AT,
     creationAge: 0,
     messageAge: 0,

@@ -117,6 +117,7 @@ export async function startApi({
       bill,
       gateway: gatewayOver(store),
       tenants: new Tenants({
+        people: store.people,
         rows,
         router,
         network,

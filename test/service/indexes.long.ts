@@ -113,8 +113,8 @@ class Replica {
       const header = this.stateOf(id).header(id);
       const config = this.stateOf(id).config(id);
       if (header === undefined || config === undefined) return [];
-      const terms = contexts.storedTerms(contexts.tenantOf(id), config.metadataText);
-      const app = contexts.indexedFields(config.metadataText).get('app') ?? null;
+      const terms = contexts.storedTerms(contexts.tenantOf(id), config);
+      const app = contexts.labelledFields(config).get('app') ?? null;
       return { id, header, config, terms, app };
     });
   }

@@ -58,6 +58,7 @@ export class StoreDouble implements Partial<Omit<ContextService, 'reads' | 'scan
   readonly undelete = this.#writer('undelete', () => ({ body: ANSWER }));
   readonly restore = async () => ({ status: 'copying' as const });
   readonly purge = this.#writer('purge', () => ({ complete: this.complete }));
+  readonly keepsPeople = async () => true;
   readonly purgeIdle = async () => false;
   readonly noteOwnId = async () => undefined;
   readonly clear = this.#writer('clear', () => ({ complete: this.complete }));
@@ -230,7 +231,7 @@ export async function startApp(env: Record<string, string> = {}, extra: Partial<
   const nothing = async () => ({ lost: [], surplus: { contexts: 0, messages: 0, compactions: 0, calls: 0, images: 0 }, next: null });
   const recovery = { status: async () => ({ state: 'none' as const, message: '', nodes: [] }), losses: nothing, surplus: nothing, adopt: async () => undefined, detach: nothing };
   const authenticator = await Authenticator.open({ config, logger, clusterKeys: () => [Buffer.from('the key of the cluster')] });
-  const tenants = { count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0 }) };
+  const tenants = { count: async () => 0, erase: async () => ({ complete: true, contexts: 0, purged: 0, redacted: 0, hasUnattributed: false }) };
   const noAnswer = async () => ({ body: Buffer.from('{}'), appliedIndex: null });
   const noAccounts = async () => ({ accounts: [], hasMore: false });
   const app = await buildApp({ apps: await Apps.open(config), authenticator, tenants, shares: new Shares(config.tenantLimits), config, store: store as unknown as ContextService, listing: store, bill: { accounts: { tenants: noAccounts, apps: noAccounts }, priced: async (body) => body, page: async () => Buffer.from('{}') }, search: { page: (query) => store.search(query) }, recall: { recall: noAnswer, read: noAnswer }, logger, metrics, health, cluster, recovery, backups: { open: async () => Readable.from([]) }, ...extra });

@@ -6,7 +6,8 @@ import { asObject } from '../../base/json.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import {
-  indexedFields,
+  labelledFields,
+  type Labels,
   NANOS_PER_USD,
   renderResult,
   ledgerName,
@@ -248,7 +249,7 @@ export class Bill {
     const { groups, filter, by } = query;
     const { calls, ledger } = await this.#loadReaders();
     const sums = new Sums(query);
-    const keyOf = keyReader(by, (id) => calls.configOf(groupOf(id), id)?.metadataText ?? null);
+    const keyOf = keyReader(by, (id) => calls.configOf(groupOf(id), id));
     const sharesOf = await calls.open(groups, filter, by);
     await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
       if (performance.now() > deadline) throw tooLong();
@@ -304,7 +305,7 @@ function ledgerQuery(name: string, { since, until }: TimeRange): LedgerQuery {
 
 function keyReader(
   by: string,
-  metadataOf: (context: string) => Uint8Array | null,
+  labelsOf: (context: string) => Labels | null,
 ): (run: Run, share: Share) => string | null {
   if (by === 'model') return ({ model }) => model || null;
   if (by === 'day') {
@@ -319,7 +320,7 @@ function keyReader(
     const { context } = share;
     if (by === 'context') return plainId(context);
     if (context !== last.context) {
-      last = { context, key: indexedFields(metadataOf(context)).get(field) ?? null };
+      last = { context, key: labelledFields(labelsOf(context)).get(field) ?? null };
     }
     return last.key;
   };

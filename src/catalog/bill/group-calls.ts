@@ -14,7 +14,7 @@ import { DAY_MS, dayOf } from '../../base/time.ts';
 import {
   billedCalls,
   decodeConfig,
-  indexedFields,
+  labelledFields,
   plainId,
   storedId,
   tenantOf,
@@ -140,7 +140,7 @@ export class GroupCalls {
   }
 
   appOf({ group, context }: Place): string | undefined {
-    return indexedFields(this.configOf(group, context)?.metadataText ?? null).get(layout.APP_FIELD);
+    return labelledFields(this.configOf(group, context)).get(layout.APP_FIELD);
   }
 
   /** Needs no update of the index, so it writes nothing and stays fast on a full disk. */

@@ -7,7 +7,7 @@ import {
   expiresAt,
   idleSince,
   incarnationOf,
-  indexedFields,
+  labelledFields,
   isFullyCold,
   isLost,
   isVisible,
@@ -61,7 +61,7 @@ export function hasCalls(context: StoredContext | null): context is StoredContex
 /** The entry without its calls, and the name of the context's application. */
 export function describe({ id, header, rows }: StoredContext): { entry: Entry; app: string } {
   const config = rows.config(id) ?? null;
-  const app = indexedFields(config?.metadataText ?? null).get(APP_FIELD);
+  const app = labelledFields(config).get(APP_FIELD);
   const { updatedAt } = header;
   const endsAt = expiresAt(header, config);
   const entry: Entry = {
@@ -73,6 +73,7 @@ export function describe({ id, header, rows }: StoredContext): { entry: Entry; a
     idle: isVisible(header) && !isFullyCold(header) ? idleSince(header) : -1,
     expiry: Number.isFinite(endsAt) ? endsAt : -1,
     work: config !== null && hasWork(config, header) ? 0 : -1,
+    predatesAuthors: config?.ownership?.predatesAuthors ?? true,
     calls: NO_CALLS,
     ...(isLost(header) && { isLost: true }),
   };

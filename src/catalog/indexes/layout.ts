@@ -10,6 +10,7 @@
  *   i  time id                 list of contexts with rows on the nodes, by `idleSince`
  *   t  time id                 list by expiry
  *   w  time id                 list of contexts with work for a new leader; the time is 0
+ *   p  tenant id               list of contexts that began before messages had authors
  *   s  tenant span app         sums of an application's calls in SPAN_DAYS days
  *
  * Every cold context leaves an entry and about four rows of lists, so each byte counts. No erasure
@@ -29,13 +30,13 @@ import {
 } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
-import { metadataTerm, plainId, storedId, tenantOf } from '../../contexts/index.ts';
+import { APP_FIELD, metadataTerm, plainId, storedId, tenantOf } from '../../contexts/index.ts';
 import type { Run } from '../../prices/index.ts';
 import type { Position } from '../../queries/index.ts';
 
 /** Raise it with any change to these rows, or to how calls are priced: nodes then rebuild them. */
-export const LAYOUT_VERSION = 3;
-export const APP_FIELD = 'app';
+export const LAYOUT_VERSION = 4;
+export { APP_FIELD };
 export const SUMMARY_KEY = 'M';
 export const ENTRIES = 'e';
 export const QUEUES = { idle: 'i', expiry: 't', work: 'w' } as const;
@@ -104,9 +105,10 @@ const BASE_ENTRY = record({
   idle: UINT_OR_NONE,
   expiry: UINT_OR_NONE,
   work: UINT_OR_NONE,
+  predatesAuthors: BOOL,
   calls: CALLS,
 });
-/** Only lost contexts have `isLost`, so that all other rows are those of earlier releases. */
+/** Only lost contexts have `isLost`. */
 const ENTRY = withTrailing(BASE_ENTRY, 'isLost', BOOL);
 export interface Entry extends ValueOf<typeof ENTRY> {}
 export const ENTRY_ROW = row(ENTRY);
@@ -134,6 +136,10 @@ export function orderList(order: TimeOrder, tenant: string, scope: string): stri
 
 export function callDayList(tenant: string): string {
   return `d${tenant}\0`;
+}
+
+export function unattributedList(tenant: string): string {
+  return `p${tenant}\0`;
 }
 
 export function sumsPrefix(tenant: string): string {
@@ -176,6 +182,7 @@ export function listRows(context: string, entry: Entry | null): Map<string, numb
   if (entry.status === 'copying') return rows;
   const { updatedAt, creationAge, messageAge } = entry;
   const tenant = tenantOf(context);
+  if (entry.predatesAuthors) rows.set(unattributedList(tenant) + plainId(context), 0);
   const at = (time: number): string => timeKey(time) + plainId(context);
   const created = at(updatedAt - creationAge);
   const updated = at(updatedAt);

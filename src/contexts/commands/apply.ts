@@ -21,6 +21,9 @@ import { compact } from './compact.ts';
 import { CALL_FORMAT, FLOOR_FORMAT, incarnationOf, isVisible, LIFE_FORMAT, STAMP_MAX, withRules, writtenAt } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { clear, eraseDone, eraseRows } from './erase-messages.ts';
+import { eraseAuthor, purgeOwned } from './erase-person.ts';
+import { withPeople } from './people.ts';
+import { isFenced, setFence } from '../records/people/fences.ts';
 import { copy } from './fork.ts';
 import { addToDraft, endDraft, finishDraft, openDraft, stopDraft } from './drafts.ts';
 import { answer, refuse } from '../records/outcome.ts';
@@ -48,6 +51,13 @@ const CONTEXT_UNITS_MAX = 256;
  */
 export function apply(stored: Rows, stampMs: number, command: Command, format = COMMAND_FORMAT): Outcome {
   if (isArchiveCommand(command)) return applyArchiving(stored, validStamp(stampMs), command);
+  if (command.type === 'fence') return setFence(stored, validStamp(stampMs), command);
+  if (isFenced(stored, command, { round: 2 })) return refuse('person_erased');
+  const outcome = applyToContext(stored, stampMs, command, format);
+  return withPeople(stored, { command, outcome, stampMs: validStamp(stampMs) });
+}
+
+function applyToContext(stored: Rows, stampMs: number, command: Exclude<Command, ArchiveCommand | { type: 'fence' }>, format: number): Outcome {
   const { context } = command;
   if (context === '' || plainId(context).length > CONTEXT_UNITS_MAX) return refuse('invalid_command');
   if (isCoolingCommand(command)) return applyCooling(stored, validStamp(stampMs), command);
@@ -67,11 +77,12 @@ export function apply(stored: Rows, stampMs: number, command: Command, format = 
   return endingCopy(outcome, context, { before, stampMs: validStamp(stampMs) });
 }
 
-function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand>, format: number): Outcome {
+function applyToRows(stored: Rows, stampMs: number, command: Exclude<Command, CoolingCommand | ArchiveCommand | LossCommand | { type: 'fence' }>, format: number): Outcome {
   const { context } = command;
   const begin = (): Transaction => new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyStep(rows, stampMs, step, CALL_FORMAT) });
   if (command.type === 'call_begin') return beginCall(begin(), command, format);
   if (command.type === 'call_end') return endCall(begin(), command);
+  if (command.type === 'erase_author') return eraseAuthor(new Transaction(stored, { context, stampMs: validStamp(stampMs), apply: (rows, step) => applyToRows(rows, stampMs, step, format) }), command);
   if (command.type === 'ledger_add') return addToLedger(stored, command);
   const outcome = applyStep(stored, stampMs, command, format);
   return mayHaveEffects(command, outcome) ? withEffects(begin(), { command, outcome, format }) : outcome;
@@ -159,11 +170,16 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
     case 'erase_done':
       return isVisible(header) ? eraseDone(rows, header, command, format) : refuse('invalid_command');
     case 'purge_step':
-      return isPurged ? purgeStep(command) : refuse('invalid_command');
+      return isPurged ? purgeStep(rows, command) : refuse('invalid_command');
     case 'purge_done':
       return isPurged ? purgeDone(rows, context, header, stampMs) : refuse('invalid_command');
     case 'purge_idle':
       return purgeIdle(rows, command, header, { stampMs, format });
+    case 'purge_owned':
+      return purgeOwned(rows, command, { header, stampMs, format });
+    case 'repeat_history':
+      // people.ts follows only a command that writes.
+      return { ...answer({ ok: true, type: 'repeat_history' }), header: isVisible(header) && header.lastSeq === command.lastSeq ? header : null };
     case 'purge_defer':
       return deferCleaning(rows, context);
     case 'own_id':

@@ -30,6 +30,7 @@ export type CoolingCommand = Extract<
 const WITHOUT_IMAGE: ReadonlySet<Command['type']> = new Set([
   'purge',
   'purge_idle',
+  'purge_owned',
   'expire',
   'ack_archived',
   'ledger_add',

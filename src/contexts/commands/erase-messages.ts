@@ -33,7 +33,7 @@ export function canErase({ rows, context, header }: Target): boolean {
 }
 
 /** Lists removed messages to be erased, and discards ended drafts and the key of checksums, which may tell their text. */
-export function eraseRange({ rows, context, header }: Target, { fromSeq, endSeq }: Pick<ErasedRange, 'fromSeq' | 'endSeq'>, rest: Partial<Pick<ErasedRange, 'sinceVersion'>> = {}): Step {
+export function eraseRange({ rows, context, header }: Target, { fromSeq, endSeq }: Pick<ErasedRange, 'fromSeq' | 'endSeq'>, rest: Partial<Pick<ErasedRange, 'sinceVersion' | 'person'>> = {}): Step {
   const { version } = header;
   // Every past summary since the first message may hold its text.
   const sinceVersion = header.summary === undefined ? version : Math.max(1, versionOfSeq(rows, context, fromSeq));

@@ -22,15 +22,15 @@ import type { Step } from './edit-messages.ts';
 /** Records of cuts that are searched for a compaction. Beyond them, one is assumed. */
 const CUTS_MAX = 2048;
 
-/** The step after one that has listed an erasure. `target`: the context after that step. */
-export function eraseReplacements(target: Target): Step {
+/** The step after one that has listed an erasure. `target`: the context after that step. `from`: the first version whose replacements go; by default that of the erased messages. */
+export function eraseReplacements(target: Target, from?: number): Step {
   const { rows, context, header } = target;
   const unchanged = { header, writes: [], events: [] };
   const erasures = erasuresOf(rows, context);
   const erased = erasures.at(-1);
   if (target.format < CALL_FORMAT || erased === undefined) return unchanged;
   const [original = erased.fromSeq] = copiesOf(rows, context, [erased.fromSeq, erased.endSeq]);
-  const since = firstVersionWith(target, Math.min(original, erased.fromSeq));
+  const since = from ?? firstVersionWith(target, Math.min(original, erased.fromSeq));
   if (!hasReplacementSince(target, since)) return unchanged;
 
   const hasSummary = (header.window.summary ?? header.summary?.next) != null;

@@ -9,6 +9,7 @@ import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { messageOf, replacementKey } from '../records/message.ts';
 import type { MessageRow } from '../records/message.ts';
 import type { Reply } from '../records/outcome.ts';
+import { afterMetadata, ownershipOf } from '../records/people/ownership.ts';
 import { messageAt, Removals } from '../records/past-messages.ts';
 import { lastCompaction } from '../window/refill.ts';
 import { countOf, gaps, holds, within, withRange, firstOf, minus } from '../../base/seq-ranges.ts';
@@ -34,6 +35,8 @@ export interface ForkQuery {
   readonly fromSeq: number;
   /** JSON text that replaces the source's metadata; null keeps them. */
   readonly metadata: Uint8Array | null;
+  /** The copy gets an ownership even if the source has none. Needs POSITION_FORMAT. */
+  readonly hasOwnership?: boolean;
   /** The plan has `copiedSeq`. Requests always set it, also for nodes of the previous release. */
   readonly isCounted?: boolean;
 }
@@ -67,7 +70,7 @@ export function copyCommand(source: ForkSource, query: ForkQuery, mark = ({ row 
   // Removed messages are left out: a message's seq in the copy is its rank among the current ones.
   const current = new Removals(rows, id).current(1, seq + 1, version);
   const counted = query.isCounted === true && { copiedSeq: countOf(current) };
-  const plan = query.version === null ? { ...planOf(source, { seq, current, metadata: query.metadata }), ...counted } : null;
+  const plan = query.version === null ? { ...planOf(source, { seq, current, config: configOfCopy(source, query) }), ...counted } : null;
   const messages: Uint8Array[] = [];
   let bytes = 0;
   let windowsOf: ReturnType<typeof windowsOfCopy> | undefined;
@@ -92,7 +95,7 @@ function storedMessage(rows: Rows, id: string, seq: number, version: number): Me
 }
 
 /** CopiedMessage.windows by the seq in the copy, following the history that fork.ts gives it. None if the source was cut meanwhile. */
-function windowsOfCopy({ rows, id, header, config }: ForkSource, { seq, current, version }: Omit<PlanInput, 'metadata'> & { readonly version: number }): (rank: number) => ReturnType<CopiedMessage['windows']> {
+function windowsOfCopy({ rows, id, header, config }: ForkSource, { seq, current, version }: Omit<PlanInput, 'config'> & { readonly version: number }): (rank: number) => ReturnType<CopiedMessage['windows']> {
   const now = windowNow(rows, id);
   if (now === null || (new Cuts(rows, id).at(header.cutCount)?.version ?? 0) > version) return () => [];
   // The copy's last version has a floor if one of its messages was stored under that rule.
@@ -113,10 +116,18 @@ function windowsOfCopy({ rows, id, header, config }: ForkSource, { seq, current,
 interface PlanInput {
   readonly seq: number;
   readonly current: SeqRanges;
-  readonly metadata: Uint8Array | null;
+  /** Of the copy. */
+  readonly config: ContextConfig;
 }
 
-function planOf(source: ForkSource, { seq, current, metadata }: PlanInput): ForkPlan {
+function configOfCopy({ config, header }: ForkSource, { metadata, hasOwnership = false }: ForkQuery): ContextConfig {
+  const metadataText = metadata ?? config.metadataText;
+  if (!hasOwnership && config.ownership === undefined) return { ...config, metadataText };
+  const ownership = afterMetadata(ownershipOf(config), { before: config.metadataText, after: metadataText, by: 'fork', stampMs: header.updatedAt });
+  return { ...config, metadataText, ownership };
+}
+
+function planOf(source: ForkSource, { seq, current, config: copiedConfig }: PlanInput): ForkPlan {
   const { rows, id, header, config } = source;
   const window = windowUpTo({ rows, context: id, header, config, stampMs: header.updatedAt, format: COMMAND_FORMAT }, seq);
   const { replacementVersion, replacementCount } = window;
@@ -128,7 +139,7 @@ function planOf(source: ForkSource, { seq, current, metadata }: PlanInput): Fork
     ...(header.rules === undefined ? {} : { rules: rulesOfCopy(source, header.rules, { seq, current, window: copied }) }),
     ...(header.imported === undefined ? {} : { importedSeq: rankOf(current, header.imported.seq) }),
     forkedFrom: { id, seq, version: header.version },
-    config: metadata === null ? config : { ...config, metadataText: metadata },
+    config: copiedConfig,
     window: copied,
     replacement: Array.from({ length: replacementVersion === 0 ? 0 : replacementCount }, (_, position) => {
       const row = rows.get('replacement', id, replacementKey(replacementVersion, position));
@@ -149,7 +160,7 @@ function formerCount({ rows, id, header }: ForkSource, current: SeqRanges): numb
 }
 
 /** `window`: with the seqs of the copy. */
-function rulesOfCopy(source: ForkSource, rules: Rules, { seq, current, window }: Omit<PlanInput, 'metadata'> & { readonly window: WindowState }): Rules {
+function rulesOfCopy(source: ForkSource, rules: Rules, { seq, current, window }: Omit<PlanInput, 'config'> & { readonly window: WindowState }): Rules {
   const { rows, id, header } = source;
   const former = formerCount(source, current);
   const compactions = isCompacted(window) && former + 1 >= window.firstSeq ? 1 : 0;

@@ -45,7 +45,7 @@ export function copy(rows: Rows, { stampMs, format }: Pick<CopyTarget, 'stampMs'
   if (messages.length < command.rows.length || messages.length > MESSAGES_MAX) return refuse('invalid_command');
   const writes = before === undefined && plan !== null ? planWrites({ context, format }, plan, header) : [];
   if (writes === null) return refuse('invalid_command');
-  if (before === undefined && plan !== null) writes.push(...indexWrites(rows, context, null, plan.config.metadataText));
+  if (before === undefined && plan !== null) writes.push(...indexWrites(rows, context, null, plan.config));
   const copying = new Copying(rows, { context, header, writes, stampMs, format });
   for (const message of messages) copying.add(message);
   const next = copying.done(isLast);

@@ -11,6 +11,7 @@ import { isDrafting } from '../records/draft-rows.ts';
 import { erasedWrite } from '../records/erasures.ts';
 import { appLedgerOf } from '../records/calls/ledger.ts';
 import { indexWrites, termFingerprints } from '../records/metadata-index.ts';
+import { authorRowRemoval } from '../records/people/authors.ts';
 import { answer, refuse } from '../records/outcome.ts';
 import type { Outcome, Reply, Target } from '../records/outcome.ts';
 import { isIdleBefore, reservationWrite } from '../records/retention.ts';
@@ -54,9 +55,9 @@ export function expire(rows: Rows, context: string, header: ContextHeader | unde
 }
 
 /** For a purged context. */
-export function purgeStep({ context, rows }: CommandOf<'purge_step'>): Outcome {
+export function purgeStep(stored: Rows, { context, rows }: CommandOf<'purge_step'>): Outcome {
   if (rows.length > PURGE_STEP_ROWS_MAX) return refuse('invalid_command');
-  return { ...answer({ ok: true, type: 'purge_step' }), writes: rows.map(({ table, key }) => ({ table, context, key, value: null })) };
+  return { ...answer({ ok: true, type: 'purge_step' }), writes: rows.flatMap(({ table, key }) => (table === 'author' ? authorRowRemoval(stored, context, key) : { table, context, key, value: null })) };
 }
 
 /** For a purged context. An unfinished fork was never seen, so its id can be used again. */
@@ -68,12 +69,12 @@ export function purgeDone(rows: Rows, context: string, { forkedFrom, hasOwnId }:
 }
 
 /** Also of an unfinished fork or restore, whose settings `rows.config` hides. */
-export function indexedMetadata(rows: Rows, context: string): Uint8Array | null {
-  return decodeConfig(rows.get('config', context, ''))?.metadataText ?? null;
+export function indexedConfig(rows: Rows, context: string): ContextConfig | null {
+  return decodeConfig(rows.get('config', context, ''));
 }
 
 function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Extract<Reply, { type: 'purge' | 'expire' }>): Outcome {
-  const metadata = format >= LIFE_FORMAT ? indexedMetadata(rows, context) : (rows.config(context)?.metadataText ?? null);
+  const labels = format >= LIFE_FORMAT ? indexedConfig(rows, context) : (rows.config(context) ?? null);
   const version = Math.max(before.version, before.skipTo ?? 0) + 1;
   // A late repetition of the restore must not bring the context back.
   const restored = format >= LIFE_FORMAT && before.restored !== undefined && { restored: before.restored };
@@ -93,8 +94,8 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       { table: 'config', context, key: '', value: null },
       listing('unarchived', context, false),
       listing('expiring', context, false),
-      format >= FLOOR_FORMAT ? { table: stage, context, key: '', value: termFingerprints(context, metadata) } : listing('purging', context, true),
-      ...indexWrites(rows, context, metadata, null),
+      format >= FLOOR_FORMAT ? { table: stage, context, key: '', value: termFingerprints(context, labels) } : listing('purging', context, true),
+      ...indexWrites(rows, context, labels, null),
       ...(before.erasedVersion > 0 && rows.get('erased', context, '') !== undefined ? [erasedWrite(context, null)] : []),
     ],
     header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...ownId, ...age, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },

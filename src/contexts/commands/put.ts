@@ -18,7 +18,7 @@ export function create(rows: Rows, stampMs: number, { context, settings, ifConfi
   const config = configAfter(DEFAULT_CONFIG, settings, format);
   if (!validConfig(config)) return refuse('invalid_command');
   const header = { ...newHeader(stampMs), ...(format < FLOOR_FORMAT ? {} : { rules: NEW_RULES }) };
-  const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config.metadataText)];
+  const writes = [...configWrites(context, header, config, 0), ...indexWrites(rows, context, null, config)];
   return { reply: { ok: true, type: 'put', created: true }, events: [], writes, header, config };
 }
 
@@ -35,7 +35,7 @@ export function changeSettings({ rows, context, header: before, config, stampMs 
   const event = windowEvent(context, header, next, wasDue);
   // A new budget is an event only where it makes compaction due, or no longer due.
   const events: ContextEvent[] = event.needsCompaction === wasDue ? [] : [event];
-  const indexed = equalBytes(config.metadataText, next.metadataText) ? [] : indexWrites(rows, context, config.metadataText, next.metadataText);
+  const indexed = equalBytes(config.metadataText, next.metadataText) ? [] : indexWrites(rows, context, config, next);
   return { reply, events, writes: [...configWrites(context, header, next, config.ttlSeconds), ...indexed], header, config: next };
 }
 

@@ -22,7 +22,7 @@ import {
   STAMP_MAX,
   validConfig,
 } from '../records/context-record.ts';
-import type { ContextHeader, Restoring } from '../records/context-record.ts';
+import type { ContextConfig, ContextHeader, Restoring } from '../records/context-record.ts';
 import { decodeMessageRow, replacementKey } from '../records/message.ts';
 import { validIdBlock } from '../records/message-ids.ts';
 import { indexWrites } from '../records/metadata-index.ts';
@@ -34,7 +34,7 @@ import type { Rows, Table, Write } from '../records/tables.ts';
 import { decodeCompaction, decodeCut, decodeRevision } from '../records/window-history.ts';
 import { withWrites } from '../window/window-items.ts';
 import { decodeErasures } from '../records/erasures.ts';
-import { expiresAt, indexedMetadata, purge, type Proposal } from './purge.ts';
+import { expiresAt, indexedConfig, purge, type Proposal } from './purge.ts';
 import { hasten, unlist } from './retention.ts';
 import { withUsedVersions } from './skip-versions.ts';
 
@@ -100,9 +100,9 @@ export function restore(
   if (format >= LIFE_FORMAT && !isContinued) {
     // Indexed from the first row on, so that the erasure of its user or tenant finds it.
     const config = step.config === undefined ? DEFAULT_CONFIG : decodeConfig(step.config);
-    if (config === null) return refuse('invalid_command');
+    if (config === null || !isKnownIn(format, config)) return refuse('invalid_command');
     writes.push({ table: 'config', context, key: '', value: encodeConfig(config) });
-    writes.push(...indexWrites(rows, context, null, config.metadataText));
+    writes.push(...indexWrites(rows, context, null, config));
   }
   const forkedFrom = before === undefined ? NO_SOURCE : before.forkedFrom;
   return {
@@ -171,7 +171,8 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
   const config = last && decodeConfig(last.config);
   if (last === null || saved === null || config === null) return refuse('invalid_command');
   const isListed = !saved.erasing || decodeErasures(last.erasures) !== null;
-  const isValid = isListed && validConfig(config) && validHeader(saved, format);
+  const isValid =
+    isListed && validConfig(config) && isKnownIn(format, config) && validHeader(saved, format);
   if (!isValid || !isWhole(rows, context, saved, received)) return refuse('invalid_command');
   const expires = config.ttlSeconds > 0;
   const isDueSoon = expiresAt(saved, config) < stampMs + GRACE_MS;
@@ -189,7 +190,7 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
     ...received.writes,
     { table: 'config', context, key: '', value: last.config },
     listing('expiring', context, expires),
-    ...indexWrites(rows, context, indexedMetadata(rows, context), config.metadataText),
+    ...indexWrites(rows, context, indexedConfig(rows, context), config),
   ];
   const events: ContextEvent[] = [];
   if (header.status === 'active') events.push(windowEvent(context, header, config, false));
@@ -198,6 +199,11 @@ function finish(rows: Rows, proposal: Proposal, step: Step, received: Received):
     events.push({ type: 'erasing', context, version: header.version });
   }
   return { ...progress('restored'), events, writes, header, config };
+}
+
+/** Replicas of the previous release cannot decode an ownership, and refuse it. */
+function isKnownIn(format: number, { ownership }: ContextConfig): boolean {
+  return ownership === undefined || format >= POSITION_FORMAT;
 }
 
 function validHeader(header: ContextHeader, format: number): boolean {

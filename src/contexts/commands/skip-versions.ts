@@ -28,18 +28,29 @@ interface Skipped {
   readonly command: StepCommand;
 }
 
+/** The header at the version before the first new one. */
+export function skipUsed(
+  before: ContextHeader,
+  context: string,
+  stampMs: number,
+): Omit<Skipped, 'command'> {
+  const { skipTo: version = before.version, ...rest } = before;
+  const cutCount = before.cutCount + 1;
+  const cut = { ...statusCut(before, version, stampMs), firstSkipped: before.version + 1 };
+  return {
+    header: { ...rest, version, cutCount },
+    write: { table: 'cut', context, key: cutCount, value: encodeCut(cut) },
+  };
+}
+
 /** The state in which to apply a command that makes the first new version. */
 export function skipVersions(
   before: ContextHeader,
   command: StepCommand,
   stampMs: number,
 ): Skipped {
-  const { skipTo: version = before.version, ...rest } = before;
-  const cutCount = before.cutCount + 1;
-  const cut = { ...statusCut(before, version, stampMs), firstSkipped: before.version + 1 };
   return {
-    header: { ...rest, version, cutCount },
-    write: { table: 'cut', context: command.context, key: cutCount, value: encodeCut(cut) },
+    ...skipUsed(before, command.context, stampMs),
     command:
       command.type === 'draft_finish'
         ? { ...command, append: { ...command.append, ifVersion: -1 } }

@@ -17,7 +17,16 @@ import type { CoolingCommand } from './cooling.ts';
 /** A command that is not made of others. */
 export type StepCommand = Exclude<
   Command,
-  | { type: 'call_begin' | 'call_end' | 'ledger_add' | 'mark_lost' | 'salvage' }
+  | {
+      type:
+        | 'call_begin'
+        | 'call_end'
+        | 'ledger_add'
+        | 'mark_lost'
+        | 'salvage'
+        | 'erase_author'
+        | 'fence';
+    }
   | CoolingCommand
   | ArchiveCommand
 >;

@@ -5,7 +5,7 @@
  *   byte 0      format
  *   byte 1      command type
  *   bytes 2-9   stamp, milliseconds since the epoch, big-endian double
- *   the rest    the context's id, then the fields of the command, then its incarnation if it names one
+ *   the rest    the context's id, its origin if it has one, then the fields of the command, then its incarnation if it names one
  */
 import { ARCHIVE_ERASURE, GROUP_POSITION } from './archive/archive-journal.ts';
 import { USAGE } from './budget.ts';
@@ -289,11 +289,30 @@ const COMMANDS = {
   mark_lost: record({ image: UINT, lost: LOST_PART }),
   /** Deletes and writes rows of a context whose `cold` has the first three fields. `attempt`: random. `header`: with the last step. */
   salvage: record({ image: UINT, digest: STRING, pagesBack: UINT, attempt: STRING, gone: list(IMAGE_KEY), rows: IMAGE_ROWS, header: nullable(BYTES) }),
+  /** Purges the context if it is this person's, and was not updated at or after `updatedBefore`. These four need POSITION_FORMAT (erase-person.ts). */
+  purge_owned: record({ person: STRING, updatedBefore: nullable(UINT) }),
+  /** Erases some of her messages. `isLast`: she has no others up to `readVersion`. */
+  erase_author: record({ person: STRING, seqs: list(UINT), readVersion: UINT, isLast: BOOL }),
+  /** See people/fences.ts. It is about a whole group, and has the context ''. `person`: a hash. */
+  fence: record({ person: UINT, isFinal: BOOL }),
+  /** A request of the origin's person had all messages up to `lastSeq` as its history. */
+  repeat_history: record({ lastSeq: UINT }),
 } as const;
+
+/** The request behind a client's command. Only a cluster in POSITION_FORMAT gets it, whatever the command's own format. */
+const ORIGIN = record({
+  /** '': it named nobody. */
+  person: STRING,
+  /** The arrival of its first attempt, by the clock of the stamps. */
+  beganAt: UINT,
+});
+export interface Origin extends ValueOf<typeof ORIGIN> {}
+/** No field begins with these bytes (see `withOptional`). */
+const ORIGIN_MARK = new Uint8Array([0xff, 0]);
 
 type CommandType = keyof typeof COMMANDS;
 /** `incarnation`: of work that began earlier. From LIFE_FORMAT on, another life of the context refuses it. */
-export type CommandOf<T extends CommandType> = { readonly type: T; readonly context: string; readonly incarnation?: number } & ValueOf<(typeof COMMANDS)[T]>;
+export type CommandOf<T extends CommandType> = { readonly type: T; readonly context: string; readonly incarnation?: number; readonly origin?: Origin | undefined } & ValueOf<(typeof COMMANDS)[T]>;
 export type Command = { [T in CommandType]: CommandOf<T> }[CommandType];
 
 const TYPES = Object.keys(COMMANDS);
@@ -337,6 +356,10 @@ export function encodeCommand(command: Command, format: number = COMMAND_FORMAT_
   writer.byte(index + 1);
   writer.double(0);
   writer.string(command.context);
+  if (command.origin !== undefined) {
+    writer.raw(ORIGIN_MARK);
+    ORIGIN.write(writer, command.origin);
+  }
   CODECS[index]?.write(writer, command);
   if (format >= LIFE_FORMAT && command.incarnation !== undefined) writer.uint(command.incarnation);
   return writer.done();
@@ -349,14 +372,20 @@ export function decodeCommand(bytes: Uint8Array): Command | null {
   if (codec === undefined || formatOf(bytes) < COMMAND_FORMAT_MIN || formatOf(bytes) > COMMAND_FORMAT) return null;
   const reader = new Reader(bytes, BODY_AT);
   const context = reader.string();
-  const fields = { type: TYPES[index], context, ...codec.read(reader) };
+  const origin = readOrigin(reader);
+  const fields = { type: TYPES[index], context, ...codec.read(reader), ...(origin && { origin }) };
   const command = formatOf(bytes) < LIFE_FORMAT || reader.atEnd ? fields : { ...fields, incarnation: reader.uint() };
   return reader.ok && reader.atEnd ? (command as Command) : null;
 }
 
-/** Type and context of an encoded command, without decoding its fields. */
-export function commandHead(bytes: Uint8Array): { readonly type: string | undefined; readonly context: string } {
-  return { type: TYPES[typeCodeOf(bytes) - 1], context: new Reader(bytes, BODY_AT).string() };
+/** The start of an encoded command, without decoding its fields. */
+export function commandHead(bytes: Uint8Array): { readonly type: string | undefined; readonly context: string; readonly origin: Origin | undefined } {
+  const reader = new Reader(bytes, BODY_AT);
+  return { type: TYPES[typeCodeOf(bytes) - 1], context: reader.string(), origin: readOrigin(reader) };
+}
+
+function readOrigin(reader: Reader): Origin | undefined {
+  return reader.skip(ORIGIN_MARK) ? ORIGIN.read(reader) : undefined;
 }
 
 /** A close upper guess, so that encoding rarely grows its buffer. */

@@ -6,6 +6,7 @@ import { AS_COUNTED, DEFAULT_POLICY, isRatio, isWithin, PACE, POLICY, USAGE, USA
 import type { Pace } from './budget.ts';
 import { fittedBudget, MODEL_FIT, NO_BUDGET } from './calls/model-fit.ts';
 import { APP_LINK, linkAfter } from './calls/app-link.ts';
+import { OWNERSHIP } from './people/ownership.ts';
 import { CLAIM } from './claims.ts';
 import { ASCENDING, DOUBLE, list, nullable, oneOf, OWN_BYTES, partial, record, row, rowStart, STRING, UINT, UINT_OR_NONE, BOOL, withOptional, withTrailing } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
@@ -21,7 +22,7 @@ export const LIFE_FORMAT = 6;
 export const CALL_FORMAT = 7;
 /** The archive's facts, cold contexts, branches, the links and ledgers of applications, and the stages of retention.ts. */
 export const FACTS_FORMAT = 8;
-/** Positions in the archive (archive-journal.ts), lost and salvaged contexts, and the delete of a cold context without its image. */
+/** Positions in the archive (archive-journal.ts), lost and salvaged contexts, authors and owners (people/), and the delete of a cold context without its image. */
 export const POSITION_FORMAT = 9;
 
 const FIELDS = {
@@ -40,7 +41,9 @@ const OWN_CONFIG = withOptional(record(FIELDS), 'dialect', STRING);
 /** `fit` and `givenBudget`: see model-fit.ts. Without a fit, `givenBudget` tells that somebody has chosen the default budget. */
 const FITTED_CONFIG = withOptional(withOptional(OWN_CONFIG, 'fit', MODEL_FIT, 1), 'givenBudget', UINT, 2);
 /** `app`: from FACTS_FORMAT on. */
-export const CONFIG = withOptional(FITTED_CONFIG, 'app', APP_LINK, 3);
+const LINKED_CONFIG = withOptional(FITTED_CONFIG, 'app', APP_LINK, 3);
+/** `ownership`: from POSITION_FORMAT on. No `put` names it. */
+export const CONFIG = withOptional(LINKED_CONFIG, 'ownership', OWNERSHIP, 4);
 export interface ContextConfig extends ValueOf<typeof CONFIG> {}
 export const { encode: encodeConfig, decode: decodeConfig } = row(CONFIG);
 /** The settings that a `put` names. */

@@ -1,9 +1,17 @@
 /** A context's erasures of messages: pending ones in the table `purging`, and complete ones in `erased`. */
-import { ASCENDING, list, record, row, UINT, type ValueOf } from '../../base/codec.ts';
+import {
+  ASCENDING,
+  list,
+  record,
+  row,
+  UINT,
+  withOptional,
+  type ValueOf,
+} from '../../base/codec.ts';
 import { withRange, type SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
-const ERASURE = record({
+const RANGE = record({
   /** Of the context after the command that asked for it. */
   version: UINT,
   /** Messages from `fromSeq` up to, not including, `endSeq`. */
@@ -12,6 +20,8 @@ const ERASURE = record({
   /** Replacements of compactions from this version on: they may summarise the messages. 0: also keys and open drafts. */
   sinceVersion: UINT,
 });
+/** `person`: the hash of the person whose erasure waits for this one. Needs POSITION_FORMAT. */
+const ERASURE = withOptional(RANGE, 'person', UINT);
 export interface ErasedRange extends ValueOf<typeof ERASURE> {}
 export const { encode: encodeErasures, decode: decodeErasures } = row(list(ERASURE));
 

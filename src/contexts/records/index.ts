@@ -40,6 +40,16 @@ export {
 } from './past-messages.ts';
 export { isReasoning, marked, marksOf } from './part-marks.ts';
 export * from './metadata-index.ts';
+export { shareOf, type Share } from './people/authors.ts';
+export { isFenced, newestFence, personHash } from './people/fences.ts';
+export {
+  APP_FIELD,
+  isShared,
+  ownershipOf,
+  retainedFields,
+  USER_FIELD,
+} from './people/ownership.ts';
+export type { Labels } from './people/ownership.ts';
 export * from './calls/model-calls.ts';
 export * from './calls/model-fit.ts';
 export * from './summary.ts';

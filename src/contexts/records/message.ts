@@ -120,6 +120,8 @@ export interface NewMessage {
   readonly tokensGiven: boolean;
   /** The client's `inserted_at`. Since command format 2. */
   readonly givenMs?: number | undefined;
+  /** The person whom its request named. Needs POSITION_FORMAT. */
+  readonly author?: string | undefined;
 }
 
 /** Whether these milliseconds since the epoch are in the years 1 to 9999. */
@@ -129,11 +131,11 @@ export function isGivenTime(ms: number): boolean {
 
 const ROLE_KIND = oneOf<RoleKind>(...Object.values(RoleKind));
 /** Flags for what the client gave. A message without a time is the same in command format 1. */
-const Given = { tokens: 1, time: 2 } as const;
+const Given = { tokens: 1, time: 2, author: 4 } as const;
 
 export const NEW_MESSAGE: Codec<NewMessage> = {
   write(writer, message) {
-    const { tokensGiven, givenMs } = message;
+    const { tokensGiven, givenMs, author } = message;
     writer.bytes(message.roleText);
     ROLE_KIND.write(writer, message.roleKind);
     writer.bytes(message.idText);
@@ -141,8 +143,9 @@ export const NEW_MESSAGE: Codec<NewMessage> = {
     writer.bytes(message.metadataText);
     PARTS.write(writer, message.parts);
     writer.uint(message.tokens);
-    writer.byte((tokensGiven ? Given.tokens : 0) | (givenMs === undefined ? 0 : Given.time));
+    writer.byte((tokensGiven ? Given.tokens : 0) | (givenMs === undefined ? 0 : Given.time) | (author ? Given.author : 0));
     if (givenMs !== undefined) writer.double(givenMs);
+    if (author) writer.string(author);
   },
   read(reader) {
     const message = {
@@ -157,7 +160,8 @@ export const NEW_MESSAGE: Codec<NewMessage> = {
     };
     const given = reader.byte();
     message.tokensGiven = (given & Given.tokens) !== 0;
-    return (given & Given.time) === 0 ? message : { ...message, givenMs: reader.double() };
+    const timed = (given & Given.time) === 0 ? message : { ...message, givenMs: reader.double() };
+    return (given & Given.author) === 0 ? timed : { ...timed, author: reader.string() };
   },
 };
 export const NEW_MESSAGES = list(NEW_MESSAGE);
@@ -242,6 +246,8 @@ export function wasEdited(row: MessageRow): row is MessageRow & { readonly edit:
 export interface MessageRow extends Omit<StoredWith, 'links'> {
   readonly bytes: Uint8Array;
   readonly writtenMs: number;
+  /** '': none. */
+  readonly author: string;
   readonly tokens: number;
   readonly tokensGiven: boolean;
   readonly roleKind: RoleKind;
@@ -266,6 +272,8 @@ export interface MessageRow extends Omit<StoredWith, 'links'> {
 const FORMAT = 1;
 /** Format of a row in which the client's time follows the time of the write. */
 const FORMAT_TWO_TIMES = 2;
+/** Added to either format if an author follows the times. */
+const WITH_AUTHOR = 4;
 const TOKENS_GIVEN = 8;
 const BEGINS_TURN = 16;
 const CALLS = 32;
@@ -274,16 +282,17 @@ const ERASED = 128;
 const ROLE_KINDS = Object.values(RoleKind);
 
 export function encodeMessageRow(message: NewMessage, stored: StoredWith): Uint8Array {
-  const { roleKind, parts, tokensGiven } = message;
+  const { roleKind, parts, tokensGiven, author = '' } = message;
   const texts = [message.roleText, message.idText, message.partsText, message.metadataText];
-  const writer = new Writer(texts.reduce((sum, text) => sum + text.length, 64 + parts.length * 24 + stored.links.length * 16));
+  const writer = new Writer(texts.reduce((sum, text) => sum + text.length, 64 + author.length + parts.length * 24 + stored.links.length * 16));
   const { stampMs, writtenMs = stampMs } = stored;
-  writer.byte(stampMs === writtenMs ? FORMAT : FORMAT_TWO_TIMES);
+  writer.byte((stampMs === writtenMs ? FORMAT : FORMAT_TWO_TIMES) | (author === '' ? 0 : WITH_AUTHOR));
   const calls = parts.some(({ role }) => role === PartRole.call);
   writer.byte(roleKind | (tokensGiven ? TOKENS_GIVEN : 0) | (beginsTurn(roleKind, parts) ? BEGINS_TURN : 0) | (calls ? CALLS : 0) | (stored.edit === undefined ? 0 : EDITED) | (stored.isErased === true ? ERASED : 0));
   writer.uint(stored.version);
   writer.uint(writtenMs);
   if (stampMs !== writtenMs) writer.double(stampMs);
+  if (author !== '') writer.string(author);
   writer.uint(message.tokens);
   writer.uint(stored.windowTokens);
   writer.uint(stored.windowCount);
@@ -313,6 +322,11 @@ export function decodeMessageRow(bytes: Uint8Array | undefined): MessageRow | nu
   return bytes === undefined ? null : decode(bytes, true);
 }
 
+/** Whether the row of a message has an author, without decoding it. */
+export function hasAuthor(bytes: Uint8Array): boolean {
+  return ((bytes[0] ?? 0) & WITH_AUTHOR) !== 0;
+}
+
 /** Decodes a row that was cut off before its texts, at `roleStart`. The offsets of the texts are those in the whole row. */
 export function decodeMessageHead(head: Uint8Array): MessageRow | null {
   return decode(head, false);
@@ -320,11 +334,12 @@ export function decodeMessageHead(head: Uint8Array): MessageRow | null {
 
 function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
   const reader = new Reader(bytes);
-  const format = reader.byte();
+  const format = reader.byte() & ~WITH_AUTHOR;
   const flags = reader.byte();
   const version = reader.uint();
   const writtenMs = reader.uint();
   const stampMs = format === FORMAT_TWO_TIMES ? reader.double() : writtenMs;
+  const author = hasAuthor(bytes) ? reader.string() : '';
   const tokens = reader.uint();
   const windowTokens = reader.uint();
   const windowCount = reader.uint();
@@ -349,6 +364,7 @@ function decode(bytes: Uint8Array, hasTexts: boolean): MessageRow | null {
     version,
     stampMs,
     writtenMs,
+    author,
     tokens,
     tokensGiven: (flags & TOKENS_GIVEN) !== 0,
     roleKind: ROLE_KINDS[flags & 7] ?? RoleKind.other,
@@ -391,6 +407,7 @@ export function messageOf(row: MessageRow): NewMessage {
     parts: rowParts(row),
     tokens,
     tokensGiven,
+    ...(row.author !== '' && { author: row.author }),
   };
 }
 

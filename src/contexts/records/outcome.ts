@@ -3,11 +3,12 @@ import { needsCompaction, usedTokens } from './budget.ts';
 import type { ContextConfig, ContextHeader, ForkedFrom } from './context-record.ts';
 import type { RoleKind } from './message.ts';
 import type { ModelCall } from './calls/model-calls.ts';
+import type { Share } from './people/authors.ts';
 import type { SeqRanges } from '../../base/seq-ranges.ts';
 import type { Rows, Write } from './tables.ts';
 
 /** Refusals without further fields. */
-type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'retry_erased' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased' | 'context_lost';
+type Refusal = 'context_not_found' | 'context_exists' | 'context_tombstoned' | 'context_purged' | 'idempotency_conflict' | 'retry_erased' | 'erasures_pending' | 'invalid_command' | 'draft_not_found' | 'call_erased' | 'person_erased' | 'context_lost';
 
 /** Why a draft ended. `stopped`: without messages, after somebody asked for the end. */
 export type DraftEnd = 'finished' | 'deleted' | 'expired' | 'stopped';
@@ -19,7 +20,9 @@ export type Reply =
   | { readonly ok: true; readonly type: 'edit'; readonly seq: number; readonly version: number; readonly tokens: number }
   | { readonly ok: true; readonly type: 'copy'; readonly forkedFrom: ForkedFrom; /** Messages copied so far. */ readonly lastSeq: number; /** Readers see the fork. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'compact'; readonly version: number }
-  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'retention' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'loss' | 'ledger_add' }
+  | { readonly ok: true; readonly type: 'tombstone' | 'undelete' | 'ack_archived' | 'purge_step' | 'purge_done' | 'retention' | 'erase_rows' | 'erase_done' | 'restore_messages' | 'cache_marks' | 'loss' | 'ledger_add' | 'fence' | 'repeat_history' }
+  | { readonly ok: true; readonly type: 'purge_owned'; /** `whole`: it was purged. */ readonly share: Share }
+  | { readonly ok: true; readonly type: 'erase_author'; /** This command has removed her id. */ readonly isDone: boolean }
   | { readonly ok: true; readonly type: 'call_end'; /** The call had expired, or had given way to its retry. */ readonly wasLost: boolean }
   | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean }
   | { readonly ok: true; readonly type: 'restore'; /** `purging`: nothing was written; repeat the command. */ readonly status: 'copying' | 'purging' | 'restored' }

@@ -43,11 +43,13 @@ export type Table =
   | 'archiveState' // context and key are ''. The group's positions in the archive (archive-journal.ts)
   | 'archiveJournal' // the context is '', the key a number. A recent flush or erasure (archive-journal.ts)
   | 'erased' // key ''. The messages whose erasure is complete (erasures.ts)
+  | 'author' // key the id of a person as JSON. She has written here, and is not the owner (people/authors.ts)
+  | 'fence' // the context is '', the key a bucket or ''. Recent erasures of people (people/fences.ts)
   | 'metadata'; // the context is a term, the key '' or the id of a context that has it (metadata-index.ts)
 export type RowKey = number | string;
 
 /** Tables whose rows a purge deletes step by step. Log entries store positions in this list: append only. */
-export const ERASED_TABLES: readonly Table[] = ['message', 'replacement', 'compaction', 'openCall', 'keyed', 'keyedRing', 'cut', 'revision', 'answers', 'removal', 'former', 'messageId', 'draft', 'draftChunk', 'attachment', 'attachmentPiece', 'cost', 'callId', 'summary', 'copies'];
+export const ERASED_TABLES: readonly Table[] = ['message', 'replacement', 'compaction', 'openCall', 'keyed', 'keyedRing', 'cut', 'revision', 'answers', 'removal', 'former', 'messageId', 'draft', 'draftChunk', 'attachment', 'attachmentPiece', 'cost', 'callId', 'summary', 'copies', 'author'];
 
 /** Tables in the image of a cold context, in its order: small rows that most reads need come first. Images store positions in this list: append only. */
 export const IMAGE_TABLES: readonly Table[] = ['revision', 'removal', 'summary', 'copies', 'marked', 'attachment', 'messageId', 'answers', 'compaction', 'cut', 'replacement', 'message', 'former', 'cost', 'callId', 'openCall', 'keyed', 'keyedRing', 'attachmentPiece'];

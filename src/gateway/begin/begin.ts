@@ -68,7 +68,7 @@ async function beginAside(
   const create = settings && withMetadata(settings.create, metadata);
   const model = protocol.modelOf(body.fields);
   const meter = new CallMeter(parts, { prefix: 'gateway-aside-', model, isAside: true });
-  const open = await OpenCall.prepare(parts, { context, client, meter, abort });
+  const open = await OpenCall.prepare(parts, { context, client, from: call.from, meter, abort });
   await assertWaiting(call, abort.signal);
   const hasOwnId = call.ownIds.includes(context);
   const begin = () =>

@@ -61,7 +61,8 @@ export async function beginTurn(
   const fitting = settingsFor(call, info, parts.upstream.sizes);
   const settings = await (ifRevision === undefined ? fitting : fitting.catch(nullIfRefused));
   if (settings === null) return null;
-  const open = await OpenCall.prepare(parts, { context, client, meter, abort });
+  const people = { from: call.from, author: earlierAsker(planned) };
+  const open = await OpenCall.prepare(parts, { context, client, meter, abort, ...people });
   const { version: ifVersion, last_seq: lastSeq } = info ?? { version: 0, last_seq: 0 };
   const recording = await recordingOf(planned);
   const key = keyOf(call);
@@ -121,6 +122,13 @@ export async function beginTurn(
     own: ownHistoryOf(call, planned, { isRequestWhole, recording }),
     fingerprintsOf: planned.fingerprintsOf,
   };
+}
+
+/** A turn that adds no message answers a stored question again. */
+function earlierAsker({ plan, log }: PlannedTurn): string | undefined {
+  if (plan.messages.length > 0) return undefined;
+  const kept = log.messages.filter(({ seq }) => seq <= (plan.rewindTo ?? seq));
+  return kept.findLast(({ role }) => role === 'user')?.author;
 }
 
 function carriedOver({ request, freshCount, omitted }: Receipt): OpenTurn['previous'] {

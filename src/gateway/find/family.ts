@@ -29,7 +29,7 @@ export async function fork(running: RunningCall, source: Found, to: { id: string
   const { context } = source.conversation;
   const metadata = JSON.stringify({ ...source.info?.metadata, root_context: rootOf(source) });
   await assertWaiting(call, abort.signal);
-  const copy = () => parts.store.fork(context, { ...to, metadata }, call.client);
+  const copy = () => parts.store.fork(context, { ...to, metadata }, call.client, call.from);
   await call.creating(to.id, () => repeatIfUnknown(copy));
 }
 

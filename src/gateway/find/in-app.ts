@@ -147,20 +147,28 @@ export class AppSearch {
   }
 
   /**
-   * Gives the user's id to the anonymous conversation in which the chat began before the sign-in,
-   * so that erasing the user erases it too. It must be the only one with exactly this history, and
+   * Gives the anonymous conversation in which the chat began before the sign-in to the user, so
+   * that erasing the user erases it too. It must be the only one with exactly this history, and
    * end with it. The call itself still begins a new conversation.
    */
   async #claimAnonymous(): Promise<void> {
-    const { user_id, session_id } = this.#call.owner;
-    // Without a session, one answer is no proof: it may be a greeting that all visitors get.
-    if (!user_id || (this.#hasher.answers.length < 2 && !session_id)) return;
+    const { owner, from } = this.#call;
+    const { user_id, session_id } = owner;
+    if (!user_id) return;
     const search = new AppSearch(this.#running, { ...this.#app, scope: this.#app.anonymousScope });
     const keys = search.#hasher.answers.slice(0, 1).map(({ exact }) => exact);
     const [hit, other] = await search.#lookUp(keys, 'linearizable');
     if (!hit?.isLast || other !== undefined) return;
-    if ((await this.#conversation(hit.context).info())?.metadata['user_id']) return;
-    const claim = () => this.#running.parts.store.patchMetadata(hit.context, { user_id });
+    const info = await this.#conversation(hit.context).info();
+    if (info?.metadata['user_id'] || info?.retained?.['user_id'] || info?.shared) return;
+    const { store } = this.#running.parts;
+    // Without a session, one answer is no proof: it may be a greeting that all visitors get. Such a
+    // claim sets no user_id, which recall would follow, and ends if the conversation goes on.
+    const claim = async () => {
+      if (this.#hasher.answers.length < 2 && !session_id)
+        await store.noteHistory(hit.context, hit.seq, from);
+      else await store.patchMetadata(hit.context, { user_id }, from);
+    };
     await repeatIfUnknown(claim).catch(nullOn('context_purged', 'context_tombstoned'));
   }
 

@@ -180,9 +180,12 @@ function lacksSize(info: ContextInfo): boolean {
   return isUnchosen && info.trigger_ratio === DEFAULT_CONFIG.triggerRatio;
 }
 
-/** An erasure of the user must find the call, so this needs no right. */
-function missingOwner({ owner }: Turn, { metadata }: ContextInfo): PutSettings {
-  const missing = Object.entries(owner).filter(([name]) => (metadata[name] ?? '') === '');
+/** Filters by metadata must find the call, so this needs no right. It takes no context from its owner. */
+function missingOwner({ owner }: Turn, { metadata, retained, shared }: ContextInfo): PutSettings {
+  const missing = Object.entries(owner).filter(([name, value]) => {
+    if (name === 'user_id' && shared) return false;
+    return (metadata[name] ?? '') === '' && (retained?.[name] ?? value) === value;
+  });
   return missing.length === 0 ? {} : { metadataPatch: Object.fromEntries(missing) };
 }
 

@@ -26,6 +26,8 @@ import { networkOf } from '../client-network.ts';
 declare module 'fastify' {
   interface FastifyRequest {
     call: Call;
+    /** A `performance.now()`. */
+    arrivedAt: number;
     /** In the tenant that the request acts in. */
     grant: Grant;
     /** Why the request fails: first a fault of its credential, then the error that is sent. */
@@ -98,6 +100,7 @@ export function identifyCallers(api: FastifyInstance, { authenticator }: CallerD
   for (const field of ['auditedContext', 'queriedContext', 'byOperator']) {
     api.decorateRequest(field, null);
   }
+  api.decorateRequest('arrivedAt', 0);
   api.addHook('onRoute', (route) => {
     const call = describeCall(route);
     route.config = { ...route.config, call };
@@ -114,6 +117,7 @@ export function identifyCallers(api: FastifyInstance, { authenticator }: CallerD
   });
   api.addHook('onRequest', (request, _reply, done) => {
     begin(request);
+    request.arrivedAt = performance.now();
     const refuse = (error: unknown): void => void (request.failure = error as Error);
     try {
       const found = authenticator.identify(credentialOf(request), () => networkOf(request.ip));

@@ -16,7 +16,7 @@ const READING: FastifyCorsOptions = {
   methods: 'GET, HEAD, OPTIONS',
   allowedHeaders: 'Authorization, If-None-Match, Last-Event-ID',
   exposedHeaders:
-    'ETag, X-Applied-Index, Retry-After, X-Request-Id, Fastpaca-Node, Fastpaca-Leader, Fastpaca-Context, Fastpaca-Version, Fastpaca-Cut, Idempotent-Replayed, WWW-Authenticate, Retry-After-Ms, X-Should-Retry',
+    'ETag, X-Applied-Index, Retry-After, X-Request-Id, Fastpaca-Node, Fastpaca-Leader, Fastpaca-Context, Fastpaca-Version, Fastpaca-Cut, Fastpaca-Warning, Idempotent-Replayed, WWW-Authenticate, Retry-After-Ms, X-Should-Retry',
   maxAge: 600,
   strictPreflight: false,
 };

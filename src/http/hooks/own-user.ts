@@ -1,9 +1,15 @@
-/** Keeps a person's JWT from storing text under another user, whose recall would show it to a model. */
+/**
+ * The person behind a write. A person's JWT cannot store text under another user, whose recall
+ * would show it to a model.
+ */
+import { isUtf8 } from 'node:buffer';
 import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { Grant } from '../../access/index.ts';
 import { asObject } from '../../base/json.ts';
-import { shorten } from '../../base/validation.ts';
+import { invalid, shorten } from '../../base/validation.ts';
+import { PERSON_LENGTH_MAX } from '../../contexts/index.ts';
 import { parseFields } from '../../ingest/index.ts';
+import type { Requester } from '../../service/index.ts';
 import { checking } from './guards.ts';
 import { forbidden } from './rights.ts';
 
@@ -16,8 +22,51 @@ const WITH_METADATA = [
   'updateConversation',
 ];
 
+export const USER_HEADER = {
+  'Fastpaca-User': {
+    type: 'string',
+    maxLength: PERSON_LENGTH_MAX,
+    description:
+      "The person who writes, and so the `author` of the messages. A person's JWT names her itself.",
+  },
+} as const;
+export const RETRY_AGE = /^[0-9]{1,12}$/;
+
+/** `named`: the user that the body names. Throws ApiError: invalid_request, forbidden. */
+export function requesterOf(request: FastifyRequest, named = ''): Requester {
+  const inHeader = headerOf(request, 'fastpaca-user');
+  if (inHeader !== '') assertUser(request.grant, inHeader);
+  const person = request.grant.user ?? (inHeader || named);
+  // No filter would find a longer one, and so no erasure of that user.
+  if (person.length > PERSON_LENGTH_MAX)
+    throw invalid(
+      'user_id',
+      `The user_id of this call has more than ${PERSON_LENGTH_MAX} characters.`,
+    );
+  return { person, sentAt: request.arrivedAt - (retryAgeOf(request) ?? 0) };
+}
+
+/** Milliseconds since the client's first attempt. Throws ApiError invalid_request. */
+export function retryAgeOf({ headers }: FastifyRequest): number | undefined {
+  const age = headers['fastpaca-retry-age'];
+  if (age === undefined) return undefined;
+  if (RETRY_AGE.test(String(age))) return Number(age);
+  throw invalid(
+    'Fastpaca-Retry-Age',
+    'Fastpaca-Retry-Age must be a whole number of milliseconds, sent once.',
+  );
+}
+
+/** Clients send UTF-8, but fetch sends Latin-1, which is how Node reads both. '' if there is none. */
+export function headerOf({ headers }: Pick<FastifyRequest, 'headers'>, name: string): string {
+  const text = String(headers[name] ?? '');
+  if (text === '') return text;
+  const bytes = Buffer.from(text, 'latin1');
+  return isUtf8(bytes) ? bytes.toString() : text;
+}
+
 /** Throws ApiError forbidden. */
-export function assertUser(grant: Grant, user: string): void {
+function assertUser(grant: Grant, user: string): void {
   if (grant.user === undefined || grant.user === user) return;
   const [own, other] = [grant.user, user].map((id) => JSON.stringify(shorten(id)));
   throw forbidden(

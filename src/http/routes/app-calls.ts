@@ -1,5 +1,4 @@
 /** The application, the user and the session of a model call: one rule for every URL. */
-import { isUtf8 } from 'node:buffer';
 import { unescape } from 'node:querystring';
 import type { FastifyRequest } from 'fastify';
 import { isTenantName, TENANT_NAMES, TENANT_PATTERN } from '../../base/tenant-names.ts';
@@ -7,7 +6,7 @@ import { invalid } from '../../base/validation.ts';
 import { TERM_LENGTH_MAX } from '../../contexts/index.ts';
 import type { App, Call, Turn } from '../../gateway/index.ts';
 import { grantedId } from '../hooks/callers.ts';
-import { assertUser } from '../hooks/own-user.ts';
+import { headerOf, requesterOf } from '../hooks/own-user.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import type { ApiRouteDeps } from '../operation.ts';
 
@@ -62,10 +61,14 @@ export function appOf(request: FastifyRequest, sent: Sent, { record }: ApiRouteD
 }
 
 /** Throws ApiError: invalid_request, forbidden. */
-export function ownerOf(request: FastifyRequest, sent: Sent): Pick<Turn, 'owner' | 'isShared'> {
+export function ownerOf(
+  request: FastifyRequest,
+  sent: Sent,
+): Pick<Turn, 'owner' | 'isShared' | 'from'> {
   const owner = metadataOf(request, sent);
+  const from = requesterOf(request, owner.user_id);
   // The body's user is meant for the provider: a hash, or the speaker in a group's chat.
-  return { owner, isShared: owner.app === undefined && headerOf(request, USER) === '' };
+  return { owner, from, isShared: owner.app === undefined && headerOf(request, USER) === '' };
 }
 
 /** A call that is only passed on is answered under any name, but only a valid one is billed. */
@@ -87,9 +90,7 @@ function metadataOf(request: FastifyRequest, { protocol, body }: Sent) {
   const { app } = request.params as { readonly app?: string };
   if (app !== undefined && !isTenantName(app))
     throw invalid('app', `The name of an application must be ${TENANT_NAMES}.`);
-  const named = headerOf(request, USER);
-  if (named !== '') assertUser(request.grant, named);
-  const user = request.grant.user ?? (named || protocol.userOf(body.fields));
+  const user = requesterOf(request, protocol.userOf(body.fields) ?? '').person;
   const session = app && SESSION_HEADERS.map((name) => headerOf(request, name)).find(Boolean);
   const metadata = {
     ...(app && { app }),
@@ -111,11 +112,4 @@ function parentOf(request: FastifyRequest, session: string | undefined) {
   const parent = headerOf(request, isThread ? 'session-id' : 'x-parent-session-id');
   const isUsable = parent !== '' && parent.length <= TERM_LENGTH_MAX - PARENT.length;
   return isUsable && parent !== session ? { [PARENT]: parent } : {};
-}
-
-/** Clients send UTF-8, but fetch sends Latin-1, which is how Node reads both. '' if there is none. */
-export function headerOf({ headers }: Pick<FastifyRequest, 'headers'>, name: string): string {
-  const text = String(headers[name] ?? '');
-  const bytes = Buffer.from(text, 'latin1');
-  return isUtf8(bytes) ? bytes.toString() : text;
 }

@@ -1,16 +1,18 @@
 /** Calls for contexts: list, search, create, update, read, delete, undelete, erase by filter. */
 import type { Grant } from '../../access/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
+import { seqsOf } from '../../base/seq-ranges.ts';
 import { FairQueue } from '../../base/fair-queue.ts';
 import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
-import { metadataTerm, TERM_LENGTH_MAX, storedId } from '../../contexts/index.ts';
+import { metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
 import { LIST_ORDERS } from '../../queries/index.ts';
 import { RecentSearch } from '../../search/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
 import { FILTERS_MAX } from '../../base/constants.ts';
 import { listedPrefix } from '../hooks/rights.ts';
+import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
-import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, WRITE_ERRORS } from './schemas.ts';
+import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, listOf, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, SHARE, WRITE_ERRORS } from './schemas.ts';
 import { TIME_RANGE, timeOf, timeRangeOf } from './time-range.ts';
 
 /** Each reads all groups, as a listing does. */
@@ -19,6 +21,8 @@ const ERASURES = { what: 'erasures', running: 8, runningPerClient: 2, waiting: 2
 const CLOCK_SKEW_MS = 60_000;
 const QUERY_BYTES_MAX = 1024;
 export const FILTERS = { 'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing.' } } as const;
+const USER = { type: 'string', minLength: 1, maxLength: PERSON_LENGTH_MAX } as const;
+const MAY_HAVE_MISSED = 'Some conversations are older than the authors of messages. They were erased only if their user_id names this user.';
 export const PREFIX = { prefix: { type: 'string', default: '', description: 'Only contexts whose id starts with it.' } } as const;
 
 export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
@@ -34,6 +38,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       ...PREFIX,
       status: { type: 'string', enum: ['active', 'tombstoned'], description: 'Only contexts of this status; absent: all, but only active ones by last_message_at.' },
       'metadata.KEY': { type: 'string', description: `Only contexts whose metadata has the top-level field KEY with this value: a string, number or boolean. All filters must hold, ${FILTERS_MAX} at most.` },
+      user: { ...USER, description: 'Only contexts that this person owns or has written in. Each then has the field share.' },
       order: { type: 'string', enum: LIST_ORDERS, default: 'id', description: 'Every order works with any number of contexts, in both directions.' },
       direction: { type: 'string', enum: ['asc', 'desc'], description: 'Absent: asc by id, desc by time.' },
       include: { type: 'string', enum: ['last_message', 'preview'], description: 'Adds the newest message of each context, or the beginnings of its first question and its newest message.' },
@@ -45,7 +50,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const { limit, cursor, prefix, order, direction, include, consistency } = request.query;
     const { grant } = request;
     const status = request.query.status ?? (order === 'last_message_at' ? 'active' : null);
-    const terms = storedTerms(grant, request.query['metadata.KEY']);
+    const terms = [...storedTerms(grant, request.query['metadata.KEY']), ...(await userTerms(store, grant, request.query.user))];
     const descending = direction === null ? order !== 'id' : direction === 'desc';
     const query = { limit: pageSize(limit), cursor, prefix: storedPrefix(grant, prefix), status, terms, order, descending, lastMessage: include === 'last_message', preview: include === 'preview' };
     return sender.sendRead(reply, await answers.hold(request, reply, async (client) => ({ body: await listing.page(query, consistency, client), appliedIndex: null })));
@@ -54,11 +59,12 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const erasures = new FairQueue(ERASURES);
   const eraseContexts = operation({
     call: { name: 'eraseContexts', on: 'prefix', rights: ['write'], lane: 'long' },
-    summary: 'Purge the contexts with some metadata, prefix or age',
-    description: 'Needs at least one filter, and all must hold. Each call purges contexts for a few seconds, tombstoned ones too. Repeat it until it answers 204.',
+    summary: 'Erase a person, or the contexts with some metadata, prefix or age',
+    description: 'Needs at least one filter, and all must hold. Each call purges contexts for a few seconds, tombstoned ones too. Repeat it until it answers 204. If an erasure of a person may have missed something, the header Fastpaca-Warning of the 204 says what.',
     query: {
       prefix: { type: 'string', description: 'Only contexts whose id starts with it. Not empty.' },
-      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing. Not empty.' },
+      user: { ...USER, description: 'Erases the contexts of this person, and her messages in those that others share.' },
+      'metadata.KEY': { type: 'string', description: 'Only contexts with this metadata, as in a listing. Not empty. Without user, metadata.user_id stands for it.' },
       updated_before: { type: 'string', description: 'Only contexts whose updated_at is before this time: RFC 3339, or a day in UTC. Not in the future.' },
       purge: { type: 'boolean', const: true, description: 'Send purge=true: this call erases permanently.' },
     },
@@ -67,25 +73,45 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
       202: closed({
         status: { type: 'string', enum: ['purging'] },
         purged: { ...count, description: 'Contexts that this call purged.' },
+        redacted: { ...count, description: 'With a user: shared contexts from which this call erased the last of her messages.' },
         contexts: { ...count, description: 'At least so many are not purged yet. 0: none can be read any more.' },
-      }),
+      }, ['status', 'purged', 'contexts']),
       204: null,
     },
-    errors: ['archive_unavailable', 'conflict', 'timeout'],
+    errors: ['archive_unavailable', 'conflict', 'context_lost', 'timeout'],
   });
   api.delete('/contexts', { schema: eraseContexts }, async (request, reply) => {
     const { prefix, purge, 'metadata.KEY': metadata } = request.query;
     const { grant } = request;
     refuseBody(request);
     const updatedBefore = timeOf('updated_before', request.query.updated_before);
-    assertNarrowing(prefix, metadata, updatedBefore);
+    assertNarrowing(request.query, updatedBefore);
     if (!purge) throw invalid('purge', 'This call erases permanently, and cannot tombstone. Add purge=true.');
-    const terms = storedTerms(grant, metadata);
+    const user = request.query.user ?? metadata.get(USER_FIELD) ?? null;
+    const others = [...metadata].filter(([key, value]) => key !== USER_FIELD || value !== user);
+    const terms = [...storedTerms(grant, new Map(others)), ...(await userTerms(store, grant, user))];
+    const mayMiss = user !== null && !(await store.keepsPeople());
     const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms, ...(updatedBefore !== null && { updatedBefore }) };
-    const { complete, purged, contexts } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
-    request.audited = { purged };
-    if (complete) return sender.sendEmpty(reply, 204);
-    return sender.sendValue(reply, 202, { status: 'purging', purged, contexts });
+    const { complete, purged, redacted, contexts, hasUnattributed } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
+    const counts = { purged, ...(user !== null && { redacted }) };
+    request.audited = counts;
+    if (!complete) return sender.sendValue(reply, 202, { status: 'purging', ...counts, contexts });
+    if (mayMiss || hasUnattributed) reply.header('fastpaca-warning', MAY_HAVE_MISSED);
+    return sender.sendEmpty(reply, 204);
+  });
+
+  const getShare = operation({
+    call: { name: 'getShare', rights: ['read'], lane: 'long' },
+    summary: 'What an erasure or an export of a person takes of a context',
+    params: CONTEXT,
+    query: { user: { ...USER, description: 'The person.' } },
+    required: ['user'],
+    success: { 200: closed({ share: SHARE, seqs: { ...listOf(count), description: 'With part: her messages and the answers to them, removed ones too.' } }) },
+    errors: [...READ_ERRORS, 'archive_unavailable'],
+  });
+  api.get('/contexts/:id/share', { schema: getShare }, async (request, reply) => {
+    const { share, seqs } = await store.people.shareOf(request.params.id, request.query.user, () => deps.clientOf(request));
+    return sender.sendValue(reply, 200, { share, seqs: seqsOf(seqs) });
   });
 
   const searchMessages = operation({
@@ -143,13 +169,14 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     summary: 'Create or update a context',
     description: 'An update changes only the fields it sends. A target_ratio that it does not send follows trigger_ratio down.',
     params: CONTEXT,
+    headers: USER_HEADER,
     body: ref('Settings'),
     isBodyOptional: true,
     success: { 200: ref('Context'), 201: ref('Context') },
     errors: WRITE_ERRORS,
   });
   api.put('/contexts/:id', { schema: putContext, ...smallBody(deps) }, async (request, reply) => {
-    const { created, body } = await store.put(request.params.id, parsePut(bodyOf(request), config), request.grant.rights);
+    const { created, body } = await store.put(request.params.id, parsePut(bodyOf(request), config), request.grant.rights, requesterOf(request));
     return sender.send(reply, created ? 201 : 200, body);
   });
 
@@ -201,16 +228,16 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: WRITE_ERRORS,
   });
   api.patch('/contexts/:id/metadata', { schema: patchMetadata, ...smallBody(deps) }, async (request, reply) => {
-    const { body } = await store.patchMetadata(request.params.id, parseMetadataPatch(bodyOf(request), config));
+    const { body } = await store.patchMetadata(request.params.id, parseMetadataPatch(bodyOf(request), config), requesterOf(request));
     return sender.send(reply, 200, body);
   });
 }
 
 /** An empty filter, as of an unset variable, would erase the contexts of other users. Throws ApiError invalid_request. */
-function assertNarrowing(prefix: string | null, metadata: ReadonlyMap<string, string>, updatedBefore: number | null): void {
+function assertNarrowing({ prefix, user, 'metadata.KEY': metadata }: { prefix: string | null; user: string | null; 'metadata.KEY': ReadonlyMap<string, string> }, updatedBefore: number | null): void {
   if (updatedBefore !== null && updatedBefore > Date.now() + CLOCK_SKEW_MS) throw invalid('updated_before', 'The query parameter updated_before is in the future, so it would also match the contexts in use. Give a past time.');
   if (prefix === '') throw invalid('prefix', 'The query parameter prefix is empty. Give the start of the ids to erase, or leave it out.');
-  if (prefix === null && metadata.size === 0 && updatedBefore === null) throw invalid('metadata', 'An erasure needs at least one filter: metadata.KEY, prefix or updated_before. To erase one context, put its id into the path.');
+  if (prefix === null && user === null && metadata.size === 0 && updatedBefore === null) throw invalid('metadata', 'An erasure needs at least one filter: user, metadata.KEY, prefix or updated_before. To erase one context, put its id into the path.');
   for (const [key, value] of metadata) {
     if (key === '' || value === '') throw invalid(`metadata.${key}`, 'A metadata filter of an erasure needs a key and a value, such as metadata.user_id=u-17.');
   }
@@ -228,6 +255,13 @@ export function storedTerms({ tenant }: Grant, filters: ReadonlyMap<string, stri
     if (term === null) throw invalid(`metadata.${key}`, `A metadata filter must have at most ${TERM_LENGTH_MAX} characters, key and value together. Longer fields are not indexed.`);
     return storedId(tenant, term);
   });
+}
+
+/** Until an upgrade has ended, only `user_id` names a person. Throws ApiError. */
+async function userTerms(store: ApiRouteDeps['store'], grant: Grant, user: string | null): Promise<string[]> {
+  if (user === null) return [];
+  const byMetadata = storedTerms(grant, new Map([[USER_FIELD, user]]));
+  return (await store.keepsPeople()) ? [storedId(grant.tenant, personTerm(user))] : byMetadata;
 }
 
 export function storedPrefix(grant: Grant, prefix: string): string {

@@ -13,11 +13,13 @@ import { parseFields, parsePut, type MessageName } from '../../ingest/index.ts';
 import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
 import { checkContextId } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
+import { RIGHTS } from '../../base/rights.ts';
 import { withAppSettings } from '../../service/index.ts';
 import { prefixToCreate } from '../hooks/rights.ts';
 import { appInOriginalUrl } from './app-calls.ts';
 import { idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
 import { toJson } from '../../queries/index.ts';
+import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
 import { bodyOf, operation, refuseBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { anyObject, CONTEXT, count, listOf, READ_ERRORS, text, WRITE_ERRORS } from './schemas.ts';
 
@@ -91,6 +93,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     call: { name: 'createConversation', on: 'prefix', rights: ['append'], creates: 'another' },
     summary: 'Create a conversation (OpenAI)',
     description: "A context whose id begins with conv_, after the caller's prefix if it has one.",
+    headers: USER_HEADER,
     body: CREATE_BODY,
     success: { 200: CONVERSATION },
     errors: WRITE_ERRORS,
@@ -103,8 +106,9 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     const ofApp = name === undefined ? null : withAppSettings(null, null, { name, settings: deps.apps.of(name) });
     // The retention is in the first write, so that it holds if the second one fails.
     const settings = { metadata: metadata ?? {}, ttl_seconds: ofApp?.ttlSeconds };
-    if (given == null || given.length === 0) await store.put(id, parsePut(toJson(settings), config));
-    else await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request));
+    const from = requesterOf(request);
+    if (given == null || given.length === 0) await store.put(id, parsePut(toJson(settings), config), RIGHTS, from);
+    else await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request), { from });
     if (ofApp !== null) await store.put(id, ofApp);
     await store.noteOwnId(id);
     return sender.send(reply, 200, await readConversation(deps, id));
@@ -128,7 +132,7 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     const { metadata } = parseFields(body, UPDATE_BODY, config.depthMax).fields;
     const settings = metadata === null ? toJson({ metadata: {} }) : body;
     await readConversation(deps, id);
-    return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(settings, config))).body));
+    return sender.send(reply, 200, conversationOf(id, (await store.put(id, parsePut(settings, config), RIGHTS, requesterOf(request))).body));
   });
 
   const deleteConversation = operation({
@@ -163,7 +167,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
     description: 'Items of unknown types are kept. An item gets a new id if it has none, or one like fc_seq17_1, which only names a position. The ids of item references must be unique too.',
     params: CONTEXT,
     query: INCLUDE,
-    headers: IDEMPOTENCY_KEY,
+    headers: { ...IDEMPOTENCY_KEY, ...USER_HEADER },
     body: ITEMS_BODY,
     success: { 200: ITEM_LIST },
     errors: [...WRITE_ERRORS, 'idempotency_conflict', 'message_exists'],
@@ -173,7 +177,7 @@ function mountItems(api: Api, deps: ApiRouteDeps): void {
     const { items: given } = exactFields(bodyOf(request), ITEMS_BODY, config.depthMax) as { items: readonly unknown[] };
     const key = idempotencyKey(request.headers['idempotency-key']);
     const messages = messagesOf(given, key);
-    const { body } = await store.append(id, toJson({ messages }), key, () => clientOf(request));
+    const { body } = await store.append(id, toJson({ messages }), key, () => clientOf(request), { from: requesterOf(request) });
     const appended = (JSON.parse(body) as { messages: readonly { seq: number }[] }).messages;
     return sender.sendValue(reply, 200, listOfItems(messages.flatMap((message, i) => itemsOf({ ...message, seq: appended[i]?.seq ?? 0 })), false));
   });

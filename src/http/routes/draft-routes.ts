@@ -5,6 +5,7 @@ import { closed } from '../../base/validation.ts';
 import { grantedId } from '../hooks/callers.ts';
 import { PRICE_MS } from '../hooks/tenant-shares.ts';
 import { APPEND_BODY, APPENDED, idempotencyKey, IDEMPOTENCY_KEY } from './message-routes.ts';
+import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { anyObject, CONSISTENCY, CONTEXT, count, instant, listOf, READ_ERRORS, ref, text, WRITE_ERRORS } from './schemas.ts';
 import { sendWritten } from './write-answers.ts';
@@ -23,13 +24,14 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     summary: 'Open a draft: a message that is stored while it is written',
     description: 'A repeated call with the same id and settings returns the current offset, and renews the ttl.',
     params: CONTEXT,
+    headers: USER_HEADER,
     body: DRAFT_BODY,
     isBodyOptional: true,
     success: { 201: closed({ draft: text, offset: count }) },
     errors: [...WRITE_ERRORS, 'conflict', 'draft_ended'],
   });
   api.post('/contexts/:id/drafts', { schema: openDraft, ...smallBody(deps) }, async (request, reply) => {
-    const { body } = await store.openDraft(request.params.id, parseDraft(bodyOf(request), config));
+    const { body } = await store.openDraft(request.params.id, parseDraft(bodyOf(request), config), requesterOf(request));
     return sender.send(reply, 201, body);
   });
 
@@ -82,7 +84,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
     summary: 'Append the final message and end the draft, in one step',
     description: 'Body, header and answer are those of an append.',
     params: DRAFT,
-    headers: IDEMPOTENCY_KEY,
+    headers: { ...IDEMPOTENCY_KEY, ...USER_HEADER },
     body: APPEND_BODY,
     success: { 201: APPENDED },
     errors: [...CHANGE_ERRORS, 'conflict', 'idempotency_conflict', 'message_exists'],
@@ -90,7 +92,7 @@ export function mountDraftRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/drafts/:draft/finish', { schema: finishDraft }, async (request, reply) => {
     const { id, draft } = request.params;
     const key = idempotencyKey(request.headers['idempotency-key']);
-    const written = await store.append(id, bodyOf(request), key, () => clientOf(request), { rights: request.grant.rights, draft: checkDraftId(draft, 'draft') });
+    const written = await store.append(id, bodyOf(request), key, () => clientOf(request), { rights: request.grant.rights, from: requesterOf(request), draft: checkDraftId(draft, 'draft') });
     await sendWritten(deps, reply.code(201), written);
     return reply;
   });

@@ -21,7 +21,8 @@ import {
   UPSTREAM_CALLS,
   type UpstreamCall,
 } from '../upstream-calls.ts';
-import { APP, appNameOf, headerOf, withoutApp } from './app-calls.ts';
+import { headerOf } from '../hooks/own-user.ts';
+import { APP, appNameOf, withoutApp } from './app-calls.ts';
 import { INCLUDE, ITEM_LIST, ITEM_PAGE, sendItems } from './conversation-routes.ts';
 import { assertBelowDailyLimit } from './daily-limit.ts';
 import { HEADERS, isProvidersChat, turnOf } from './gateway-turn.ts';

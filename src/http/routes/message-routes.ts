@@ -1,11 +1,11 @@
 /** Calls for the message log: append, read, replace, remove, rewind. */
-import type { IncomingHttpHeaders } from 'node:http';
 import { ApiError } from '../../base/errors.ts';
 import { ID_BYTES_MAX, MESSAGES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { parseMessagePatch, PATCH_BODY, type MessageName } from '../../ingest/index.ts';
 import { acceptsLines } from '../hooks/rights.ts';
 import { LineExports } from './line-exports.ts';
+import { requesterOf, RETRY_AGE, retryAgeOf, USER_HEADER } from '../hooks/own-user.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CREATE, EXAMPLE_MESSAGE, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 import { sendWritten, WINDOW_ANSWER, WINDOW_FIELD } from './write-answers.ts';
@@ -14,10 +14,10 @@ const IDEMPOTENCY_KEY_BYTES_MAX = 200;
 export const IDEMPOTENCY_KEY = {
   'Idempotency-Key': { type: 'string', maxLength: IDEMPOTENCY_KEY_BYTES_MAX, pattern: '^[!-~]+$', description: 'Visible ASCII. The same key with the same body returns the first answer.' },
 } as const;
-const RETRY_AGE = /^[0-9]{1,12}$/;
 const KEYED_WRITE = {
   ...IDEMPOTENCY_KEY,
-  'Fastpaca-Retry-Age': { type: 'string', pattern: RETRY_AGE.source, description: 'In a retry: milliseconds since the first attempt. If the context was emptied or restored since, the answer is 409.' },
+  ...USER_HEADER,
+  'Fastpaca-Retry-Age': { type: 'string', pattern: RETRY_AGE.source, description: 'In a retry: milliseconds since the first attempt. If the context was emptied or restored since, or the user erased, the answer is 409.' },
 } as const;
 const ERASE = { erase: { type: 'boolean', default: false, description: 'Also erase the content from all disks and the archive.' } } as const;
 const SEQ = { type: 'string', pattern: '^[1-9][0-9]{0,15}$', description: 'Seq of the message.' } as const;
@@ -63,7 +63,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/messages', { schema: appendMessages }, async (request, reply) => {
     const started = performance.now();
     const { id } = request.params;
-    const appending = store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), { rights: request.grant.rights, retryAgeMs: retryAgeOf(request.headers) });
+    const appending = store.append(id, bodyOf(request), idempotencyKey(request.headers['idempotency-key']), () => clientOf(request), { rights: request.grant.rights, retryAgeMs: retryAgeOf(request), from: requesterOf(request) });
     const written = await ('anthropic-version' in request.headers ? appending.catch(explainAppend) : appending);
     await sendWritten(deps, reply.code(201), written);
     const elapsed = performance.now() - started;
@@ -87,7 +87,7 @@ export function mountMessageRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: [...WRITE_ERRORS, 'conflict', 'idempotency_conflict', 'message_not_found', 'message_exists', 'archive_unavailable'],
   });
   api.post('/contexts/:id/rewind', { schema: rewindMessages }, async (request, reply) => {
-    const written = await store.rewind(request.params.id, bodyOf(request), { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), erase: request.query.erase, retryAgeMs: retryAgeOf(request.headers) }, () => clientOf(request));
+    const written = await store.rewind(request.params.id, bodyOf(request), { idempotencyKey: idempotencyKey(request.headers['idempotency-key']), erase: request.query.erase, retryAgeMs: retryAgeOf(request), from: requesterOf(request) }, () => clientOf(request));
     await sendWritten(deps, reply, written);
     return reply;
   });
@@ -189,12 +189,13 @@ function mountNamedMessages(api: Api, deps: ApiRouteDeps, by: 'seq' | 'id'): voi
     summary: `Replace a message by its ${by}`,
     description: 'It keeps its seq and place. Earlier windows keep the former content. With the same role, the same JSON text of parts and no other token_count, it only changes the metadata, like a patch.',
     params,
+    headers: USER_HEADER,
     body: { ...closed({ message: ref('NewMessage'), if_version: count }, ['message']), examples: [{ message: EXAMPLE_MESSAGE }] },
     success: { 200: ref('Appended') },
     errors: [...WRITE_ERRORS, 'conflict', 'message_not_found', 'message_exists', 'archive_unavailable'],
   });
   api.put(path, { schema: replaceMessage }, async (request, reply) => {
-    const { body } = await store.replaceMessage(request.params.id, nameOf(request.params), bodyOf(request), () => clientOf(request));
+    const { body } = await store.replaceMessage(request.params.id, nameOf(request.params), bodyOf(request), () => clientOf(request), requesterOf(request));
     return sender.send(reply, 200, body);
   });
 
@@ -237,13 +238,6 @@ function checkSeq(text: string): number {
 function checkMessageId(id: string): string {
   if (id !== '' && Buffer.byteLength(id) <= ID_BYTES_MAX) return id;
   throw invalid('message_id', `A message id has 1 to ${ID_BYTES_MAX} bytes.`);
-}
-
-/** Throws ApiError invalid_request. */
-function retryAgeOf({ 'fastpaca-retry-age': age }: IncomingHttpHeaders): number | undefined {
-  if (age === undefined) return undefined;
-  if (RETRY_AGE.test(String(age))) return Number(age);
-  throw invalid('Fastpaca-Retry-Age', 'Fastpaca-Retry-Age must be a whole number of milliseconds, sent once.');
 }
 
 /** Throws ApiError invalid_request. */

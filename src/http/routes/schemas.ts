@@ -78,7 +78,8 @@ export function pageOf(name: string, items: object, optional: object = {}): obje
 
 const EXCERPT = { ...closed({ role: { type: 'string' }, parts: { type: 'array', items: { type: 'object', additionalProperties: true } } }), type: ['object', 'null'] } as const;
 const PREVIEW = { ...closed({ first: EXCERPT, last: EXCERPT, question: { type: 'string', description: 'The text of the newest question, or its two ends. Absent if the last 8 messages have none.' }, calls: CONTEXT_CALLS }, ['first', 'last']), description: 'With include=preview: the first question and the newest message, cut short, and the model calls. `first` is among the first 16 messages. Questions skip the preambles of coding agents: texts that begin with "# AGENTS.md instructions", or are wrapped in a tag with - or _ in its name. Texts are cut at 1,500 characters, lists and objects at 12 members, and parts at 8,192 characters. Files and large texts are not loaded, and end in "…".' } as const;
-export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { preview: PREVIEW, last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' }, last_message_at: { ...instant, description: 'With order=last_message_at, which sorts equal times by id: inserted_at of the message that was appended last, even if it is removed. An imported time is kept between 1970 and updated_at. Until a message is appended, it is the time of creation, also for a fork, or updated_at for data of an earlier release.' } } }] };
+export const SHARE = { type: 'string', enum: ['whole', 'part', 'none'], description: 'What an erasure of the user takes: the context, her messages in it, or nothing.' } as const;
+export const LISTED_CONTEXT = { allOf: [ref('Context'), { type: 'object', properties: { share: SHARE, preview: PREVIEW, last_message: { anyOf: [ref('Message'), { type: 'null' }], description: 'With include=last_message.' }, last_message_at: { ...instant, description: 'With order=last_message_at, which sorts equal times by id: inserted_at of the message that was appended last, even if it is removed. An imported time is kept between 1970 and updated_at. Until a message is appended, it is the time of creation, also for a fork, or updated_at for data of an earlier release.' } } }] };
 
 export const RECENT_PAGE = closed({
   results: listOf(closed({
@@ -266,6 +267,8 @@ export const COMPONENTS: readonly Component[] = [
         ...closed({ encoding: text, source: { type: 'string', enum: ['family', 'default'] } }),
         description: 'Present if the server does not list the model: the encoding that counts for it, and why.',
       },
+      retained: { ...closed({ user_id: text, app: text }, []), description: 'The owner and the application, where the metadata does not name them.' },
+      shared: { ...flag, description: 'Present if people have written in it, and nobody owns it.' },
       erasing: { ...flag, description: 'Present while erased messages are being removed from all disks.' },
       checksum_key: { type: 'string', description: 'Encrypts the checksums of messages that the gateway records. Any erasure in the context deletes it.' },
       imported_seq: { ...count, description: 'Of an imported context: the last message that an import added. The windows of answers up to it are unknown.' },
@@ -290,6 +293,7 @@ export const COMPONENTS: readonly Component[] = [
         edited_at: { description: 'Ignored.' },
         replaced_at_version: { description: 'Ignored.' },
         branch: { description: 'Ignored.' },
+        author: { description: 'Ignored, except in an append with `imported` that names no user.' },
       },
       ['role'],
     ),
@@ -307,6 +311,7 @@ export const COMPONENTS: readonly Component[] = [
         parts: { type: 'array', items: part },
         token_count: count,
         metadata: anyObject,
+        author: { ...text, description: 'The person whom its request named. An answer has the author of its question. Absent in windows.' },
         inserted_at: instant,
         edited_at: { ...instant, description: 'Time of the latest edit; absent for a message that was never edited.' },
         replaced_at_version: { ...count, description: 'Only with include=all: the version that removed the message, or replaced this content.' },

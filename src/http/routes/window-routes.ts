@@ -4,6 +4,7 @@ import { CLAIM_BODY, CLAIM_PATTERN, createSettings, parseClaim, parseFields } fr
 import { closed, invalid } from '../../base/validation.ts';
 import { assertCompatible, cacheTtlOf, SUMMARY_BODY, WINDOW_OPTIONS } from '../../service/index.ts';
 import { readReport, USAGE_BODY } from '../../prices/index.ts';
+import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
 import { bodyOf, operation, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { calibration, CONSISTENCY, CONTEXT, count, CREATE, CURSOR, ATTACHMENTS, FRESHNESS, freshnessOf, instant, LIMIT, listOf, pageOf, pageSize, PARTS, READ_ERRORS, ref, WRITE_ERRORS } from './schemas.ts';
 
@@ -66,6 +67,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     summary: 'Replace the LLM window',
     description: 'The message log does not change.',
     params: CONTEXT,
+    headers: USER_HEADER,
     body: {
       ...closed({
         replacement: { type: 'array', maxItems: MESSAGES_MAX, items: ref('NewMessage') },
@@ -79,7 +81,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     errors: [...WRITE_ERRORS, 'conflict', 'claim_held'],
   });
   api.post('/contexts/:id/compact', { schema: compact }, async (request, reply) => {
-    const { body } = await store.compact(request.params.id, bodyOf(request), () => clientOf(request));
+    const { body } = await store.compact(request.params.id, bodyOf(request), () => clientOf(request), requesterOf(request));
     return sender.send(reply, 200, body);
   });
 
@@ -143,6 +145,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
     call: { name: 'reportUsage', rights: ['append'], creates: 'this' },
     summary: 'Report a model call, for the costs and to calibrate token counts',
     params: CONTEXT,
+    headers: USER_HEADER,
     body: report,
     success: { 200: closed({ ...calibration, changed: { type: 'boolean' } }) },
     errors: WRITE_ERRORS,
@@ -150,7 +153,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   api.post('/contexts/:id/usage', { schema: reportUsage, ...smallBody(deps) }, async (request, reply) => {
     const { fields, texts } = parseFields(bodyOf(request), report, config.depthMax);
     const create = createSettings(fields.create, texts.get('create') ?? Buffer.alloc(0), config);
-    const { body } = await store.usage(request.params.id, await readReport(fields), create, request.grant.rights);
+    const { body } = await store.usage(request.params.id, await readReport(fields), create, request.grant.rights, requesterOf(request));
     return sender.send(reply, 200, body);
   });
 }

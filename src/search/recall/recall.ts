@@ -211,7 +211,7 @@ export class Recall {
     if (!isCovered || id !== (scope.context ?? id)) throw notInScope(id);
     if (scope.terms.length > 0) {
       const { body } = await reads.read(id, { verb: 'settings' }, consistency, client);
-      const terms = storedTerms(tenantOf(id), decodeSettings(body).config.metadataText);
+      const terms = storedTerms(tenantOf(id), decodeSettings(body).config);
       if (!scope.terms.every((term) => terms.has(term))) throw notInScope(id);
     }
     const { body } = await reads.read(id, { verb: 'get' }, consistency, client);

@@ -10,6 +10,7 @@ import {
   FACTS_FORMAT,
   type Command,
   type CommandOf,
+  type Origin,
   type Reply,
   type TurnChanges,
 } from '../../contexts/index.ts';
@@ -25,6 +26,7 @@ import {
 import type { ItemMessage } from '../../providers/index.ts';
 import type { Metrics } from '../../telemetry/metrics.ts';
 import type { Attachments } from '../attachments.ts';
+import type { Requester } from '../people.ts';
 import { accepted, replyError } from '../../queries/index.ts';
 import type {
   Beginning,
@@ -46,6 +48,8 @@ export interface AtomicCallsOptions {
   readonly attachments: Pick<Attachments, 'store' | 'findStored'>;
   readonly propose: (id: string, command: Uint8Array, client: ClientName) => Promise<Reply>;
   readonly ingest: Pick<Ingest, 'unencoded'>;
+  /** Undefined while the cluster keeps no authors. */
+  readonly originOf: (from: Requester | undefined) => Promise<Origin | undefined>;
   /** The command that makes this change to the present settings. */
   readonly putOf: (id: string, settings: PutSettings) => Promise<CommandOf<'put'>>;
 }
@@ -100,6 +104,7 @@ export class AtomicCalls {
     const command: CommandOf<'call_begin'> = {
       type: 'call_begin',
       context,
+      origin: await this.#options.originOf(beginning.from),
       call,
       report,
       ttlSeconds: CALL_TTL_SECONDS,
@@ -182,6 +187,7 @@ export class AtomicCalls {
       report,
       chunks,
       answer: answer && answer.command,
+      origin: answer?.command.origin,
       idempotency: key,
       takeBack,
       // An end without its answer may follow an erasure, and must not put marks into the log.
@@ -211,14 +217,15 @@ export class AtomicCalls {
 
   /** Validates the messages and counts their tokens. A rewind is a command of the type `append`. */
   async #step<Type extends 'append' | 'edit'>(
-    { context, model, client }: Beginning | Ending,
+    { context, model, client, from }: Beginning | Ending,
     body: JsonObject,
     target: Pick<CommandRequest, 'kind' | 'message'>,
   ): Promise<Step<Type>> {
     const { ingest, attachments } = this.#options;
     const findLinked = (shas: readonly string[]) => attachments.findStored(context, shas);
     const request = { context, model, idempotencyKey: null, format: CALL_FORMAT, findLinked };
-    const made = await ingest.unencoded(body, { ...request, ...target }, client);
+    const origin = await this.#options.originOf(from);
+    const made = await ingest.unencoded(body, { ...request, ...target, origin }, client);
     return { ...made, command: made.command as Command & CommandOf<Type> };
   }
 
@@ -233,7 +240,7 @@ export class AtomicCalls {
     if (!reply.ok && reply.code === 'attachment_missing') {
       if (command.type === 'call_begin' && command.create !== null) {
         const put = { settings: command.create, ifConfigRevision: 0, mustExist: false };
-        await this.#propose({ type: 'put', context, ...put }, client);
+        await this.#propose({ type: 'put', context, ...put, origin: command.origin }, client);
       }
       const judged = { incarnation: reply.incarnation, erasedVersion: reply.erasedVersion };
       for (const { attachments } of steps)

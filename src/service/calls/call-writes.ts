@@ -5,12 +5,15 @@ import type { Right } from '../../base/rights.ts';
 import type { TurnChanges, Usage } from '../../contexts/index.ts';
 import type { PutSettings } from '../../ingest/index.ts';
 import type { ItemMessage } from '../../providers/index.ts';
+import type { Requester } from '../people.ts';
 
 export interface CallName {
   readonly context: string;
   /** Also the id of its draft and of its record. */
   readonly call: string;
   readonly client: ClientName;
+  /** Its person is the author of the messages. Absent for the store's own calls. */
+  readonly from?: Requester | undefined;
 }
 
 export type CallKey = NonNullable<TurnChanges['idempotency']>;

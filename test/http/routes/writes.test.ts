@@ -11,7 +11,13 @@ async function open(t: TestContext) {
   const erased: unknown[][] = [];
   const erase = async (...given: unknown[]) => {
     erased.push(given);
-    return { complete: erased.length > 1, contexts: 2, purged: 1 };
+    return {
+      complete: erased.length > 1,
+      contexts: 2,
+      purged: 1,
+      redacted: 0,
+      hasUnattributed: false,
+    };
   };
   const tenants = { count: async () => 0, erase };
   const { app, store } = await appFor(t, { FASTPACA_JWT_SECRET: SECRET }, { tenants });

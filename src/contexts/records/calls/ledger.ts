@@ -25,7 +25,7 @@ import type { ValueOf } from '../../../base/codec.ts';
 import { dayOf, HOUR_SECONDS } from '../../../base/time.ts';
 import { PASS, type Pass, type Usage } from '../budget.ts';
 import type { CommandOf } from '../commands.ts';
-import { indexedFields } from '../metadata-index.ts';
+import { labelledFields } from '../metadata-index.ts';
 import { chargeOf, isMeasured, isRefused } from './model-calls.ts';
 import { answer, type Outcome } from '../outcome.ts';
 import type { Rows, Write } from '../tables.ts';
@@ -88,7 +88,7 @@ export function appLedgerOf(rows: Rows, context: string, format: number): string
   const header = rows.header(context);
   if (header?.status === 'purged') return header.appLedger;
   if (format < FACTS_FORMAT) return undefined;
-  const app = indexedFields(rows.config(context)?.metadataText ?? null).get('app');
+  const app = labelledFields(rows.config(context)).get('app');
   return app === undefined ? undefined : ledgerName(tenantOf(context), app);
 }
 

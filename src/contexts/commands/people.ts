@@ -1,0 +1,206 @@
+/**
+ * Notes who has written. It follows each command of a client, reads the authors from the rows that
+ * the command wrote, and updates the owner (records/people/ownership.ts) and the index of the others
+ * (records/people/authors.ts). A write of the owner adds no row.
+ */
+import { equalBytes } from '../../base/codec.ts';
+import { authorRemoval, authorWrites, readAuthor } from '../records/people/authors.ts';
+import type { Command } from '../records/commands.ts';
+import { decodeConfig, encodeConfig, isVisible } from '../records/context-record.ts';
+import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
+import { listDrafts } from '../records/draft-rows.ts';
+import { decodeMessageRow, hasAuthor } from '../records/message.ts';
+import { indexWrites } from '../records/metadata-index.ts';
+import type { Outcome } from '../records/outcome.ts';
+import { afterMetadata, mayGetOwner, ownedBy, ownershipOf } from '../records/people/ownership.ts';
+import { personOf, UNOWNED, type Ownership } from '../records/people/ownership.ts';
+import type { Rows, Table, Write } from '../records/tables.ts';
+
+const MESSAGE_TABLES: ReadonlySet<Table> = new Set(['message', 'former', 'replacement']);
+/** Messages after the system prompt that are searched for a question. Beyond them, one is assumed. */
+const GREETINGS_MAX = 16;
+
+interface Applied {
+  readonly command: Command;
+  readonly outcome: Outcome;
+  readonly stampMs: number;
+}
+
+interface Change extends Applied {
+  /** The rows before the command. */
+  readonly stored: Rows;
+  /** Absent for a new context, and for an unfinished fork or restore. */
+  readonly configBefore: ContextConfig | undefined;
+  /** After the command. */
+  readonly header: ContextHeader;
+  readonly config: ContextConfig;
+}
+
+export function withPeople(stored: Rows, applied: Applied): Outcome {
+  const { command, outcome } = applied;
+  const { context, origin, type } = command;
+  if (!outcome.reply.ok || outcome.writes.length === 0) return outcome;
+  if (origin === undefined && type !== 'restore' && outcome.config?.ownership === undefined)
+    return outcome;
+  const header = outcome.header ?? stored.header(context);
+  const configBefore = stored.config(context);
+  const config = outcome.config ?? configBefore ?? hiddenConfig(stored, applied);
+  if (header === undefined || config === null) return outcome;
+  const change = { ...applied, stored, configBefore, header, config };
+  // A backup has the ownership already, but not the index.
+  if (type === 'restore') return withIndexed(change);
+  const isUntouched = config.ownership === undefined && !origin?.person && outcome.config === null;
+  return isUntouched && !outcome.writes.some(isAuthored) ? outcome : withOwner(change);
+}
+
+/** Of an unfinished fork or restore. */
+function hiddenConfig(stored: Rows, { command, outcome }: Applied): ContextConfig | null {
+  return decodeConfig(after(stored, outcome.writes).get('config', command.context, ''));
+}
+
+/** Unlike `withWrites`, it tells the terms of the index apart. */
+function after(stored: Rows, writes: readonly Write[]): Pick<Rows, 'get'> {
+  return {
+    get(table, context, key) {
+      const last = writes.findLast(
+        (w) => w.table === table && w.context === context && w.key === key,
+      );
+      return last === undefined ? stored.get(table, context, key) : (last.value ?? undefined);
+    },
+  };
+}
+
+function withIndexed(change: Change): Outcome {
+  const { outcome, config } = change;
+  const { ownership = UNOWNED } = config;
+  const authors = writersOf(change, ownership).filter((person) => person !== ownership.owner);
+  return withAdded(
+    outcome,
+    authors.flatMap((person) => noteAuthor(change, person)),
+  );
+}
+
+function withAdded(outcome: Outcome, writes: readonly Write[]): Outcome {
+  return writes.length === 0 ? outcome : { ...outcome, writes: [...outcome.writes, ...writes] };
+}
+
+function withOwner(change: Change): Outcome {
+  const { stored, command, outcome, config } = change;
+  const earlier = earlierOwnership(change);
+  const named = withMetadata(change, earlier);
+  const writers = writersOf(change, named);
+  let ownership = withFirst(change, named, writers[0]);
+  const others = writers.filter((person) => person !== ownership.owner);
+  const isShared = others.length > 0 && ownership.basis !== 'named';
+  if (isShared && ownership.owner !== '') ownership = { ...ownership, owner: '' };
+
+  const merged = named.merges === earlier.merges ? undefined : named.merges.at(-1)?.from;
+  const hasLostIt = earlier.basis !== 'history' && earlier.owner !== ownership.owner;
+  const former = hasLostIt && earlier.owner !== merged ? earlier.owner : '';
+  // One request, such as an import, may name the owner and others at once.
+  const authors = new Set([former, ...writers].filter((each) => each && each !== ownership.owner));
+  if (authors.size > 0 && !ownership.hasAuthors) ownership = { ...ownership, hasAuthors: true };
+
+  const writes = [...authors].flatMap((person) => noteAuthor(change, person, person === former));
+  if (merged !== undefined && !authors.has(merged))
+    writes.push(...authorRemoval(stored, command.context, merged));
+  const indexed = withAdded(outcome, writes);
+  const isStored = ownership === earlier && config.ownership !== undefined;
+  return isStored ? indexed : withOwnership({ ...change, outcome: indexed }, ownership);
+}
+
+function earlierOwnership({ command, configBefore, config }: Change): Ownership {
+  if (configBefore !== undefined) return ownershipOf(configBefore);
+  // The plan of a fork has that of its source.
+  return command.type === 'copy' ? ownershipOf(config) : UNOWNED;
+}
+
+function withMetadata(change: Change, earlier: Ownership): Ownership {
+  const { command, outcome, configBefore, stampMs } = change;
+  if (command.type === 'copy' || outcome.config === null) return earlier;
+  const metadata = {
+    before: configBefore?.metadataText ?? null,
+    after: outcome.config.metadataText,
+  };
+  if (metadata.before !== null && equalBytes(metadata.before, metadata.after)) return earlier;
+  const by = command.type === 'call_begin' ? 'gateway' : 'program';
+  return afterMetadata(earlier, { ...metadata, by, stampMs });
+}
+
+/** A context of nobody goes to the person who creates it, or who asks its first question. */
+function withFirst(change: Change, ownership: Ownership, writer: string | undefined): Ownership {
+  const { stored, command, header } = change;
+  if (!mayGetOwner(ownership)) return ownership;
+  const sender = command.origin?.person ?? '';
+  if (command.type === 'repeat_history') return ownedBy(ownership, sender, 'history');
+  const before = stored.header(command.context);
+  const first = before === undefined ? sender || writer : writer;
+  const isHers = first === ownership.owner || !hasQuestion(stored, command.context, before);
+  if (first && isHers) return ownedBy(ownership, first, 'first');
+  // The chat of another visitor may have had the same history so far.
+  const goesOn = isVisible(before) && (writer !== undefined || header.lastSeq > before.lastSeq);
+  return goesOn && ownership.owner !== '' ? { ...ownership, owner: '' } : ownership;
+}
+
+function hasQuestion(rows: Rows, context: string, header: ContextHeader | undefined): boolean {
+  if (header === undefined) return false;
+  if (header.lastSeq - header.leadingSeq > GREETINGS_MAX) return true;
+  for (let seq = header.leadingSeq + 1; seq <= header.lastSeq; seq++) {
+    if (decodeMessageRow(rows.get('message', context, seq))?.beginsTurn !== false) return true;
+  }
+  return false;
+}
+
+function isAuthored({ table, value }: Write): boolean {
+  return value !== null && MESSAGE_TABLES.has(table) && hasAuthor(value);
+}
+
+/** The people whose words the command has stored, in the order of their messages. */
+function writersOf({ command, outcome }: Change, ownership: Ownership): string[] {
+  const writers = new Set<string>();
+  for (const write of outcome.writes) {
+    const row = isAuthored(write) ? decodeMessageRow(write.value ?? undefined) : null;
+    if (row !== null) writers.add(personOf(row, ownership));
+  }
+  if (draftOf(command) !== null && command.origin?.person) writers.add(command.origin.person);
+  return [...writers];
+}
+
+/** The draft that the command opens. A call aside stores no text. */
+function draftOf(command: Command): string | null {
+  if (command.type === 'draft_open') return command.draft;
+  return command.type === 'call_begin' && command.turn !== null ? command.call : null;
+}
+
+/** `wasOwner`: she may have written anything so far. */
+function noteAuthor(
+  { stored, command, header }: Change,
+  person: string,
+  wasOwner = false,
+): Write[] {
+  const { context, origin } = command;
+  const known = readAuthor(stored, context, person);
+  const before = stored.header(context);
+  const { open } = listDrafts(stored, context);
+  const drafts = open.filter((id) => wasOwner || known?.drafts.includes(id));
+  const opened = origin?.person === person ? draftOf(command) : null;
+  const firstVersion = wasOwner || !isVisible(before) ? 1 : before.version + 1;
+  const author = {
+    firstVersion: Math.min(firstVersion, known?.firstVersion ?? firstVersion),
+    lastVersion: header.version,
+    drafts: opened === null ? drafts : [...drafts, opened],
+  };
+  return authorWrites(stored, { context, person }, author);
+}
+
+/** The revision of the settings stays: no client has changed them. */
+function withOwnership(change: Change, ownership: Ownership): Outcome {
+  const { stored, command, outcome, header, config } = change;
+  const { context } = command;
+  const next = { ...config, ownership };
+  const writes = outcome.writes.filter(({ table }) => table !== 'config');
+  writes.push({ table: 'config', context, key: '', value: encodeConfig(next) });
+  writes.push(...indexWrites(after(stored, writes), context, config, next));
+  // Caches take settings only together with a header.
+  return { ...outcome, writes, header, config: isVisible(header) ? next : null };
+}

@@ -1,0 +1,136 @@
+/**
+ * The person and the application that a context belongs to. Clients replace metadata at will, so
+ * the settings keep both apart from it. commands/people.ts applies these rules to each write.
+ *
+ *   write                                       owner   basis   an erasure of Ada takes
+ *   Ada creates it, or asks the first question  ada     first   all of it
+ *   then Bob writes                             none            her messages
+ *   the program sets user_id to ada             ada     named   all of it, whoever else writes
+ *   a PUT leaves user_id out                    ada     named   all of it
+ *   the program changes user_id to bob          bob     named   nothing: her messages are his
+ */
+import {
+  BOOL,
+  list,
+  oneOf,
+  record,
+  STRING,
+  textOf,
+  UINT,
+  type ValueOf,
+} from '../../../base/codec.ts';
+import { asObject, parseOr } from '../../../base/json.ts';
+import type { MessageRow } from '../message.ts';
+
+export const USER_FIELD = 'user_id';
+export const APP_FIELD = 'app';
+/** Beyond them, the oldest messages count as their author's again. */
+const MERGES_MAX = 64;
+
+export const OWNERSHIP = record({
+  /** '': nobody. */
+  owner: STRING,
+  /** `history`: it is anonymous, and a request of the owner has repeated all of it. */
+  basis: oneOf('named', 'first', 'history'),
+  /** Others than the owner have written. The table `author` lists them (authors.ts). */
+  hasAuthors: BOOL,
+  /** It began before messages had authors, so it may have anybody's words. */
+  predatesAuthors: BOOL,
+  /** What `from` wrote until `atMs` is now of `to`. The newest is last. */
+  merges: list(record({ from: STRING, to: STRING, atMs: UINT })),
+  /** The application that the metadata has named last, while it names none. */
+  keptApp: STRING,
+});
+export interface Ownership extends ValueOf<typeof OWNERSHIP> {}
+
+export const UNOWNED: Ownership = {
+  owner: '',
+  basis: 'named',
+  hasAuthors: false,
+  predatesAuthors: false,
+  merges: [],
+  keptApp: '',
+};
+
+/** The part of a context's settings that says whose it is. */
+export interface Labels {
+  readonly metadataText: Uint8Array;
+  readonly ownership?: Ownership;
+}
+
+/** Contexts of earlier releases have only their metadata. */
+export function ownershipOf({ ownership, metadataText }: Labels): Ownership {
+  return ownership ?? { ...UNOWNED, owner: namesIn(metadataText).user, predatesAuthors: true };
+}
+
+export function isShared({ owner, hasAuthors }: Ownership): boolean {
+  return owner === '' && hasAuthors;
+}
+
+/** The user and the application in the metadata, as filters match them; '' for none. */
+export function namesIn(metadataText: Uint8Array): { user: string; app: string } {
+  const metadata = asObject(parseOr(textOf(metadataText), null));
+  return { user: nameOf(metadata[USER_FIELD]), app: nameOf(metadata[APP_FIELD]) };
+}
+
+/** Well formed, so that a cached record equals the stored one. */
+function nameOf(value: unknown): string {
+  const isScalar = ['string', 'number', 'boolean'].includes(typeof value);
+  return isScalar ? String(value).toWellFormed() : '';
+}
+
+/** The fields that a context's metadata lacks, and that still hold for it. */
+export function retainedFields({ ownership, metadataText }: Labels): Record<string, string> {
+  const { owner, basis, keptApp } = ownership ?? UNOWNED;
+  const isKept = owner !== '' && basis !== 'history' && namesIn(metadataText).user !== owner;
+  return { ...(isKept && { [USER_FIELD]: owner }), ...(keptApp && { [APP_FIELD]: keptApp }) };
+}
+
+export interface MetadataChange {
+  /** Null for a new context. */
+  readonly before: Uint8Array | null;
+  readonly after: Uint8Array;
+  /** `gateway`: it adds the user of a call to metadata without one. */
+  readonly by: 'program' | 'gateway' | 'fork';
+  readonly stampMs: number;
+}
+
+export function afterMetadata(ownership: Ownership, change: MetadataChange): Ownership {
+  const before = change.before === null ? { user: '', app: '' } : namesIn(change.before);
+  const { user, app } = namesIn(change.after);
+  const next = { ...ownership, keptApp: app === '' ? before.app || ownership.keptApp : '' };
+  if (user === '' || user === before.user) return next;
+  if (change.by === 'gateway') return mayGetOwner(next) ? ownedBy(next, user, 'first') : next;
+  const named = ownedBy(next, user, 'named');
+  const from = before.user || (ownership.basis === 'named' ? ownership.owner : '');
+  // A fork for another user is a gift, and the messages in it stay their author's.
+  if (from === '' || from === user || change.by === 'fork') return named;
+  return { ...named, merges: withMerge(next.merges, { from, to: user, atMs: change.stampMs }) };
+}
+
+type Merges = Ownership['merges'];
+
+/** What was merged into `from` goes on to `to`. */
+function withMerge(merges: Merges, merge: Merges[number]): Merges {
+  const moved = merges.map((each) => (each.to === merge.from ? { ...each, to: merge.to } : each));
+  const kept = moved.filter(
+    ({ from, to }) => to !== merge.to || (from !== to && from !== merge.from),
+  );
+  return [...kept, merge].slice(-MERGES_MAX);
+}
+
+/** Whether it is nobody's yet. A repeated history proves little, so it gives way. */
+export function mayGetOwner({ owner, basis, hasAuthors }: Ownership): boolean {
+  return (owner === '' || basis === 'history') && !hasAuthors;
+}
+
+export function ownedBy(ownership: Ownership, owner: string, basis: Ownership['basis']): Ownership {
+  return { ...ownership, owner, basis };
+}
+
+/** The person whose message it is now; '' if its request named none. */
+export function personOf(row: MessageRow, { merges }: Ownership): string {
+  const writtenMs = Math.max(row.writtenMs, row.edit?.stampMs ?? 0);
+  const merge = merges.find(({ from, atMs }) => from === row.author && writtenMs <= atMs);
+  return merge?.to ?? row.author;
+}
