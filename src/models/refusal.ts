@@ -43,8 +43,8 @@ const CHARS_MAX = 4096;
 const DEPTH_MAX = 8;
 /** Members in which validators repeat the request. */
 const QUOTING = new Set(['input', 'body', 'request', 'messages', 'failed_generation']);
-/** The request as repeated within a text that Python has printed. */
-const QUOTED = /(?:'input':|input_value=).*/s;
+/** The request as repeated within a text that Python has printed. OpenAI's `Invalid 'input':` is none. */
+const QUOTED = /(?:(?<!Invalid )'input':|input_value=).*/s;
 
 /** llama.cpp, whose slots share one context. */
 const CROWDED = /context size has been exceeded|failed to find (?:a memory slot|free space)/i;

@@ -55,6 +55,7 @@ export const ABOVE_OTHER_BOUNDS: readonly Row[] = [
   ["Groq's rate", 413, error('Request too large for model `m` in organization `o` service tier `on_demand` on tokens per minute (TPM): Limit 6000, Requested 7000, please reduce your message size and try again.'), '6000/7000'],
   ['nginx', 413, '<html><head><title>413 Request Entity Too Large</title></head></html>', '?/?'],
   ['no body', 413, '', '?/?'],
+  ["OpenAI's count of items", 400, error("Invalid 'input': array too long. Expected an array with maximum length 16384, but got an array with length 16400 instead."), '?/?'],
   ["OpenAI's count of messages", 400, error("Invalid 'messages': array too long. Expected an array with maximum length 2048, but got an array with length 2100 instead."), '?/?'],
   ['a failure that speaks of the context', 500, error('failed to allocate a buffer for this context size'), '?/?'],
 ];
