@@ -128,6 +128,7 @@ export const CALLS: readonly Example[] = [
       ['getContext', 'GET ~', 200],
       ['getMessages', 'GET ~/messages', 200],
       ['getTail', 'GET ~/tail', 200],
+      ['getShare', 'GET ~/share?user=ada', 200],
       ['findMessages', 'GET ~/find?q=e', 200],
       ['getMessage', 'GET ~/messages/1', 200],
       ['getMessageById', 'GET ~/messages/by-id/msg_1', 200],

@@ -211,6 +211,20 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     file: 'test/service/late-writes.test.ts',
     test: 'after an erasure, repeated and refused writes get their answers without an entry',
   },
+  'first-speaker-keeps-room': {
+    source: 'src/contexts/commands/people.ts',
+    from: "others.length > 0 && ownership.basis !== 'named'",
+    to: 'false',
+    file: 'test/contexts/people.test.ts',
+    test: 'a second speaker makes a context shared',
+  },
+  'ignore-fence': {
+    source: 'src/contexts/commands/apply.ts',
+    from: 'isFenced(stored, command, { round: 2 })',
+    to: 'false',
+    file: 'test/contexts/people.test.ts',
+    test: 'a write that began before the erasure of its person is refused',
+  },
   'answer-without-record': {
     source: 'src/contexts/commands/calls.ts',
     from: 'if (report !== null)',

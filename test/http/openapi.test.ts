@@ -43,7 +43,7 @@ test('the document is OpenAPI 3 with every route and unique operation ids', () =
     'addToDraft', 'addToDrafts', 'appendMessages', 'backupGroup', 'claimCompaction', 'compact', 'createConversation', 'createItems', 'createToken', 'deleteContext',
     'deleteConversation', 'deleteDraft', 'deleteItem', 'drainNode', 'eraseContexts', 'eraseTenant', 'findMessages', 'finishDraft', 'forkContext', 'getAccess', 'getAttachment', 'getCluster',
     'getClusterEvents', 'getArchive', 'listArchiveLosses', 'countArchiveSurplus', 'adoptArchive', 'detachArchive',
-    'getClusterHistory', 'getClusterJobs', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getTail', 'getUpstream', 'getWindow', 'listCompactions',
+    'getClusterHistory', 'getClusterJobs', 'getContext', 'getConversation', 'getItem', 'getMessage', 'getMessageById', 'getMessages', 'getShare', 'getTail', 'getUpstream', 'getWindow', 'listCompactions',
     'listApps', 'listTenants', 'listContexts', 'listCosts', 'listDrafts', 'listItems', 'live', 'metrics', 'openDraft', 'patchMessage', 'patchMessageById', 'patchMetadata', 'ping', 'putContext', 'readRecalled', 'ready', 'recall', 'recordBackup',
     'removeMessage', 'removeMessageById', 'removeNode', 'replaceMessage', 'replaceMessageById', 'reportUsage', 'restoreContext', 'rewindMessages',
     'searchMessages', 'searchRecent', 'stopDraft', 'sumCosts', 'summarise', 'transferGroup', 'undeleteContext', 'undrainNode', 'updateConversation',
@@ -215,7 +215,7 @@ test('required query parameters are marked, and a call without one is refused by
   const { app } = await startApp();
   t.after(() => app.close());
   const required = operations.flatMap(({ path, method, operation: { parameters = [] } }) => parameters.filter((one) => one.in === 'query' && one.required).map(({ name }) => ({ path, method, name })));
-  assert.deepEqual(required.map(({ path, name }) => `${path} ${name}`).sort(), ['/v1/contexts purge', '/v1/contexts/{id}/find q', '/v1/recall/read id', '/v1/search q', '/v1/search/recent q']);
+  assert.deepEqual(required.map(({ path, name }) => `${path} ${name}`).sort(), ['/v1/contexts purge', '/v1/contexts/{id}/find q', '/v1/contexts/{id}/share user', '/v1/recall/read id', '/v1/search q', '/v1/search/recent q']);
   for (const { path, method, name } of required) {
     const answer = await app.inject({ method: method as 'GET', url: path.replace('{id}', 'c') });
     assert.deepEqual([answer.statusCode, answer.json().path], [400, name], path);

@@ -49,7 +49,8 @@ export function withPeople(stored: Rows, applied: Applied): Outcome {
   const change = { ...applied, stored, configBefore, header, config };
   // A backup has the ownership already, but not the index.
   if (type === 'restore') return withIndexed(change);
-  const isUntouched = config.ownership === undefined && !origin?.person && outcome.config === null;
+  const isUntouched =
+    !origin?.person && outcome.config === null && config.ownership?.basis !== 'history';
   return isUntouched && !outcome.writes.some(isAuthored) ? outcome : withOwner(change);
 }
 
@@ -135,8 +136,8 @@ function withFirst(change: Change, ownership: Ownership, writer: string | undefi
   if (command.type === 'repeat_history') return ownedBy(ownership, sender, 'history');
   const before = stored.header(command.context);
   const first = before === undefined ? sender || writer : writer;
-  const isHers = first === ownership.owner || !hasQuestion(stored, command.context, before);
-  if (first && isHers) return ownedBy(ownership, first, 'first');
+  if (first && (first === ownership.owner || !hasQuestion(stored, command.context, before)))
+    return ownedBy(ownership, first, 'first');
   // The chat of another visitor may have had the same history so far.
   const goesOn = isVisible(before) && (writer !== undefined || header.lastSeq > before.lastSeq);
   return goesOn && ownership.owner !== '' ? { ...ownership, owner: '' } : ownership;

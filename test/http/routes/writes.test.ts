@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { ApiError } from '../../../src/base/errors.ts';
+import type { Requester } from '../../../src/service/index.ts';
 import { jwt, SECRET } from '../../access/setup.ts';
 import { appFor } from '../../support/http-double.ts';
 
@@ -98,12 +99,16 @@ test('keys, conditions, erase and the rights of the caller reach the store', asy
   await send('DELETE', 'contexts/c/messages/by-id/2');
   await send('PUT', 'contexts/c', {});
   const rights = ['read', 'write'];
+  const withoutFrom = (options: unknown) => {
+    const { from: _from, ...others } = options as { from: object };
+    return others;
+  };
   assert.deepEqual(
-    given(append).map((all) => [all[2], all[4]]),
+    given(append).map((all) => [all[2], withoutFrom(all[4])]),
     [['k', { rights, retryAgeMs: 70 }]],
   );
   assert.deepEqual(
-    given(rewind).map((all) => all[2]),
+    given(rewind).map((all) => withoutFrom(all[2])),
     [
       { idempotencyKey: 'k', erase: true, retryAgeMs: 70 },
       { idempotencyKey: null, erase: false, retryAgeMs: undefined },
@@ -135,4 +140,30 @@ test('a write stays a success if its window fails, or if the caller may not read
   assert.deepEqual([await write('read append'), await write('append')], [{ a: 1 }, 'forbidden']);
   read.mock.mockImplementation(() => Promise.reject(new ApiError('timeout', 'Late.')));
   assert.equal(await write('read append'), 'timeout');
+});
+
+test('a write names its person, and a retry the time of its first attempt', async (t) => {
+  const { app, store } = await appFor(t);
+  const { mock } = t.mock.method(store, 'append');
+  const append = (headers: Record<string, string>) =>
+    app.inject({
+      method: 'POST',
+      url: '/v1/contexts/c/messages',
+      payload: { message: MESSAGE },
+      headers,
+    });
+  const before = performance.now();
+  await append({});
+  await append({ 'fastpaca-user': 'Zoë', 'fastpaca-retry-age': '3600000' });
+  const requesters = mock.calls.map(
+    (call) => (call.arguments as unknown[])[4] as { from: Requester },
+  );
+  assert.deepEqual(
+    requesters.map(({ from }) => [from.person, from.sentAt < before]),
+    [
+      ['', false],
+      ['Zoë', true],
+    ],
+  );
+  assert.equal((await append({ 'fastpaca-user': 'a'.repeat(250) })).statusCode, 400);
 });
