@@ -3,6 +3,7 @@ export { type GroupRouter, readGroups, readHostedGroups } from './all-groups.ts'
 export { type Account, emptyAccount } from './bill/accounts.ts';
 export { Bill, renderSum } from './bill/bill.ts';
 export { DailySpend } from './bill/daily-spend.ts';
+export { eraseFamily } from './families.ts';
 export { Indexes } from './indexes/indexes.ts';
 export { cursorAfter, Listing } from './listing.ts';
 export { Tenants } from './tenants.ts';

@@ -69,6 +69,9 @@ interface Filter extends Pick<ListSelection, 'prefix' | 'terms'> {
   readonly updatedBefore?: number;
 }
 
+/** Whether to leave a context that matches. It still counts as not purged. */
+type Spares = (id: string) => boolean;
+
 interface CensusQuery {
   /** '': the contexts without a tenant, which need a filter. */
   readonly tenant: string;
@@ -127,9 +130,9 @@ export class Tenants {
   }
 
   /** Purges contexts for about one request timeout. `filter` has the tenant's stored forms. */
-  async erase(tenant: string, filter?: Filter): Promise<ErasureProgress> {
+  async erase(tenant: string, filter?: Filter, spares?: Spares): Promise<ErasureProgress> {
     const query = { tenant, filter, isForErasure: true };
-    const first = await this.#eraseFound(query);
+    const first = await this.#eraseFound(query, spares);
     const { purged, redacted } = first;
     let { census } = first;
     // At the start of the wait and at its end, not with each poll.
@@ -151,14 +154,14 @@ export class Tenants {
   }
 
   /** A context that fails must not keep the others from being erased, so its error comes last. */
-  async #eraseFound(query: CensusQuery) {
+  async #eraseFound(query: CensusQuery, spares?: Spares) {
     const counts = { purged: 0, redacted: 0 };
     const deadline = performance.now() + this.#options.timeoutMs;
     const left = new Set<string>();
     let failure: unknown;
     for (;;) {
       const census = await this.#census(query);
-      const ids = census.ids.filter((id) => !left.has(id));
+      const ids = census.ids.filter((id) => !left.has(id) && spares?.(id) !== true);
       if (ids.length === 0 || performance.now() >= deadline) {
         if (failure !== undefined) throw failure;
         return { ...counts, census };

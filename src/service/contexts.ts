@@ -186,10 +186,10 @@ export class ContextService {
     return { status: accepted(step.context, 'restore', reply).status };
   }
 
-  /** Erases a context; idempotent. `complete`: nothing of it is left on any replica. */
-  async purge(id: string): Promise<{ complete: boolean }> {
-    const { complete } = accepted(id, 'purge', await this.propose({ type: 'purge', context: id }, 'essential'));
-    return { complete };
+  /** Erases a context; idempotent. `complete`: nothing of it is left on any replica. `root`: its `root_context`, also in a repetition. */
+  async purge(id: string): Promise<{ complete: boolean; root?: string }> {
+    const { complete, root } = accepted(id, 'purge', await this.propose({ type: 'purge', context: id }, 'essential'));
+    return { complete, ...(root !== undefined && { root }) };
   }
 
   /** Purges the context unless it was updated at or after this time, and returns whether it did. Hastens an expiry. */
@@ -220,9 +220,9 @@ export class ContextService {
     return { body: await this.readBack(request.id) };
   }
 
-  /** Erases all messages; the context goes on. `complete`: there are none, and nothing of them is left on any replica. */
-  async clear(id: string): Promise<{ complete: boolean }> {
-    const { complete } = accepted(id, 'purge', await this.propose({ type: 'clear', context: id }, 'essential'));
+  /** Erases all messages; the context goes on. `complete`: nothing of them is left on any replica. `ifVersion` makes it idempotent, and needs `keepsPeople`. */
+  async clear(id: string, ifVersion: number | null = null): Promise<{ complete: boolean }> {
+    const { complete } = accepted(id, 'purge', await this.propose({ type: 'clear', context: id, ...(ifVersion !== null && { ifVersion }) }, 'essential'));
     return { complete };
   }
 

@@ -194,6 +194,19 @@ test('an erasure ends the claim of a summary that may tell the erased message', 
   }
 });
 
+test('a repeated clear names the version before the skipped ones, and waits only for its own erasure', () => {
+  const rows = restored();
+  const clear = (ifVersion: number) => rows.run({ type: 'clear', context: 'c', ifVersion }).reply;
+  const progress = (complete: boolean) => ({ ok: true, type: 'purge', complete });
+  assert.deepEqual([clear(2), clear(2), rows.head.version], [progress(false), progress(false), 8]);
+  rows.run({ type: 'erase_done', context: 'c', version: 8 });
+  rows.run(append([user(), user()]));
+  rows.run(edit(3, null, { erase: true }));
+  const { head } = rows;
+  assert.deepEqual([clear(2), codeOf(clear(7)), head.erasing], [progress(true), 'conflict', true]);
+  assert.deepEqual(rows.head, head);
+});
+
 test('a file is refused if an erasure came after its write was judged', () => {
   const rows = created({}, [user(), user()]);
   const { reply } = rows.run(append([photo()]));

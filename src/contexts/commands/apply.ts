@@ -224,7 +224,7 @@ function decide(rows: Rows, stampMs: number, command: StepCommand, { header, for
     case 'restore_messages':
       return restoreMessages(target, command);
     case 'clear':
-      return clear(target);
+      return clear(target, command);
     case 'draft_open':
       return openDraft(target, command);
     case 'draft_add':

@@ -25,7 +25,7 @@ import { PURGE_STEP_ROWS_MAX } from './purge.ts';
 import { listing } from '../records/tables.ts';
 import type { RowKey, Rows, Table, Write } from '../records/tables.ts';
 import { withoutCalls } from '../records/tool-calls.ts';
-import { versionOfSeq } from '../records/window-history.ts';
+import { editAt, versionOfSeq } from '../records/window-history.ts';
 
 /** Whether another erasure can be listed. */
 export function canErase({ rows, context, header }: Target): boolean {
@@ -65,8 +65,9 @@ export function eraseAfter(target: Target, toSeq: number): Step {
 }
 
 /** Takes back and erases all messages, and forgets all keys, drafts and costs. The context goes on with its settings. */
-export function clear(target: Target): Outcome {
+export function clear(target: Target, { ifVersion = -1 }: CommandOf<'clear'>): Outcome {
   const { context, header: before, config } = target;
+  if (ifVersion >= 0 && ifVersion !== before.version) return repeatClear(target, ifVersion);
   const { from = 0, end = 0 } = before.costKeys ?? {};
   if (before.clearedVersion === before.version && from === end) return answer({ ok: true, type: 'purge', complete: !before.erasing });
   if (!canErase(target)) return refuse('erasures_pending');
@@ -82,6 +83,14 @@ export function clear(target: Target): Outcome {
     header,
     config: null,
   };
+}
+
+/** A repetition of the newest `clear` tells its progress, and spares later messages. Any other version is a conflict. */
+function repeatClear({ rows, context, header }: Target, ifVersion: number): Outcome {
+  const { clearedVersion, version } = header;
+  const firstNew = editAt(rows, context, clearedVersion - 1)?.firstSkipped ?? clearedVersion;
+  if (ifVersion !== firstNew - 1) return answer({ ok: false, code: 'conflict', expected: ifVersion, found: version });
+  return answer({ ok: true, type: 'purge', complete: erasuresOf(rows, context).every((erasure) => erasure.version > clearedVersion) });
 }
 
 /** Applies one step of the leader. Rows that came to belong to current messages meanwhile stay. */

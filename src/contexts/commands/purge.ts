@@ -4,8 +4,11 @@
  * them and deletes them in `purge_step`s. The table `purging` lists the context until no replica has any of them.
  * An expiry takes a cheaper way: see records/retention.ts.
  */
+import { textOf } from '../../base/codec.ts';
+import { isContextId } from '../../base/context-id.ts';
+import { asObject, parseOr } from '../../base/json.ts';
 import type { CommandOf } from '../records/commands.ts';
-import { CALL_FORMAT, decodeConfig, FACTS_FORMAT, FLOOR_FORMAT, LIFE_FORMAT, newHeader, writtenAt } from '../records/context-record.ts';
+import { CALL_FORMAT, decodeConfig, FACTS_FORMAT, FLOOR_FORMAT, LIFE_FORMAT, newHeader, POSITION_FORMAT, writtenAt } from '../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../records/context-record.ts';
 import { isDrafting } from '../records/draft-rows.ts';
 import { erasedWrite } from '../records/erasures.ts';
@@ -24,6 +27,9 @@ export const PURGE_STEP_ROWS_MAX = 1000;
 /** An unfinished fork or restore expires this long after its last copied messages. */
 const COPYING_MS_MAX = 3_600_000;
 
+/** Metadata that names the first context of a gateway's chat. */
+export const ROOT_FIELD = 'root_context';
+
 /** Stamp and format of a command. */
 export type Proposal = Pick<Target, 'stampMs' | 'format'>;
 
@@ -31,7 +37,7 @@ export function purge(rows: Rows, context: string, header: ContextHeader, propos
   if (header.status !== 'purged') return erase(rows, context, header, proposal, { ok: true, type: 'purge', complete: false });
   const hastened = hasten(rows, context);
   const complete = hastened === null && rows.get('purging', context, '') === undefined;
-  return { ...answer({ ok: true, type: 'purge', complete }), ...hastened };
+  return { ...answer({ ok: true, type: 'purge', complete, ...(header.root !== undefined && { root: header.root }) }), ...hastened };
 }
 
 export function purgeIdle(rows: Rows, { context, updatedBefore }: CommandOf<'purge_idle'>, header: ContextHeader, proposal: Proposal): Outcome {
@@ -73,6 +79,12 @@ export function indexedConfig(rows: Rows, context: string): ContextConfig | null
   return decodeConfig(rows.get('config', context, ''));
 }
 
+/** Clients write metadata, and anything but an id could name a context of another tenant. */
+function rootIn(config: ContextConfig | null): { root: string } | null {
+  const root = config && asObject(parseOr(textOf(config.metadataText), null))[ROOT_FIELD];
+  return typeof root === 'string' && isContextId(root) ? { root } : null;
+}
+
 function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Extract<Reply, { type: 'purge' | 'expire' }>): Outcome {
   const labels = format >= LIFE_FORMAT ? indexedConfig(rows, context) : (rows.config(context) ?? null);
   const version = Math.max(before.version, before.skipTo ?? 0) + 1;
@@ -87,8 +99,9 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
   // Somebody waits for an erasure of messages, or for the id of an unfinished copy.
   const isAwaited = reply.type === 'purge' || before.erasing || before.status === 'copying';
   const stage = isAwaited || format < FACTS_FORMAT ? 'purging' : 'expired';
+  const family = format >= POSITION_FORMAT && rootIn(labels);
   return {
-    reply,
+    reply: reply.type === 'purge' ? { ...reply, ...family } : reply,
     events: [{ type: 'purged', context, version }],
     writes: [
       { table: 'config', context, key: '', value: null },
@@ -98,7 +111,7 @@ function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, fo
       ...indexWrites(rows, context, labels, null),
       ...(before.erasedVersion > 0 && rows.get('erased', context, '') !== undefined ? [erasedWrite(context, null)] : []),
     ],
-    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...ownId, ...age, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
+    header: { ...newHeader(Math.max(stampMs, before.restored?.incarnation ?? 0)), ...restored, ...unfinished, ...ownId, ...age, ...family, ...(appLedger !== undefined && { appLedger }), status: 'purged', version, archivedVersion: version, archivedRevision: 0, forkedFrom: before.status === 'copying' ? before.forkedFrom : null },
     config: null,
   };
 }

@@ -185,8 +185,8 @@ const COMMANDS = {
   expire: record({}),
   /** Replaces or removes one current message. */
   edit: EDIT,
-  /** Erases all messages; the context goes on with its settings. */
-  clear: record({}),
+  /** Erases all messages; the context goes on with its settings. `ifVersion` needs POSITION_FORMAT. */
+  clear: withOptional(record({}), 'ifVersion', UINT),
   /** Replaces or deletes rows of erased messages that the proposer has found; at most PURGE_STEP_ROWS_MAX. */
   erase_rows: record({ rows: list(record({ table: oneOf(...ERASED_TABLES), key: ROW_KEY, /** Of a message: its row without content; else empty. */ value: BYTES })) }),
   /** No replica holds the content of erasures up to `version`. */

@@ -202,7 +202,7 @@ export interface LostPart extends ValueOf<typeof LOST_PART> {}
 /** `clearedSeq`: a `clear` has since erased the messages up to here, so nobody misses them. */
 const LOST = record({ ...LOST_FIELDS, clearedSeq: UINT });
 
-function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number }> {
+function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly pace?: Pace; readonly rules?: Rules; readonly restoring?: Restoring; readonly restored?: ValueOf<typeof RESTORED>; readonly imported?: ValueOf<typeof IMPORTED>; readonly skipTo?: number; readonly summary?: ValueOf<typeof SUMMARY_STATE>; readonly lastMessageAt?: number; readonly wasUnfinished?: boolean; readonly hasOwnId?: boolean; readonly copiedSeq?: number; readonly appLedger?: string; readonly branches?: readonly number[]; readonly cold?: ValueOf<typeof COLD>; readonly warmedAt?: number; readonly tasksSince?: number; readonly checksumKey?: string; readonly lost?: ValueOf<typeof LOST>; readonly salvagedVersion?: number; readonly root?: string }> {
   const withWindowState = withOptional(withOptional(base, 'pace', PACE), 'rules', RULES, 1);
   const withOrigin = withOptional(withOptional(withOptional(withWindowState, 'restoring', RESTORING, 2), 'restored', RESTORED, 3), 'imported', IMPORTED, 4);
   const withTimes = withOptional(withOptional(withOptional(withOrigin, 'skipTo', UINT, 5), 'summary', SUMMARY_STATE, 6), 'lastMessageAt', UINT, 7);
@@ -222,8 +222,10 @@ function withOptionals<T extends object>(base: Codec<T>): Codec<T & { readonly p
   const withKey = withOptional(withTasks, 'checksumKey', STRING, 18);
   // `salvagedVersion`: all messages got a version above it (salvage/rebuild.ts). Both need POSITION_FORMAT.
   const withLosses = withOptional(withOptional(withKey, 'lost', LOST, 19), 'salvagedVersion', UINT, 20);
+  // Of a purged context: the first of its family, so that the family can still be erased. Needs POSITION_FORMAT.
+  const withRoot = withOptional(withLosses, 'root', STRING, 21);
   // `warmedAt`: when `cold` was removed last. Both need FACTS_FORMAT.
-  return withOptional(withOptional(withLosses, 'warmedAt', UINT, 10), 'cold', COLD, 11);
+  return withOptional(withOptional(withRoot, 'warmedAt', UINT, 10), 'cold', COLD, 11);
 }
 
 const BASE_CALL_MARKS = record({

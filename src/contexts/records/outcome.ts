@@ -24,7 +24,7 @@ export type Reply =
   | { readonly ok: true; readonly type: 'purge_owned'; /** `whole`: it was purged. */ readonly share: Share }
   | { readonly ok: true; readonly type: 'erase_author'; /** This command has removed her id. */ readonly isDone: boolean }
   | { readonly ok: true; readonly type: 'call_end'; /** The call had expired, or had given way to its retry. */ readonly wasLost: boolean }
-  | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean }
+  | { readonly ok: true; readonly type: 'purge'; /** No row is left. */ readonly complete: boolean; /** Of the purged header. */ readonly root?: string }
   | { readonly ok: true; readonly type: 'restore'; /** `purging`: nothing was written; repeat the command. */ readonly status: 'copying' | 'purging' | 'restored' }
   | { readonly ok: true; readonly type: 'summarise'; /** False: the piece is out of date. */ readonly isStored: boolean }
   | { readonly ok: true; readonly type: 'expire'; readonly purged: boolean }

@@ -3,13 +3,15 @@ import type { Grant } from '../../access/index.ts';
 import { closed, invalid } from '../../base/validation.ts';
 import { seqsOf } from '../../base/seq-ranges.ts';
 import { FairQueue } from '../../base/fair-queue.ts';
+import { coversContext } from '../../base/rights.ts';
+import { eraseFamily } from '../../catalog/index.ts';
 import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
 import { metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
 import { LIST_ORDERS } from '../../queries/index.ts';
 import { RecentSearch } from '../../search/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
 import { FILTERS_MAX } from '../../base/constants.ts';
-import { listedPrefix } from '../hooks/rights.ts';
+import { forbidden, listedPrefix } from '../hooks/rights.ts';
 import { requesterOf, USER_HEADER } from '../hooks/own-user.ts';
 import { bodyOf, operation, refuseBody, smallBody, type Api, type ApiRouteDeps } from '../operation.ts';
 import { CONSISTENCY, CONTEXT, count, CURSOR, FRESHNESS, freshnessOf, LIMIT, LISTED_CONTEXT, listOf, pageOf, pageSize, READ_ERRORS, RECENT_PAGE, ref, SEARCH_RESULT, SHARE, WRITE_ERRORS } from './schemas.ts';
@@ -188,22 +190,30 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
   const deleteContext = operation({
     call: { name: 'deleteContext', rights: ['write'] },
     summary: 'Tombstone or purge a context',
-    description: 'A tombstoned context can be read, but appends answer 409 until it is undeleted. Purge erases the content: 202 while that is in progress, 204 once it is complete. Both can be repeated, but not with keep_id, which would erase new messages too. With keep_id, 204 means that nothing was left to erase.',
+    description: 'A tombstoned context can be read, but appends answer 409 until it is undeleted. Purge erases the content: 202 while that is in progress, 204 once it is complete. Both can be repeated. With keep_id, a repetition erases new messages too, unless it has if_version.',
     params: CONTEXT,
     query: {
       purge: { type: 'boolean', default: false, description: 'Erase the content permanently.' },
       keep_id: { type: 'boolean', default: false, description: 'With purge: leave an empty context with the same settings.' },
+      if_version: { type: 'integer', minimum: 0, maximum: Number.MAX_SAFE_INTEGER - 1, description: 'With keep_id: answer 409 unless the context is at this version, or was last emptied at it. Such a repetition erases nothing more.' },
+      family: { type: 'boolean', default: false, description: 'With purge: also erase the context in its metadata.root_context, and all that name the same one, or this one if it names none. 403 if some are left that the caller may not erase.' },
     },
     success: { 202: { type: 'object', properties: { status: { type: 'string', enum: ['purging'] } }, required: ['status'] }, 204: null },
-    errors: [...READ_ERRORS, 'context_tombstoned', 'context_purged'],
+    errors: [...READ_ERRORS, 'context_tombstoned', 'context_purged', 'conflict', 'archive_unavailable'],
   });
   api.delete('/contexts/:id', { schema: deleteContext }, async (request, reply) => {
     const { id } = request.params;
-    const { purge, keep_id: keepId } = request.query;
+    const { purge, keep_id: keepId, if_version: ifVersion, family } = request.query;
+    const { grant } = request;
     refuseBody(request);
-    if (keepId && !purge) throw invalid('keep_id', 'keep_id=true needs purge=true. Add purge=true to erase all messages and keep the context.');
-    if (!purge) await store.remove(id);
-    else if (!(await (keepId ? store.clear(id) : store.purge(id))).complete) return sender.sendValue(reply, 202, { status: 'purging' });
+    await checkDeletion(store, request.query);
+    if (family) {
+      const parts = { tenants, purge: (member: string) => store.purge(member), covers: (member: string) => coversContext(grant, member) };
+      const state = await erasures.run(() => deps.clientOf(request), () => eraseFamily(id, parts));
+      if (state === 'uncovered') throw forbidden(grant, 'does not cover the whole family, so only some of its contexts are being erased');
+      if (state === 'purging') return sender.sendValue(reply, 202, { status: 'purging' });
+    } else if (!purge) await store.remove(id);
+    else if (!(await (keepId ? store.clear(id, ifVersion) : store.purge(id))).complete) return sender.sendValue(reply, 202, { status: 'purging' });
     return sender.sendEmpty(reply, 204);
   });
 
@@ -231,6 +241,18 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const { body } = await store.patchMetadata(request.params.id, parseMetadataPatch(bodyOf(request), config), requesterOf(request));
     return sender.send(reply, 200, body);
   });
+}
+
+/** Throws ApiError invalid_request. */
+async function checkDeletion(store: ApiRouteDeps['store'], query: { purge: boolean; keep_id: boolean; if_version: number | null; family: boolean }): Promise<void> {
+  const { purge, keep_id: keepId, if_version: ifVersion, family } = query;
+  if (keepId && !purge) throw invalid('keep_id', 'keep_id=true needs purge=true. Add purge=true to erase all messages and keep the context.');
+  if (family && !purge) throw invalid('family', 'family=true needs purge=true. Add purge=true to erase the whole family permanently.');
+  if (family && keepId) throw invalid('family', 'family=true cannot keep ids. Leave out keep_id, or empty each context by itself.');
+  if (ifVersion !== null && !keepId) throw invalid('if_version', 'if_version needs purge=true and keep_id=true. Other deletions can be repeated without it.');
+  if ((!family && ifVersion === null) || (await store.keepsPeople())) return;
+  const name = family ? 'family' : 'if_version';
+  throw invalid(name, `The query parameter ${name} needs this release on all nodes. Nothing was erased. Finish the upgrade first.`);
 }
 
 /** An empty filter, as of an unset variable, would erase the contexts of other users. Throws ApiError invalid_request. */

@@ -1,0 +1,134 @@
+/** The erasure of a family, and `keep_id` with `if_version`, over a real store without its jobs. */
+import { test } from 'node:test';
+import { groupOf } from '../../../src/base/context-id.ts';
+import { COMMAND_FORMAT, encodeCommand, storedId } from '../../../src/contexts/index.ts';
+import { bearer, jwt, SECRET } from '../../access/setup.ts';
+import { HI, play, startApi, x } from '../tables.ts';
+
+const { app, node } = await startApi({ env: { FASTPACA_JWT_SECRET: SECRET } });
+const FAMILY = '?purge=true&family=true';
+
+/** Plays rows as a caller with these claims. */
+async function as(claims: object, rows: string, id = ''): Promise<void> {
+  const token = await jwt({ sub: 'me', scope: 'read write', contexts: '*', ...claims });
+  await play(app, id, rows, bearer(token));
+}
+
+const member = (id: string, root: string): string =>
+  `PUT /contexts/${id} {metadata: {root_context: "${root}"}} => 201`;
+const erase = (id: string, answer: string): string =>
+  `DELETE /contexts/${id}${FAMILY} => ${answer}`;
+const reads = (status: number, ...ids: string[]): string =>
+  ids.map((id) => `GET /contexts/${id} => ${status}`).join('\n');
+
+/** As the job `erasure` does once no replica has the rows. */
+async function complete(context: string): Promise<void> {
+  const command = encodeCommand({ type: 'purge_done', context }, COMMAND_FORMAT);
+  await node.router.propose(groupOf(context), command, 'essential');
+}
+
+test('any member erases its family, and answers 202 until the last one is gone', async () => {
+  for (const [named, last] of ['00', '01', '10', '11', '12']) {
+    const ids = [0, 1, 2].map((n) => `any${named}${last}-${n}`);
+    const [root = '', first = '', second = ''] = ids;
+    const [namedId = '', lastId = ''] = [named, last].map((n) => ids[Number(n)]);
+    await as(
+      {},
+      `PUT /contexts/${root} {} => 201
+      ${member(first, root)}
+      ${member(second, root)}
+      ${member(`${root}-other`, `${root}-another`)}
+      DELETE /contexts/${second} => 204
+      ${erase(namedId, '202 status: purging')}
+      ${reads(404, ...ids)}
+      ${reads(200, `${root}-other`)}`,
+    );
+    for (const id of ids) if (id !== lastId) await complete(id);
+    await as({}, erase(namedId, '202'));
+    await complete(lastId);
+    await as({}, erase(namedId, '204'));
+  }
+});
+
+test('a member that was purged alone still leads to its family, whose root may be gone', async () => {
+  await as(
+    {},
+    `${member('alone', 'forgotten')}
+    ${member('sibling', 'forgotten')}
+    DELETE /contexts/alone?purge=true => 202
+    ${reads(200, 'sibling')}
+    ${erase('forgotten', '404')}
+    ${erase('alone', '202')}
+    ${reads(404, 'sibling')}`,
+  );
+});
+
+test('a caller erases only its own members, and gets 403 while others are left', async () => {
+  const own = { contexts: ['mine-*', 'single'] };
+  await as(
+    {},
+    `PUT /contexts/mine-root {} => 201
+    PUT /contexts/their-root {} => 201
+    ${['mine-1', 'single', 'their-1'].map((id) => member(id, 'mine-root')).join('\n')}
+    ${member('mine-2', 'their-root')}`,
+  );
+  await as(own, `${erase('mine-1', '403')}\n${erase('mine-2', '403')}`);
+  const gone = ['mine-root', 'mine-1', 'single', 'mine-2'];
+  await as({}, `${reads(404, ...gone)}\n${reads(200, 'their-root', 'their-1')}`);
+  for (const id of gone) await complete(id);
+  await as(own, `${erase('mine-1', '403')}\n${erase('mine-2', '403')}`);
+  await as({}, 'DELETE /contexts/their-1?purge=true => 202');
+  await complete('their-1');
+  await as(own, erase('mine-1', '204'));
+});
+
+test('a family ends at its tenant, whatever root_context says', async () => {
+  const [acme, other] = [{ tenant: 'acme' }, { tenant: 'other' }];
+  for (const caller of [{}, acme, other])
+    await as(caller, `PUT /contexts/twin {} => 201\n${member('twin-1', 'twin')}`);
+  const stored = JSON.stringify(storedId('other', 'twin')).slice(1, -1);
+  await as({}, `${member('no-id', stored)}\n${erase('no-id', '202')}`);
+  await as(acme, `${erase('twin-1', '202')}\n${reads(404, 'twin')}`);
+  for (const caller of [{}, other]) await as(caller, reads(200, 'twin', 'twin-1'));
+});
+
+test('a family whose root is too long for the index is never reported as erased', async () => {
+  await as({}, `PUT /contexts/${x(250)} {} => 201\n${erase(x(250), '400 path: family')}`);
+});
+
+test('keep_id with if_version can be repeated, and spares later messages', async () => {
+  const clear = 'DELETE ~?purge=true&keep_id=true&if_version';
+  await as(
+    {},
+    `POST ~/messages {create: {}, messages: [${HI}, ${HI}]} => 201 version: 2
+    ${clear}=1 => 409 error: conflict, expected: 1, found: 2
+    GET ~/messages => 200 messages.seq: [1, 2]
+    ${clear}=2 => 202
+    POST ~/messages {message: ${HI}} => 201 version: 4
+    ${clear}=2 => 202
+    ${clear}=0 => 409
+    ${clear}=3 => 409
+    GET ~/messages => 200 messages.seq: [3]`,
+    'emptied',
+  );
+});
+
+test('family and if_version are refused where they would be ignored, and during an upgrade', async (t) => {
+  await as(
+    {},
+    `PUT ~ {} => 201
+    DELETE ~?family=true => 400 path: family
+    DELETE ~${FAMILY}&keep_id=true => 400 path: family
+    DELETE ~?purge=true&if_version=0 => 400 path: if_version
+    DELETE ~?purge=true&keep_id=true&if_version=-1 => 400 path: if_version`,
+    'refused',
+  );
+  t.mock.method(node.store, 'keepsPeople', async () => false);
+  await as(
+    {},
+    `DELETE ~${FAMILY} => 400 path: family
+    DELETE ~?purge=true&keep_id=true&if_version=0 => 400 path: if_version
+    GET ~ => 200 status: active`,
+    'refused',
+  );
+});
