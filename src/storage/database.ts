@@ -1,5 +1,5 @@
 /** LevelDB as this room uses it: how it is opened, corruption as a value, and reads in batches. */
-import { readdir, stat } from 'node:fs/promises';
+import { readdir, rm, stat, truncate } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Level } from 'level';
@@ -45,6 +45,17 @@ export class Database extends Level<Uint8Array, Uint8Array> {
     } finally {
       this.#rangeCompactions--;
     }
+    await this.#emptyInfoLog();
+  }
+
+  /** The compaction of a range quotes keys in LevelDB's `LOG`, and keys have ids and indexed metadata, erased ones too. */
+  async #emptyInfoLog(): Promise<void> {
+    try {
+      await truncate(join(this.location, 'LOG'));
+    } catch (error) {
+      // LevelDB runs without this file.
+      if (!(error instanceof Error && 'code' in error && error.code === 'ENOENT')) throw error;
+    }
   }
 
   /**
@@ -89,6 +100,8 @@ export async function openDatabase(location: string, { upperLevelBytesMax, ...op
   });
   if (upperLevelBytesMax !== undefined) db.upperLevelBytesMax = upperLevelBytesMax;
   await db.open();
+  // The `LOG` of the last run, which may have ended within a compaction.
+  await rm(join(location, 'LOG.old'), { force: true });
   return db;
 }
 
