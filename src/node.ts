@@ -10,7 +10,7 @@ import { Storage, type StorageOptions } from './storage/index.ts';
 import { newestImage } from './contexts/index.ts';
 import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
-import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
+import { ClusterNode, deleteSetAside, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
 import { AuditLog, Authenticator, jwtWarnings, Shares } from './access/index.ts';
 import { Bill, DailySpend, Indexes, Listing, Tenants } from './catalog/index.ts';
 import { ContextService } from './service/index.ts';
@@ -342,7 +342,11 @@ function buildServices(base: Base, cluster: ClusterNode, { archive, archiveContr
   });
   const { summaries = null, gateway = null, unbilled = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
   const dailySpend = new DailySpend({ bill, unbilled: () => unbilled?.values() ?? [], logger, now });
-  const jobs = new Jobs({ ...base, cluster, archive, archiveControl, recovery, leads, summaries, thaws: store.thaws });
+  const deleteCopies = async (): Promise<void> => {
+    const path = await deleteSetAside(config.dataDir, () => tenants.count(''));
+    if (path !== null) logger.info({ type: 'set_aside_deleted', path }, 'deleted the data that was set aside, for an erasure');
+  };
+  const jobs = new Jobs({ ...base, cluster, archive, archiveControl, recovery, leads, summaries, thaws: store.thaws, deleteCopies });
   return { connections, ingest, longReads, archive, archiveControl, recovery, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, summaries, gateway, unbilled, checkUpstream, jobs, leads };
 }
 

@@ -5,7 +5,7 @@ export { tooOldFor } from './formats.ts';
 export { PROMISE_FACT } from './founding.ts';
 export { stopServing } from './graceful-stop.ts';
 export { writeHighest } from './replicas.ts';
-export { REJOIN_FACT, openStore, syncDirectory } from './store-replacement.ts';
+export { REJOIN_FACT, deleteSetAside, openStore, syncDirectory } from './store-replacement.ts';
 export { TOPOLOGY_ROW, decodeTopology, readTableCopy, writeTableCopy } from './topology-machine.ts';
 export { foundingTopology, hostsData, placedOn, type Placement, type Topology, type TopologyNode } from './topology.ts';
 export type { CoolingReport } from './peer-status.ts';

@@ -81,6 +81,19 @@ export async function openStore(directory: string, { open, prepare, onSetAside }
   return open();
 }
 
+/**
+ * Deletes the store that was set aside, which no erasure can clean, and returns its path; null if there is none. It may be the
+ * last copy of a group without a quorum, so `readAllGroups` must succeed first, and its error is thrown.
+ */
+export async function deleteSetAside(directory: string, readAllGroups: () => Promise<unknown>): Promise<string | null> {
+  const path = join(directory, SET_ASIDE);
+  if (!existsSync(path)) return null;
+  await readAllGroups();
+  await rm(path, { recursive: true, force: true });
+  await syncDirectory(directory);
+  return path;
+}
+
 /** Null if the store was not fenced for good. */
 function rejoinOf(facts: NodeFacts): Rejoin | null {
   const fenced = readFenced(facts);

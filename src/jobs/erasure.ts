@@ -30,7 +30,7 @@ const HELD_UP_MS = 10_000;
 /** Replicas clean many groups in turn, so a round may take this long before they count as an obstacle. */
 const CLEANING_MS = 3_600_000;
 
-export interface ErasureOptions {
+export interface ErasureOptions extends Pick<ReplicaCleanerOptions, 'deleteCopies'> {
   readonly self: NodeId;
   readonly host: {
     isLeader(group: GroupId): boolean;

@@ -19,6 +19,8 @@ interface JobParts extends NodeParts, NodeArchive {
   readonly cluster: ClusterNode;
   readonly indexes: Indexes;
   readonly thaws: CoolingOptions['thaws'];
+  /** See ReplicaCleanerOptions. */
+  readonly deleteCopies: () => Promise<void>;
   /** Whether this node leads the group, and may write to it. */
   readonly leads: (group: GroupId) => boolean;
   /** Null on a node that writes no summaries. The caller closes it. */
@@ -45,6 +47,7 @@ export class Jobs {
       ...shared,
       self: parts.identity.name,
       network,
+      deleteCopies: parts.deleteCopies,
       nodeOf: (group, replica) => view.node(group, replica),
       mayHaveHosted: (group) => view.mayHaveHosted(group, (node) => network.isUp(node)),
     });

@@ -41,6 +41,8 @@ export interface ReplicaCleanerOptions {
   };
   readonly storage: Pick<Storage, 'durableApplied' | 'purgeDeleted'>;
   readonly logger: Pick<Logger, 'warn'>;
+  /** Deletes this node's copies outside its store. No trace counts as removed while it fails. */
+  readonly deleteCopies?: (() => Promise<void>) | undefined;
 }
 
 interface Task {
@@ -113,13 +115,14 @@ export class ReplicaCleaner {
   }
 
   private async clean(batch: readonly Task[]): Promise<void> {
-    const { host, storage } = this.options;
+    const { host, storage, deleteCopies } = this.options;
     const ready = batch.filter(({ trace: { group, upTo, contexts } }) => {
       const status = host.status(group);
       if (contexts.length === 0) return status === undefined;
       return status !== undefined && status.firstIndex > upTo && !status.fetchingSnapshot;
     });
     const clean = await storage.purgeDeleted(ready.map(({ trace }) => trace));
+    await deleteCopies?.();
     for (const task of ready) task.isDone = clean.includes(task.trace.group);
     if (clean.length > 0) this.job.succeeded();
   }

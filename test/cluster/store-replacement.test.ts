@@ -6,7 +6,7 @@ import { beforeEach, test } from 'node:test';
 import { encodeDocument } from '../../src/transport/documents.ts';
 import { openIdentity, storedIdentity, writeFounded, type NodeIdentity } from '../../src/transport/identity.ts';
 import { type RefusalCode, StoreFence } from '../../src/transport/fencing.ts';
-import { openStore, readRejoin } from '../../src/cluster/store-replacement.ts';
+import { deleteSetAside, openStore, readRejoin } from '../../src/cluster/store-replacement.ts';
 import { writeTableCopy } from '../../src/cluster/topology-machine.ts';
 import { foundingTopology } from '../../src/cluster/topology.ts';
 import { Storage } from '../../src/storage/storage.ts';
@@ -129,4 +129,15 @@ test('only the last store that was set aside is kept', async () => {
   assert.equal(storedIdentity(third.facts)?.name, 'c');
   await third.close();
   assert.equal(setAside.length, 2);
+});
+
+test('a store that was set aside is deleted only while all groups can be read', async () => {
+  const noQuorum = () => Promise.reject(new Error('no quorum'));
+  assert.equal(await deleteSetAside(directory, noQuorum), null);
+  await fenced('rolled_back');
+  await (await openOrReplace()).close();
+  await assert.rejects(deleteSetAside(directory, noQuorum), /no quorum/);
+  assert.equal(await exists('db.set-aside'), true);
+  assert.equal(await deleteSetAside(directory, async () => 0), path('db.set-aside'));
+  assert.deepEqual([await exists('db.set-aside'), await exists('db')], [false, true]);
 });

@@ -97,3 +97,16 @@ test('a replica that cannot clean its disk logs erasure_failed, and is not clean
   assert.deepEqual([isClean(), (await logged).type, isClean()], [false, 'erasure_failed', false]);
   await cleaner.job.close();
 });
+
+test('a node is not clean while it cannot delete its other copies', async () => {
+  const { promise: logged, resolve: warn } = Promise.withResolvers<{ type: string }>();
+  const cleaner = new ReplicaCleaner({
+    host: { trimLog: () => undefined, status: () => ({ firstIndex: 2, fetchingSnapshot: false }) },
+    storage: { durableApplied: () => 1, purgeDeleted: async () => [1] },
+    deleteCopies: () => Promise.reject(new Error('no quorum')),
+    logger: { warn },
+  });
+  const isClean = () => cleaner.answer({ ask: 'clean', group: 1, upTo: 1, contexts: ['c'] });
+  assert.deepEqual([isClean(), (await logged).type, isClean()], [false, 'erasure_failed', false]);
+  await cleaner.job.close();
+});

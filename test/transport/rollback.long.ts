@@ -107,6 +107,11 @@ describe('a rolled-back data directory', () => {
       const { groups, moves, coordinator } = (await call(`${victim.url}/v1/cluster`)).json as { groups: { state: string; replicas: string[] }[]; moves: object[]; coordinator: string };
       return coordinator === victim.name && moves.length === 0 && groups.length === 257 && groups.every(({ state, replicas }) => state === 'ok' && replicas.length === 3);
     }, 60_000);
+    const [aside, erased] = [join(victim.dir, 'db.set-aside'), `${victim.url}/v1/contexts/erased`];
+    await until('a context to erase', async () => (await call(erased, 'PUT', {})).status < 300);
+    await access(aside);
+    await until('its erasure', async () => (await call(`${erased}?purge=true`, 'DELETE')).status === 204, 60_000);
+    await assert.rejects(access(aside), { code: 'ENOENT' });
     // From here on its votes are the majority again, the table's among them.
     await gone.kill('SIGKILL');
     await appendToAll(victim.url, 'on its new vote');
