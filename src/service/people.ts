@@ -14,6 +14,8 @@ export interface Requester {
   readonly person: string;
   /** The `performance.now()` at which its first attempt arrived. */
   readonly sentAt: number;
+  /** It says when an earlier attempt was sent. */
+  readonly isRetry?: true;
 }
 
 export interface PersonErasure {

@@ -105,6 +105,26 @@ test('a line names the caller, the call and its outcome', async (t) => {
   for (const secret of [user, APP, OPERATOR]) assert.ok(!trail.texts().join().includes(secret));
 });
 
+test('a line names the person of a write or a filter, and how far an erasure goes', async (t) => {
+  const { ask, trail } = await open(t);
+  const details = () => trail.take().map((line) => line.details);
+  await ask(
+    APP,
+    'POST /contexts/c/messages',
+    { 'fastpaca-user': 'ada' },
+    { messages: [said('a')] },
+  );
+  assert.deepEqual(details(), [{ user: 'ada', messages: 1 }]);
+  await ask(APP, 'DELETE /contexts?purge=true&user=ada');
+  assert.deepEqual(details(), [{ user: 'ada', purge: 'true', purged: 0, redacted: 0 }]);
+  await ask(OPERATOR, 'GET /contexts?user=ada');
+  assert.deepEqual(details(), [{ user: 'ada' }]);
+  await ask(APP, `${DELETE}?purge=true&family=true`);
+  assert.deepEqual(details(), [{ purge: 'true', family: 'true' }]);
+  await ask(APP, `${DELETE}?purge=true&keep_id=true&if_version=0`);
+  assert.deepEqual(details(), [{ purge: 'true', keep_id: 'true', if_version: '0' }]);
+});
+
 test('a 401 has its reason, and no credential', async (t) => {
   const { ask, trail } = await open(t);
   const forged = await jwt({}, { alg: 'HS256' }, Buffer.from(`other-${SECRET}`));

@@ -5,7 +5,16 @@ import { FILTERS_MAX } from '../../base/constants.ts';
 /** Of text that the client chose. A context id has at most as many characters. */
 const TEXT_MAX = 256;
 /** Flags and numbers of the query. No valid one is longer. */
-const QUERY = ['purge', 'keep_id', 'erase', 'from_seq', 'to_seq', 'at_version'];
+const QUERY = [
+  'purge',
+  'keep_id',
+  'family',
+  'erase',
+  'from_seq',
+  'to_seq',
+  'at_version',
+  'if_version',
+];
 const NUMBER_MAX = 20;
 
 export function clip(value: unknown): string | undefined {
@@ -17,7 +26,8 @@ export function urlDetails(request: FastifyRequest): Record<string, unknown> {
   const { id: _id, ...params } = request.params as Record<string, string>;
   const query = request.query as Record<string, unknown>;
   const filters = filtersOf(query).slice(0, FILTERS_MAX);
-  const texts = [...Object.entries(params), ['prefix', query['prefix'] || null], ...filters];
+  const selectors = ['prefix', 'user'].map((name) => [name, query[name] || null]);
+  const texts = [...Object.entries(params), ...selectors, ...filters];
   const shown = (entries: readonly (readonly unknown[])[], length: number) =>
     entries
       .filter(([, value]) => value != null && value !== false)

@@ -88,6 +88,7 @@ function describe(
   const { grant, call, failure, headers } = request;
   const details = {
     ...urlDetails(request),
+    ...(request.auditedUser && { user: clip(request.auditedUser) }),
     ...(Buffer.isBuffer(request.body) && ingest?.outline(request.body)),
     ...(isRead(request) && isExport(request) && { export: true }),
     ...(reply.hasHeader('idempotent-replayed') && { replayed: true }),

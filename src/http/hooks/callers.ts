@@ -36,6 +36,8 @@ declare module 'fastify' {
     audited: object | null;
     /** Stored id of the context that a call for the cluster names in its body. */
     auditedContext: string | null;
+    /** The person whom a write names. */
+    auditedUser: string | null;
     /** Id of the context that a tool of /mcp reads, as the client sent it. */
     queriedContext: string | null;
     /** The credential is an operator's, in whichever tenant it acts. */
@@ -97,7 +99,7 @@ function queryTokenOf({ query }: FastifyRequest): string {
 /** Sets `request.grant`. It refuses nothing yet, so that a rate limit can count guesses. */
 export function identifyCallers(api: FastifyInstance, { authenticator }: CallerDeps): void {
   for (const field of ['call', 'grant', 'failure', 'audited']) api.decorateRequest(field, null);
-  for (const field of ['auditedContext', 'queriedContext', 'byOperator']) {
+  for (const field of ['auditedContext', 'auditedUser', 'queriedContext', 'byOperator']) {
     api.decorateRequest(field, null);
   }
   api.decorateRequest('arrivedAt', 0);

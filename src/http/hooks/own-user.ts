@@ -43,7 +43,10 @@ export function requesterOf(request: FastifyRequest, named = ''): Requester {
       'user_id',
       `The user_id of this call has more than ${PERSON_LENGTH_MAX} characters.`,
     );
-  return { person, sentAt: request.arrivedAt - (retryAgeOf(request) ?? 0) };
+  request.auditedUser = person;
+  const age = retryAgeOf(request);
+  const sentAt = request.arrivedAt - (age ?? 0);
+  return { person, sentAt, ...(age !== undefined && { isRetry: true }) };
 }
 
 /** Milliseconds since the client's first attempt. Throws ApiError invalid_request. */

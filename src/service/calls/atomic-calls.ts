@@ -162,12 +162,18 @@ export class AtomicCalls {
       idempotency: key,
       put: await this.#putOf(context, turn),
       edits,
-      append: append && append.command,
+      append: append && { ...append.command, ...(await this.#firstAttemptOf(beginning)) },
       copies,
       ...(keepsBranch && { keepsBranch }),
       ...(checksumKey && { checksumKey }),
     };
     return { changes, steps };
+  }
+
+  /** Only for a retry: clocks differ, and a new call right after an erasure must pass. */
+  async #firstAttemptOf({ from }: Beginning): Promise<{ firstSentAt: number } | null> {
+    const origin = from?.isRetry && (await this.#options.originOf(from));
+    return origin ? { firstSentAt: origin.beganAt } : null;
   }
 
   /** Settings change no version, so a put checks their revision, even if it has nothing to change. */

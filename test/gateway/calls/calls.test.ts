@@ -123,6 +123,15 @@ test('an erasure ends the call under way, whose answer is neither stored nor ask
   });
 });
 
+test('a retry that began before its context was emptied stores nothing, and calls no model', async () => {
+  await post('retried', ask('Secret'));
+  await call(`${url}/v1/contexts/retried?purge=true&keep_id=true`, 'DELETE');
+  const calls = model.seen.length;
+  const retry = await post('retried', ask('Secret'), { 'fastpaca-retry-age': '60000' });
+  assert.deepEqual([retry.status, await stored('retried'), model.seen.length], [409, [], calls]);
+  assert.equal((await post('retried', ask('New'))).status, 200);
+});
+
 test('an erasure ends a turn that waits, whose history has the erased text', async (t) => {
   model.next.push((seen) => say(seen, 'A'));
   await post('waiting', ask('Secret'));
