@@ -93,7 +93,9 @@ test('a family ends at its tenant, whatever root_context says', async () => {
 });
 
 test('a family whose root is too long for the index is never reported as erased', async () => {
-  await as({}, `PUT /contexts/${x(250)} {} => 201\n${erase(x(250), '400 path: family')}`);
+  const id = x(250);
+  await as({}, `PUT /contexts/${id} {} => 201\n${erase(id, '400 path: family')}`);
+  await as({}, reads(404, id));
 });
 
 test('keep_id with if_version can be repeated, and spares later messages', async () => {
