@@ -599,6 +599,8 @@ export interface components {
                 by?: string;
                 /** Only contexts whose id starts with it. */
                 prefix?: string;
+                /** Only contexts with a failed or lost call in the time range. */
+                failed?: boolean;
                 /** Rows of a page; a limit above 10000 counts as 10000. */
                 limit?: number;
             } & components["schemas"]["TimeRange"] & components["schemas"]["Cursor"] & components["schemas"]["Consistency"];

@@ -257,7 +257,8 @@ export class Bill {
         // Only between contexts, because another group may trim the rows meanwhile.
         while (calls.slices.isOver) await calls.slices.next();
         for (const run of share.runs) {
-          if (run.calls === 0) continue;
+          // A refusal is billed as no call.
+          if (run.calls === 0 && filter.hasFailed !== true) continue;
           sums.add(keyOf(run, share), run);
           sums.count(run);
           sums.newestMs = Math.max(sums.newestMs, run.newestMs);

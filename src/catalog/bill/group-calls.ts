@@ -48,6 +48,8 @@ export interface CallFilter extends TimeRange {
   readonly prefixes: readonly string[];
   readonly ids: readonly string[];
   readonly terms: readonly string[];
+  /** Only contexts with a failed or lost call in the range. */
+  readonly hasFailed?: true;
 }
 
 /** Runs of one context, or of many with the same application. */
@@ -104,6 +106,13 @@ export class GroupCalls {
     filter: CallFilter,
     by: string,
   ): Promise<(group: number) => Promise<Share[]>> {
+    const { hasFailed, ...others } = filter;
+    if (hasFailed) {
+      // The kept sums do not tell contexts apart.
+      const sharesOf = await this.open(groups, others, 'context');
+      return async (group) =>
+        (await sharesOf(group)).filter(({ runs }) => runs.some(({ failed }) => failed > 0));
+    }
     const scope = scopeOf(filter);
     const isAppDay = Boolean(scope?.app) && by === 'day' && isOneDay(filter);
     const indexes = scope === null || isAppDay ? undefined : await this.#indexes?.update(groups);

@@ -99,6 +99,11 @@ export function mountCostRoutes(
       ...TIME_RANGE,
       ...PREFIX,
       ...FILTERS,
+      failed: {
+        type: 'boolean',
+        default: false,
+        description: 'Only contexts with a failed or lost call in the time range.',
+      },
       limit: {
         type: 'integer',
         minimum: 1,
@@ -121,10 +126,16 @@ export function mountCostRoutes(
       );
     }
     const terms = storedTerms(grant, metadata);
-    const filter = { ...storedScope(grant, prefix), terms, ...timeRangeOf(request.query) };
+    const { failed } = request.query;
+    const filter = {
+      ...storedScope(grant, prefix),
+      terms,
+      ...timeRangeOf(request.query),
+      ...(failed && { hasFailed: failed }),
+    };
     // Ledgers have no ids, and no metadata but the application. Nothing else can select from them.
     const isByAppAlone = [...metadata.keys()].every((key) => key === 'app');
-    const hasLedger = prefix === '' && isByAppAlone && coversPattern(grant, '*');
+    const hasLedger = prefix === '' && !failed && isByAppAlone && coversPattern(grant, '*');
     const query = {
       by,
       filter,
