@@ -14,7 +14,7 @@ export const isKeyWanted = signal(false);
 /** Counts refusals of `get`, after which the key is checked. */
 export const refusals = signal(0);
 
-const options = { baseUrl: new URL('..', document.baseURI).href, apiKey: () => apiKey.value, retries: 2 };
+export const options = { baseUrl: new URL('..', document.baseURI).href, apiKey: () => apiKey.value, retries: 2 };
 export const client = computed(() => createClient({ ...options, tenant: tenant.value || undefined }));
 const transport = new Transport(options);
 

@@ -5,22 +5,23 @@ import { counted } from '../../src/base/amounts.ts';
 import { call } from '../api.ts';
 import { costText, moneyText } from '../costs/bill.ts';
 import { periodOf } from '../costs/periods.ts';
+import { secondsText } from '../durations.ts';
 import { linkTo } from '../route.ts';
 import { numberColumn, numberOf, table, useLoaded, Waiting } from '../ui.ts';
-import type { Column, Html } from '../ui.ts';
+import type { Column, Html, PageProps } from '../ui.ts';
+import { FailedCallsPage } from './failed-calls.ts';
 import { APP_FILTER } from './pickers.ts';
 
-type App = Required<AppsPage['apps'][number]>;
+type App = Required<AppsPage['apps'][number]> & {
+  readonly uncovered?: number;
+  readonly unpriced_models?: readonly string[];
+  readonly settings: { readonly scope?: 'url' | 'all' };
+};
 
 const RELOAD_MS = 10_000;
 const TODAY = '1d';
 /** The meter changes its colour at this part of the limit. */
 const NEAR_LIMIT = 0.8;
-const UNITS = [
-  ['day', 86_400],
-  ['hour', 3600],
-  ['minute', 60],
-] as const;
 
 const COLUMNS: readonly Column<App>[] = [
   { title: 'Application', kind: 'name', cell: nameCell },
@@ -30,7 +31,11 @@ const COLUMNS: readonly Column<App>[] = [
   { title: 'Settings', cell: settingsCell },
 ];
 
-export function ApplicationsPage(): Html {
+export function ApplicationsPage({ id }: PageProps): Html {
+  return id === '' ? html`<${AllApps} />` : html`<${FailedCallsPage} key=${id} app=${id} />`;
+}
+
+function AllApps(): Html {
   const load = (signal: AbortSignal) =>
     call<AppsPage>('/apps', { query: { ...periodOf(TODAY, Date.now()) }, signal });
   const loaded = useLoaded(load, [], RELOAD_MS);
@@ -53,11 +58,14 @@ function nameCell({ name, contexts }: App): Html {
   return html`<strong>${name}</strong><div><a href=${link}>${counted(contexts, 'conversation')}</a></div>`;
 }
 
-function failuresCell({ failed_calls: failed }: App): Html {
-  return html`<span class=${failed > 0 ? 'bad' : null}>${numberOf(failed)}</span>`;
+function failuresCell({ name, failed_calls: failed }: App): Html {
+  if (failed === 0) return html`<span>0</span>`;
+  const link = linkTo(['applications', name]);
+  return html`<span class="ways"><a class="bad" href=${link} aria-label=${counted(failed, 'failed call')}>${numberOf(failed)}</a></span>`;
 }
 
-function costCell({ name, total, settings: { max_usd_per_day: limit } }: App): Html {
+function costCell({ name, total, settings, unpriced_models: unpriced = [] }: App): Html {
+  const limit = settings.max_usd_per_day;
   const link = linkTo(['costs'], { [APP_FILTER]: name, period: TODAY });
   const cost = html`<a href=${link}>${costText(total)}</a>`;
   if (limit === undefined)
@@ -68,23 +76,29 @@ function costCell({ name, total, settings: { max_usd_per_day: limit } }: App): H
     <meter aria-label="Used of the daily limit" value=${total.priced_usd} max=${limit} high=${limit * NEAR_LIMIT} />
     ${total.priced_usd >= limit && html`<div class="bad">Limit reached: calls are refused</div>`}
     ${uncounted > 0 && html`<div class="warn">${counted(uncounted, 'call')} of unknown cost</div>`}
+    ${unpriced.length > 0 && html`<div class="warn">No price for ${unpriced.join(', ')}: the limit does not count these calls. Add prices in <code>FASTPACA_PRICES_FILE</code>.</div>`}
   </div>`;
 }
 
-function settingsCell({ settings }: App): Html {
+function settingsCell({ settings, uncovered = 0 }: App): Html {
   const { ttl_seconds: ttl, policy, token_budget: budget, upstream } = settings;
   const lines = [
-    ttl && `Retention: ${retentionText(ttl)}`,
+    ttl && `Retention: ${secondsText(ttl)}`,
     policy && `Policy: ${policy.strategy}`,
     budget && `Token budget: ${budget.toLocaleString('en')}`,
     upstream && `Model server: ${upstream.origin}`,
     settings.if_store_fails === 'answer' && 'Answers while the store is down',
   ].filter(Boolean);
-  if (lines.length === 0) return html`<span class="quiet">Defaults</span>`;
-  return html`<ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>`;
+  if (lines.length === 0 && settings.max_usd_per_day === undefined)
+    return html`<span class="quiet">Defaults</span>`;
+  return html`<ul>
+    ${lines.map((line) => html`<li>${line}</li>`)}
+    ${settings.scope === 'all' && html`<li>Scope: its conversations at any URL</li>`}
+    ${uncovered > 0 && html`<li class="warn">${uncoveredText(uncovered, settings.scope)}</li>`}
+  </ul>`;
 }
 
-function retentionText(seconds: number): string {
-  const [unit, size] = UNITS.find(([, length]) => seconds % length === 0) ?? ['second', 1];
-  return counted(seconds / size, unit);
+function uncoveredText(count: number, scope: App['settings']['scope']): string {
+  const remedy = scope === 'all' ? '' : ' To include those of other URLs, set "scope": "all".';
+  return `The settings do not cover ${counted(count, 'conversation')}.${remedy}`;
 }

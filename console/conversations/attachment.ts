@@ -2,6 +2,7 @@
 import { html } from 'htm/preact';
 import { useState } from 'preact/hooks';
 import { blobOf } from '../api.ts';
+import { download } from '../download.ts';
 import type { FileBlock } from './message-parts.ts';
 import { Data } from './rich-text.ts';
 import { unpack } from './thread.ts';
@@ -23,9 +24,7 @@ export function Attachment({ file }: { readonly file: FileBlock }): Html {
   const { data, error } = useLoaded(load, [url]);
   const saving = useAction();
   const save = async (): Promise<void> => {
-    const link = Object.assign(document.createElement('a'), { href: URL.createObjectURL(await blobOf(url)), download: name || `file.${(mediaType.split('/')[1] ?? 'bin').replace(/[^a-z0-9].*/, '')}` });
-    link.click();
-    setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
+    download(await blobOf(url), name || `file.${(mediaType.split('/')[1] ?? 'bin').replace(/[^a-z0-9].*/, '')}`);
   };
   // The policy allows no request to another server.
   if (!isHere) return html`<p>${url === '' ? `${text}, stored at the provider` : html`<a href=${url} target="_blank" rel="noreferrer">${url}</a>`}</p>`;

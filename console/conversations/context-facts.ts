@@ -5,6 +5,8 @@ import { useState } from 'preact/hooks';
 import { covers, may, scopeOf } from '../access.ts';
 import { client, contextPath } from '../api.ts';
 import { Copy, curlOf } from '../copy.ts';
+import { secondsText } from '../durations.ts';
+import { linkToPerson } from '../people/link.ts';
 import { go, linkTo, linkWith } from '../route.ts';
 import { Confirm, numberOf, problem, Time, useAction, type Html } from '../ui.ts';
 
@@ -38,13 +40,15 @@ export function ContextFacts({ info, reload, isAll, isThread }: FactsProps): Htm
     <dl class="pairs">
       ${titleOf(info) && html`<dt>Id</dt><dd>${id}</dd>`}
       ${status === 'tombstoned' ? html`<dt>Status</dt><dd><span class="warn">deleted</span></dd>` : null}
+      ${info.shared ? html`<dt>User</dt><dd>shared, no owner</dd>` : retainedFact('User', 'user_id', info.retained?.user_id)}
+      ${retainedFact('Application', 'app', info.retained?.app)}
       <dt>${isThread ? 'Stored records' : 'Messages'}</dt><dd>${numberOf(info.message_count)}</dd>
       ${removed === 0 ? null : html`<dt>Removed</dt><dd>${numberOf(removed)} <button class="link" onClick=${() => go(linkWith({ all: isAll ? undefined : 1 }), true)}>${isAll ? 'Hide' : 'Show'}</button></dd>`}
       <dt>Window</dt><dd>${numberOf(info.used_tokens)} of ${numberOf(info.token_budget)} tokens${info.needs_compaction ? html` <span class="warn">${policy.strategy === 'summary' ? 'a summary is still owed' : 'needs compaction'}</span>` : null}</dd>
       <dt>Policy</dt><dd>${POLICIES[policy.strategy]} <span class="quiet">(${policy.strategy})</span></dd>
       ${model === null ? null : html`<dt>Model</dt><dd>${model}</dd>`}
       ${info.calibration === 1 && info.fixed_tokens === 0 ? null : html`<dt>The provider counts</dt><dd>${Number(info.calibration.toFixed(2))} times our tokens, plus ${numberOf(info.fixed_tokens)}</dd>`}
-      ${info.ttl_seconds === null ? null : html`<dt>Kept for</dt><dd>${numberOf(info.ttl_seconds)} s</dd>`}
+      ${info.ttl_seconds === null ? null : html`<dt>Kept for</dt><dd>${secondsText(info.ttl_seconds)}</dd>`}
       <dt>Changed</dt><dd><${Time} at=${info.updated_at} /></dd>
       <dt>Created</dt><dd><${Time} at=${info.created_at} /></dd>
       <dt>Version</dt><dd>${numberOf(info.version)}</dd>
@@ -65,14 +69,21 @@ export function ContextFacts({ info, reload, isAll, isThread }: FactsProps): Htm
   </aside>`;
 }
 
+/** An owner or application that the metadata does not name. */
+function retainedFact(title: string, field: string, value: string | undefined): Html | null {
+  if (value === undefined) return null;
+  return html`<dt>${title}</dt><dd><a href=${linkToMetadata(field, value)}>${value}</a> <span class="quiet" title="The metadata does not name it, and it still holds.">(retained)</span></dd>`;
+}
+
 /** '' if the metadata has none. */
 export function titleOf({ metadata: { title } }: ContextInfo): string {
   return typeof title === 'string' ? metadataText(title.trim()) : '';
 }
 
-/** The conversations with the same value; undefined if there is no filter for it. */
+/** The conversations with the same value, or of that user; undefined if there is no filter for it. */
 export function linkToMetadata(name: string, value: unknown): string | undefined {
   const isIndexed = typeof value !== 'object' && name.length + String(value).length <= FILTER_MAX;
+  if (isIndexed && name === 'user_id') return linkToPerson(String(value));
   return isIndexed && scopeOf('').prefixes.length > 0 ? linkTo(['conversations'], { [`metadata.${name}`]: String(value) }) : undefined;
 }
 

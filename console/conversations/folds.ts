@@ -14,7 +14,11 @@ export function foldsOf<Row extends ContextEntry>(rows: readonly Row[]): Fold<Ro
   const roots = new Set(rows.map(rootOf));
   const familyOf = (row: Row) => rootOf(row) ?? (roots.has(row.id) ? row.id : null);
   const groups = Map.groupBy(rows, (row) => {
-    const { app, user_id: user, session_id: session } = row.metadata;
+    const {
+      app,
+      user_id: user,
+      session_id: session,
+    } = { ...row.metadata, ...row.retained } as Row['metadata'];
     const family = familyOf(row);
     if (family !== null) return JSON.stringify({ family, app, user });
     const last = row.preview?.calls?.last;

@@ -10,6 +10,8 @@ import { SelectionCost } from '../costs/selection.ts';
 import { FAMILY, FamilyBar } from './family.ts';
 import { FirstSteps } from './first-steps.ts';
 import { rowOf, rowTable, type Row } from './list-rows.ts';
+import { PersonBar } from '../people/bar.ts';
+import { byMetadata, linkToPerson, USER_ID } from '../people/link.ts';
 import { go, linkTo, linkWith, METADATA } from '../route.ts';
 import { entered, filterChip, More, problem, useFollowed, useLoaded, valueOf, Waiting, type Html } from '../ui.ts';
 
@@ -26,6 +28,8 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
   // Links with a search text lead to the search.
   useEffect(() => void (q !== undefined && go(linkTo(['search'], { ...filters, q }), true)), [q]);
   const [typed, type] = useFollowed(filters['prefix'] ?? '', (prefix) => go(linkWith({ prefix }), true));
+  const [erasures, setErasures] = useState(0);
+  const { user, [USER_ID]: userId } = filters;
   if (scopeOf('').prefixes.length === 0) return html`<h1>Conversations</h1><${Ids} ids=${scopeOf('').ids} />`;
   const { prefixes, ids } = scopeOf(filters['prefix'] ?? '');
   const isSplit = prefixes.length + ids.length > 1;
@@ -36,19 +40,26 @@ export function ConversationsPage({ query }: { readonly query: URLSearchParams }
         <label>Id <input value=${typed} placeholder="An id, or its beginning" autocomplete="off" onInput=${(event: Event) => type(valueOf(event))} /></label>
       </form>
       <${MetadataField} />
-      <label>Status <select value=${filters['status'] ?? 'active'} onChange=${(event: Event) => go(linkWith({ status: valueOf(event) }), true)}>
+      <label>Status <select value=${statusOf(filters)} onChange=${(event: Event) => go(linkWith({ status: valueOf(event) }), true)}>
         <option value="active">Active</option><option value="tombstoned">Deleted</option><option value="all">All</option>
       </select></label>
-      <a href=${linkTo(['search'], { ...filters, status: '', order: '', rows: '', when: 'yesterday' })}>Filter by time</a>
+      <a href=${linkTo(['search'], { ...byMetadata(filters), status: '', order: '', rows: '', when: 'yesterday' })}>Filter by time</a>
     </search>
-    <p class="controls"><${AppPicker} />${Object.entries(filters).filter(([name]) => name === 'order' || name === 'rows' || name.startsWith(METADATA)).map(filterChip)}</p>
-    ${prefixes.map((prefix) => html`<section key=${isSplit ? prefix : ''}>
+    <p class="controls"><${AppPicker} />${Object.entries(filters).filter(([name]) => ['order', 'rows', 'user'].includes(name) || name.startsWith(METADATA)).map(filterChip)}</p>
+    ${user === undefined ? null : html`<${PersonBar} key=${user} user=${user} onErased=${() => setErasures((count) => count + 1)} />`}
+    ${user === undefined && userId !== undefined ? html`<p class="ways"><a href=${linkToPerson(userId)}>All that this person owns or has written, with export and erasure</a></p>` : null}
+    ${prefixes.map((prefix) => html`<section key=${`${erasures} ${isSplit ? prefix : ''}`}>
       ${isSplit ? html`<h2>${prefix}*</h2>` : null}
       ${costOf(filters, prefix)}
       <${ContextList} filters=${filters} scope=${prefix} isSplit=${isSplit} />
     </section>`)}
     ${ids.length === 0 ? null : html`<h2>Single conversations</h2><${Ids} ids=${ids} />`}
     ${prefixes.length + ids.length === 0 ? html`<p class="quiet" role="status">This key covers no id that begins like this.</p>` : null}`;
+}
+
+/** A person's list has all that an erasure takes. */
+function statusOf({ status, user }: Filters): string {
+  return status ?? (user === undefined ? 'active' : 'all');
 }
 
 function Ids({ ids }: { readonly ids: readonly string[] }): Html {
@@ -99,12 +110,12 @@ function ofSubagents({ [SESSION]: session, ...others }: Filters): Filters | null
 
 /** Of the conversations with the chosen metadata, also deleted ones. */
 function costOf(filters: Filters, prefix: string): Html | null {
-  const chosen = Object.entries(filters).filter(([name]) => name.startsWith(METADATA));
+  const chosen = Object.entries(byMetadata(filters)).filter(([name]) => name.startsWith(METADATA));
   // No filter finds the first context of a family.
   if (chosen.length === 0 || FAMILY in filters) return null;
   const own = { ...Object.fromEntries(chosen), ...(prefix && { prefix }) };
   const subagents = ofSubagents(own);
-  const [all, subject] = subagents === null ? [[own], 'these conversations'] : [[own, subagents], 'this session'];
+  const [all, subject] = subagents === null ? [[own], 'user' in filters ? 'the conversations with this user_id' : 'these conversations'] : [[own, subagents], 'this session'];
   return html`<${SelectionCost} key=${JSON.stringify(own)} filters=${all} subject=${subject} />`;
 }
 
@@ -133,12 +144,13 @@ async function extended(list: List, signal?: AbortSignal): Promise<List> {
 }
 
 /** The first page is read again now and then, until there is a second. `isSplit`: other lists follow, which an endless one would hide. */
-function ContextList({ filters: { status = 'active', rows: shown, ...filters }, scope, isSplit }: { readonly filters: Filters; readonly scope: string; readonly isSplit: boolean }): Html {
+function ContextList({ filters: chosen, scope, isSplit }: { readonly filters: Filters; readonly scope: string; readonly isSplit: boolean }): Html {
+  const { status = statusOf(chosen), rows: shown, ...filters } = chosen;
   // Ids that begin alike are found by their order, however old they are.
   const order = filters['prefix'] ? 'id' : status === 'active' ? 'last_message_at' : 'updated_at';
   const query = { order, ...filters, ...(scope && { prefix: scope }), ...(status !== 'all' && { status }) };
   const key = JSON.stringify(query);
-  const isFolded = shown !== 'all' && !(FAMILY in filters);
+  const isFolded = shown !== 'all' && !(FAMILY in filters) && !('user' in filters);
   const [longer, setLonger] = useState<List | null>(null);
   useEffect(() => setLonger(null), [key, isFolded]);
   const isLonger = JSON.stringify(longer?.query) === key;

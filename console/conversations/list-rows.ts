@@ -70,7 +70,9 @@ export function rowTable(
     own.map((row, index): Line => ({ ...row, session: id, isPart: index > 0 })),
   );
   const hasCalls = rows.some(({ preview }) => preview?.calls !== undefined);
-  return table([...NAMES, ...(hasCalls ? CALLS : []), ...SIZES], lines, { class: 'talks' });
+  const hasShares = rows.some(({ share }) => share !== undefined);
+  const columns = [...NAMES, ...(hasShares ? [SHARE] : []), ...(hasCalls ? CALLS : []), ...SIZES];
+  return table(columns, lines, { class: 'talks' });
 }
 
 const NAMES: readonly Column<Line>[] = [
@@ -81,6 +83,11 @@ const NAMES: readonly Column<Line>[] = [
   },
   { title: 'Metadata', cell: tags },
 ];
+const SHARE: Column<Line> = {
+  title: 'Erasure',
+  kind: 'number',
+  cell: ({ share }) => (share === 'part' ? 'in part' : 'whole'),
+};
 const CALLS: readonly Column<Line>[] = [
   { title: 'Model', cell: ({ preview }) => preview?.calls?.last.model },
   {
@@ -152,7 +159,8 @@ async function archivedQuestion(id: string, signal: AbortSignal): Promise<string
 }
 
 function tags(line: Line): Html {
-  const { metadata, session, isPart } = line;
+  const { session, isPart, shared } = line;
+  const metadata: Row['metadata'] = { ...line.metadata, ...line.retained };
   const tag = (label: string, text: string, link: string | undefined): Html =>
     html`<a href=${link}><span class="quiet">${label}</span> ${text}</a>`;
   const field = (name: string, label = name): Html =>
@@ -160,8 +168,9 @@ function tags(line: Line): Html {
   const others = Object.keys(metadata).filter((name) => !SHOWN_ELSEWHERE.includes(name));
   const owners = [
     ...Object.entries(OWNERS).flatMap(([name, label]) =>
-      name in metadata ? field(name, label) : [],
+      name in metadata && !(shared && name === 'user_id') ? field(name, label) : [],
     ),
+    shared && html`<span class="quiet">shared</span>`,
     session && tag('session', shortened(session), linkToMetadata('session_id', session)),
   ];
   return html`<span class="tags">
@@ -170,14 +179,14 @@ function tags(line: Line): Html {
 }
 
 /** Leads to a list with a row for each member. */
-function foldLink({ fold: { root, members }, isOpen, metadata }: Line): Html | null {
+function foldLink({ fold: { root, members }, isOpen, metadata, retained }: Line): Html | null {
   const count = `${numberOf(members.length)}${isOpen ? '+' : ''}`;
   if (root !== null)
     return html`<a href=${linkToMetadata('root_context', root)}>family of ${count}</a>`;
   if (members.length === 1) return null;
   const link = linkTo(['conversations'], {
     rows: 'all',
-    [`${METADATA}app`]: String(metadata['app']),
+    [`${METADATA}app`]: String(retained?.app ?? metadata['app']),
   });
   return html`<a href=${link}>${count} attempts</a>`;
 }

@@ -11,8 +11,10 @@ import { Copy } from '../copy.ts';
 import { blocksOf, type Block, type CallBlock, type ResultBlock } from './message-parts.ts';
 import type { Answer, Entry, MessageLog } from './message-log.ts';
 import { Data, Json, RichText } from './rich-text.ts';
+import { linkToPerson } from '../people/link.ts';
 import { linkTo } from '../route.ts';
 import { type Html } from '../ui.ts';
+import { changesOf, voteOf } from './votes.ts';
 
 export interface MessageProps {
   readonly seq: number;
@@ -26,8 +28,10 @@ export interface MessageProps {
 export function MessageView({ seq, entry, info, log, isSelected, bill }: MessageProps & { readonly entry: Entry }): Html {
   const { id: context, calibration } = info;
   const [opened, open] = useState<'json' | 'former' | null>(null);
-  const { message, blocks, former, isRemoved } = entry;
-  const { role, version = 0, inserted_at: at } = message;
+  const { message, blocks, isRemoved } = entry;
+  const former = changesOf(entry.former, message);
+  const vote = voteOf(message);
+  const { role, author, version = 0, inserted_at: at } = message;
   const tokensOf = ({ token_count: count }: Message): string => counted(Math.round(count * calibration), 'token');
   const isAnswer = speakerNamed(role) === 'assistant';
   const shown: readonly Block[] = speakerNamed(role) === 'system' ? blocks.map((block) => ({ ...block, isSystem: true as const })) : blocks;
@@ -51,10 +55,12 @@ export function MessageView({ seq, entry, info, log, isSelected, bill }: Message
   return html`<article class=${`message ${speakerNamed(role)}${isRemoved ? ' removed' : ''}${message.branch ? ' branch' : ''}${isSelected ? ' selected' : ''}`} aria-labelledby=${`m${seq}`}>
     <header>
       <strong id=${`m${seq}`}>${role}</strong>
+      ${author === undefined ? null : html`<span class="author">${speakerNamed(role) === 'user' ? 'by' : 'for'} <a href=${linkToPerson(author)}><bdi>${author}</bdi></a></span>`}
       <a href=${linkTo(['conversations', context], { seq })} aria-label=${`Message ${seq}`}>#${seq}</a>
       <time datetime=${at} title=${day}>${isSameDay ? '' : `${day.slice(4)}, `}${time.toTimeString().slice(0, 8)}</time>
       <span>${bill || tokensOf(message)}</span>
       ${isRemoved ? html`<span class="warn">${message.branch ? 'branch' : 'removed'}</span>` : null}
+      ${vote && html`<span class=${vote.level}>${vote.text}</span>`}
       ${former.length === 0 ? null : html`<button class="link" aria-expanded=${opened === 'former'} onClick=${toggle('former')}>${message.edited_at === undefined ? 'metadata changed' : 'edited'}</button>`}
       ${isAnswer ? promptView({ seq, info, log }, window) : null}
       <span class="more">
@@ -85,7 +91,7 @@ function promptView({ seq, info, log }: Pick<MessageProps, 'seq' | 'info' | 'log
 }
 
 function formerView(message: Message): Html {
-  return html`<div class="former"><p class="quiet">Until version ${message.replaced_at_version}</p>${blocksOf(message.parts).map(content)}</div>`;
+  return html`<div class="former"><p class="quiet">Until version ${message.replaced_at_version}${message.author && html`, by <bdi>${message.author}</bdi>`}</p>${blocksOf(message.parts).map(content)}</div>`;
 }
 
 /** Whether the message has nothing but results that are shown beside their calls. */

@@ -14,7 +14,7 @@ export type Query = Readonly<Record<string, string | number | null | readonly st
 export const ROWS_MAX = 10_000;
 const RELOAD_MS = 5000;
 
-export function loadBill(query: Query, signal: AbortSignal): Promise<Bill> {
+export function loadBill(query: Query, signal?: AbortSignal): Promise<Bill> {
   return call('/costs', { query, signal });
 }
 

@@ -1,6 +1,7 @@
 /** The search box in the header of every page. Ctrl+K or Cmd+K puts the cursor into it. */
 import { html } from 'htm/preact';
 import { useEffect, useRef } from 'preact/hooks';
+import { byMetadata } from '../people/link.ts';
 import { go, linkTo, route } from '../route.ts';
 import { entered, useFollowed, valueOf, type Html } from '../ui.ts';
 
@@ -15,7 +16,8 @@ export function SearchBox(): Html {
   const input = useRef<HTMLInputElement>(null);
   // The list of conversations passes its scope on.
   const isList = path[0] === 'conversations' && path.length === 1;
-  const scope = [...query].filter(([name]) => (isOpen || isList) && SCOPE.test(name));
+  const filters = Object.entries(byMetadata(Object.fromEntries(query)));
+  const scope = filters.filter(([name]) => (isOpen || isList) && SCOPE.test(name));
   const search = (q: string): void =>
     go(linkTo(['search'], { ...Object.fromEntries(isOpen ? query : scope), q }), isOpen);
   // On the page of results, they follow the typing.

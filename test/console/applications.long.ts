@@ -118,7 +118,7 @@ test('a conversation whose only call failed has its costs, and a vote is no edit
   assert.equal((await ask('contexts/refused', [REFUSED])).status, 429);
   await client.context('long').patchMessageMetadata(2, { vote: 'up' });
   await browser.inAllViews('failed-costs', '#/conversations/long', async (page) => {
-    await page.getByRole('button', { name: 'metadata changed' }).waitFor();
+    await page.getByText('voted up').waitFor();
     await page.goto(`${url}/console/#/conversations/refused/costs`);
     await page.getByText('No call has cost anything.').waitFor();
     await page.getByRole('cell', { name: /The call failed: .*insufficient_quota/ }).waitFor();

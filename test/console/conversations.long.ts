@@ -41,11 +41,11 @@ describe('conversations', () => {
       await until(async () => (await rows(page)).length === CHATS + 3);
 
       await page.getByRole('link', { name: 'user u-17' }).first().click();
-      await page.getByRole('button', { name: 'user_id: u-17' }).waitFor();
+      await page.getByRole('button', { name: 'user: u-17' }).waitFor();
       await until(async () => (await rows(page)).join() === 'bicycle,shop');
       await page.getByRole('textbox', { name: 'Id' }).fill('sh');
       await until(async () => (await rows(page)).join() === 'shop');
-      assert.match(page.url(), /#\/conversations\?metadata.user_id=u-17&prefix=sh$/);
+      assert.match(page.url(), /#\/conversations\?user=u-17&prefix=sh$/);
       await page.goBack();
       await page.getByRole('textbox', { name: 'Id' }).fill('long');
       await page.getByRole('textbox', { name: 'Id' }).press('Enter');

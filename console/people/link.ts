@@ -1,0 +1,18 @@
+/** The filter `user` in links. */
+import { scopeOf } from '../access.ts';
+import { linkTo, METADATA } from '../route.ts';
+
+export const USER_ID = `${METADATA}user_id`;
+
+type Filters = Readonly<Record<string, string>>;
+
+/** Costs and search know a person only as `user_id`. */
+export function byMetadata({ user, ...others }: Filters): Filters {
+  return user ? { [USER_ID]: user, ...others } : others;
+}
+
+/** Undefined if the key may list nothing. */
+export function linkToPerson(user: string): string | undefined {
+  const isListed = user !== '' && scopeOf('').prefixes.length > 0;
+  return isListed ? linkTo(['conversations'], { user }) : undefined;
+}

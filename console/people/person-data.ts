@@ -1,0 +1,86 @@
+/** Lists, exports and erases all of a person that the key covers, whatever the list's other filters. */
+import { Context } from 'client/context.ts';
+import { hasCode } from 'client/errors.ts';
+import { Transport, type Call } from 'client/transport.ts';
+import type { ContextEntry, Erased, Share } from 'client/types.ts';
+import { ExactNumber } from '../../src/base/exact-json.ts';
+import { scopeOf } from '../access.ts';
+import { client, options } from '../api.ts';
+import { tenant } from '../route.ts';
+import { exportLine } from './export-line.ts';
+
+/** Its reads are in the audit trail whatever the key, and long numbers keep their digits. */
+class ExportTransport extends Transport {
+  override send<T>(call: Call): Promise<T> {
+    return super.send({ ...call, headers: { 'fastpaca-purpose': 'export' }, reviver: keepDigits });
+  }
+}
+
+function keepDigits(_name: string, value: unknown, { source }: { source?: string } = {}): unknown {
+  const isChanged = typeof value === 'number' && source !== undefined && String(value) !== source;
+  return isChanged ? new ExactNumber(source) : value;
+}
+
+/** One filter for each prefix of the key. */
+function filtersOf(user: string): { user: string; prefix?: string }[] {
+  return scopeOf('').prefixes.map((prefix) => ({ user, ...(prefix && { prefix }) }));
+}
+
+/** Deleted ones too. */
+export async function contextsOf(user: string, signal?: AbortSignal): Promise<ContextEntry[]> {
+  const store = client.value;
+  const lists = filtersOf(user).map((filter) =>
+    Array.fromAsync(store.contexts({ ...filter, signal })),
+  );
+  return (await Promise.all(lists)).flat();
+}
+
+/** The lines of a JSON Lines file. `lost`: conversations that nobody can read any more. */
+export async function exportPerson(user: string): Promise<{ lines: string[]; lost: string[] }> {
+  const transport = new ExportTransport({ ...options, tenant: tenant.value || undefined });
+  const lines: string[] = [];
+  const lost: string[] = [];
+  for (const { id, share } of await contextsOf(user)) {
+    try {
+      const line = await readLine(
+        new Context(transport, id, null),
+        share === undefined ? null : user,
+      );
+      if (line !== null) lines.push(`${JSON.stringify(line)}\n`);
+    } catch (error) {
+      if (hasCode(error, 'context_lost')) lost.push(id);
+      // It was erased meanwhile.
+      else if (!hasCode(error, 'context_not_found')) throw error;
+    }
+  }
+  return { lines, lost };
+}
+
+/** `user` is null until an upgrade has ended: only `user_id` names a person then, and all is hers. */
+async function readLine(context: Context, user: string | null): Promise<object | null> {
+  // Read before the share, so that somebody who joins meanwhile is not exported with a whole one.
+  const info = await context.info();
+  const share: Share = user === null ? { share: 'whole', seqs: [] } : await context.share(user);
+  if (share.share === 'none') return null;
+  const range =
+    share.share === 'whole'
+      ? { to_seq: info.last_seq }
+      : { from_seq: share.seqs[0] ?? 1, to_seq: share.seqs.at(-1) ?? 0 };
+  const contents =
+    range.to_seq === 0 ? [] : await Array.fromAsync(context.messages({ ...range, include: 'all' }));
+  return exportLine(user ?? '', { info, share, contents });
+}
+
+export async function erasePerson(user: string): Promise<Erased> {
+  const store = client.value;
+  let total: Erased = { purged: 0, redacted: 0, warning: null };
+  for (const filter of filtersOf(user)) {
+    const { purged, redacted, warning } = await store.eraseContexts(filter);
+    total = {
+      purged: total.purged + purged,
+      redacted: total.redacted + redacted,
+      warning: total.warning ?? warning,
+    };
+  }
+  return total;
+}

@@ -1,0 +1,154 @@
+/** Authors, a person's export and erasure, and an application's failed calls in the console. */
+import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
+import { after, test } from 'node:test';
+import type { Page } from 'playwright-core';
+import { startModel } from '../programs/model.ts';
+import { lastTextOf } from '../programs/requests.ts';
+import { call, until } from '../support/processes.ts';
+import { ConsoleBrowser, KEY } from './setup.ts';
+
+const ADA = '<b>ada</b>&x=1';
+const REFUSED = 'Can I pay in two parts?';
+
+const model = await startModel();
+const browser = await ConsoleBrowser.start(1, { FASTPACA_UPSTREAM_URL: model.url });
+after(() => browser.stop());
+const { client } = browser;
+const { url } = browser.cluster.node(0);
+const AUTH = { authorization: `Bearer ${KEY}` };
+
+async function say(id: string, user: string | null, content: string): Promise<void> {
+  const message = {
+    role: user === null ? 'assistant' : 'user',
+    parts: [{ type: 'text', text: content }],
+  };
+  const headers = user === null ? {} : { 'fastpaca-user': user };
+  await client.request({
+    method: 'POST',
+    path: `/contexts/${id}/messages`,
+    body: { message },
+    headers,
+  });
+}
+
+await client.context('room').update({ metadata: { title: "Bob's plans" } });
+await say('room', 'bob', 'Bob asks first.');
+await say('room', null, 'The answer to Bob.');
+await say('room', ADA, 'My IBAN is DE02.');
+await say('room', null, 'Noted: DE02.');
+await client.context('room').patchMessageMetadata(2, { vote: 'up' });
+await client.context('room').patchMessageMetadata(4, { vote: 'down' });
+for (const id of ['own', 'deleted']) {
+  await client
+    .context(id)
+    .update({ metadata: { user_id: ADA, app: 'shop' }, ttl_seconds: 2_592_000 });
+  await say(id, ADA, `Words in ${id}.`);
+}
+await client.context('own').update({ metadata: { title: 'A new title' } });
+await client.deleteContext('deleted');
+
+const LIST = `#/conversations?${new URLSearchParams({ user: ADA })}`;
+
+async function erase(page: Page): Promise<void> {
+  await page.getByRole('button', { name: 'Erase …' }).click();
+  await page.getByRole('button', { name: 'Erase', exact: true }).click();
+}
+
+test('a room shows its authors and votes', async () => {
+  await browser.inAllViews('authors', '#/conversations/room', async (page) => {
+    await page.getByText('voted down').waitFor();
+    const headers = (await page.locator('.message > header').allInnerTexts()).join('|');
+    assert.match(headers, /by bob.*voted up.*by <b>ada<\/b>&x=1.*voted down/s);
+    assert.doesNotMatch(headers, /metadata changed|edited/);
+    await page.getByText('shared, no owner').waitFor();
+  });
+});
+
+test('a conversation shows its retained user and application, and its retention', async () => {
+  await browser.inAllViews('retained', '#/conversations/own', async (page) => {
+    const facts = page.getByRole('complementary');
+    assert.match(await facts.innerText(), /x=1 \(retained\).*shop \(retained\).*30 days/s);
+    await facts.getByRole('link', { name: ADA }).click();
+    await page.getByRole('row').filter({ hasText: 'Words in deleted.' }).waitFor();
+    await page.getByPlaceholder('Ask a question within the filters').waitFor();
+  });
+});
+
+test("an author leads to her export, which has nobody else's words", async () => {
+  await browser.inOneView('#/conversations/room', KEY, async (page) => {
+    await page.getByRole('link', { name: ADA }).click();
+    const saved = page.waitForEvent('download');
+    await page.getByRole('button', { name: 'Export' }).click();
+    const text = await readFile(await (await saved).path(), 'utf8');
+    assert.match(text, /Words in deleted.*\n.*Words in own.*\n.*My IBAN.*Noted: DE02.*\n$/);
+    assert.doesNotMatch(text, /bob/i);
+    await page.getByText('Exported 3 conversations.').waitFor();
+  });
+});
+
+test('an erasure says what goes whole and what in part, whatever the filters, and counts both', async () => {
+  await browser.inAllViews('erasure-question', `${LIST}&prefix=ow`, async (page) => {
+    await page.getByRole('button', { name: 'Erase …' }).click();
+    assert.match(
+      await page.getByRole('dialog').innerText(),
+      /Whole: 2 conversations.*deleted.*A new title.*In part: 1 shared conversation.*Bob's plans/s,
+    );
+  });
+  await browser.inAllViews('erased', LIST, async (page) => {
+    await erase(page);
+    await page
+      .getByText('The erasure is complete: 2 conversations erased whole, 1 in part.')
+      .waitFor();
+    await page.getByText('No conversation matches.').waitFor();
+  });
+  const left = JSON.stringify(await Array.fromAsync(client.context('room').messages()));
+  assert.match(left, /Bob asks first.*The answer to Bob/);
+  assert.doesNotMatch(left, /DE02/);
+});
+
+test('an erasure that may have missed something shows the warning, and no success', async () => {
+  await browser.inAllViews('erasure-warning', LIST, async (page) => {
+    // Only a store with data of an earlier release sends it.
+    const headers = { 'fastpaca-warning': 'Some conversations are older.' };
+    await page.route(/purge=true/, (route) => route.fulfill({ status: 204, headers }));
+    await erase(page);
+    await page.getByRole('alert').getByText('Some conversations are older.').waitFor();
+    assert.equal(await page.getByText('is complete').count(), 0);
+  });
+});
+
+test('"Failed today" leads to those calls, also if a later one succeeded', async () => {
+  model.play({
+    answer: () => 'Hello',
+    limitOf: ({ body }) => (lastTextOf(body) === REFUSED ? 'insufficient_quota' : undefined),
+  });
+  const chats = { fine: ['Hi'], mixed: [REFUSED, 'Hi'], refused: [REFUSED], other: [REFUSED] };
+  for (const [id, texts] of Object.entries(chats)) {
+    await client.context(id).update({ metadata: { app: id === 'other' ? 'other' : 'support' } });
+    for (const content of texts) {
+      const body = { model: 'gpt-4o', messages: [{ role: 'user', content }] };
+      await call(`${url}/v1/contexts/${id}/chat/completions`, 'POST', body, AUTH);
+    }
+  }
+  const failed = (limit: number) => client.costs({ by: 'context', failed: true, limit });
+  await until('the failed calls', async () => (await failed(9)).rows.length === 3);
+  const rest = await client.costs({
+    by: 'context',
+    failed: true,
+    cursor: (await failed(1)).next_cursor ?? '',
+  });
+  assert.deepEqual(
+    rest.rows.map(({ key }) => key),
+    ['other', 'refused'],
+  );
+  assert.deepEqual((await client.costs({ failed: true, until: '2020-01-01' })).rows, []);
+  await browser.inAllViews('failed-today', '#/applications', async (page) => {
+    await page.getByRole('link', { name: '2 failed calls' }).click();
+    await page
+      .getByText(/A call of gpt-4o failed.*insufficient_quota/)
+      .nth(1)
+      .waitFor();
+    assert.deepEqual(await page.locator('td a').allInnerTexts(), ['mixed', 'refused']);
+  });
+});
