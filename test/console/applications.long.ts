@@ -177,6 +177,11 @@ test('costs are split by application, and show the calls without a conversation'
     await page.locator('main').getByRole('link', { name: 'Applications' }).click();
     const names = page.getByRole('table', { name: 'By application' }).locator('td.name');
     await names.first().waitFor();
-    assert.deepEqual((await names.allInnerTexts()).toSorted(), ['Not set', 'codex', 'support']);
+    assert.deepEqual((await names.allInnerTexts()).toSorted(), [
+      'Not set',
+      'codex',
+      'gone',
+      'support',
+    ]);
   });
 });

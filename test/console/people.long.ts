@@ -1,10 +1,12 @@
 /** Authors, a person's export and erasure, and an application's failed calls in the console. */
 import assert from 'node:assert/strict';
-import { readFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { after, test } from 'node:test';
 import type { Page } from 'playwright-core';
 import { startModel } from '../programs/model.ts';
 import { lastTextOf } from '../programs/requests.ts';
+import { newDirectory } from '../storage/stores.ts';
 import { call, until } from '../support/processes.ts';
 import { ConsoleBrowser, KEY } from './setup.ts';
 
@@ -12,7 +14,12 @@ const ADA = '<b>ada</b>&x=1';
 const REFUSED = 'Can I pay in two parts?';
 
 const model = await startModel();
-const browser = await ConsoleBrowser.start(1, { FASTPACA_UPSTREAM_URL: model.url });
+const apps = join(newDirectory(), 'apps.json');
+await writeFile(apps, JSON.stringify({ batch: { ttl_seconds: 2_592_000, max_usd_per_day: 5 } }));
+const browser = await ConsoleBrowser.start(1, {
+  FASTPACA_UPSTREAM_URL: model.url,
+  FASTPACA_APPS_FILE: apps,
+});
 after(() => browser.stop());
 const { client } = browser;
 const { url } = browser.cluster.node(0);
@@ -150,5 +157,17 @@ test('"Failed today" leads to those calls, also if a later one succeeded', async
       .nth(1)
       .waitFor();
     assert.deepEqual(await page.locator('td a').allInnerTexts(), ['mixed', 'refused']);
+  });
+});
+
+test('an application says what its settings and its limit miss', async () => {
+  const context = client.context('elsewhere');
+  await context.update({ metadata: { app: 'batch' } });
+  await context.usage({ version: 0, model: 'own-model', input_tokens: 100 });
+  await browser.inAllViews('uncovered', '#/applications', async (page) => {
+    assert.match(
+      await page.getByRole('row', { name: 'batch' }).innerText(),
+      /No price for own-model.*Retention: 30 days.*do not cover 1 conversation\./s,
+    );
   });
 });
