@@ -7,11 +7,11 @@ import type { FastifyInstance, FastifyRequest } from 'fastify';
 import type { Grant } from '../../access/index.ts';
 import { asObject } from '../../base/json.ts';
 import { invalid, shorten } from '../../base/validation.ts';
-import { PERSON_LENGTH_MAX } from '../../contexts/index.ts';
+import { PERSON_LENGTH_MAX, ROOT_FIELD, USER_FIELD } from '../../contexts/index.ts';
 import { parseFields } from '../../ingest/index.ts';
 import type { Requester } from '../../service/index.ts';
 import { checking } from './guards.ts';
-import { forbidden } from './rights.ts';
+import { assertContext, forbidden } from './rights.ts';
 
 /** Their body has a context's `metadata`. Other calls that create a context have it in `create`. */
 const WITH_METADATA = [
@@ -80,14 +80,17 @@ function assertUser(grant: Grant, user: string): void {
 
 export function keepToOwnUser(api: FastifyInstance, depthMax: number): void {
   function check({ grant, call, body }: FastifyRequest): void {
-    if (grant.user === undefined || !Buffer.isBuffer(body)) return;
+    const isLimited = grant.user !== undefined || !grant.contexts.includes('*');
+    if (!isLimited || !Buffer.isBuffer(body)) return;
     const hasMetadata = WITH_METADATA.includes(call.name);
     if (!hasMetadata && call.creates === undefined) return;
     // Nearly all appends end here, unparsed.
-    if (!body.includes('user_id') && !body.includes('\\u00')) return;
+    if (![USER_FIELD, ROOT_FIELD, '\\u00'].some((text) => body.includes(text))) return;
     const fields = asObject(parseFields(body, { type: 'object' }, depthMax).fields);
     const settings = hasMetadata ? fields : asObject(fields['create']);
-    const user = asObject(settings['metadata'])['user_id'];
+    const { [USER_FIELD]: user, [ROOT_FIELD]: root } = asObject(settings['metadata']);
+    // The erasure of this context's family would take the root along.
+    if (typeof root === 'string') assertContext(grant, root);
     if (user != null) assertUser(grant, typeof user === 'string' ? user : JSON.stringify(user));
   }
   api.addHook('preHandler', checking(check));

@@ -167,3 +167,12 @@ test('a write names its person, and a retry the time of its first attempt', asyn
   );
   assert.equal((await append({ 'fastpaca-user': 'a'.repeat(250) })).statusCode, 400);
 });
+
+test('a caller cannot put a context into the family of one that it does not cover', async (t) => {
+  const { as } = await open(t);
+  const send = await as({ contexts: 'me/*' });
+  const join = (root_context: string) =>
+    send('PUT', 'contexts/me%2Fc', { metadata: { root_context } });
+  assert.equal((await join('you/c')).statusCode, 403);
+  assert.equal((await join('me/first')).statusCode, 201);
+});
