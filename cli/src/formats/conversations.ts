@@ -29,6 +29,7 @@ import {
   type Result,
 } from './format.ts';
 import { isMessage, isPydantic, readMessage, readMessages } from './messages.ts';
+import { owningMetadata, retainedIn } from './ownership.ts';
 import { isBareCall, readParts } from './parts.ts';
 import { datesIn } from './times.ts';
 import { usageIn, withUsage } from './usage.ts';
@@ -159,6 +160,15 @@ export function readConversation(record: Json, reading: Reading): Piece {
     ...datesIn(record, reading),
     settings: readSettings(fields, reading),
     ...(record['kept_forever'] === true && { isKeptForever: true }),
+    ...(typeof record['token_budget'] === 'number' && exportedState(record)),
+  };
+}
+
+function exportedState(record: Json): Pick<Piece, 'retained' | 'isDeleted'> {
+  const retained = Object.keys(retainedIn(record));
+  return {
+    ...(retained.length > 0 && { retained }),
+    ...(record['deleted'] === true && { isDeleted: true }),
   };
 }
 
@@ -366,7 +376,9 @@ function readSettings(fields: Fields, reading: Reading): Settings {
     unpacked(fields.take(fields.find(['metadata'], (value) => isJson(unpacked(value))))),
   );
   const rest = fields.rest();
-  if (typeof rest['token_budget'] === 'number') return { ...exportedSettings(rest), metadata };
+  if (typeof rest['token_budget'] === 'number') {
+    return { ...exportedSettings(rest), metadata: owningMetadata(metadata, rest) };
+  }
   return { metadata: { ...scalarsOf(rest, reading).metadata, ...metadata } };
 }
 

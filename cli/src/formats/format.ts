@@ -8,6 +8,8 @@ export interface ForeignMessage {
   readonly parts: readonly JsonObject[];
   readonly metadata?: JsonObject | undefined;
   readonly token_count?: number | undefined;
+  /** The person who wrote it. */
+  readonly author?: string | undefined;
   /** Set by the plan of an import, from the time of the entry. */
   readonly inserted_at?: string | undefined;
 }
@@ -67,6 +69,9 @@ export interface Piece {
   readonly settings?: Settings | undefined;
   /** It is exempt from the retention of its application. */
   readonly isKeptForever?: boolean | undefined;
+  /** Fields of the metadata that only give it its owner and application, and are then removed. */
+  readonly retained?: readonly string[] | undefined;
+  readonly isDeleted?: boolean | undefined;
   /** Milliseconds since 1970. Default: the times of the first and the last message. */
   readonly createdAt?: number | undefined;
   readonly updatedAt?: number | undefined;

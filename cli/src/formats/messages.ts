@@ -94,12 +94,13 @@ function isExported({ seq, version, role, parts, inserted_at: time }: Json): boo
 
 /** The server counts the tokens again. */
 function readExported(record: Json): Entry[] {
-  const { id, role, parts, metadata, seq, inserted_at: time } = record;
+  const { id, role, parts, metadata, author, seq, inserted_at: time } = record;
   const message = {
     id: idOf(id),
     role: String(role),
     parts: parts as Json[],
     metadata: objectIn(metadata),
+    ...(isText(author) && { author }),
   };
   const position = { seq: Number(seq), time: Date.parse(String(time)) };
   return [{ ...position, message, isOwn: true }];

@@ -1,8 +1,17 @@
-/** Finds the owner of a conversation in its records: filters read only its own metadata. */
+/** Finds the owner of a conversation and the authors of its questions in the records of a file. */
 import { speakerNamed } from '../../../src/messages/roles.ts';
-import { metadataTerm } from '../../../src/contexts/index.ts';
+import { metadataTerm, PERSON_LENGTH_MAX } from '../../../src/contexts/index.ts';
 import { ExactNumber } from '../files/index.ts';
-import { idOf, isFilled, isJson, objectIn, quoted, unpacked } from '../formats/index.ts';
+import {
+  idOf,
+  isFilled,
+  isJson,
+  isText,
+  knownRole,
+  objectIn,
+  quoted,
+  unpacked,
+} from '../formats/index.ts';
 import type { Json, Piece } from '../formats/index.ts';
 
 const FIELD =
@@ -12,6 +21,8 @@ const PERSON = /^(uid|user[\s_.-]?(?:name|e-?mail)|(?:author|sender)[\s_.-]?id)$
 /** Fields that are searched too. Only the first kind may be JSON in a text: nobody typed it. */
 const PACKED = /^(meta|extra|(request_?)?metadata)$/i;
 const NESTED = /^(trace|data|(additional_)?kwargs|fastpaca|langchain)$/;
+/** Kinds of owners that name the writer of a message, the surest first. */
+const SPEAKERS = [/^user$/, /^(author|sender)/, /^uid$/];
 const DEPTH_MAX = 3;
 /** A wrapper may name its exporter, and an answer a bot or an agent. */
 export const PLACES = { wrapper: 0, answer: 1, own: 2 } as const;
@@ -49,6 +60,31 @@ export function ownersOf({ entries, settings, isPartial }: Piece, record: Json):
   ];
 }
 
+/** Gives each question the person whom its own record names. `record`: as for `ownersOf`. */
+export function withAuthors(piece: Piece, record: Json): Piece {
+  // An export of this store has its authors.
+  if (typeof record['token_budget'] === 'number') return piece;
+  const ofRow = piece.isPartial ? ownersIn(record, PLACES.own) : [];
+  const entries = piece.entries.map((entry) => {
+    const { message } = entry;
+    if (message === null || message.author !== undefined) return entry;
+    if (speakerNamed(message.role) !== 'user') return entry;
+    const author = speakerIn(message.metadata ?? {}, ofRow);
+    return author === undefined ? entry : { ...entry, message: { ...message, author } };
+  });
+  return { ...piece, entries };
+}
+
+function speakerIn(metadata: Json, ofRow: Owners): string | undefined {
+  const named = merged(ownersIn(metadata, PLACES.own), ofRow);
+  const ids = SPEAKERS.map((kinds) => named.find(({ kind }) => kinds.test(kind))?.id);
+  // Some products have the role there.
+  const { author } = metadata;
+  if (isText(author) && knownRole(author) === undefined) ids.push(author.trim());
+  const id = ids.find(Boolean);
+  return id && id.length <= PERSON_LENGTH_MAX ? id : undefined;
+}
+
 /** Keeps one of each kind: that of the highest rank. */
 export function merged(...lists: readonly (Owners | undefined)[]): Owners {
   const best = new Map<string, Owner>();
@@ -67,7 +103,9 @@ export function ownerFields(owners: Owners, own: Json, note: (text: string) => v
   for (const { kind, field, id } of owners) {
     if (id === null || metadataTerm('user_id', id) === null) {
       const cause = id === null ? 'several values' : 'too long a value';
-      note(`a conversation has ${cause} in ${quoted(field)}, so 'fastpaca erase' can miss it`);
+      note(
+        `a conversation has ${cause} in ${quoted(field)}, so 'fastpaca erase' takes only the messages that name their user`,
+      );
       continue;
     }
     for (const name of kind === 'user' ? ['user_id', field] : [field]) {

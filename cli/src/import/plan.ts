@@ -67,6 +67,8 @@ export interface Conversation extends Omit<Origin, 'copy' | 'source' | 'file' | 
   readonly id: string;
   readonly settings: Settings;
   readonly isKeptForever: Piece['isKeptForever'];
+  readonly retained: Piece['retained'];
+  readonly isDeleted: Piece['isDeleted'];
   /** The fields of its metadata that name its owner. */
   readonly owner: Json;
   readonly slots: readonly Slot[];
@@ -151,7 +153,7 @@ export class Plan {
     const { prefix = '' } = this.#options;
     for (const [name, offset] of this.#links) {
       const head = this.#copiesAt(offset).reduce((a, b) => this.#longer(name, a, b));
-      const { place, format, createdAt, updatedAt, isKeptForever } = head;
+      const { place, format, createdAt, updatedAt, isKeptForever, retained, isDeleted } = head;
       const [id, formerId] = prefix === '' ? [name, head.formerId] : [prefix + name, undefined];
       const unbilled = callsOf(head.slots);
       const settings = { ...head.settings, ...this.#options.settings };
@@ -176,7 +178,8 @@ export class Plan {
         const { kept, calls } = this.#withoutRepeats(branch.slots, unbilled, place);
         const times = timesOf(branch.slots, [createdAt, branch.name ? undefined : updatedAt]);
         const slots = this.#withUniqueIds(kept, place);
-        yield { ...named, isKeptForever, owner, place, format, slots, times, calls };
+        const state = { isKeptForever, retained, isDeleted };
+        yield { ...named, ...state, owner, place, format, slots, times, calls };
       }
     }
   }

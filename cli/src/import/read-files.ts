@@ -27,7 +27,7 @@ import {
 } from '../formats/index.ts';
 import { adviceOf } from './advice.ts';
 import { depthOf } from './limits.ts';
-import { merged, ownersIn, ownersOf, PLACES, type Owners } from './owners.ts';
+import { merged, ownersIn, ownersOf, PLACES, withAuthors, type Owners } from './owners.ts';
 import { Plan, UNNAMED } from './plan.ts';
 
 export interface FileOptions extends ReadOptions {
@@ -247,7 +247,11 @@ class SourceReader {
         const file = copy === SHARED_COPY ? this.#source.label : undefined;
         const origin = { place, copy, file, formerId, format: format.name, source: this.#number };
         const named = merged(ownersOf(piece, fields), owners);
-        this.#plan.add(id, { settings, ...piece }, { ...origin, owners: named });
+        this.#plan.add(
+          id,
+          { settings, ...withAuthors(piece, fields) },
+          { ...origin, owners: named },
+        );
       });
     }
   }

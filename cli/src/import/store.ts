@@ -15,7 +15,7 @@ import type { Session } from '../connection.ts';
 import { isImported } from '../diagnostics/imported.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { refusal } from '../files/records.ts';
-import { filtered, isFilled, Refusal, type ForeignMessage } from '../formats/index.ts';
+import { filtered, isFilled, quoted, Refusal, type ForeignMessage } from '../formats/index.ts';
 import { CALLS_MAX } from '../../../src/messages/message-limits.ts';
 import { haveOtherOwners, isSameContent, isSameMessage } from './comparison.ts';
 import { isContextId } from './limits.ts';
@@ -38,6 +38,12 @@ interface Match {
   readonly rest: Iterable<ForeignMessage>;
   /** Stored versions of the messages that have model calls, by index and in that order. */
   readonly versions: Map<number, number>;
+}
+
+interface Stored {
+  readonly info: ContextInfo | null;
+  readonly match: Match;
+  readonly onAdded: (messages: number) => void;
 }
 
 type Policy = NonNullable<Settings['policy']>;
@@ -86,6 +92,9 @@ export class Store {
       try {
         const versions = await this.#complete(context, conversation, onAdded);
         if (versions.size > 0) await this.#reportCalls(context, conversation, versions);
+        if (conversation.isDeleted && (added > 0 || conversation.slots.length === 0)) {
+          await this.#client.deleteContext(context.id);
+        }
         return added;
       } catch (error) {
         if (hasCode(error, 'context_purged')) {
@@ -105,15 +114,13 @@ export class Store {
     conversation: Conversation,
     onAdded: (messages: number) => void,
   ): Promise<Match['versions']> {
-    const { slots, settings, calls, isKeptForever } = conversation;
+    const { slots, settings, isKeptForever, retained = [] } = conversation;
     const info = await ifExists(() => context.info(), null);
     if (info?.status === 'tombstoned') {
-      throw refusal(
-        `the conversation ${context.id} is deleted. ` +
-          `Bring it back with: ${undeleteLine(context.id, this.#access)}`,
-      );
+      await this.#assertDeletedCopy(conversation, info);
+      return new Map();
     }
-    if (info === null && (slots.length === 0 || isKeptForever)) {
+    if (info === null && (slots.length === 0 || isKeptForever || retained.length > 0)) {
       await context.update(this.#withLimit(settings));
     }
     const match = await this.#storedStart(conversation, info);
@@ -121,23 +128,59 @@ export class Store {
       throw refusal(`the conversation ${context.id} has other messages already. ${RENAME}`);
     }
     if (info !== null) await this.#updateExisting(context, conversation, info);
+    // The node retains an owner or application that the metadata has named once.
+    if (retained.length > 0 && (info?.message_count ?? 0) === 0) {
+      await context.patchMetadata(Object.fromEntries(retained.map((key) => [key, null])));
+    }
     // Before the messages, so that an interrupted import leaves none that could expire.
     if (isKeptForever) await keepForever(context);
+    await this.#appendRest(context, conversation, { info, match, onAdded });
+    return match.versions;
+  }
+
+  /** Throws unless the file has the conversation as deleted, and no other messages. */
+  async #assertDeletedCopy(conversation: Conversation, info: ContextInfo): Promise<void> {
+    const match = conversation.isDeleted ? await this.#storedStart(conversation, info) : null;
+    if (match?.count === conversation.slots.length) return;
+    throw refusal(
+      `the conversation ${info.id} is deleted. ` +
+        `Bring it back with: ${undeleteLine(info.id, this.#access)}`,
+    );
+  }
+
+  async #appendRest(context: Context, { calls, times }: Conversation, stored: Stored) {
+    const { info, match, onAdded } = stored;
     // Answers that were written here keep their windows.
     const isImport = (info?.message_count ?? 0) === 0 || info?.imported_seq !== undefined;
-    const imported = isImport ? { imported: conversation.times } : {};
     let version = info?.version ?? 0;
     let index = match.count;
-    for (const batch of batchesOf(match.rest)) {
-      const answer = await context.append(batch, { ...imported, if_version: version });
-      for (const stored of answer.messages) {
-        if (calls.has(index)) match.versions.set(index, stored.version);
+    for (const batch of batchesOf(match.rest, { isImport })) {
+      const asImport = { imported: times, if_version: version };
+      const answer = isImport
+        ? await context.append(batch, asImport)
+        : await this.#appendAsAuthor(context, batch, version);
+      for (const message of answer.messages) {
+        if (calls.has(index)) match.versions.set(index, message.version);
         index += 1;
       }
       ({ version } = answer);
       onAdded(batch.length);
     }
-    return match.versions;
+  }
+
+  /** Without the mark of an import, only a header names the author. */
+  #appendAsAuthor(context: Context, messages: ForeignMessage[], version: number) {
+    const author = messages[0]?.author;
+    if (author === undefined) return context.append(messages, { if_version: version });
+    if (/\p{Cc}/u.test(author)) {
+      throw refusal(`the author ${quoted(author)} cannot continue ${context.id}. ${RENAME}`);
+    }
+    return this.#client.request<{ version: number; messages: { version: number }[] }>({
+      method: 'POST',
+      path: `/contexts/${encodeURIComponent(context.id)}/messages`,
+      headers: { 'fastpaca-user': Buffer.from(author).toString('latin1') },
+      body: { messages, if_version: version },
+    });
   }
 
   async #updateExisting(context: Context, conversation: Conversation, info: ContextInfo) {
@@ -225,7 +268,7 @@ export class Store {
   /** Null if another conversation is stored. */
   async #storedStart(conversation: Conversation, info: ContextInfo | null): Promise<Match | null> {
     const { slots, place, owner } = conversation;
-    if (haveOtherOwners(info?.metadata, owner)) return null;
+    if (haveOtherOwners({ ...info?.metadata, ...info?.retained }, owner)) return null;
     if (info === null || info.message_count === 0 || slots.length === 0) {
       return { count: 0, rest: this.#plan.messages(conversation), versions: new Map() };
     }
@@ -248,7 +291,8 @@ export class Store {
 
   /** Compares all stored messages with those of the file from index `from` on, until one side ends. */
   async #match(conversation: Conversation, info: ContextInfo, from: number): Promise<Match | null> {
-    if (haveOtherOwners(info.metadata, conversation.settings.metadata)) return null;
+    const labels = { ...info.metadata, ...info.retained };
+    if (haveOtherOwners(labels, conversation.settings.metadata)) return null;
     const rest = this.#plan.messages(conversation);
     const versions = new Map<number, number>();
     let count = 0;
@@ -292,15 +336,23 @@ async function storedSteps(context: Context): Promise<Set<string>> {
   }
 }
 
-function* batchesOf(messages: Iterable<ForeignMessage>): Generator<ForeignMessage[], void> {
+function* batchesOf(
+  messages: Iterable<ForeignMessage>,
+  { isImport }: { isImport: boolean },
+): Generator<ForeignMessage[], void> {
   let batch: ForeignMessage[] = [];
   let characters = 0;
   let parts = 0;
+  let hasAuthors = false;
   for (const message of messages) {
+    // The first author of a request that creates a conversation owns it, even after anonymous questions.
+    const isFirstAuthor: boolean = !hasAuthors && message.author !== undefined;
+    hasAuthors ||= isFirstAuthor;
+    const needsRequest = isImport ? isFirstAuthor : message.author !== batch[0]?.author;
     const { length } = JSON.stringify(message);
     const isFull =
       characters + length > BATCH_CHARACTERS || parts + message.parts.length > CALLS_MAX;
-    if (batch.length === BATCH_MESSAGES || (isFull && batch.length > 0)) {
+    if (batch.length === BATCH_MESSAGES || ((isFull || needsRequest) && batch.length > 0)) {
       yield batch;
       [batch, characters, parts] = [[], 0, 0];
     }
