@@ -4,6 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { InvalidArgumentError, Option, type Command } from 'commander';
 import { messageOf } from '../../src/base/errors.ts';
 import { createClient, type Client, type ClientOptions } from '../../sdk/src/index.ts';
+import { Transport } from '../../sdk/src/client/transport.ts';
 import { isTenantName, TENANT_NAMES } from '../../src/base/tenant-names.ts';
 import { assertCovers, assertRights, type Access, type Right } from './access.ts';
 import { CliError, ExitCode } from './errors.ts';
@@ -64,8 +65,17 @@ export async function connect(command: Command): Promise<Client> {
 
 /** By default, it acts in no tenant and waits for nodes that restart. */
 export async function clientOf(command: Command, options: ClientOptions = {}): Promise<Client> {
+  return createClient({ ...(await clientOptionsOf(command)), ...options });
+}
+
+/** For calls whose answer may have a warning. It waits for nodes that restart. */
+export async function transportOf(command: Command, tenant: string | undefined): Promise<Transport> {
+  return new Transport({ ...(await clientOptionsOf(command)), tenant });
+}
+
+async function clientOptionsOf(command: Command): Promise<ClientOptions> {
   const { urls, apiKey, fetch } = await connectionOf(command);
-  return createClient({ baseUrl: urls, apiKey, fetch, onRetry: waiting.onRetry, ...options });
+  return { baseUrl: urls, apiKey, fetch, onRetry: waiting.onRetry };
 }
 
 export interface Session {

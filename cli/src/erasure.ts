@@ -1,6 +1,7 @@
 /** Repeats a call that erases many conversations until no disk has them, and shows its progress. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Call, Client } from '../../sdk/src/index.ts';
+import type { Transport } from '../../sdk/src/client/transport.ts';
+import type { Call, Erased } from '../../sdk/src/index.ts';
 import { Progress } from './progress.ts';
 import { note } from './terminal.ts';
 
@@ -16,30 +17,42 @@ interface Purging {
   readonly contexts: number;
   /** Absent in the erasure of a tenant. */
   readonly purged?: number;
+  /** Only in the erasure of a person. */
+  readonly redacted?: number;
 }
 
-interface Erased {
-  /** As the node reported. */
-  readonly purged: number;
+interface Ended extends Erased {
   /** For this erasure, or for an earlier one. */
   readonly hasWaited: boolean;
 }
 
 /** `count` null: it is not known. */
-export async function eraseAll(client: Client, call: Call, count: number | null): Promise<Erased> {
+export async function eraseAll(
+  transport: Transport,
+  call: Call,
+  count: number | null,
+): Promise<Ended> {
   let left = count;
-  let total = 0;
+  const total = { purged: 0, redacted: 0 };
   let progress = count === null ? null : new Progress('Erasing', count);
   try {
     for (let polls = 0; ;) {
-      const answer = await client.request<Purging | null>({ ...call, method: 'DELETE' });
-      if (answer === null) return { purged: total, hasWaited: polls > 0 };
-      const { contexts, purged = Math.max(0, (left ?? 0) - contexts) } = answer;
-      progress ??= new Progress('Erasing', contexts + purged);
-      if (purged > 0) progress.add(purged);
-      total += purged;
+      const { body, warning } = await transport.sendForWarning<Purging | null>({
+        ...call,
+        method: 'DELETE',
+      });
+      if (body === null) return { ...total, warning, hasWaited: polls > 0 };
+      const { contexts, purged = Math.max(0, (left ?? 0) - contexts), redacted = 0 } = body;
+      progress ??= new Progress('Erasing', contexts + purged + redacted);
+      if (purged + redacted > 0) progress.add(purged + redacted);
+      total.purged += purged;
+      total.redacted += redacted;
       left = Math.min(left ?? Infinity, contexts);
-      if (contexts > 0) continue;
+      if (contexts > 0) {
+        // A shared conversation may wait for earlier erasures of its messages.
+        if (purged + redacted === 0) await sleep(POLL_MS);
+        continue;
+      }
       if (++polls % REPEAT_POLLS === QUIET_POLLS) note(WAITING);
       await sleep(POLL_MS);
     }

@@ -5,6 +5,9 @@ import { forbidden, type Access } from './access.ts';
 import type { Session } from './connection.ts';
 import { collect, ifExists } from '../../sdk/src/adapters/history.ts';
 
+/** The client refuses a `user` that is undefined. */
+type Query = Omit<ContextsQuery, 'user'> & { readonly user?: string | undefined };
+
 /** Throws CliError if the key has no context that begins with `asked`. */
 export function scopeOf(access: Access, asked = ''): ReturnType<typeof scopeWithin> {
   const scope = scopeWithin(access, asked);
@@ -15,8 +18,9 @@ export function scopeOf(access: Access, asked = ''): ReturnType<typeof scopeWith
 /** One prefix after the other, each in the order of the query and up to its limit; then the ids. */
 export async function* eachContext(
   { client, access }: Session,
-  query: ContextsQuery,
+  { user, ...others }: Query,
 ): AsyncGenerator<ContextEntry, void> {
+  const query = user === undefined ? others : { ...others, user };
   const { prefixes, ids } = scopeOf(access, query.prefix);
   for (const prefix of prefixes) yield* client.contexts({ ...query, prefix: prefix || undefined });
   for (const id of ids) {
@@ -25,7 +29,7 @@ export async function* eachContext(
   }
 }
 
-export async function listIds(session: Session, query: ContextsQuery): Promise<string[]> {
+export async function listIds(session: Session, query: Query): Promise<string[]> {
   const ids: string[] = [];
   for await (const { id } of eachContext(session, query)) ids.push(id);
   return ids;
@@ -34,7 +38,7 @@ export async function listIds(session: Session, query: ContextsQuery): Promise<s
 /** The first of all prefixes and ids together. */
 export async function firstContexts(
   session: Session,
-  query: ContextsQuery & { readonly limit: number },
+  query: Query & { readonly limit: number },
 ): Promise<ContextEntry[]> {
   const found = await collect(eachContext(session, query));
   const { order = 'id', direction, limit } = query;
@@ -49,15 +53,20 @@ export async function firstContexts(
 async function entryOf(
   client: Client,
   id: string,
-  { status, metadata = {}, include, signal }: ContextsQuery,
+  { status, metadata = {}, user, include, signal }: ContextsQuery,
 ): Promise<ContextEntry | null> {
   const info = await ifExists(() => client.context(id).info({ signal }), null);
   if (info === null || (status !== undefined && info.status !== status)) return null;
   // It loads the state machine, which would slow down the start of every command.
   const { indexedFields } = await import('../../src/contexts/index.ts');
-  const fields = indexedFields(Buffer.from(JSON.stringify(info.metadata)));
+  const fields = new Map(indexedFields(Buffer.from(JSON.stringify(info.metadata))));
+  if (info.retained?.app !== undefined) fields.set('app', info.retained.app);
   if (Object.entries(metadata).some(([key, value]) => fields.get(key) !== `${value}`)) return null;
-  if (include === undefined) return info;
+  const share =
+    user === undefined ? null : (await client.context(id).share(user, { signal })).share;
+  if (share === 'none') return null;
+  const entry = share === null ? info : { ...info, share };
+  if (include === undefined) return entry;
   const [last = null] = await client.context(id).getTail({ limit: 1, attachments: 'links' });
-  return { ...info, last_message: last };
+  return { ...entry, last_message: last };
 }

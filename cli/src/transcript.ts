@@ -128,20 +128,35 @@ interface RenderOptions {
   readonly isLive?: boolean;
   /** Names the version that added each message. */
   readonly hasVersions?: boolean;
+  /** Names who wrote each question, even if one person wrote all. */
+  readonly hasAuthors?: boolean;
+}
+
+/** An answer has the author of its question. */
+function isAsking({ role }: Turn['message']): boolean {
+  return !/^(assistant|tool)$/.test(ROLES.get(role) ?? '');
+}
+
+function authorOf(message: Turn['message']): string | undefined {
+  return 'author' in message ? message.author : undefined;
 }
 
 /** Blocks of text with an empty line between two. */
 export function renderTurns(turns: readonly Turn[], options: RenderOptions = {}): string {
-  return turns.map((turn) => renderTurn(turn, options)).filter((text) => text !== '').join('\n\n');
+  // One name on every message tells nothing, unless the reader has seen only some.
+  const askers = new Set(turns.filter(({ message, answers }) => isAsking(message) && ROLES.get(message.role) !== 'system' && answers.length === 0).map(({ message }) => authorOf(message)));
+  const hasAuthors = askers.size > 1 || options.isLive === true || options.isPartial === true || options.hasAuthors === true;
+  return turns.map((turn) => renderTurn(turn, { ...options, hasAuthors })).filter((text) => text !== '').join('\n\n');
 }
 
 /** Empty for a message whose results are shown with their calls. */
-function renderTurn({ message, reasoning, text, files, calls, answers, orphans }: Turn, { full = false, isPartial = false, isLive = false, hasVersions = false }: RenderOptions): string {
+function renderTurn({ message, reasoning, text, files, calls, answers, orphans }: Turn, { full = false, isPartial = false, isLive = false, hasVersions = false, hasAuthors = false }: RenderOptions): string {
   if (!isLive && answers.length > 0 && text === '' && files.length === 0 && calls.length === 0 && orphans.length === 0) return '';
   const recalled = recalledSeqs(message);
   if (recalled !== null) return `${styledRole(message.role)}  ${style('dim', `recalled from ${seqsText(recalled)}`)}\n${paragraph(text, 2)}`;
   const seq = 'seq' in message && message.seq !== undefined ? `#${message.seq}` : 'compacted';
-  const lines = [`${styledRole(message.role)}  ${style('dim', [seq, ...(message.inserted_at === undefined ? [] : [ago(message.inserted_at)]), ...(hasVersions ? [`version ${message.version}`] : [])].join('  '))}`];
+  const author = hasAuthors && isAsking(message) ? authorOf(message) : undefined;
+  const lines = [`${styledRole(message.role)}${author === undefined ? '' : ` ${oneLine(author)}`}  ${style('dim', [seq, ...(message.inserted_at === undefined ? [] : [ago(message.inserted_at)]), ...(hasVersions ? [`version ${message.version}`] : [])].join('  '))}`];
   if (reasoning !== '') lines.push(style('dim', paragraph(reasoning, 2)));
   if (text !== '') lines.push(paragraph(text.trimEnd(), 2));
   if (files.length > 0) lines.push(paragraph(textOf(files), 2));

@@ -1,11 +1,12 @@
 /** `fastpaca erase-tenant`: purges all conversations of a tenant, and waits until no disk has them. */
 import type { Command } from 'commander';
 import { coversAll, forbidden } from '../access.ts';
-import { authorize, isJson, tenantName, tenantOf } from '../connection.ts';
+import { authorize, isJson, tenantName, tenantOf, transportOf } from '../connection.ts';
 import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
+import { listIds } from '../listing.ts';
 import { counted, print, printJson } from '../terminal.ts';
-import { confirmAll, idsOf } from './erase.ts';
+import { confirmAll } from './erase.ts';
 
 const HELP = `
 Remove the keys with which the tenant writes first. Only a restore from a backup can use the ids again.
@@ -27,11 +28,12 @@ export function eraseTenant(program: Command): void {
       if (!coversAll(session.access)) {
         throw forbidden(session.access, 'does not cover all conversations of the tenant');
       }
-      const ids = await idsOf(session, {});
+      const ids = session.access.rights.includes('read') ? await listIds(session, {}) : null;
       const count = ids?.length ?? null;
       const what = count === null ? 'all conversations' : counted(count, 'conversation');
       await confirmAll(command, ids ?? [], `Erase ${what} of the tenant ${tenant} for good?`);
-      await eraseAll(session.client, { path: `/tenants/${encodeURIComponent(tenant)}` }, count);
+      const transport = await transportOf(command, tenant);
+      await eraseAll(transport, { path: `/tenants/${encodeURIComponent(tenant)}` }, count);
       if (isJson(command)) printJson({ tenant, conversations: count, status: 'done' });
       else if (count === 0) print(`The tenant ${tenant} has no conversations. Check its name.`);
       else print(`Erased ${what} of the tenant ${tenant} from all replicas and the archive.`);

@@ -1,29 +1,36 @@
-/** `fastpaca erase`: purges the conversations of one user, and waits until no disk has them. */
+/** `fastpaca erase`: erases a person, or the conversations that match, and waits until no disk has them. */
 import { InvalidArgumentError, type Command } from 'commander';
+import { coversPattern } from '../../../src/base/rights.ts';
 import { parseDuration } from '../../../src/base/time.ts';
-import { coversAll, forbidden } from '../access.ts';
-import { authorize, isJson, type Session } from '../connection.ts';
+import { assertRights, coversAll, forbidden } from '../access.ts';
+import { authorize, isJson, tenantOf, transportOf, type Session } from '../connection.ts';
+import { announce, firstIds, printAsJson, printText } from '../erase-report.ts';
+import type { Found, Matches, Outcome } from '../erase-report.ts';
 import { eraseAll } from '../erasure.ts';
 import { CliError, ExitCode } from '../errors.ts';
-import { eachContext, scopeOf } from '../listing.ts';
-import { noteOtherTenants } from '../other-tenants.ts';
-import { counted, note, oneLine, print, printJson } from '../terminal.ts';
+import { eachContext, listIds, scopeOf } from '../listing.ts';
+import { otherTenants, tenantNames } from '../other-tenants.ts';
+import { asPerson, userOption } from '../person.ts';
+import { note } from '../terminal.ts';
 import { metadataField, type Metadata } from './ls.ts';
 import { assertConfirmed } from './rm.ts';
 
 const HELP = `
+A user's own conversations go whole. Shared ones lose her messages and the answers to them.
 Deleted conversations are erased too. Only a restore from a backup can use their ids again.
 Run it again after an interruption: it continues.
 
 Examples:
-  fastpaca erase --metadata user_id=u-17
+  fastpaca erase --user u-17
+  fastpaca erase --user u-17 --all-tenants
   fastpaca erase --prefix u-17/ --tenant acme --yes
   fastpaca erase --idle 90d --metadata app=support`;
 
-const IDS_SHOWN = 10;
+const TENANTS_REMEDY = 'pass --tenant NAME for one, or --all-tenants';
 
 export interface Filters {
-  readonly metadata?: Metadata;
+  readonly user?: string | undefined;
+  readonly metadata?: Metadata | undefined;
   readonly prefix?: string | undefined;
   readonly yes?: true;
 }
@@ -33,18 +40,30 @@ interface EraseFilters extends Filters {
   readonly idle?: string | undefined;
 }
 
+interface Options extends EraseFilters {
+  readonly allTenants?: true;
+}
+
+/** A tenant, or the conversations without one. */
+interface Place extends Found {
+  readonly session: Session;
+  readonly prefixes: readonly string[];
+}
+
 export function erase(program: Command): void {
   const command = addFilters(program.command('erase'))
     .option('--idle <duration>', 'those without a write for so long, such as 90d', timeAgo)
+    .option('--all-tenants', "in every tenant and outside them; needs an operator's key")
     .summary('erase the conversations of a user')
     .description('Erase all conversations that match, and wait until they have left all disks.')
     .addHelpText('after', HELP)
-    .action((options: EraseFilters) => run(command, options));
+    .action((options: Options) => run(command, options));
 }
 
 /** `undelete` and `restore` share them, so that the line of a mistake can be used again. */
 export function addFilters(command: Command): Command {
   return command
+    .addOption(userOption())
     .option('-m, --metadata <key=value>', 'those with this field; all must match', addField)
     .option('--prefix <text>', 'those whose id begins with it', onePrefix)
     .option('-y, --yes', 'do not ask');
@@ -53,68 +72,116 @@ export function addFilters(command: Command): Command {
 /** Shows the first matches and asks, unless the command has --yes. Throws CliError. */
 export async function confirmAll(command: Command, ids: string[], question: string): Promise<void> {
   if (command.opts<Filters>().yes === true) return;
-  const more = ids.length > IDS_SHOWN ? ', …' : '';
-  if (ids.length > 0) note(`matching: ${ids.toSorted().slice(0, IDS_SHOWN).join(', ')}${more}`);
+  if (ids.length > 0) note(`matching: ${firstIds(ids)}`);
   await assertConfirmed(command, question);
 }
 
-async function run(command: Command, { metadata = {}, prefix, idle }: EraseFilters): Promise<void> {
-  const fields = Object.entries(metadata);
-  if ([prefix, idle, ...fields].every((filter) => filter === undefined)) {
-    throw new CliError(
-      ExitCode.usage,
-      'pass --metadata or --prefix, or --idle; rm --purge erases by id',
-    );
+async function run(command: Command, options: Options): Promise<void> {
+  const { user, metadata, prefix, idle } = options;
+  if ([user, metadata, prefix, idle].every((filter) => filter === undefined)) {
+    const problem = 'pass --metadata or --prefix, --user or --idle; rm --purge erases by id';
+    throw new CliError(ExitCode.usage, problem);
+  }
+  const filters = { ...asPerson(options), prefix, idle };
+  const isPerson = filters.user !== undefined;
+  const isAllTenants = options.allTenants === true;
+  if (isAllTenants && tenantOf(command) !== undefined) {
+    throw new CliError(ExitCode.usage, 'pass --tenant or --all-tenants, but not both');
   }
   const session = await authorize(command, { rights: ['write'], patient: true });
+  const places: Place[] = [];
+  for (const each of isAllTenants ? await inAllTenants(command, session) : [session]) {
+    const prefixes = prefixesOf(each, prefix);
+    const matches = await matchesOf(each, filters);
+    places.push({ session: each, tenant: each.access.tenant, prefixes, matches });
+  }
+  const which = describe(options, session.access.tenant) + (isAllTenants ? ' in all tenants' : '');
+  const subject = { which, isPerson, isAllTenants };
+  const gaps = await gapsOf(session, options);
+  for (const gap of gaps) note(gap);
+  const question = announce(places, subject, options.yes !== true);
+  if (options.yes !== true) await assertConfirmed(command, question);
+
+  // Other filters mean the key's own conversations. A person's words may be anywhere.
+  const warnings = new Set(isPerson ? gaps : []);
+  const outcomes: Outcome[] = [];
+  for (const place of places) {
+    outcomes.push(await eraseIn(command, place, { filters, warnings }));
+  }
+  if (outcomes.every(({ purged, redacted, hasWaited }) => purged + redacted === 0 && !hasWaited)) {
+    const hasFields = metadata !== undefined;
+    for (const hint of hintsForNoMatch({ hasFields, which })) note(hint);
+  }
+  if (isJson(command)) printAsJson(outcomes, subject, [...warnings]);
+  else printText(outcomes, subject, [...warnings]);
+}
+
+/** The first session acts in no tenant. */
+async function inAllTenants(command: Command, session: Session): Promise<Session[]> {
   const { client, access } = session;
-  const prefixes = prefixesOf(session, prefix);
-  let ids = await idsOf(session, { metadata, prefix, idle });
-  const which = describe({ metadata, prefix, idle }, access.tenant);
-  const what = ids === null ? 'all conversations' : counted(ids.length, 'conversation');
-  await noteOtherTenants(session);
-  await confirmAll(command, ids ?? [], `Erase ${what}${which} for good?`);
-  const filters = Object.fromEntries(fields.map(([key, value]) => [`metadata.${key}`, value]));
+  if (!access.operator) throw forbidden(access, "is no operator's, which --all-tenants needs");
+  assertRights(access, ['read'], '--all-tenants');
+  const sessions = [session];
+  for (const tenant of await tenantNames(client)) {
+    sessions.push(await authorize(command, { rights: ['write'], patient: true, tenant }));
+  }
+  return sessions;
+}
+
+/** Conversations that the filters may match, and that the command does not reach. */
+async function gapsOf(session: Session, { prefix = '', allTenants }: Options): Promise<string[]> {
+  const { access } = session;
+  const gaps: string[] = [];
+  if (!coversPattern(access, `${prefix}*`)) {
+    gaps.push(`the key covers only ${access.contexts.join(', ')}`);
+  }
+  const tenants = allTenants ? null : await otherTenants(session, TENANTS_REMEDY);
+  return tenants === null ? gaps : [...gaps, tenants];
+}
+
+/** Adds those of the nodes to `warnings`. */
+async function eraseIn(
+  command: Command,
+  place: Place,
+  { filters, warnings }: { filters: EraseFilters; warnings: Set<string> },
+): Promise<Outcome> {
+  const { user, metadata = {}, idle } = filters;
+  const { tenant, matches: listed } = place;
+  const transport = await transportOf(command, tenantOf(command) ?? tenant ?? undefined);
+  const fields = Object.entries(metadata).map(([key, value]) => [`metadata.${key}`, value]);
+  const query = { ...Object.fromEntries(fields), user, updated_before: idle, purge: true };
+  const ids = listed && [...listed.whole, ...listed.part];
   let purged = 0;
+  let redacted = 0;
   let hasWaited = false;
-  for (const each of prefixes) {
-    const query = { ...filters, prefix: each || undefined, updated_before: idle, purge: true };
-    const expected = ids?.filter((id) => id.startsWith(each)).length ?? null;
-    const erased = await eraseAll(client, { path: '/contexts', query }, expected);
+  for (const prefix of place.prefixes) {
+    const call = { path: '/contexts', query: { ...query, prefix: prefix || undefined } };
+    const expected = ids?.filter((id) => id.startsWith(prefix)).length ?? null;
+    const erased = await eraseAll(transport, call, expected);
     purged += erased.purged;
+    redacted += erased.redacted;
     hasWaited ||= erased.hasWaited;
+    if (erased.warning !== null) warnings.add(erased.warning);
   }
-  if (idle !== undefined) ids = await withoutSpared(session, ids, { prefix, purged });
-  // A lost answer takes its number with it.
-  const count = Math.max(purged, ids?.length ?? 0);
-  if (count === 0 && !hasWaited) {
-    const hints = { hasFields: fields.length > 0, which };
-    for (const hint of hintsForNoMatch(hints)) note(hint);
+  if (listed === null || purged + redacted >= (ids?.length ?? 0)) {
+    return { tenant, matches: listed, purged, redacted, hasWaited };
   }
-  if (isJson(command)) return printJson({ conversations: count, ids, status: 'done' });
-  if (count > 0) for (const id of ids ?? []) print(oneLine(id));
-  print(outcomeText(count, { which, hasWaited }));
+  const matches = idle === undefined ? listed : await withoutSpared(place.session, listed, filters);
+  // A lost answer takes its numbers with it.
+  purged = Math.max(purged, matches.whole.length);
+  redacted = Math.max(redacted, matches.part.length);
+  return { tenant, matches, purged, redacted, hasWaited };
 }
 
 /** A write may have saved some of the conversations that were idle. */
 async function withoutSpared(
   session: Session,
-  ids: string[] | null,
-  { prefix, purged }: { prefix: string | undefined; purged: number },
-): Promise<string[] | null> {
-  if (ids === null || purged >= ids.length) return ids;
-  const kept = new Set(await idsOf(session, { prefix }));
-  return ids.filter((id) => !kept.has(id));
-}
-
-function outcomeText(
-  count: number,
-  { which, hasWaited }: { which: string; hasWaited: boolean },
-): string {
-  if (count > 0)
-    return `Erased ${counted(count, 'conversation')}${which} from all replicas and the archive.`;
-  if (hasWaited) return `An earlier erasure is now complete, and no conversation${which} is left.`;
-  return `There are no conversations${which}.`;
+  { whole, part }: Matches,
+  { user, prefix }: EraseFilters,
+): Promise<Matches> {
+  const kept = new Set(await listIds(session, { user, prefix }));
+  const isErased = (id: string): boolean => !kept.has(id);
+  return { whole: whole.filter(isErased), part: part.filter(isErased) };
 }
 
 /** The prefixes of the key that the erasure covers. A node takes one in a call. */
@@ -123,36 +190,37 @@ function prefixesOf({ access }: Session, asked: string | undefined): readonly st
   if (ids.length > 0) {
     throw forbidden(access, 'has single ids, which erase cannot cover: pass one of its prefixes');
   }
-  if (!coversAll(access)) note(`the key covers only ${access.contexts.join(', ')}`);
   return prefixes;
 }
 
 /** null if the key may not list them. */
-export async function idsOf(
+async function matchesOf(
   session: Session,
   { idle, ...query }: EraseFilters,
-): Promise<string[] | null> {
+): Promise<Matches | null> {
   if (!session.access.rights.includes('read')) return null;
-  const ids: string[] = [];
+  const matches = { whole: [] as string[], part: [] as string[] };
   const order = idle === undefined ? {} : ({ order: 'updated_at', direction: 'asc' } as const);
-  for await (const { id, updated_at } of eachContext(session, { ...query, ...order })) {
-    if (idle === undefined || Date.parse(updated_at) < Date.parse(idle)) ids.push(id);
+  for await (const entry of eachContext(session, { ...query, ...order })) {
+    const { id, updated_at, share = 'whole' } = entry;
+    if (idle === undefined || Date.parse(updated_at) < Date.parse(idle)) matches[share].push(id);
     // Ids are sorted within each prefix, not across prefixes.
     else if (coversAll(session.access)) break;
   }
-  return ids;
+  return matches;
 }
 
-/** Such as ` with user_id=u-17 in the tenant acme`. */
+/** Such as ` of the user u-17 with app=shop in the tenant acme`. */
 export function describe(
-  { metadata = {}, prefix, idle }: EraseFilters,
+  { user, metadata = {}, prefix, idle }: EraseFilters,
   tenant: string | null,
 ): string {
   const filters = Object.entries(metadata).map(([key, value]) => `${key}=${value}`);
   if (prefix) filters.push(`the prefix ${prefix}`);
   if (idle) filters.push(`no write since ${idle}`);
   const place = tenant ? ` in the tenant ${tenant}` : '';
-  return filters.length === 0 ? place : ` with ${filters.join(' and ')}${place}`;
+  const owner = user === undefined ? '' : ` of the user ${user}`;
+  return owner + (filters.length === 0 ? '' : ` with ${filters.join(' and ')}`) + place;
 }
 
 /** An empty value, as of an unset variable, names no user. A second one would replace the first. */

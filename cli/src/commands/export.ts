@@ -1,20 +1,24 @@
 /** `fastpaca export`: saves conversations, one on each line. */
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createReadStream, existsSync } from 'node:fs';
 import { open, realpath, rename, stat, truncate, type FileHandle } from 'node:fs/promises';
 import { createInterface } from 'node:readline';
 import { Option, type Command } from 'commander';
 import { messageOf } from '../../../src/base/errors.ts';
-import type { Client, ContextInfo, Message } from '../../../sdk/src/index.ts';
+import type { Client, ContextEntry, ContextInfo, Message } from '../../../sdk/src/index.ts';
 import { coversAll } from '../access.ts';
 import { authorize, printResult, type Session } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import type { Format } from '../export-formats.ts';
+import { personsShare, withBranches, type Exported } from '../export-share.ts';
 import { keepDigits as reviver } from '../files/exact-number.ts';
 import { exportedSettings } from '../formats/format.ts';
+import { owningMetadata } from '../formats/ownership.ts';
 import { inOrder } from '../in-order.ts';
 import { eachContext } from '../listing.ts';
 import { localPath } from '../local-path.ts';
+import { asPerson, userOption } from '../person.ts';
 import { Progress } from '../progress.ts';
 import { noteOtherTenants } from '../other-tenants.ts';
 import { counted, note } from '../terminal.ts';
@@ -32,12 +36,13 @@ const FORMAT_NAMES: readonly Format[] = ['fastpaca', 'openai', 'responses', 'lan
 
 interface Options {
   readonly all?: true;
+  readonly user?: string;
   readonly metadata?: Readonly<Record<string, string>>;
   readonly format: Format;
   readonly output?: string;
 }
 
-type Listed = Pick<ContextInfo, 'id' | 'message_count'>;
+type Listed = Pick<ContextEntry, 'id' | 'message_count' | 'share'>;
 
 export function exportCommand(program: Command): void {
   const command = program
@@ -46,27 +51,33 @@ export function exportCommand(program: Command): void {
     .description('Save conversations as JSON, one a line.')
     .argument('[id...]', 'conversations')
     .option('-a, --all', 'every conversation of the tenant, or all without a tenant')
+    .addOption(userOption())
     .addOption(new Option('--format <name>', 'messages as stored, or as another tool takes them').choices(FORMAT_NAMES).default('fastpaca'))
     .option('-o, --output <file>', 'default: standard output', localPath('--output'));
   addMetadataOption(command)
-    .addHelpText('after', "\nRun it again after an interruption: with --output, it continues.\n\nExamples:\n  fastpaca export support-17 --format openai\n  fastpaca export --all --output chats.jsonl\n  fastpaca export --metadata user_id=u-17 --output u-17.jsonl")
-    .action(async (ids: readonly string[], { all, metadata, format, output }: Options) => {
-      if ((ids.length > 0) === (all === true || metadata !== undefined)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all or --metadata');
+    .addHelpText('after', "\nThe export of a user has what 'fastpaca erase' would take: also deleted conversations and removed\nmessages, and of shared conversations only her messages and the answers to them.\nRun it again after an interruption: with --output, it continues.\n\nExamples:\n  fastpaca export support-17 --format openai\n  fastpaca export --all --output chats.jsonl\n  fastpaca export --user u-17 --output u-17.jsonl")
+    .action(async (ids: readonly string[], options: Options) => {
+      const { all, format, output } = options;
+      const { user, metadata } = asPerson(options);
+      if ((ids.length > 0) === (all === true || (user ?? options.metadata) !== undefined)) throw new CliError(ExitCode.usage, 'name the conversations, or pass --all or --metadata, or --user');
+      if (user === '') throw new CliError(ExitCode.usage, 'user_id is empty: name the user');
       const { client, access } = await authorize(command, { rights: ['read'], ids, patient: true });
       if (ids.length === 0 && !coversAll(access)) note(`the key covers only ${access.contexts.join(', ')}`);
       if (ids.length === 0) await noteOtherTenants({ client, access });
       const { FORMATS } = await import('../export-formats.ts');
-      const wanted: readonly Listed[] = ids.length > 0 ? await Promise.all(ids.map((id) => client.context(id).info())) : await list({ client, access }, metadata);
+      const wanted: readonly Listed[] = ids.length > 0 ? await Promise.all(ids.map((id) => client.context(id).info())) : await list({ client, access }, { user, metadata });
       // Another tenant may have the same ids, and must not continue this file.
       const kind = access.tenant === null ? format : `${encodeURIComponent(access.tenant)}.${format}`;
-      const file = output === undefined ? null : await PartialFile.open(output, kind, wanted);
+      // Nor may the export of a person continue one that has the words of others.
+      const person = user === undefined ? '' : `${createHash('sha256').update(user).digest('hex').slice(0, 16)}.`;
+      const file = output === undefined ? null : await PartialFile.open(output, person + kind, wanted);
       const progress = new Progress('Exporting', wanted.reduce((sum, { message_count: count }) => sum + count, 0));
       let messages = 0;
       const losses: unknown[] = [];
-      const readUnlessLost = ({ id }: Listed): Promise<Exported | null> => read(client, id).catch((error: unknown) => {
+      const readUnlessLost = (listed: Listed): Promise<Exported | null> => (user === undefined ? read(client, listed.id) : readShare(client, listed, user)).catch((error: unknown) => {
         if (ids.length === 1 || !isLost(error)) throw error;
         losses.push(error);
-        note(`${JSON.stringify(id)} is left out`);
+        note(`${JSON.stringify(listed.id)} is left out`);
         return null;
       });
       for await (const conversation of inOrder(wanted.filter(({ id }) => file?.written.has(id) !== true), readUnlessLost)) {
@@ -85,47 +96,63 @@ export function exportCommand(program: Command): void {
     });
 }
 
-async function list(session: Session, metadata: Options['metadata']): Promise<readonly Listed[]> {
+async function list(session: Session, filters: ReturnType<typeof asPerson>): Promise<readonly Listed[]> {
   const found: Listed[] = [];
-  for await (const { id, message_count } of eachContext(session, { metadata, status: 'active' })) found.push({ id, message_count });
+  const query = filters.user === undefined ? { ...filters, status: 'active' as const } : filters;
+  for await (const { id, message_count, share } of eachContext(session, query)) found.push({ id, message_count, ...(share && { share }) });
   return found;
 }
 
-interface Exported {
-  readonly info: ContextInfo;
-  readonly messages: readonly Message[];
+/** The share is read last, so that it covers whatever others wrote meanwhile. */
+async function readShare(client: Client, { id, share }: Listed, user: string): Promise<Exported | null> {
+  const whole = await read(client, id, 'all');
+  // Until an upgrade has ended, only `user_id` names a person.
+  if (whole === null || share === undefined) return whole;
+  const current = await ifExists(() => client.context(id).share(user), null);
+  return current && personsShare(whole, user, current);
 }
 
-/** null if it was erased meanwhile. */
-async function read(client: Client, id: string): Promise<Exported | null> {
+/** null if it was erased meanwhile. `all`: with removed messages and former contents. */
+async function read(client: Client, id: string, wanted?: 'all'): Promise<Exported | null> {
   const path = `/contexts/${encodeURIComponent(id)}`;
   const info = await ifExists(() => client.request<ContextInfo>({ path, reviver }), null);
   if (info === null) return null;
-  const messages: Message[] = [];
   const include = info.message_count < info.last_seq ? 'branches' : undefined;
+  if (wanted === undefined) return { info, messages: await messagesAt(client, path, include) };
+  const all = await messagesAt(client, path, 'all');
+  return { info, messages: include === undefined ? all : withBranches(all, await messagesAt(client, path, include)) };
+}
+
+async function messagesAt(client: Client, path: string, include: 'branches' | 'all' | undefined): Promise<Message[]> {
+  const messages: Message[] = [];
   for (let next: number | null = 1; next !== null; ) {
     const page: { messages: Message[]; next_seq: number | null } = await client.request({ path: `${path}/messages`, query: { from_seq: next, include }, headers: AS_EXPORT, reviver });
     messages.push(...page.messages);
     next = page.next_seq;
   }
-  return { info, messages };
+  return messages;
 }
 
 /** `ttl_seconds: null` is also the default, so an exemption from the application's retention needs its own field. */
 function settingsOf(info: Exported['info']): object {
-  const settings = exportedSettings(info);
+  const settings = { ...exportedSettings(info), retained: info.retained, shared: info.shared };
   const hasOwnTtl = info.app !== undefined && !info.app.follows.includes('ttl_seconds');
   return hasOwnTtl && info.ttl_seconds === null ? { ...settings, kept_forever: true } : settings;
 }
 
 /** The id comes first: PartialFile looks for it there. */
-function lineOf({ info, messages }: Exported, format: Format, shape: (messages: readonly Message[]) => readonly object[]): string {
-  const { id, metadata } = info;
+function lineOf({ info, messages, isPart }: Exported, format: Format, shape: (messages: readonly Message[]) => readonly object[]): string {
+  const { id } = info;
+  // Other formats have no fields for the owner.
+  const metadata = format === 'fastpaca' ? info.metadata : owningMetadata(info.metadata, info);
+  const marks = { ...(info.status === 'tombstoned' && { deleted: true }), ...(isPart && { share: 'part' }) };
   const settings = format === 'fastpaca' ? settingsOf(info) : {};
-  const line = messages.filter(({ branch }) => branch !== true);
+  const line = messages.filter(({ branch, replaced_at_version }) => branch !== true && replaced_at_version === undefined);
   const displaced = messages.filter(({ branch }) => branch === true);
   const branches = displaced.length === 0 ? {} : { branches: shape(displaced) };
-  return JSON.stringify({ id, metadata, ...settings, messages: shape(line), ...branches });
+  const past = messages.filter(({ branch, replaced_at_version }) => branch !== true && replaced_at_version !== undefined);
+  const removed = past.length === 0 ? {} : { removed: shape(past) };
+  return JSON.stringify({ id, metadata, ...settings, ...marks, messages: shape(line), ...branches, ...removed });
 }
 
 /** The output under another name until it is complete. An interrupted one is continued after its last whole line. */

@@ -1,9 +1,11 @@
 /** `fastpaca ls`: finds conversations. */
 import { InvalidArgumentError, Option, type Command } from 'commander';
+import type { ContextEntry } from '../../../sdk/src/index.ts';
 import { authorize, isJson } from '../connection.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { firstContexts } from '../listing.ts';
 import { noteOtherTenants } from '../other-tenants.ts';
+import { userOption } from '../person.ts';
 import { ago, print, printJson, style, table } from '../terminal.ts';
 
 export type Metadata = Readonly<Record<string, string>>;
@@ -43,6 +45,7 @@ export function wholeNumber(text: string): number {
 interface Options {
   readonly metadata?: Metadata;
   readonly app?: string;
+  readonly user?: string;
   readonly prefix?: string;
   readonly order: 'id' | 'created_at' | 'updated_at' | 'last_message_at';
   readonly reverse?: boolean;
@@ -55,26 +58,28 @@ export function ls(program: Command): void {
     .command('ls')
     .summary('list conversations')
     .description('List conversations. Those that changed last come first.')
+    .addOption(userOption())
     .option('--prefix <text>', 'only ids that begin with it')
     .addOption(new Option('--order <field>', 'what to sort by').choices(['updated_at', 'last_message_at', 'created_at', 'id']).default('updated_at'))
     .option('--deleted', 'deleted ones instead')
     .option('-r, --reverse', 'the other direction')
     .option('-n, --limit <count>', 'how many', wholeNumber, 30);
-  addMetadataOption(addAppOption(command)).action(async ({ metadata: fields, app, prefix, order, reverse = false, deleted, limit }: Options) => {
+  addMetadataOption(addAppOption(command)).action(async ({ metadata: fields, app, user, prefix, order, reverse = false, deleted, limit }: Options) => {
     const metadata = withApp(fields, app);
     const session = await authorize(command, { rights: ['read'] });
     const direction = (order === 'id') === reverse ? 'desc' : 'asc';
     // One more shows whether there are others.
-    const found = await firstContexts(session, { metadata, prefix, order, direction, status: deleted === true ? 'tombstoned' : 'active', limit: limit + 1, include: 'last_message' });
+    const found = await firstContexts(session, { user, metadata, prefix, order, direction, status: deleted === true ? 'tombstoned' : 'active', limit: limit + 1, include: 'last_message' });
     const { lineOf, Transcript } = await import('../transcript.ts');
     await noteOtherTenants(session);
     const shown = found.slice(0, limit);
     if (isJson(command)) return shown.forEach(printJson);
-    if (found.length === 0) return print(metadata === undefined && prefix === undefined && deleted === undefined ? "There are no conversations yet. 'fastpaca append ID TEXT --create' begins one." : 'No conversation matches.');
+    if (found.length === 0) return print(user === undefined && metadata === undefined && prefix === undefined && deleted === undefined ? "There are no conversations yet. 'fastpaca append ID TEXT --create' begins one." : 'No conversation matches.');
     print(
       table(
         [
           { title: 'ID', cell: ({ id }) => id, style: () => 'bold' },
+          ...(user === undefined ? [] : [{ title: 'SHARE', cell: ({ share = 'whole' }: ContextEntry) => share }]),
           { title: 'MESSAGES', cell: ({ message_count: count }) => count.toLocaleString('en'), align: 'right' },
           { title: 'TOKENS', cell: ({ used_tokens: tokens }) => tokens.toLocaleString('en'), align: 'right' },
           { title: order === 'last_message_at' ? 'WRITTEN' : 'CHANGED', cell: (entry) => ago(entry.last_message_at ?? entry.updated_at) },

@@ -21,11 +21,11 @@ export function restore(program: Command): void {
   const command = addFilters(program.command('restore'))
     .summary('bring back conversations, or a whole cluster, from a backup')
     .description(
-      'With --context, --metadata, --prefix or --tenant: put these conversations of a backup into the running cluster at --url. Existing ones stay as they are.\n\n' +
+      'With --context, --user, --metadata, --prefix or --tenant: put these conversations of a backup into the running cluster at --url. Existing ones stay as they are.\n\n' +
         'Without them: fill the empty data directory of a node (FASTPACA_RAFT_DATA_DIR) from a backup. The node then starts as the first of a new cluster.',
     )
     .argument('<folder>', 'of fastpaca backup', localPath('the folder'))
-    .addOption(new Option('--context <id...>', 'these conversations').argParser((id: string, ids: readonly string[] = []) => [...ids, validId(id)]).conflicts(['metadata', 'prefix']))
+    .addOption(new Option('--context <id...>', 'these conversations').argParser((id: string, ids: readonly string[] = []) => [...ids, validId(id)]).conflicts(['user', 'metadata', 'prefix']))
     .option('--as <id>', 'new id for one --context', validId)
     .option('--trial', 'only try the backup in a temporary folder, and read every message back')
     .option('--data-dir <folder>', 'instead of FASTPACA_RAFT_DATA_DIR')
@@ -34,7 +34,7 @@ export function restore(program: Command): void {
       const selection = selectionOf(options, tenantOf(command));
       if (selection !== null) return restoreContexts(command, { path: resolve(folder), selection, newId: options.as });
       const hasTarget = options.trial === true || (options.dataDir ?? process.env['FASTPACA_RAFT_DATA_DIR']) !== undefined;
-      if (!hasTarget && command.getOptionValueSourceWithGlobals('url') === 'cli') throw new CliError(ExitCode.usage, '--url needs --context, --metadata, --prefix or --tenant. To restore a whole cluster into a data directory, leave it out');
+      if (!hasTarget && command.getOptionValueSourceWithGlobals('url') === 'cli') throw new CliError(ExitCode.usage, '--url needs --context, --user, --metadata, --prefix or --tenant. To restore a whole cluster into a data directory, leave it out');
       const settings = options.dataDir === undefined ? [] : [`--data-dir=${options.dataDir}`];
       return runServer('node', ['--restore', resolve(folder), ...settings, ...(options.trial === true ? ['--trial'] : [])]);
     });
@@ -50,13 +50,13 @@ function validId(text: string): string {
 }
 
 /** null: the whole cluster. */
-function selectionOf({ context, metadata, prefix, as, dataDir, trial }: Options, tenant: string | undefined): Selection | null {
+function selectionOf({ context, user, metadata, prefix, as, dataDir, trial }: Options, tenant: string | undefined): Selection | null {
   const ids = context === undefined ? null : new Set(context);
   if (as !== undefined && ids?.size !== 1) throw new CliError(ExitCode.usage, '--as needs exactly one --context');
-  if (ids === null && metadata === undefined && prefix === undefined && tenant === undefined) return null;
+  if (ids === null && user === undefined && metadata === undefined && prefix === undefined && tenant === undefined) return null;
   if (tenant === '*') throw new CliError(ExitCode.usage, 'restore takes one tenant at a time: give its name in --tenant');
-  if (dataDir !== undefined || trial === true) throw new CliError(ExitCode.usage, `${trial === true ? '--trial' : '--data-dir'} is for a whole cluster: leave it out, or --context, --metadata, --prefix and --tenant`);
-  return { tenant: tenant ?? '', ids, prefix: prefix ?? '', metadata: metadata ?? {} };
+  if (dataDir !== undefined || trial === true) throw new CliError(ExitCode.usage, `${trial === true ? '--trial' : '--data-dir'} is for a whole cluster: leave it out, or --context, --user, --metadata, --prefix and --tenant`);
+  return { tenant: tenant ?? '', ids, user, prefix: prefix ?? '', metadata: metadata ?? {} };
 }
 
 async function restoreContexts(command: Command, { path, ...wanted }: { readonly path: string; readonly selection: Selection; readonly newId: string | undefined }): Promise<void> {
@@ -70,6 +70,7 @@ async function restoreContexts(command: Command, { path, ...wanted }: { readonly
   // Rows are copied as they are, so every node must read the backup's format.
   if (formats !== null && formats.command < folder.manifest.formats.command) throw new CliError(ExitCode.refused, 'a restore into a running cluster needs a newer version on every node: finish the upgrade first');
   // Scripts of earlier releases pass --prefix and --tenant without --yes.
-  const asks = command.opts<Options>().metadata !== undefined || (process.stdin.isTTY && process.stderr.isTTY);
+  const { user, metadata } = command.opts<Options>();
+  const asks = (user ?? metadata) !== undefined || (process.stdin.isTTY && process.stderr.isTTY);
   await new ContextsRestore({ client, folder, ...wanted, confirm: async (ids, question) => (asks ? confirmAll(command, ids, question) : undefined), isJson: isJson(command) }).run();
 }

@@ -26,12 +26,18 @@ export function show(program: Command): void {
       const transcript = new Transcript();
       const turns: Turn[] = [];
       for await (const message of context.messages(range)) turns.push(transcript.add(message));
-      print([heading(info), renderTurns(turns, { full, isPartial: from > 1, hasVersions: true })].filter((text) => text !== '').join('\n\n'));
+      print([heading(info), renderTurns(turns, { full, isPartial: from > 1, hasVersions: true, hasAuthors: hasOtherAuthors(info, turns) })].filter((text) => text !== '').join('\n\n'));
     });
 }
 
-function heading({ id, status, version, message_count: count, used_tokens: used, token_budget: budget, metadata }: ContextInfo): string {
-  const facts = [counted(count, 'message'), `window ${used.toLocaleString('en')} of ${counted(budget, 'token')}`, `version ${version}`, ...(status === 'active' ? [] : ['deleted'])];
-  const fields = Object.entries(metadata).map(([key, value]) => `${key}=${typeof value === 'string' ? value : JSON.stringify(value)}`);
+/** Whether somebody has written whom the heading does not name. */
+function hasOtherAuthors({ metadata, retained, shared }: ContextInfo, turns: readonly Turn[]): boolean {
+  const owner = retained?.user_id ?? String(metadata['user_id']);
+  return shared === true || turns.some(({ message }) => 'author' in message && message.author !== owner);
+}
+
+function heading({ id, status, version, message_count: count, used_tokens: used, token_budget: budget, metadata, retained, shared }: ContextInfo): string {
+  const facts = [counted(count, 'message'), `window ${used.toLocaleString('en')} of ${counted(budget, 'token')}`, `version ${version}`, ...(status === 'active' ? [] : ['deleted']), ...(shared === true ? ['shared'] : [])];
+  const fields = Object.entries({ ...metadata, ...retained }).map(([key, value]) => `${key}=${typeof value === 'string' ? value : JSON.stringify(value)}`);
   return [`${style('bold', oneLine(id))}  ${style('dim', facts.join(', '))}`, ...(fields.length === 0 ? [] : [style('dim', oneLine(fields.join(', ')))])].join('\n');
 }

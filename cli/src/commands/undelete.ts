@@ -28,8 +28,8 @@ export function undelete(program: Command): void {
 }
 
 async function run(command: Command, named: readonly string[], options: Options): Promise<void> {
-  const { metadata, prefix, since = '' } = options;
-  const hasFilter = Boolean(metadata ?? prefix ?? since);
+  const { user, metadata, prefix, since = '' } = options;
+  const hasFilter = Boolean(user ?? metadata ?? prefix ?? since);
   if (named.length > 0 && !hasFilter) {
     return undeleteAll(command, await authorize(command, { rights: ['write'], ids: named }), named);
   }
@@ -39,7 +39,12 @@ async function run(command: Command, named: readonly string[], options: Options)
   const session = await authorize(command, { rights: ['read', 'write'], patient: true });
   const ids: string[] = [];
   let older = 0;
-  for await (const entry of eachContext(session, { metadata, prefix, status: 'tombstoned' })) {
+  for await (const entry of eachContext(session, {
+    user,
+    metadata,
+    prefix,
+    status: 'tombstoned',
+  })) {
     // Nothing changes a deleted conversation, so this is the time of its deletion.
     if (entry.updated_at >= since) ids.push(entry.id);
     else older++;

@@ -5,13 +5,15 @@ import {
   decodeConfig,
   decodeHeader,
   encodeHeader,
-  indexedFields,
   isVisible,
+  labelledFields,
   plainId,
+  shareOf,
   storedId,
   tenantOf,
   unarchivedHeader,
   type ContextHeader,
+  type Rows,
   type StoredRow,
 } from '../../../src/contexts/index.ts';
 
@@ -38,6 +40,8 @@ export interface Selection {
   readonly tenant: string;
   /** null: all that begin with the prefix. */
   readonly ids: ReadonlySet<string> | null;
+  /** Only those that this person owns or has written in. */
+  readonly user?: string | undefined;
   readonly prefix: string;
   readonly metadata: Readonly<Record<string, string>>;
 }
@@ -61,14 +65,15 @@ export async function* savedContexts(
   group: number,
   selection: Selection,
 ): AsyncGenerator<ReadonlyMap<string, SavedContext>> {
+  const authors = await authorRows(selection.user === undefined ? [] : folder.rows(group));
   for (let skip = 0, hasMore = true; hasMore;) {
     const configs = new Map<string, Uint8Array>();
     const page = new Map<string, SavedContext>();
     let [seen, bytes] = [0, 0];
     for await (const { table, context, value } of folder.rows(group)) {
       if (table === 'config') {
-        if (!isSelected(context, value, selection) || seen++ < skip || bytes >= PAGE_BYTES)
-          continue;
+        if (!isSelected({ context, config: value, authors }, selection)) continue;
+        if (seen++ < skip || bytes >= PAGE_BYTES) continue;
         configs.set(context, Uint8Array.from(value));
         bytes += value.length + CONTEXT_BYTES;
         continue;
@@ -88,11 +93,29 @@ export async function* savedContexts(
   }
 }
 
-function isSelected(context: string, config: Uint8Array, selection: Selection): boolean {
-  const { tenant, ids, prefix, metadata } = selection;
+/** The table `author`, which comes after the settings in a group's file. */
+async function authorRows(
+  rows: AsyncIterable<StoredRow> | Iterable<StoredRow>,
+): Promise<Pick<Rows, 'get'>> {
+  const found = new Map<string, Uint8Array>();
+  for await (const { table, context, key, value } of rows) {
+    if (table !== 'author') continue;
+    found.set(JSON.stringify([table, context, key]), Uint8Array.from(value));
+  }
+  return { get: (table, context, key) => found.get(JSON.stringify([table, context, key])) };
+}
+
+function isSelected(
+  saved: { context: string; config: Uint8Array; authors: Pick<Rows, 'get'> },
+  selection: Selection,
+): boolean {
+  const { context, authors } = saved;
+  const { tenant, ids, user, prefix, metadata } = selection;
   if (tenantOf(context) !== tenant) return false;
   if (!(ids?.has(plainId(context)) ?? plainId(context).startsWith(prefix))) return false;
-  return Object.entries(metadata).every(
-    ([key, value]) => indexedFields(decodeConfig(config)?.metadataText ?? null).get(key) === value,
-  );
+  const fields = Object.entries(metadata);
+  if (user === undefined && fields.length === 0) return true;
+  const config = decodeConfig(saved.config);
+  if (user !== undefined && shareOf(authors, { context, config }, user) === 'none') return false;
+  return fields.every(([key, value]) => labelledFields(config).get(key) === value);
 }

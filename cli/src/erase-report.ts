@@ -1,0 +1,109 @@
+/** The words and the JSON of `fastpaca erase`: what it will take, what it took, and what it may have missed. */
+import { counted, note, oneLine, print, printJson } from './terminal.ts';
+
+const IDS_SHOWN = 10;
+
+/** Ids of conversations that go whole, and of shared ones that lose a person's messages. */
+export interface Matches {
+  readonly whole: readonly string[];
+  readonly part: readonly string[];
+}
+
+export interface Found {
+  readonly tenant: string | null;
+  /** null: the key may not list them. */
+  readonly matches: Matches | null;
+}
+
+export interface Outcome extends Found {
+  readonly purged: number;
+  readonly redacted: number;
+  /** For this erasure, or for an earlier one. */
+  readonly hasWaited: boolean;
+}
+
+export interface Subject {
+  /** Such as ` of the user u-17`. */
+  readonly which: string;
+  readonly isPerson: boolean;
+  readonly isAllTenants: boolean;
+}
+
+export function firstIds(ids: readonly string[]): string {
+  const more = ids.length > IDS_SHOWN ? ', …' : '';
+  return `${ids.toSorted().slice(0, IDS_SHOWN).join(', ')}${more}`;
+}
+
+/** Notes what goes whole and what in part, and returns the question. */
+export function announce(found: readonly Found[], subject: Subject, willAsk: boolean): string {
+  const { which, isPerson } = subject;
+  if (found.some(({ matches }) => matches === null)) {
+    const shared = isPerson ? ", and the user's messages in shared ones," : '';
+    return `Erase all conversations${which}${shared} for good?`;
+  }
+  const whole = namesOf(found, 'whole', subject);
+  const part = namesOf(found, 'part', subject);
+  if (whole.length > 0 && (willAsk || part.length > 0)) {
+    note(`${isPerson ? 'to be erased whole' : 'matching'}: ${firstIds(whole)}`);
+  }
+  if (part.length > 0) {
+    note(`shared, to lose only the user's messages and the answers to them: ${firstIds(part)}`);
+  }
+  return `Erase ${amount(whole.length, part.length, which)} for good?`;
+}
+
+export function printText(outcomes: Outcome[], subject: Subject, warnings: string[]): void {
+  const changed = outcomes.filter(({ purged, redacted }) => purged + redacted > 0);
+  for (const name of namesOf(changed, 'whole', subject)) print(oneLine(name));
+  for (const name of namesOf(changed, 'part', subject)) print(`${oneLine(name)} (in part)`);
+  const result = resultOf(outcomes, subject);
+  if (warnings.length === 0) return print(`${result}.`);
+  print(`${result}, but the erasure may be incomplete:`);
+  for (const warning of warnings) print(`- ${oneLine(warning)}`);
+}
+
+export function printAsJson(outcomes: Outcome[], subject: Subject, warnings: string[]): void {
+  const fieldsOf = (some: readonly Outcome[]) => ({
+    conversations: sum(some, 'purged'),
+    ids: idsIn(some, 'whole'),
+    ...(subject.isPerson && { redacted: sum(some, 'redacted'), redacted_ids: idsIn(some, 'part') }),
+  });
+  const tenants = outcomes.map((each) => ({ tenant: each.tenant, ...fieldsOf([each]) }));
+  printJson({
+    ...fieldsOf(outcomes),
+    ...(subject.isAllTenants && { tenants }),
+    ...(warnings.length === 0 ? { status: 'done' } : { status: 'maybe_incomplete', warnings }),
+  });
+}
+
+function resultOf(outcomes: readonly Outcome[], { which }: Subject): string {
+  const purged = sum(outcomes, 'purged');
+  const redacted = sum(outcomes, 'redacted');
+  if (purged + redacted > 0)
+    return `Erased ${amount(purged, redacted, which)} from all replicas and the archive`;
+  if (outcomes.some(({ hasWaited }) => hasWaited))
+    return `An earlier erasure is now complete, and no conversation${which} is left`;
+  return `There are no conversations${which}`;
+}
+
+function amount(whole: number, part: number, which: string): string {
+  const own = `${counted(whole, 'conversation')}${which}`;
+  if (part === 0) return own;
+  return `${own}, and the user's messages in ${counted(part, 'shared conversation')},`;
+}
+
+function namesOf(found: readonly Found[], kind: keyof Matches, subject: Subject): string[] {
+  return found.flatMap(({ tenant, matches }) => {
+    const place = subject.isAllTenants && tenant !== null ? ` in the tenant ${tenant}` : '';
+    return (matches?.[kind] ?? []).map((id) => id + place);
+  });
+}
+
+function idsIn(found: readonly Found[], kind: keyof Matches): string[] | null {
+  if (found.some(({ matches }) => matches === null)) return null;
+  return found.flatMap(({ matches }) => matches?.[kind] ?? []);
+}
+
+function sum(outcomes: readonly Outcome[], field: 'purged' | 'redacted'): number {
+  return outcomes.reduce((total, outcome) => total + outcome[field], 0);
+}

@@ -1,0 +1,48 @@
+/** Limits the export of a person to her share of a conversation, which the server decides. */
+import type { ContextInfo, Message, Share } from '../../sdk/src/index.ts';
+
+export interface Exported {
+  readonly info: ContextInfo;
+  readonly messages: readonly Message[];
+  /** It has only the messages of one person, and the answers to them. */
+  readonly isPart?: boolean;
+}
+
+/** `include=all` shows the messages of branches as removed. `marked`: read with `include=branches`. */
+export function withBranches(all: readonly Message[], marked: readonly Message[]): Message[] {
+  const branches = new Map(marked.filter(({ branch }) => branch).map((each) => [each.seq, each]));
+  return all.map((message, index) => {
+    const isFormer = all[index + 1]?.seq === message.seq;
+    return isFormer ? message : (branches.get(message.seq) ?? message);
+  });
+}
+
+/** `messages` include removed ones and former contents. Null: nothing of it is hers. */
+export function personsShare(
+  { info, messages }: Exported,
+  user: string,
+  { share, seqs }: Share,
+): Exported | null {
+  if (share === 'none') return null;
+  if (share === 'whole') {
+    // An anonymous conversation that was the history of her request shows no owner.
+    const isNamed = String(info.metadata['user_id']) === user;
+    const retained = { ...info.retained, user_id: user };
+    return { info: isNamed ? info : { ...info, retained }, messages };
+  }
+  const contents = new Map(seqs.map((seq): [number, Message[]] => [seq, []]));
+  for (const message of messages) contents.get(message.seq)?.push(message);
+  const own = [...contents.values()].flatMap((each) => withoutOthersEdits(each, user));
+  // A title may quote anybody, and the owner is another person.
+  const app = info.retained?.app ?? info.metadata['app'];
+  const metadata = typeof app === 'string' ? { app } : {};
+  const { retained: _retained, ...rest } = info;
+  return { info: { ...rest, metadata, shared: true }, messages: own, isPart: true };
+}
+
+/** An erasure takes all contents of a message that she has written or edited, also those of others. */
+function withoutOthersEdits(contents: readonly Message[], user: string): readonly Message[] {
+  if (contents.length === 1) return contents;
+  const own = contents.filter(({ author }) => author === user);
+  return own.length > 0 ? own : contents.filter(({ author }) => author === undefined);
+}
