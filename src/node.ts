@@ -7,7 +7,7 @@ import type { FastifyInstance } from 'fastify';
 import { ArchiveReads } from '../archiver/index.ts';
 import { Ingest } from './ingest/index.ts';
 import { Storage, type StorageOptions } from './storage/index.ts';
-import { newestImage } from './contexts/index.ts';
+import { APP_FIELD, labelledFields, newestImage } from './contexts/index.ts';
 import { LINK_PATH, NodeTls, PEER_PATH, openIdentity, ownAddress } from './transport/index.ts';
 import { GroupBackups, mountSnapshots } from './replication/index.ts';
 import { ClusterNode, lastBackups, openStore, stopServing, type NodeParts } from './cluster/index.ts';
@@ -76,9 +76,9 @@ export class Node {
   /** Resolves once the node listens; it is ready later (GET /health/ready). Throws StartError. */
   static async start(config: Config, logger: NodeLogger, { fatal, restart, previous }: NodeOptions): Promise<Node> {
     let cluster: ClusterNode | null = null;
-    const metrics = createMetrics();
     const prices = await readPricesFile(config.pricesFile);
     const apps = await Apps.open(config);
+    const metrics = createMetrics(() => apps.names());
     const address = await ownAddress(config);
     const storage = await openStorage(config, logger, {
       onError: fatal,
@@ -290,7 +290,7 @@ async function openAccess({ config, logger, metrics, identity }: Base, { keys, v
 
 /** Step 3: the service room, streams and background jobs. */
 function buildServices(base: Base, cluster: ClusterNode, { archive, archiveControl, recovery }: NodeArchive, openModels: OpenModels | null) {
-  const { config, logger, metrics, storage, prices, indexes } = base;
+  const { config, logger, metrics, storage, prices, indexes, apps } = base;
   const { host, router, links: network, machine, clock } = cluster;
   const leads = (group: number): boolean => host.isLeader(group) && cluster.formats.isOpen;
   const now = (): number => clock.now();
@@ -302,7 +302,7 @@ function buildServices(base: Base, cluster: ClusterNode, { archive, archiveContr
   const timeoutMs = config.requestTimeoutMs;
   const commandFormat = (deadline: number) => cluster.formats.commandFormat(deadline);
   const appliedIndex = (group: number): number => host.status(group)?.applied ?? 0;
-  const store = new ContextService({ commandFormat, now, machine, router, network, ingest, longReads, archive: archiveReads, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
+  const store = new ContextService({ apps, commandFormat, now, machine, router, network, ingest, longReads, archive: archiveReads, metrics, timeoutMs, drafts: { bytesMax: config.draftBytesMax, openMax: config.draftsMax }, appliedIndex, summariesUseContextModel: config.upstream?.summaryModel === null });
   const bill = new Bill({ rows: storage, indexes, router, network, prices, timeoutMs });
   const listing = new Listing({ rows: storage, indexes, bill, archive: archiveReads, router, network, timeoutMs });
   const tenants = new Tenants({ rows: storage, indexes, router, network, purge: (id) => store.purge(id), purgeIdle: (id, time) => store.purgeIdle(id, time), people: store.people, archive: archiveControl, timeoutMs });
@@ -340,8 +340,8 @@ function buildServices(base: Base, cluster: ClusterNode, { archive, archiveContr
     rowsOf: (context) => machine.rowsOf(context),
     timeoutMs,
   });
-  const { summaries = null, gateway = null, unbilled = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
-  const dailySpend = new DailySpend({ bill, unbilled: () => unbilled?.values() ?? [], logger, now });
+  const { summaries = null, gateway = null, unbilled = null, checkUpstream = null } = openModels?.({ store, leads, logger, metrics, addSpending: (payer, report) => dailySpend.add(payer, report), configOf: (context) => machine.rowsOf(context).config(context), headers: indexes.withWork }) ?? {};
+  const dailySpend: DailySpend = new DailySpend({ bill, hasLimit: (app) => apps.of(app).maxUsdPerDay !== undefined, onUnpriced: () => metrics.limitUnpriced.inc(), unbilled: () => unbilled?.values() ?? [], logger, now });
   const jobs = new Jobs({ ...base, cluster, archive, archiveControl, recovery, leads, summaries, thaws: store.thaws });
   return { connections, ingest, longReads, archive, archiveControl, recovery, store, listing, bill, dailySpend, tenants, shares, search, recall, streams, backups, summaries, gateway, unbilled, checkUpstream, jobs, leads };
 }
@@ -355,7 +355,10 @@ function connectEvents({ storage, metrics, indexes }: Base, cluster: ClusterNode
     changed: (group, event) => {
       streams.hub.changed(event);
       jobs.onEvent(group, event);
-      if (event.type === 'call_lost' && leads(group)) metrics.modelCalled({ model: event.model, status: 'lost', inputTokens: 0, cachedTokens: 0, outputTokens: 0, firstTokenMs: null });
+      if (event.type === 'call_lost' && leads(group)) {
+        const name = labelledFields(machine.rowsOf(event.context).config(event.context)).get(APP_FIELD);
+        metrics.modelCalled({ model: event.model, status: 'lost', inputTokens: 0, cachedTokens: 0, outputTokens: 0, firstTokenMs: null, app: name === undefined ? undefined : { name, nanos: 0 } });
+      }
     },
     applied: (group, context, header, call) => {
       summaries?.notice(group, context, header);

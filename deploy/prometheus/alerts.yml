@@ -224,6 +224,12 @@ groups:
         annotations:
           summary: "{{ $value }} model calls wait on {{ $labels.instance }} to be billed"
           description: The costs lack them until the store takes writes again. Only this node has their records, so keep its disk.
+      - alert: FastpacaLimitMissesCalls
+        expr: increase(fastpaca_limit_unpriced_calls_total{job="fastpaca"}[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A daily limit misses model calls on {{ $labels.instance }}"
+          description: Their model has no price, so they count as $0. fastpaca doctor names it. Add it to FASTPACA_PRICES_FILE.
       - alert: FastpacaAppsStale
         expr: fastpaca_apps_stale{job="fastpaca"} == 1
         for: 5m

@@ -4,7 +4,8 @@ import { isObject, type JsonObject } from '../base/json.ts';
 import { isTenantName, TENANT_NAMES } from '../base/tenant-names.ts';
 import { closed, expected, matches, shorten, validate, type ValueOf } from '../base/validation.ts';
 import { NO_BUDGET } from '../contexts/index.ts';
-import { mergeSettings, parsePut, PUT_BODY } from '../ingest/index.ts';
+import { EVERY_APP, mergeSettings, parsePut, PUT_BODY, settingsOf } from '../ingest/index.ts';
+import type { AppDefaults, ContextDefaults } from '../ingest/index.ts';
 import {
   isUpstreamUrl,
   UPSTREAM_URLS,
@@ -12,7 +13,7 @@ import {
   type Endpoint,
 } from './upstream-settings.ts';
 
-export const EVERY_APP = '*';
+export { EVERY_APP };
 
 export interface AppSettings {
   readonly ttlSeconds?: number;
@@ -23,6 +24,8 @@ export interface AppSettings {
   readonly upstream?: Endpoint;
   readonly ifStoreFails: 'fail' | 'answer';
   readonly maxUsdPerDay?: number;
+  /** The entry covers its conversations at any URL. Absent: only at its own. */
+  readonly scope?: 'all';
 }
 
 /** By name, each completed from the entry `*`. */
@@ -43,6 +46,7 @@ const ENTRY = closed(
     },
     if_store_fails: { type: 'string', enum: ['fail', 'answer'] },
     max_usd_per_day: {},
+    scope: { type: 'string', enum: ['url', 'all'] },
   },
   [],
 );
@@ -70,6 +74,29 @@ export function parseApps(file: unknown, keyIn: KeyReader): AppEntries {
     }
   }
   return entries;
+}
+
+/** Undefined if no entry has the scope `all`. */
+export function defaultsIn(entries: AppEntries): AppDefaults | undefined {
+  if (![...entries.values()].some(({ scope }) => scope === 'all')) return undefined;
+  return new Map(
+    [...entries].map(([name, entry]) => [name, entry.scope ? defaultsOf(entry) : null]),
+  );
+}
+
+function defaultsOf({
+  ttlSeconds = 0,
+  policy,
+  tokenBudget,
+  upstream,
+}: AppSettings): ContextDefaults {
+  const pinned = policy && { ...policy, config: { pin_first_messages: true, ...policy.config } };
+  return {
+    ttlSeconds,
+    policy: pinned && settingsOf({ policy: pinned }).policy,
+    tokenBudget: typeof tokenBudget === 'number' ? tokenBudget : undefined,
+    hasUpstream: upstream !== undefined,
+  };
 }
 
 /** JSON.parse keeps the last of two equal names, and would drop settings silently. `json` is valid. */
@@ -106,6 +133,7 @@ function parseEntry(given: JsonObject, keyIn: KeyReader): AppSettings {
     ...(upstream !== undefined && { upstream: parseUpstream(upstream, keyIn) }),
     ifStoreFails: entry.if_store_fails ?? 'fail',
     ...(dollars !== undefined && { maxUsdPerDay: parseDollars(dollars) }),
+    ...(entry.scope === 'all' && { scope: 'all' }),
   };
 }
 

@@ -1,7 +1,9 @@
 /** The settings of applications that are in force: the last valid FASTPACA_APPS_FILE. */
 import { StartError } from '../base/errors.ts';
+import type { AppDefaults } from '../ingest/index.ts';
 import {
   assertUniqueNames,
+  defaultsIn,
   EVERY_APP,
   parseApps,
   type AppEntries,
@@ -16,6 +18,7 @@ const DEFAULTS: AppSettings = { ifStoreFails: 'fail' };
 export class Apps {
   readonly #file: Source<AppEntries> | null;
   #timer: NodeJS.Timeout | undefined;
+  #derived: { readonly from: AppEntries; readonly defaults: AppDefaults | undefined } | null = null;
 
   private constructor(file: Source<AppEntries> | null) {
     this.#file = file;
@@ -75,6 +78,14 @@ export class Apps {
     if (name === undefined) return DEFAULTS;
     const entries = this.#file?.value;
     return entries?.get(name) ?? entries?.get(EVERY_APP) ?? DEFAULTS;
+  }
+
+  /** For writes at any URL. Undefined if no entry has the scope `all`. */
+  get defaults(): AppDefaults | undefined {
+    const from = this.#file?.value;
+    if (from == null) return undefined;
+    if (this.#derived?.from !== from) this.#derived = { from, defaults: defaultsIn(from) };
+    return this.#derived.defaults;
   }
 
   /** Whether any application is answered while the store is down. */

@@ -68,6 +68,8 @@ export interface Turn {
   };
   /** Absent on a node without a file of applications, which leaves their settings as they are. */
   readonly apps?: Pick<Apps, 'of'>;
+  /** Rejects with ApiError if this application has reached its daily limit. */
+  readonly assertBelowLimit?: (app: string) => Promise<void>;
   /** When a request with its own history is cut: `never`, once the model has shown that it is too long, or also above the budget. */
   readonly cuts: 'never' | 'ifTooLong' | 'aboveBudget';
   /** The call's application has `if_store_fails: "answer"`. */

@@ -8,6 +8,7 @@ import type { Call } from './call.ts';
 import { maskedAnswer } from './relay/masked-answer.ts';
 import { openai } from './protocols/openai.ts';
 import { assertWaiting, type GatewayParts } from './parts.ts';
+import { promptTokensOf } from './plan/payer.ts';
 import type { Protocol } from './protocols/protocol.ts';
 import { isStream, relayAnswer, relayBytes, relayStream } from './relay/relay.ts';
 
@@ -16,6 +17,8 @@ export const RECORD_WAIT_MS = 1000;
 /** The members of a response that its record is made of. Embeddings beside them can take megabytes. */
 const RECORDED = ['model', 'service_tier', 'usage', 'error'];
 const BEGINNING_BYTES = 4096;
+/** Calls without a protocol that are paid by the tokens of their text. */
+const TEXT_PATHS = ['/embeddings', '/completions'];
 
 export interface Passing {
   readonly path: string;
@@ -34,6 +37,8 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   const meter = new CallMeter(parts, { prefix: 'passed-', model, isAside: true });
   const stream = protocol && { protocol, accumulator: protocol.accumulator(fields, {}) };
   const usageRequest = protocol?.usageRequestOf(fields) ?? {};
+  const isCounted = call.appName !== undefined && (protocol !== null || TEXT_PATHS.includes(path));
+  if (isCounted) meter.notePrompt(promptTokensOf(call));
   await assertWaiting(call, signal);
   meter.start();
   const sending = { path, vendor, changes, usageRequest, mayBeRefusedUnnamed: true, signal };
@@ -49,7 +54,7 @@ export async function passOn(parts: GatewayParts, call: Call, passing: Passing):
   });
   // A GET, such as for the list of models, makes nothing.
   if (call.body !== null) {
-    const mayBeFree = protocol === null;
+    const mayBeFree = protocol === null && !isCounted;
     const recording = recordWithoutContext(parts, { call, meter, outcome, mayBeFree });
     parts.later(recording);
     await within(RECORD_WAIT_MS, recording, undefined);
@@ -106,7 +111,9 @@ export async function recordWithoutContext(
   { call, meter, outcome, mayBeFree, isQueued = false }: Recording,
 ): Promise<void> {
   try {
+    meter.notePayer(call.tenant, call.appName);
     const report = await meter.report(outcome, null);
+    await meter.spend(report);
     meter.count(report);
     const hasUsage = isObject(outcome.response['usage']) || isMeasured(report);
     if (outcome.isRefused || (mayBeFree && !hasUsage)) return;

@@ -18,6 +18,7 @@ import { storeEnd } from './end/turn-end.ts';
 import type { Findings, Replay } from './find/finding.ts';
 import type { RunningCall } from './parts.ts';
 import { RECORD_WAIT_MS, recordWithoutContext } from './pass-on.ts';
+import { promptTokensOf } from './plan/payer.ts';
 import type { StoreWait } from './store-wait.ts';
 import { Attempts } from './send/attempts.ts';
 
@@ -119,6 +120,7 @@ export class StoredCall {
 
   #giveUp(): Unstored {
     this.#draft = null;
+    this.#meter.notePrompt(promptTokensOf(this.#running.call));
     this.#running.abort.abort(new ApiError('timeout', 'The call has gone on without the store.'));
     return { kind: 'unstored' };
   }

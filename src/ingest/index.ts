@@ -2,6 +2,8 @@
  * Client JSON in, validated commands with token counts out; large bodies are handled on worker threads. Imports neither
  * storage nor http.
  */
+export { EVERY_APP, forkedWithDefaults, isPlain, withAppDefaults } from './app-defaults.ts';
+export type { AppDefaults, ContextDefaults } from './app-defaults.ts';
 export { linksIn } from './attachments.ts';
 export type { LinkedAttachments } from './attachments.ts';
 export { CHAT_MESSAGE_FIELDS } from '../messages/chat-messages.ts';

@@ -8,6 +8,7 @@ import { BODY_AT, PACKED_COMMAND, decodeCommand, encodeCommand, formatOf, typeCo
 import { decoded } from '../base/codec.ts';
 import { ApiError, stopping } from '../base/errors.ts';
 import { ATTACHMENT_CHARS_MIN } from '../messages/message-limits.ts';
+import type { AppDefaults } from './app-defaults.ts';
 import { detach, escapeReferences, linksIn, NO_ATTACHMENTS, referencesInText, type Attachment, type LinkedAttachments } from './attachments.ts';
 import { decodeClaimToken } from './claim-requests.ts';
 import { Encodings, estimate, type SharedTable } from './tokenizer/estimate.ts';
@@ -51,6 +52,8 @@ export interface CommandRequest {
   readonly firstSentAt?: number | undefined;
   /** Appends only: the caller's rights. Absent: all. */
   readonly rights?: readonly Right[];
+  /** Appends only: completes `create`. */
+  readonly appDefaults?: AppDefaults | undefined;
   /** Edits only: the message to replace. */
   readonly message?: MessageName;
   /** Rewinds only: erase what is taken back. */
@@ -272,7 +275,7 @@ function commandOf({ body, sent, files, keepPlain }: RequestBody, request: Comma
     return { command, roles: [roleOf(message)], many: false, attachments };
   }
   if (kind === 'append' || kind === 'rewind') {
-    const { messages, ifVersion, many, upsert, create, imported, rewindTo, window } = kind === 'append' ? parseAppend(body, limits) : parseRewind(body, limits);
+    const { messages, ifVersion, many, upsert, create, imported, rewindTo, window } = kind === 'append' ? parseAppend(body, limits, request.appDefaults) : parseRewind(body, limits);
     if (upsert && !rights.includes('write')) throw new ApiError('forbidden', 'upsert replaces messages, which needs the right "write".');
     if (imported !== undefined && !rights.includes('write')) throw new ApiError('forbidden', 'imported changes the times of the context, which needs the right "write".');
     if (keepPlain !== undefined) for (const text of [create?.metadataText ?? NO_TEXT, ...messages.map(({ idText }) => idText)]) keepPlain(text);

@@ -14,6 +14,7 @@ import { inApiSpelling } from '../messages/gemini-spelling.ts';
 import { givenTime, originalTimes } from './given-time.ts';
 import { asObject, isObject, SIGNS, type JsonObject } from '../base/json.ts';
 import { JsonScanner, parseJson } from './scanner.ts';
+import { withAppDefaults, type AppDefaults } from './app-defaults.ts';
 import { settingsToCreate, type NewSettings, parsePut } from './settings.ts';
 import { invalid, shorten } from '../base/validation.ts';
 
@@ -81,7 +82,7 @@ const EMPTY_OBJECT = Uint8Array.from(Buffer.from('{}'));
 const VERSION = { min: 0, max: Number.MAX_SAFE_INTEGER - 1, absent: -1 };
 
 /** Validates the body of POST …/messages. Throws ApiError: invalid_json, invalid_request (with `path`), payload_too_large. */
-export function parseAppend(body: Buffer, limits: IngestLimits): ParsedAppend {
+export function parseAppend(body: Buffer, limits: IngestLimits, defaults?: AppDefaults): ParsedAppend {
   const { messages, fields, create } = parseBody(body, 'append', limits);
   const many = 'messages' in fields;
   if (many === 'message' in fields) throw invalid(many ? 'messages' : 'message', 'Send either "message" (one object) or "messages" (a list), not both.');
@@ -93,7 +94,7 @@ export function parseAppend(body: Buffer, limits: IngestLimits): ParsedAppend {
     ifVersion: integer(fields['if_version'], 'if_version', VERSION),
     many,
     upsert,
-    create: createSettings(fields['create'], create, limits),
+    create: createSettings(fields['create'], create, limits, defaults),
     ...(fields['imported'] === undefined ? {} : { imported: originalTimes(fields['imported']) }),
     rewindTo: -1,
     window: fields['window'],
@@ -125,12 +126,12 @@ export function parseEdit(body: Buffer, limits: IngestLimits): { readonly messag
 }
 
 /** The field `create` of a write, and its text. Null: it creates nothing. */
-export function createSettings(value: unknown, text: Buffer, limits: Pick<IngestLimits, 'depthMax'>): NewSettings | null {
+export function createSettings(value: unknown, text: Buffer, limits: Pick<IngestLimits, 'depthMax'>, defaults?: AppDefaults): NewSettings | null {
   if (value === undefined || value === false) return null;
-  if (value === true) return settingsToCreate({});
+  if (value === true) return settingsToCreate(withAppDefaults({}, null, defaults));
   if (!isObject(value)) throw invalid('create', 'create must be true or an object with settings as in PUT /v1/contexts/:id.');
   try {
-    return settingsToCreate(parsePut(text, limits));
+    return settingsToCreate(withAppDefaults(parsePut(text, limits), null, defaults));
   } catch (error) {
     const path = error instanceof ApiError ? error.fields['path'] : undefined;
     throw error instanceof ApiError ? new ApiError(error.code, error.message, { path: path === undefined ? 'create' : `create.${String(path)}` }) : error;

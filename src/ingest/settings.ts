@@ -162,8 +162,9 @@ export function settingsToCreate(settings: PutSettings): NewSettings {
 }
 
 /** Every write of settings passes here. Throws ApiError forbidden if the caller's `rights` do not allow them. */
-export function assertStorable({ policy }: Pick<PutSettings, 'policy'>, rights: readonly Right[]): void {
-  if (policy?.strategy === 'summary' && !rights.includes('generate')) {
+export function assertStorable({ policy, app }: Pick<PutSettings, 'policy' | 'app'>, rights: readonly Right[]): void {
+  // The policy of an application is its operator's choice.
+  if (policy?.strategy === 'summary' && app?.followsPolicy !== true && !rights.includes('generate')) {
     throw new ApiError('forbidden', 'The policy summary calls a model, which needs the right "generate". GET /v1/access shows your rights.');
   }
 }

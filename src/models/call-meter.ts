@@ -2,14 +2,29 @@
 import { randomUUID } from 'node:crypto';
 import type { ApiError } from '../base/errors.ts';
 import { isObject, type JsonObject } from '../base/json.ts';
-import { resultOf, withResult, type CallResult, type Usage } from '../contexts/index.ts';
+import {
+  isMeasured,
+  resultOf,
+  withResult,
+  type CallResult,
+  type Usage,
+} from '../contexts/index.ts';
 import { readCharge } from '../prices/index.ts';
 import type { Metrics } from '../telemetry/metrics.ts';
+import { answerTokens } from './rough-tokens.ts';
 import type { Upstream, UpstreamAnswer, UpstreamError } from './upstream.ts';
 
 export interface MeterParts {
   readonly upstream: Pick<Upstream, 'reader'>;
   readonly metrics: Pick<Metrics, 'modelCalled'>;
+  /** Counts a call against its application's limit. Resolves to its cost; null without a price. */
+  readonly addSpending?: (payer: Payer, report: Usage) => Promise<number | null>;
+}
+
+/** The application whose bill has a call. */
+export interface Payer {
+  readonly tenant: string;
+  readonly app: string;
 }
 
 export interface MeteredCall {
@@ -53,6 +68,9 @@ export class CallMeter {
   #startedAt = performance.now();
   #firstTokenMs = -1;
   #chargedUsd: number | null = null;
+  #payer: Payer | null = null;
+  #promptTokens = 0;
+  #nanos = 0;
 
   constructor(parts: MeterParts, call: MeteredCall) {
     this.id = `${call.prefix}${randomUUID()}`;
@@ -82,6 +100,22 @@ export class CallMeter {
     this.#chargedUsd = chargedUsd;
   }
 
+  notePayer(tenant: string, app: string | undefined): void {
+    this.#payer = app === undefined ? null : { tenant, app };
+  }
+
+  /** The store's own count, which stands in for a missing usage. */
+  notePrompt(tokens: number): void {
+    this.#promptTokens = tokens;
+  }
+
+  /** Call it once, before the record is written: see catalog/bill/daily-spend.ts. */
+  async spend(report: Usage): Promise<void> {
+    if (this.#payer === null || resultOf(report)?.isRefused === true) return;
+    const nanos = await this.#parts.addSpending?.(this.#payer, report);
+    if (isMeasured(report)) this.#nanos = nanos ?? 0;
+  }
+
   /** The record of a call of which nothing more becomes known. */
   async unmeasured(): Promise<Usage> {
     const { model, isAside } = this.#call;
@@ -109,15 +143,20 @@ export class CallMeter {
       ...(version !== null && { version }),
     };
     const read = await this.#parts.upstream.reader;
+    let report: Usage;
     try {
-      return withResult(
+      report = withResult(
         read({ ...fields, usage: isObject(usage) ? usage : null }, isAside),
         result,
       );
     } catch {
       // A usage that cannot be read leaves the call unmeasured.
-      return withResult(read(fields, isAside), result);
+      report = withResult(read(fields, isAside), result);
     }
+    const needsCount = this.#payer !== null && !outcome.isRefused && !isMeasured(report);
+    if (!needsCount || this.#promptTokens === 0) return report;
+    const counted = { inputTokens: this.#promptTokens, outputTokens: answerTokens(response) };
+    return withResult(report, { ...result, counted });
   }
 
   /**
@@ -133,6 +172,7 @@ export class CallMeter {
       cachedTokens,
       outputTokens,
       firstTokenMs: this.#firstTokenMs === -1 ? null : this.#firstTokenMs,
+      ...(this.#payer && { app: { name: this.#payer.app, nanos: this.#nanos } }),
     });
   }
 

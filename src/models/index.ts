@@ -18,6 +18,7 @@ export { brokenOff, CallMeter, completed, refused, type CallOutcome } from './ca
 export { OpenCall, type CallParts } from './open-call.ts';
 export type { ContentRefusal, Medium } from './content-refusal.ts';
 export { persist } from './persist.ts';
+export { roughTokens } from './rough-tokens.ts';
 export { SHRINK, withoutQuotes, type Refusal, type TooLong } from './refusal.ts';
 export type { ModelSizes, SizeKey } from './sizes.ts';
 export { isTruncated, leastTokensIn } from './truncation.ts';

@@ -114,6 +114,7 @@ export class OpenCall {
   async endWith(report: Usage, closing: Closing): Promise<void> {
     const ending = this.#ending(report, closing);
     try {
+      await this.meter.spend(report);
       this.meter.count(report, await this.#write(ending, closing));
     } catch (error) {
       const hasAnswer = ending.messages.length > 0;

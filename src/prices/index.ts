@@ -14,8 +14,13 @@ export {
   Runs,
 } from './runs.ts';
 export {
+  addEstimate,
   addTo,
+  estimateOf,
+  lacksPrice,
   noCalls,
+  restOf,
+  UNPRICED_MODELS_MAX,
   type Part,
   type RowPosition,
   type RowsQuery,

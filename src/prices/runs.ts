@@ -2,6 +2,7 @@
 import type { TimeSlices } from '../base/time-slices.ts';
 import { dayOf } from '../base/time.ts';
 import {
+  asCounted,
   isMeasured,
   isRefused,
   resultOf,
@@ -10,14 +11,15 @@ import {
 } from '../contexts/index.ts';
 import type { TimeRange } from '../queries/index.ts';
 import type { Prices } from './prices.ts';
-import { noCalls, type Sum } from './sums.ts';
+import { addEstimate, estimateOf, noCalls, type Sum } from './sums.ts';
 
 /** Read in the turn of the header: a late report moves the newest calls, and cooling packs fewer. */
 const CALLS_AT_ONCE = 1000;
 
 export const ALL_TIME: TimeRange = { since: null, until: null };
 
-export interface Run extends Required<Sum> {
+export interface Run extends Sum {
+  unmeasured: number;
   /** '': unknown. */
   readonly model: string;
   /** No call is older or newer. Both are of the same day. */
@@ -53,6 +55,7 @@ export class Runs {
     run.unpriced += sign * more.unpriced;
     run.unmeasured += sign * more.unmeasured;
     run.failed += sign * more.failed;
+    addEstimate(run, more.estimate, sign);
     run.oldestMs = Math.min(run.oldestMs, oldestMs);
     run.newestMs = Math.max(run.newestMs, newestMs);
     if (run.calls === 0 && run.failed === 0) this.#runs.delete(key);
@@ -65,6 +68,7 @@ export class Runs {
     const failed = Number(status === 'failed' || status === 'lost');
     if (isRefused(usage)) return this.add({ ...emptyRun(model, stampMs), failed });
     const nanos = isMeasured(usage) ? prices.nanosOf(model, call) : 0;
+    const counted = asCounted(usage);
     this.add({
       model,
       oldestMs: stampMs,
@@ -78,6 +82,7 @@ export class Runs {
       nanos: nanos ?? 0,
       unpriced: Number(nanos === null),
       unmeasured: Number(!isMeasured(usage)),
+      ...(counted && { estimate: estimateOf(prices.nanosOf(model, { ...call, usage: counted })) }),
     });
   }
 }

@@ -5,7 +5,25 @@ import { compareIds } from '../queries/index.ts';
 /** Rows that are held for one answer, by the size of their JSON: about 70,000. */
 const SIZE_MAX = 10 * 1024 * 1024;
 const ROW_BYTES = 130;
-const UNPRICED_MODELS_MAX = 100;
+export const UNPRICED_MODELS_MAX = 100;
+const AMOUNTS = [
+  'calls',
+  'input',
+  'cached',
+  'written',
+  'output',
+  'nanos',
+  'unpriced',
+  'unmeasured',
+] as const;
+
+/** Unmeasured calls whose tokens the store has counted. Daily limits read it; no bill shows it. */
+export interface Estimate {
+  readonly calls: number;
+  readonly nanos: number;
+  /** Calls without a price. */
+  readonly unpriced: number;
+}
 
 export interface Sum {
   calls: number;
@@ -19,6 +37,8 @@ export interface Sum {
   unpriced: number;
   /** Calls of unknown size. Absent if there are none. */
   unmeasured?: number;
+  /** Absent if no call has one. */
+  estimate?: Estimate;
 }
 
 export interface Row extends Sum {
@@ -137,6 +157,37 @@ export function addTo(sum: Sum, more: Sum): void {
   sum.nanos += more.nanos;
   sum.unpriced += more.unpriced;
   if (more.unmeasured) sum.unmeasured = (sum.unmeasured ?? 0) + more.unmeasured;
+  addEstimate(sum, more.estimate);
+}
+
+/** `nanos` null: the model has no price. */
+export function estimateOf(nanos: number | null, calls = 1): Estimate {
+  return { calls, nanos: nanos ?? 0, unpriced: nanos === null ? calls : 0 };
+}
+
+/** `sign` -1 takes the calls out again. */
+export function addEstimate(sum: Sum, more: Estimate | undefined, sign: 1 | -1 = 1): void {
+  if (more === undefined) return;
+  const { calls, nanos, unpriced } = sum.estimate ?? estimateOf(0, 0);
+  sum.estimate = {
+    calls: calls + sign * more.calls,
+    nanos: nanos + sign * more.nanos,
+    unpriced: unpriced + sign * more.unpriced,
+  };
+  if (sum.estimate.calls === 0) delete sum.estimate;
+}
+
+/** Whether a daily limit misses some of the calls for lack of a price. */
+export function lacksPrice({ unpriced, estimate }: Sum): boolean {
+  return unpriced + (estimate?.unpriced ?? 0) > 0;
+}
+
+/** The calls of `whole` that `part` lacks. Both may be rounded, so no amount falls below 0. */
+export function restOf(whole: Sum, part: Sum): Sum {
+  const rest = noCalls();
+  if (whole.calls <= part.calls) return rest;
+  for (const name of AMOUNTS) rest[name] = Math.max(0, (whole[name] ?? 0) - (part[name] ?? 0));
+  return rest;
 }
 
 function compareKeys(a: RowPosition, b: RowPosition): number {

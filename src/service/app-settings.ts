@@ -8,11 +8,10 @@ import type { AppSettings } from '../config/apps-file.ts';
 import {
   type ContextConfig,
   DEFAULT_POLICY,
-  POLICY_LIMIT_MAX,
   type AppLink,
   type Policy,
 } from '../contexts/index.ts';
-import { settingsOf, type PutSettings } from '../ingest/index.ts';
+import { EVERY_APP, isPlain, settingsOf, type PutSettings } from '../ingest/index.ts';
 import type { ContextInfo } from '../queries/index.ts';
 
 type GivenPolicy = NonNullable<AppSettings['policy']>;
@@ -30,13 +29,20 @@ function shapesContexts({ ttlSeconds, policy, upstream }: AppSettings): boolean 
   return (ttlSeconds ?? policy ?? upstream) !== undefined;
 }
 
-/** Undefined if the context has no application. */
-export function appNameIn(context: {
-  readonly app?: { readonly name: string } | undefined;
-  readonly metadata: ContextInfo['metadata'];
-}): string | undefined {
-  const name = context.app?.name ?? context.metadata['app'];
+type Labelled = Pick<ContextInfo, 'metadata' | 'retained'>;
+
+/** The application whose bill has the context; undefined if it has none. */
+export function labelledApp({ metadata, retained }: Labelled): string | undefined {
+  const name = retained?.['app'] ?? metadata['app'];
   return typeof name === 'string' && name !== '' ? name : undefined;
+}
+
+/** The application whose settings the context takes; undefined if it has none. */
+export function appNameIn(
+  context: Labelled & { readonly app?: { readonly name: string } | undefined },
+): string | undefined {
+  const linked = context.app?.name ?? EVERY_APP;
+  return linked === EVERY_APP ? labelledApp(context) : linked;
 }
 
 /** Completes the `change` that a call makes by itself. `info` null: the context is new. */
@@ -52,7 +58,9 @@ export function withAppSettings(
 
   const { followsTtl, ...ttl } = ttlChange(info, settings);
   const { followsPolicy, ...policy } = policyChange(change ?? {}, info, call);
-  const app = { name, followsTtl, followsPolicy, hasUpstream: settings.upstream !== undefined };
+  // A call without an application goes to the node's own upstream.
+  const hasUpstream = settings.upstream !== undefined && name !== EVERY_APP;
+  const app = { name, followsTtl, followsPolicy, hasUpstream };
   const changes = { ...change, ...ttl, ...policy };
   const isUnchanged = Object.keys(changes).length === 0 && isDeepStrictEqual(app, link);
   return isUnchanged ? null : { ...changes, app };
@@ -100,12 +108,6 @@ function wantedPolicy({ settings, asked = {} }: AppCall, triggerRatio: number): 
   const recall = recall_tokens !== undefined && { recall_tokens };
   const policy = parse({ strategy, config: { pin_first_messages: true, ...config, ...recall } });
   return { ...policy, targetRatio: Math.min(policy.targetRatio, triggerRatio) };
-}
-
-/** Whether it is the default of the gateway or of a PUT. */
-function isPlain({ pinsFirstMessages: _pins, ...policy }: Policy): boolean {
-  const limits = [DEFAULT_POLICY.limit, POLICY_LIMIT_MAX];
-  return limits.some((limit) => isDeepStrictEqual(policy, { ...DEFAULT_POLICY, limit }));
 }
 
 function linkOf(info: ContextInfo | null): AppLink | undefined {

@@ -2,8 +2,8 @@
  * Operations of the API on one context. A write is validated, counted and proposed to the context's Raft group; a read is
  * sent to a replica by reads.ts. Failures are thrown as ApiError.
  */
-import { encodeCommand, encodeConfig, POSITION_FORMAT, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type Origin, type Reply, type Usage } from '../contexts/index.ts';
-import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, type ChunksRequest, type ClaimRequest, type CommandRequest, type DraftRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
+import { encodeCommand, encodeConfig, POSITION_FORMAT, withoutCount, withSettings, quotedId, storedId, type Command, type CommandOf, type ContextConfig, type Origin, type Reply, type Usage } from '../contexts/index.ts';
+import { assertStorable, encodeClaimToken, idTextOf, linksIn, mergeSettings, packCommand, patchMetadataText, withAppDefaults, type AppDefaults, type ChunksRequest, type ClaimRequest, type CommandRequest, type DraftRequest, type Ingest, type MadeCommand, type MessageName, type PutSettings, type ForkRequest } from '../ingest/index.ts';
 import { FairQueue, type ClientName } from '../base/fair-queue.ts';
 import type { Urgency } from '../replication/index.ts';
 import { DamageError } from '../storage/index.ts';
@@ -69,6 +69,7 @@ interface ContextServiceOptions extends ContextReadsOptions {
   readonly drafts: { readonly bytesMax: number; readonly openMax: number };
   /** The model of a context with the policy summary is the one that the upstream is paid for. */
   readonly summariesUseContextModel?: boolean;
+  readonly apps?: { readonly defaults: AppDefaults | undefined };
 }
 
 export class ContextService {
@@ -110,6 +111,7 @@ export class ContextService {
       propose: (id, command, client) => this.proposeInTurn(id, command, client),
       ingest: options.ingest,
       originOf: (from) => this.originOf(from),
+      storable: (report) => this.storable(report),
       putOf: async (id, settings) => {
         const current = await this.settings(id);
         const changed = changedSettings(settings, mergeSettings(current?.config ?? null, settings));
@@ -123,6 +125,7 @@ export class ContextService {
     assertStorable(settings, rights);
     const isAppendOnly = !rights.includes('write');
     const hasBudget = settings.tokenBudget !== undefined;
+    const { appDefaults } = this;
     return this.changeSettings(id, (current) => {
       const merged = mergeSettings(current, settings);
       if (isAppendOnly && current !== null && Buffer.compare(encodeConfig(current), encodeConfig(withSettings(current, changedSettings(settings, merged)))) !== 0) {
@@ -133,19 +136,22 @@ export class ContextService {
       if (choosesModel && !rights.includes('generate')) {
         throw new ApiError('forbidden', 'The model of this context writes its summaries, so changing it needs the right "generate". GET /v1/access shows your rights.');
       }
+      const covered = isAppendOnly && current !== null ? settings : withAppDefaults(settings, current, appDefaults);
+      if (covered !== settings) return coveredSettings(covered, current);
       const isUnlinked = current !== null && current.app === undefined;
       if (isUnlinked && !isAppendOnly) return changedSettings(withOwnTtl(settings, merged), merged);
       // The defaults of a new context depend on its budget and its policy, so the command has them.
       const hasOwnDefaults = current === null && (hasBudget || merged.policy.savings !== undefined);
       return changedSettings(hasOwnDefaults ? { ...settings, policy: merged.policy, triggerRatio: merged.triggerRatio } : settings, merged);
-    }, { createsAlone: isAppendOnly || hasBudget, from });
+    }, { createsAlone: isAppendOnly || hasBudget || appDefaults !== undefined, from });
   }
 
   /** Applies a JSON merge patch (RFC 7396) to the metadata. `body`: the context. */
   async patchMetadata(id: string, patch: Record<string, unknown>, from?: Requester): Promise<{ body: Buffer }> {
     return this.changeSettings(id, async (current) => {
       if (current === null) throw await this.absent(id);
-      return { metadataText: patchMetadataText(current.metadataText, patch) };
+      const change = withAppDefaults({ metadataText: patchMetadataText(current.metadataText, patch) }, current, this.appDefaults);
+      return change.app === undefined ? change : coveredSettings(change, current);
     }, { from });
   }
 
@@ -158,6 +164,11 @@ export class ContextService {
   async undelete(id: string): Promise<{ body: Buffer }> {
     accepted(id, 'undelete', await this.propose({ type: 'undelete', context: id }, 'essential'));
     return { body: await this.readBack(id) };
+  }
+
+  /** Of the entries with the scope `all`. */
+  get appDefaults(): AppDefaults | undefined {
+    return this.options.apps?.defaults;
   }
 
   get draftBytesMax(): number {
@@ -174,7 +185,7 @@ export class ContextService {
   async addToLedger(tenant: string, call: Pick<CommandOf<'ledger_add'>, 'report' | 'atMs' | 'tag'>, app?: string): Promise<void> {
     // The name only chooses a group.
     const context = storedId(tenant, String(call.tag % LEDGER_GROUPS));
-    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call, ...(app !== undefined && { app }) }, 'essential'));
+    accepted(context, 'ledger_add', await this.propose({ type: 'ledger_add', context, ...call, report: await this.storable(call.report), ...(app !== undefined && { app }) }, 'essential'));
   }
 
   /** One step of restoring a context from a backup. */
@@ -216,7 +227,7 @@ export class ContextService {
   /** Copies the context into a new one. `body`: the new context. */
   async fork(id: string, request: ForkRequest, client: ClientName = NO_CLIENT, from?: Requester): Promise<{ body: Buffer }> {
     const format = await this.options.commandFormat(this.newDeadline());
-    await fork({ reads: this.reads, attachments: this.attachments, format, origin: this.originIn(format, from), propose: (to, command) => this.proposeInTurn(to, command, client) }, id, request, client);
+    await fork({ reads: this.reads, attachments: this.attachments, format, origin: this.originIn(format, from), appDefaults: this.appDefaults, propose: (to, command) => this.proposeInTurn(to, command, client) }, id, request, client);
     return { body: await this.readBack(request.id) };
   }
 
@@ -228,7 +239,7 @@ export class ContextService {
 
   /** `body`: the request body, {"message":…} or {"messages":[…]}. `draft`: ends this draft in the same step. */
   append(id: string, body: Buffer, idempotencyKey: string | null, client: ClientName = NO_CLIENT, { retryAgeMs, ...options }: Retry & Pick<CountedRequest, 'rights' | 'draft'> = {}): Promise<Written> {
-    return this.add(id, body, { kind: 'append', idempotencyKey, rights: RIGHTS, ...options, firstSentAt: this.timeBefore(retryAgeMs) }, client);
+    return this.add(id, body, { kind: 'append', idempotencyKey, rights: RIGHTS, appDefaults: this.appDefaults, ...options, firstSentAt: this.timeBefore(retryAgeMs) }, client);
   }
 
   /** Takes back all messages after one, and appends others. `body`: {"to_seq":…,"messages"?:[…]}. `erase`: also erases their content. */
@@ -459,6 +470,11 @@ export class ContextService {
     return ms === undefined ? undefined : Math.max(0, Math.floor(this.options.now() - ms));
   }
 
+  private async storable(report: Usage): Promise<Usage> {
+    const plain = withoutCount(report);
+    return plain === report || (await this.keepsPeople()) ? report : plain;
+  }
+
   private async originOf(from: Requester | undefined): Promise<Origin | undefined> {
     return from && this.originIn(await this.options.commandFormat(this.newDeadline()), from);
   }
@@ -513,6 +529,12 @@ function editAnswer(id: string, reply: Reply): { body: string } {
 function runningMax(values: readonly number[]): number[] {
   let max = 0;
   return values.map((value) => (max = Math.max(max, value)));
+}
+
+/** A change with the settings of an application. The defaults of a new context depend on them. */
+function coveredSettings(change: PutSettings, current: ContextConfig | null): Partial<ContextConfig> {
+  const merged = mergeSettings(current, change);
+  return changedSettings(current === null ? { ...change, policy: merged.policy, triggerRatio: merged.triggerRatio } : change, merged);
 }
 
 /** The fields that the call names, so that concurrent changes of others remain. The ratios in the policy depend on triggerRatio. */

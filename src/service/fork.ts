@@ -3,7 +3,7 @@
  * that context after the last slice. A fork that was interrupted is continued by the next call with the same id.
  */
 import { decodeCommand, encodeCommand, findReferences, quotedId, type CommandOf, type Origin, type Reply } from '../contexts/index.ts';
-import { packCommand, type ForkRequest } from '../ingest/index.ts';
+import { forkedWithDefaults, packCommand, type AppDefaults, type ForkRequest } from '../ingest/index.ts';
 import type { ClientName } from '../base/fair-queue.ts';
 import { ApiError } from '../base/errors.ts';
 import type { Attachments } from './attachments.ts';
@@ -20,10 +20,11 @@ interface ForkAccess {
   /** Command format of the cluster. */
   readonly format: number;
   readonly origin?: Origin | undefined;
+  readonly appDefaults?: AppDefaults | undefined;
 }
 
 /** Resolves once readers find the new context. Throws ApiError context_exists, and those of reads and writes. */
-export async function fork({ reads, propose, attachments, format, origin }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
+export async function fork({ reads, propose, attachments, format, origin, appDefaults }: ForkAccess, source: string, { id, atSeq, metadata }: ForkRequest, client: ClientName): Promise<void> {
   const cancel = async (error: unknown): Promise<never> => {
     const code = error instanceof ApiError ? error.code : null;
     if (code !== 'conflict' && code !== 'context_not_found') throw error;
@@ -39,8 +40,9 @@ export async function fork({ reads, propose, attachments, format, origin }: Fork
     const command = copyOf(body);
     const slice = mayHaveAttachments ? command : null;
     const hasReferences = slice !== null && findReferences(body).length > 0;
+    const plan = command.plan && { ...command.plan, config: forkedWithDefaults(command.plan.config, appDefaults) };
     // Readers must not find the new context before its attachments, so another command follows.
-    const reply = await propose(id, packCommand(encodeCommand({ ...command, origin, isLast: command.isLast && !hasReferences })));
+    const reply = await propose(id, packCommand(encodeCommand({ ...command, plan, origin, isLast: command.isLast && !hasReferences })));
     // The unfinished fork had expired: it begins again.
     if (!reply.ok && reply.code === 'context_not_found') {
       query = start;

@@ -47,8 +47,8 @@ const EXPENSIVE = [
   'nodejs_active_requests_total',
 ];
 
-/** Builds the metrics of one node on a registry of its own. */
-export function createMetrics() {
+/** Builds the metrics of one node on a registry of its own. `listedApps`: those of FASTPACA_APPS_FILE. */
+export function createMetrics(listedApps = (): readonly string[] => []) {
   const registry = new Registry();
   const registers = [registry];
   // Its event loop monitor cannot be disabled, but must not wake the node. createLoopLag exports these figures.
@@ -77,7 +77,8 @@ export function createMetrics() {
     peerRefused: createRefusalCounter(registry),
     ofTenant: createTenantMetrics(registry),
     /** Called once per call of the upstream, when it has ended. */
-    modelCalled: createModelMetrics(registry),
+    modelCalled: createModelMetrics(registry, listedApps),
+    limitUnpriced: new Counter({ name: 'fastpaca_limit_unpriced_calls_total', help: 'Model calls that a daily limit missed, because their model has no price.', registers }),
     callsUnstored: new Counter({ name: 'fastpaca_calls_not_stored_total', help: 'Model calls that were answered without being stored, by if_store_fails.', registers }),
     auditLost: new Counter({ name: 'fastpaca_audit_lost_total', help: 'Audit lines that could not be written. Alert on any.', registers }),
     /** Sets the source of the sampled metrics. */

@@ -3,6 +3,7 @@
  * a scrape. Clients choose the model names, so the number and the form of the labels are bounded.
  */
 import { Histogram, type Registry } from 'prom-client';
+import { createAppMetrics, type AppCall } from './app-metrics.ts';
 import { addScraped } from './scraped.ts';
 
 type Status = 'completed' | 'stopped' | 'failed' | 'lost';
@@ -18,6 +19,8 @@ export interface CountedCall {
   readonly outputTokens: number;
   /** Null if no token arrived. */
   readonly firstTokenMs: number | null;
+  /** The application whose bill has it. */
+  readonly app?: Omit<AppCall, 'status'> | undefined;
 }
 
 /** Models with series of their own: the first ones that complete a call after the start. */
@@ -59,7 +62,10 @@ interface ModelCounts {
 }
 
 /** Registers the metrics, and returns the function that counts one call. */
-export function createModelMetrics(registry: Registry): (call: CountedCall) => void {
+export function createModelMetrics(
+  registry: Registry,
+  listedApps: () => readonly string[],
+): (call: CountedCall) => void {
   const byModel = new Map<string, ModelCounts>();
   let errors = 0;
   addScraped(registry, CALLS, () => seriesOf('calls'));
@@ -67,6 +73,7 @@ export function createModelMetrics(registry: Registry): (call: CountedCall) => v
   addScraped(registry, TOKENS, () => seriesOf('tokens'));
   const firstToken = new Histogram({ ...FIRST_TOKEN, registers: [registry] });
   const other = addModel(OTHER);
+  const countForApp = createAppMetrics(registry, listedApps);
 
   function seriesOf(field: 'calls' | 'tokens') {
     return [...byModel.values()].flatMap((counts) =>
@@ -104,6 +111,7 @@ export function createModelMetrics(registry: Registry): (call: CountedCall) => v
     tokens.cached += countOrZero(call.cachedTokens);
     tokens.output += countOrZero(call.outputTokens);
     if (call.firstTokenMs !== null) firstToken.observe({ model }, call.firstTokenMs);
+    if (call.app !== undefined) countForApp({ ...call.app, status: call.status });
   };
 }
 

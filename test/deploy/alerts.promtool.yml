@@ -201,6 +201,7 @@ tests:
     input_series:
       - {series: 'fastpaca_calls_not_stored_total{job="fastpaca",instance="a:4000"}', values: '0x10 1x20'}
       - {series: 'fastpaca_calls_unbilled{job="fastpaca",instance="a:4000"}', values: '1x20 0x10'}
+      - {series: 'fastpaca_limit_unpriced_calls_total{job="fastpaca",instance="a:4000"}', values: '0x10 1x20'}
       - {series: 'fastpaca_apps_stale{job="fastpaca",instance="a:4000"}', values: '1x20 0x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: []}
@@ -209,6 +210,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="FastpacaCallsNotStored"}', value: 1}
           - {labels: '{alertname="FastpacaCallsUnbilled"}', value: 1}
+          - {labels: '{alertname="FastpacaLimitMissesCalls"}', value: 1}
           - {labels: '{alertname="FastpacaAppsStale"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m, exp_samples: []}
 

@@ -15,7 +15,7 @@ for (const tenant of ['', 'acme']) {
     const purged: string[] = [];
     const tenants = new Tenants({
       ...ALONE,
-    people: { erase: (id) => assert.fail(id), fence: () => assert.fail('a fence') },
+      people: { erase: (id) => assert.fail(id), fence: () => assert.fail('a fence') },
       rows,
       purgeIdle: async (context, updatedBefore) => {
         if (context === own('busy')) rows.create(context, { user: 'u', isBack: true });

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DAY_MS } from '../../src/base/time.ts';
 import { DailySpend } from '../../src/catalog/index.ts';
+import type { Usage } from '../../src/contexts/index.ts';
 import { until } from '../support/processes.ts';
 
 const USD = 1e9;
@@ -17,10 +18,13 @@ function setUp() {
     },
     spentHere: async () => facts.here * USD,
     spentUnbilled: async () => facts.unbilled * USD,
+    nanosOf: async ({ inputTokens }: Usage) => inputTokens * USD,
   };
   const spend = new DailySpend({
     bill,
     unbilled: () => [],
+    hasLimit: () => true,
+    onUnpriced() {},
     logger: { warn() {} },
     now: () => facts.now,
   });
@@ -28,6 +32,7 @@ function setUp() {
     facts,
     bill,
     spend,
+    finish: (usd: number) => spend.add({ tenant: '', app: 'app' }, { inputTokens: usd } as Usage),
     usd: (tenant = '', waitMs = 60_000) => spend.usdToday(tenant, 'app', waitMs),
   };
 }
@@ -82,4 +87,41 @@ test('while no leader answers, the replicas of this node count', async () => {
   facts.here = 5;
   assert.equal(await usd('', 0), null);
   await until('the local reading', async () => (await usd('', 0)) === 5);
+});
+
+test('a finished call counts at once, and once, whether or not a reading has it', async () => {
+  const { facts, usd, finish } = setUp();
+  await usd();
+  await finish(2);
+  assert.equal(await usd(), 3);
+  for (facts.all of [1, 3]) {
+    facts.now += 9000;
+    assert.equal(await usd(), 3);
+  }
+  facts.all = 7;
+  facts.now += 9000;
+  await usd();
+  await finish(2);
+  assert.equal(await usd(), 9, 'with the calls of other nodes');
+});
+
+test('a reading that was too high does not stay for the day', async () => {
+  const { facts, usd, finish } = setUp();
+  await finish(1);
+  facts.all = 2;
+  await usd();
+  facts.all = 1;
+  facts.now += 120_000;
+  assert.equal(await usd(), 1);
+});
+
+test('a call counts on the day of its end, and a wait over midnight reads the new day', async () => {
+  const { facts, bill, usd, finish } = setUp();
+  facts.now += DAY_MS - 1;
+  await finish(5);
+  bill.catchUp = async () => void (facts.now += 1);
+  facts.all = 0;
+  assert.equal(await usd(), 0);
+  await finish(2);
+  assert.equal(await usd(), 2);
 });

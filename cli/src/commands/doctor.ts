@@ -1,12 +1,13 @@
 /** `fastpaca doctor`: finds conversations that providers refuse or models misread, and mends them. */
 import type { Command } from 'commander';
 import { coversContext } from '../../../src/base/rights.ts';
-import { hasCode } from '../../../sdk/src/client/errors.ts';
+import { FastpacaError, hasCode } from '../../../sdk/src/client/errors.ts';
 import { assertRights } from '../access.ts';
 import type { Examined, Found } from '../broken-messages.ts';
 import type { Status } from '../cluster-events.ts';
 import { authorize, isJson, type Session } from '../connection.ts';
 import { jobProblems, type Jobs } from '../diagnostics/jobs.ts';
+import { limitProblems } from '../diagnostics/limits.ts';
 import { CliError, ExitCode } from '../errors.ts';
 import { inOrder } from '../in-order.ts';
 import { listIds } from '../listing.ts';
@@ -36,7 +37,8 @@ It finds:
   tool results without their call, and calls that the conversation went on without an answer to
   messages that repeat the one before within a minute, as after a retry; messages without content
   with an operator's key, full disks, failing jobs, whether the upstream answers, which models it
-  lists, and why no summaries are written; without conversations, it checks only these
+  lists, models without a price under a daily limit, and why no summaries are written; without
+  conversations, it checks only these
 
 --fix keeps calls and results, which windows mend for providers, and what a user repeats.`,
     )
@@ -94,6 +96,7 @@ It finds:
 async function checkNodes(command: Command, session: Session, waiting: number | null): Promise<void> {
   await checkDisks(command, session);
   await checkUpstream(command, session);
+  await checkLimits(command, session);
   const jobs = await session.client.request<Jobs>({ path: '/cluster/jobs' });
   showOtherJobs(command, jobs);
   checkSummaries(command, jobs, waiting);
@@ -134,6 +137,19 @@ async function checkUpstream(command: Command, { client }: Session): Promise<voi
   } catch (error) {
     // The node has no upstream, or is of an earlier release.
     if (!hasCode(error, 'not_found')) throw error;
+  }
+}
+
+async function checkLimits(command: Command, session: Session): Promise<void> {
+  try {
+    for (const problem of await limitProblems(session)) {
+      (isJson(command) ? note : print)(problem);
+      process.exitCode = ExitCode.refused;
+    }
+  } catch (error) {
+    // The other checks need neither a quorum nor the right to read.
+    if (!(error instanceof FastpacaError)) throw error;
+    if (!hasCode(error, 'forbidden') && !hasCode(error, 'not_found')) note(`the daily limits are not checked: ${error.message}`);
   }
 }
 

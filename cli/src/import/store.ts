@@ -75,7 +75,7 @@ export class Store {
 
   /** Appends the messages that the conversation lacks, and returns their number. */
   async add(conversation: Conversation, onProgress: (messages: number) => void): Promise<number> {
-    const settings = this.#withLimit(conversation.settings);
+    const settings = this.#withLimit(settingsToCreate(conversation));
     const context = this.#client.context(await this.#idOf(conversation), settings);
     let added = 0;
     const onAdded = (messages: number): void => {
@@ -105,7 +105,7 @@ export class Store {
     conversation: Conversation,
     onAdded: (messages: number) => void,
   ): Promise<Match['versions']> {
-    const { slots, settings, calls, isKeptForever } = conversation;
+    const { slots, calls, isKeptForever } = conversation;
     const info = await ifExists(() => context.info(), null);
     if (info?.status === 'tombstoned') {
       throw refusal(
@@ -114,7 +114,7 @@ export class Store {
       );
     }
     if (info === null && (slots.length === 0 || isKeptForever)) {
-      await context.update(this.#withLimit(settings));
+      await context.update(this.#withLimit(settingsToCreate(conversation)));
     }
     const match = await this.#storedStart(conversation, info);
     if (match === null) {
@@ -309,6 +309,12 @@ function* batchesOf(messages: Iterable<ForeignMessage>): Generator<ForeignMessag
     parts += message.parts.length;
   }
   if (batch.length > 0) yield batch;
+}
+
+/** A null would exempt the conversation from its application's retention, and exports have it by default. */
+function settingsToCreate({ settings, isKeptForever }: Conversation): Settings {
+  const { ttl_seconds: ttl = null, ...others } = settings;
+  return ttl === null && !isKeptForever ? others : { ...others, ttl_seconds: ttl };
 }
 
 /** Only a PUT to an existing context exempts it from retention. A repeated import keeps later changes. */

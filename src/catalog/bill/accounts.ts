@@ -2,21 +2,26 @@
 import { ApiError } from '../../base/errors.ts';
 import type { FairQueue } from '../../base/fair-queue.ts';
 import { inTurns } from '../../base/in-turns.ts';
+import { DAY_MS, dayOf } from '../../base/time.ts';
 import { ledgerName, storedId, tenantTerm } from '../../contexts/index.ts';
 import { PeerRequests, RequestKind, type PeerNetwork } from '../../transport/index.ts';
 import { readAllGroups, readInTurn, type GroupRouter } from '../all-groups.ts';
 import { GroupTerms, type ListedRows } from '../context-scan.ts';
 import { compareIds, type TimeRange } from '../../queries/index.ts';
-import { APP_FIELD, APP_TERM_START } from '../indexes/layout.ts';
+import type { IndexReader } from '../indexes/indexes.ts';
+import { APP_FIELD, APP_TERM_START, appScope, noFollowers } from '../indexes/layout.ts';
+import { FOLLOWERS_ROW, followersKey, FOLLOWS_BITS } from '../indexes/layout.ts';
 import type { CallFilter, GroupCalls } from './group-calls.ts';
 import type { LedgerSums } from './ledger-sums.ts';
 import { appsIn, tenantsIn, type NameSource } from './names.ts';
-import { type Run, addTo, noCalls, type Sum } from '../../prices/index.ts';
+import { type Run, addTo, lacksPrice, noCalls, type Sum } from '../../prices/index.ts';
+import { UNPRICED_MODELS_MAX } from '../../prices/index.ts';
 
 const GROUPS_AT_ONCE = 4;
 
 export interface AccountsOptions {
   readonly rows: ListedRows & NameSource['rows'];
+  readonly indexes?: IndexReader;
   readonly router: GroupRouter;
   readonly network: Pick<PeerNetwork, 'request' | 'handle'>;
   readonly queue: FairQueue;
@@ -34,6 +39,10 @@ export interface Account {
   failed: number;
   /** With the calls that have no context. */
   readonly sum: Sum;
+  /** Of an application: its contexts by FOLLOWS_BITS. Nodes of the previous release send none. */
+  followers?: readonly number[];
+  /** Of an application: the models without a price that it has called today. */
+  unpricedModels?: readonly string[];
 }
 
 interface Part {
@@ -62,6 +71,15 @@ interface Located {
 
 export function emptyAccount(name: string): Account {
   return { name, contexts: 0, failed: 0, sum: noCalls() };
+}
+
+/** The application's contexts that lack its retention or its policy, of those that it has. */
+export function countUncovered(
+  { followers = [] }: Account,
+  has: Record<keyof typeof FOLLOWS_BITS, boolean>,
+): number {
+  const bits = (has.ttl ? FOLLOWS_BITS.ttl : 0) | (has.policy ? FOLLOWS_BITS.policy : 0);
+  return followers.reduce((sum, count, own) => ((own & bits) === bits ? sum : sum + count), 0);
 }
 
 export class Accounts {
@@ -95,11 +113,15 @@ export class Accounts {
       there: (node, groups, ms) => this.#requests.send(node, { ...asked, groups }, ms),
     });
     const byName = new Map<string, Account>();
-    for (const { name, contexts, failed, sum } of parts.flatMap(({ accounts }) => accounts)) {
+    for (const { name, contexts, failed, sum, ...ofApp } of parts.flatMap(
+      ({ accounts }) => accounts,
+    )) {
       const account = byName.get(name) ?? emptyAccount(name);
       account.contexts += contexts;
       account.failed += failed;
       addTo(account.sum, sum);
+      addFollowers(account, ofApp.followers);
+      addUnpriced(account, ofApp.unpricedModels ?? []);
       byName.set(name, account);
     }
     const all = [...byName.values()].toSorted((a, b) => compareIds(a.name, b.name));
@@ -113,7 +135,12 @@ export class Accounts {
     const barrierEnd = performance.now() + timeoutMs;
     return readInTurn(router, { groups, turn, deadline: barrierEnd }, async () => {
       const found = await this.#locate(query, deadline);
-      if (range !== null && 'appsOf' in query) await this.#addAppCalls(found, query.appsOf, range);
+      if ('appsOf' in query) {
+        const tenant = query.appsOf;
+        if (range !== null) await this.#readAppCalls(found, filterOf(tenant, range), addRuns);
+        await this.#addUnpriced(found, tenant);
+        await this.#addFollowers(found, tenant);
+      }
       for (const located of found) {
         assertBefore(deadline);
         if (range !== null && 'after' in query) await this.#addTenantCalls(located, range);
@@ -154,19 +181,54 @@ export class Accounts {
   }
 
   /** One read of a group has the sums of all applications. */
-  async #addAppCalls(found: readonly Located[], tenant: string, range: TimeRange): Promise<void> {
+  async #readAppCalls(
+    found: readonly Located[],
+    filter: CallFilter,
+    add: typeof addRuns,
+  ): Promise<void> {
     const { calls } = await this.#options.readers();
     const byName = new Map(found.map(({ account }) => [appName(account), account]));
-    const groups = [...new Set(found.flatMap((located) => located.groups))];
-    const sharesOf = await calls.open(groups, filterOf(tenant, range), `metadata.${APP_FIELD}`);
+    const groups = groupsOf(found);
+    const sharesOf = await calls.open(groups, filter, `metadata.${APP_FIELD}`);
     await inTurns(groups, GROUPS_AT_ONCE, async (group) => {
       for (const share of await sharesOf(group)) {
         while (calls.slices.isOver) await calls.slices.next();
         const app = 'app' in share ? share.app : calls.appOf({ group, context: share.context });
         const account = typeof app === 'string' ? byName.get(app) : undefined;
-        if (account !== undefined) addRuns(account, share.runs);
+        if (account !== undefined) add(account, share.runs);
       }
     });
+  }
+
+  async #addUnpriced(found: readonly Located[], tenant: string): Promise<void> {
+    const { ledger, calls } = await this.#options.readers();
+    const since = dayOf(Date.now()) * DAY_MS;
+    const today = { since, until: since + DAY_MS };
+    await this.#readAppCalls(found, filterOf(tenant, today), (account, runs) => {
+      const models = runs.filter(lacksPrice).map(({ model }) => model);
+      addUnpriced(account, models);
+    });
+    for (const { account, groups } of found) {
+      const query = { ...today, name: ledgerName(tenant, appName(account)) };
+      for (const group of groups) {
+        while (calls.slices.isOver) await calls.slices.next();
+        for (const day of await ledger.days(group, query)) addUnpriced(account, day.unpricedModels);
+      }
+    }
+  }
+
+  /** A group adds nothing while its indexes are rebuilt. */
+  async #addFollowers(found: readonly Located[], tenant: string): Promise<void> {
+    const { indexes, readers } = this.#options;
+    const { slices } = (await readers()).calls;
+    await indexes?.update(groupsOf(found));
+    for (const { account, groups } of found) {
+      const key = followersKey(tenant, appScope(appName(account)));
+      while (slices.isOver) await slices.next();
+      for (const group of groups) {
+        addFollowers(account, FOLLOWERS_ROW.decode(indexes?.of(group)?.rows.get(key)) ?? undefined);
+      }
+    }
   }
 
   async #addLedger({ account, groups }: Located, query: Query, range: TimeRange): Promise<void> {
@@ -198,6 +260,23 @@ function addRuns(account: Account, runs: readonly Run[]): void {
     addTo(account.sum, run);
     account.failed += run.failed;
   }
+}
+
+function groupsOf(found: readonly Located[]): number[] {
+  return [...new Set(found.flatMap(({ groups }) => groups))];
+}
+
+function addFollowers(account: Account, more: Account['followers']): void {
+  if (more === undefined) return;
+  const counts = account.followers ?? noFollowers();
+  account.followers = counts.map((count, bits) => count + (more[bits] ?? 0));
+}
+
+function addUnpriced(account: Account, models: readonly string[]): void {
+  if (models.length === 0) return;
+  const all = new Set([...(account.unpricedModels ?? []), ...models]);
+  all.delete('');
+  account.unpricedModels = [...all].toSorted(compareIds).slice(0, UNPRICED_MODELS_MAX);
 }
 
 function assertBefore(deadline: number): void {

@@ -6,6 +6,9 @@ import { asObject } from '../../base/json.ts';
 import { DAY_MS, dayOf } from '../../base/time.ts';
 import type { OwnPrices } from '../../config/prices-file.ts';
 import {
+  APP_FIELD,
+  asCounted,
+  isMeasured,
   labelledFields,
   type Labels,
   NANOS_PER_USD,
@@ -27,12 +30,14 @@ import { Accounts, type AccountsOptions } from './accounts.ts';
 import { GroupCalls } from './group-calls.ts';
 import type { CallFilter, GroupCallsOptions, Share } from './group-calls.ts';
 import { LedgerSums, type LedgerQuery, type LedgerRows } from './ledger-sums.ts';
+import { appsInLedger } from './names.ts';
 import {
   Prices,
   ALL_TIME,
   type Run,
   addTo,
   noCalls,
+  restOf,
   Sums,
   type Part,
   type RowPosition,
@@ -195,7 +200,6 @@ export class Bill {
     { tenant, app, day }: AppDay,
     records: Iterable<WaitingCall>,
   ): Promise<number> {
-    const prices = await this.#loadPrices();
     const { calls } = await this.#loadReaders();
     const isOwn = (place: WaitingCall['place']): boolean => {
       if ('tenant' in place) return place.tenant === tenant && place.app === app;
@@ -207,11 +211,19 @@ export class Bill {
     // A copy, because the queue reorders its records meanwhile.
     const own = [...records].filter(({ atMs, place }) => dayOf(atMs) === day && isOwn(place));
     let nanos = 0;
-    for (const { report: usage, atMs: stampMs } of own) {
+    for (const { report, atMs } of own) {
       while (calls.slices.isOver) await calls.slices.next();
-      nanos += prices.nanosOf(usage.details?.model ?? '', { usage, stampMs, ttlSeconds: 0 }) ?? 0;
+      nanos += (await this.nanosOf(report, atMs)) ?? 0;
     }
     return nanos;
+  }
+
+  /** The amount that one record adds to `spent`. Null if its model has no price. */
+  async nanosOf(report: Usage, stampMs: number): Promise<number | null> {
+    const usage = isMeasured(report) ? report : asCounted(report);
+    if (usage === undefined) return 0;
+    const prices = await this.#loadPrices();
+    return prices.nanosOf(usage.details?.model ?? '', { usage, stampMs, ttlSeconds: 0 });
   }
 
   /** `peerTimeouts`: the request timeouts that other nodes may take. */
@@ -247,7 +259,7 @@ export class Bill {
 
   async #sumGroups(query: PartQuery, deadline: number): Promise<Part> {
     const { groups, filter, by } = query;
-    const { calls, ledger } = await this.#loadReaders();
+    const { calls } = await this.#loadReaders();
     const sums = new Sums(query);
     const keyOf = keyReader(by, (id) => calls.configOf(groupOf(id), id));
     const sharesOf = await calls.open(groups, filter, by);
@@ -265,13 +277,35 @@ export class Bill {
         }
       }
       sums.trim();
-      if (query.ledger === undefined) return;
-      for (const day of await ledger.days(group, query.ledger)) {
-        sums.countWithoutContext(day);
-        for (const model of day.unpricedModels) sums.addUnpriced(model);
-      }
+      if (query.ledger !== undefined) await this.#addLedger(sums, group, { ...query.ledger, by });
     });
     return sums.part();
+  }
+
+  /** By application, its calls without a context are in its row, and so in the total. */
+  async #addLedger(
+    sums: Sums,
+    group: number,
+    { by, ...query }: LedgerQuery & Pick<RowsQuery, 'by'>,
+  ): Promise<void> {
+    const { ledger } = await this.#loadReaders();
+    const sumOf = async (name: string): Promise<Sum> => {
+      const sum = noCalls();
+      for (const day of await ledger.days(group, { ...query, name })) {
+        addTo(sum, day);
+        for (const model of day.unpricedModels) sums.addUnpriced(model);
+      }
+      return sum;
+    };
+    if (by !== METADATA + APP_FIELD) return sums.countWithoutContext(await sumOf(query.name));
+    const inRows = noCalls();
+    for (const app of await appsInLedger({ rows: this.#options.rows, group }, query.name)) {
+      const sum = await sumOf(ledgerName(tenantOf(query.name), app));
+      if (sum.calls > 0) sums.add(app, sum);
+      addTo(inRows, sum);
+    }
+    sums.count(inRows);
+    sums.countWithoutContext(restOf(await sumOf(query.name), inRows));
   }
 }
 
@@ -287,16 +321,17 @@ function dayQuery({ tenant, app, day }: AppDay): Omit<PartQuery, 'groups'> {
   };
 }
 
-/** An unmeasured call counts as the mean priced one, or abandoned streams would reach no limit. */
+/** An unmeasured call counts by its estimate. One without, as after a crash, is a mean priced one. */
 function nanosIn(parts: readonly Part[]): number {
   const sum: Sum = noCalls();
   for (const { total, withoutContext } of parts) {
     addTo(sum, total);
     addTo(sum, withoutContext);
   }
-  const { calls, nanos, unpriced, unmeasured = 0 } = sum;
+  const { calls, nanos, unpriced, unmeasured = 0, estimate } = sum;
   const priced = calls - unpriced - unmeasured;
-  return priced > 0 ? nanos + unmeasured * (nanos / priced) : nanos;
+  const uncounted = unmeasured - (estimate?.calls ?? 0);
+  return nanos + (estimate?.nanos ?? 0) + (priced > 0 ? uncounted * (nanos / priced) : 0);
 }
 
 function ledgerQuery(name: string, { since, until }: TimeRange): LedgerQuery {

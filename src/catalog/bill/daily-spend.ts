@@ -7,13 +7,18 @@
  *   else               waits for the next one
  *
  * Readings are of replicas that have caught up with their leaders, or could not reach them.
+ *
+ * A call that this node finishes is added to the figure before its record is written. So a reading
+ * has no such call that the figure lacks, and it replaces the figure only if it is larger: no call
+ * counts twice, and a reading that has missed a call does not take it back. After a pause in the
+ * node's own calls, a reading may also lower the figure.
  */
 import { FairQueue } from '../../base/fair-queue.ts';
 import { reasonOf, type JobLog } from '../../base/job.ts';
 import { LruCache } from '../../base/lru-cache.ts';
 import { within } from '../../base/pause.ts';
 import { dayOf } from '../../base/time.ts';
-import { NANOS_PER_USD } from '../../contexts/index.ts';
+import { NANOS_PER_USD, type Usage } from '../../contexts/index.ts';
 import type { AppDay, Bill, WaitingCall } from './bill.ts';
 
 const REFRESH_MS = 5000;
@@ -22,13 +27,18 @@ const AGE_MAX_MS = 8000;
 const CATCH_UP_MS = 1000;
 /** A slower reading is bridged by one of this node's replicas. */
 const SLOW_MS = 100;
+/** By then the record of a finished call is in the bill, or among the unbilled ones. */
+const PAUSE_MS = 60_000;
 const WARM_UP_MS = 3000;
 /** Beyond it, the least recently used application is read again at its next call. */
 const APPS_MAX = 50_000;
 const QUEUE = { what: 'readings of daily limits', running: 4, runningPerClient: 4 };
 
 interface Options {
-  readonly bill: Pick<Bill, 'catchUp' | 'spent' | 'spentHere' | 'spentUnbilled'>;
+  readonly bill: Pick<Bill, 'catchUp' | 'spent' | 'spentHere' | 'spentUnbilled' | 'nanosOf'>;
+  readonly hasLimit: (app: string) => boolean;
+  /** Called for a call that its limit misses, because its model has no price. */
+  readonly onUnpriced: () => void;
   readonly unbilled: () => Iterable<WaitingCall>;
   readonly logger: Pick<JobLog, 'warn'>;
   readonly now: () => number;
@@ -38,7 +48,11 @@ interface Reading {
   readonly of: AppDay;
   /** Null until a reading has succeeded. */
   billedNanos: number | null;
-  unbilledNanos: number;
+  /** The figure that the limit is compared with. */
+  nanos: number;
+  /** Of the calls that this node has finished, and the time of the last one. */
+  ownNanos: number;
+  ownAtMs: number;
   atMs: number;
   next: Promise<void> | null;
 }
@@ -69,15 +83,37 @@ export class DailySpend {
       reading.next ??= this.#refresh(reading).finally(() => (reading.next = null));
       if (ageMs >= AGE_MAX_MS) await within(waitMs, reading.next, undefined);
     }
-    const { billedNanos, unbilledNanos } = reading;
-    return billedNanos === null ? null : (billedNanos + unbilledNanos) / NANOS_PER_USD;
+    // Midnight has passed during the wait.
+    if (dayOf(this.#options.now()) !== reading.of.day) return this.usdToday(tenant, app, waitMs);
+    return reading.billedNanos === null ? null : reading.nanos / NANOS_PER_USD;
+  }
+
+  /** Counts a call whose record is not written yet. Resolves to its cost; null without a price. */
+  async add({ tenant, app }: Omit<AppDay, 'day'>, report: Usage): Promise<number | null> {
+    const { bill, hasLimit, onUnpriced, now } = this.#options;
+    const nanos = await bill.nanosOf(report, now());
+    if (!hasLimit(app)) return nanos;
+    if (nanos === null) onUnpriced();
+    const reading = this.#readingOf({ tenant, app, day: dayOf(now()) });
+    reading.nanos += nanos ?? 0;
+    reading.ownNanos += nanos ?? 0;
+    reading.ownAtMs = now();
+    return nanos;
   }
 
   #readingOf(of: AppDay): Reading {
     const key = `${of.tenant} ${of.app}`;
     const known = this.#readings.get(key);
     if (known?.of.day === of.day) return known;
-    const reading = { of, billedNanos: null, unbilledNanos: 0, atMs: 0, next: null };
+    const reading = {
+      of,
+      billedNanos: null,
+      nanos: 0,
+      ownNanos: 0,
+      ownAtMs: 0,
+      atMs: 0,
+      next: null,
+    };
     this.#readings.keep(key, reading);
     return reading;
   }
@@ -100,7 +136,10 @@ export class DailySpend {
         () => reading.of.tenant,
         () => bill.spent(reading.of),
       );
-      reading.unbilledNanos = await bill.spentUnbilled(reading.of, unbilled());
+      const unbilledNanos = await bill.spentUnbilled(reading.of, unbilled());
+      const hasPaused = atMs - reading.ownAtMs > PAUSE_MS;
+      const leastNanos = hasPaused ? reading.ownNanos : reading.nanos;
+      reading.nanos = Math.max(leastNanos, billedNanos + unbilledNanos);
       reading.billedNanos = billedNanos;
       reading.atMs = atMs;
       return true;
@@ -114,8 +153,9 @@ export class DailySpend {
   async #readHere(reading: Reading): Promise<void> {
     const { bill, unbilled } = this.#options;
     const nanos = await bill.spentHere(reading.of);
-    reading.unbilledNanos = await bill.spentUnbilled(reading.of, unbilled());
+    const unbilledNanos = await bill.spentUnbilled(reading.of, unbilled());
     reading.billedNanos = Math.max(reading.billedNanos ?? 0, nanos);
+    reading.nanos = Math.max(reading.nanos, reading.billedNanos + unbilledNanos);
   }
 
   async #catchUp(): Promise<void> {

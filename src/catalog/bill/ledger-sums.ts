@@ -7,6 +7,7 @@ import { LruCache } from '../../base/lru-cache.ts';
 import type { TimeSlices } from '../../base/time-slices.ts';
 import { DAY_MS, HOUR_SECONDS } from '../../base/time.ts';
 import {
+  hasCount,
   LEDGER_ROW,
   ledgerSpans,
   type LedgerEntry,
@@ -14,7 +15,14 @@ import {
 } from '../../contexts/index.ts';
 import { rowsOf, type Storage } from '../../storage/index.ts';
 import type { TimeRange } from '../../queries/index.ts';
-import { type PricedCall, type Prices, noCalls, type Sum } from '../../prices/index.ts';
+import {
+  type PricedCall,
+  type Prices,
+  addEstimate,
+  estimateOf,
+  noCalls,
+  type Sum,
+} from '../../prices/index.ts';
 
 /** Cached days, of about 170 bytes each. A ledger's year in all groups has 93,440. */
 const DAYS_MAX = 300_000;
@@ -79,21 +87,22 @@ export class LedgerSums {
     for (const entry of entries) {
       const { model, calls } = entry;
       sum.calls += calls;
-      sum.input += entry.inputTokens;
-      sum.cached += entry.cachedTokens;
-      sum.written += entry.cacheWriteTokens;
-      sum.output += entry.outputTokens;
+      const isSized = entry.sizeClass > 0 || hasCount(entry);
+      const nanos = isSized
+        ? (entry.chargedNanos ?? this.#prices.nanosOf(model, averageCall(day, entry), calls))
+        : 0;
       if (entry.sizeClass === 0) {
         sum.unmeasured = (sum.unmeasured ?? 0) + calls;
-        continue;
+        if (isSized) addEstimate(sum, estimateOf(nanos, calls));
+      } else {
+        sum.input += entry.inputTokens;
+        sum.cached += entry.cachedTokens;
+        sum.written += entry.cacheWriteTokens;
+        sum.output += entry.outputTokens;
+        sum.nanos += nanos ?? 0;
+        if (nanos === null) sum.unpriced += calls;
       }
-      const nanos =
-        entry.chargedNanos ?? this.#prices.nanosOf(model, averageCall(day, entry), calls);
-      if (nanos !== null) {
-        sum.nanos += nanos;
-        continue;
-      }
-      sum.unpriced += calls;
+      if (nanos !== null) continue;
       if (model === '' || sum.unpricedModels.includes(model)) continue;
       sum.unpricedModels = sum.unpricedModels.concat(model);
     }

@@ -41,16 +41,31 @@ export function tenantsIn(source: NameSource, after: string): Promise<Set<string
 
 /** The names are JSON strings, which sort as their keys do. */
 export function appsIn(source: NameSource, tenant: string): Promise<Set<string>> {
-  const scanOf = (table: Scan['table'], start: string): Scan => ({
+  return namesIn(source, [
+    appScan('metadata', storedId(tenant, APP_TERM_START)),
+    appScan('ledger', ledgerName(tenant)),
+  ]);
+}
+
+/** The applications that have calls in the ledger `name`, which is of a tenant or of one of them. */
+export async function appsInLedger(
+  source: Omit<NameSource, 'limit'>,
+  name: string,
+): Promise<string[]> {
+  const start = ledgerName(tenantOf(name));
+  const all = { ...source, limit: Number.MAX_SAFE_INTEGER };
+  const found =
+    name === start ? await skipScan(all, appScan('ledger', start)) : [name.slice(start.length)];
+  return found.map((quoted) => JSON.parse(quoted) as string);
+}
+
+function appScan(table: Scan['table'], start: string): Scan {
+  return {
     table,
     start,
     nameOf: (key) => (key.startsWith(start) ? key.slice(start.length).replace(/]$/, '') : null),
     endOf: (key) => key,
-  });
-  return namesIn(source, [
-    scanOf('metadata', storedId(tenant, APP_TERM_START)),
-    scanOf('ledger', ledgerName(tenant)),
-  ]);
+  };
 }
 
 async function namesIn(source: NameSource, scans: readonly Scan[]): Promise<Set<string>> {

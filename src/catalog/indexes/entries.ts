@@ -18,7 +18,7 @@ import {
 import type { ContextConfig, ContextHeader, ModelCall, Rows } from '../../contexts/index.ts';
 import { rowsOf, type Storage } from '../../storage/index.ts';
 import { ALL_TIME, readRuns, Runs, type Pricing } from '../../prices/index.ts';
-import { APP_FIELD, appScope, type Entry, type IndexedCalls } from './layout.ts';
+import { APP_FIELD, appScope, FOLLOWS_BITS, type Entry, type IndexedCalls } from './layout.ts';
 
 const NO_CALLS: IndexedCalls = {
   from: 0,
@@ -67,6 +67,7 @@ export function describe({ id, header, rows }: StoredContext): { entry: Entry; a
   const entry: Entry = {
     status: isVisible(header) ? header.status : 'copying',
     app: app === undefined ? '' : appScope(app),
+    follows: followsOf(config, app),
     updatedAt,
     creationAge: updatedAt - header.createdAt,
     messageAge: updatedAt - lastMessageAt(header),
@@ -78,6 +79,12 @@ export function describe({ id, header, rows }: StoredContext): { entry: Entry; a
     ...(isLost(header) && { isLost: true }),
   };
   return { entry, app: app ?? '' };
+}
+
+function followsOf(config: ContextConfig | null, app: string | undefined): number {
+  if (config?.app === undefined || config.app.name !== app) return 0;
+  const hasTtl = config.app.followsTtl && config.ttlSeconds > 0;
+  return (hasTtl ? FOLLOWS_BITS.ttl : 0) | (config.app.followsPolicy ? FOLLOWS_BITS.policy : 0);
 }
 
 /** Whether the archiver, the webhook or the summaries look for the context after an election. */

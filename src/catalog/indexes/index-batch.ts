@@ -4,7 +4,7 @@ import { tenantOf } from '../../contexts/index.ts';
 import type { DerivedRows } from '../../storage/index.ts';
 import { Runs, type Run } from '../../prices/index.ts';
 import { ENTRIES, ENTRY_ROW, listRows, spanKey, SUMS_ROW, sumsPrefix } from './layout.ts';
-import type { Entry } from './layout.ts';
+import { followersKey, FOLLOWERS_ROW, noFollowers, type Entry } from './layout.ts';
 
 const NO_VALUE = new Uint8Array(0);
 /** Beyond it, a sum of many runs may be rounded, and taking one out again would leave an error. */
@@ -35,6 +35,7 @@ export class IndexBatch {
   readonly #stored: Pick<DerivedRows, 'get'>;
   readonly #rows = new Map<string, Uint8Array | null>();
   readonly #sums = new Map<string, SpanSums>();
+  readonly #followers = new Map<string, number[]>();
 
   constructor(stored: Pick<DerivedRows, 'get'>, counts: ContextCounts) {
     this.#stored = stored;
@@ -54,6 +55,10 @@ export class IndexBatch {
     for (const key of old.keys()) this.#rows.set(key, null);
     this.#count(before, -1);
     this.#count(after, 1);
+    if (followerOf(before) !== followerOf(after)) {
+      this.#countFollower(context, before, -1);
+      this.#countFollower(context, after, 1);
+    }
     if (before?.calls === after?.calls && before?.app === after?.app) return;
     const prefix = sumsPrefix(tenantOf(context));
     const addRuns = (entry: Entry, sign: 1 | -1): void => {
@@ -74,6 +79,9 @@ export class IndexBatch {
       sums.hasOverflowed ||= runs.some((run) => !Number.isSafeInteger(largestAmount(run)));
       this.#rows.set(key, runs.length === 0 ? null : SUMS_ROW.encode({ ...sums, runs }));
     }
+    for (const [key, counts] of this.#followers) {
+      this.#rows.set(key, counts.some((count) => count > 0) ? FOLLOWERS_ROW.encode(counts) : null);
+    }
     return this.#rows;
   }
 
@@ -81,6 +89,14 @@ export class IndexBatch {
     if (entry === null || entry.status === 'copying') return;
     this.counts[entry.idle >= 0 ? 'hot' : 'cold'] += sign;
     if (entry.isLost === true) this.counts.lost += sign;
+  }
+
+  #countFollower(context: string, entry: Entry | null, sign: 1 | -1): void {
+    if (entry === null || followerOf(entry) === '') return;
+    const key = followersKey(tenantOf(context), entry.app);
+    const known = this.#followers.get(key) ?? FOLLOWERS_ROW.decode(this.#stored.get(key));
+    const counts = known ?? noFollowers();
+    this.#followers.set(key, counts.with(entry.follows, (counts[entry.follows] ?? 0) + sign));
   }
 
   #sumsAt(key: string, app: string): SpanSums {
@@ -93,6 +109,12 @@ export class IndexBatch {
   }
 }
 
-function largestAmount({ input, output, nanos }: Run): number {
-  return Math.max(input, output, nanos);
+/** The count that has the context; '' for none. */
+function followerOf(entry: Entry | null): string {
+  const isCounted = entry !== null && entry.app !== '' && entry.status !== 'copying';
+  return isCounted ? `${entry.app} ${entry.follows}` : '';
+}
+
+function largestAmount({ input, output, nanos, estimate }: Run): number {
+  return Math.max(input, output, nanos, estimate?.nanos ?? 0);
 }

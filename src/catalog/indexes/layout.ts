@@ -11,6 +11,7 @@
  *   t  time id                 list by expiry
  *   w  time id                 list of contexts with work for a new leader; the time is 0
  *   p  tenant id               list of contexts that began before messages had authors
+ *   a  tenant app              counts of an application's contexts, by the settings that they follow
  *   s  tenant span app         sums of an application's calls in SPAN_DAYS days
  *
  * Every cold context leaves an entry and about four rows of lists, so each byte counts. No erasure
@@ -26,6 +27,7 @@ import {
   STRING,
   UINT,
   UINT_OR_NONE,
+  withOptional,
   withTrailing,
 } from '../../base/codec.ts';
 import type { Codec, ValueOf } from '../../base/codec.ts';
@@ -44,6 +46,8 @@ export const QUEUES = { idle: 'i', expiry: 't', work: 'w' } as const;
 export const SCOPES = { all: '*', deleted: '!' } as const;
 export const ORDER_BITS = { created_at: 0, updated_at: 1, last_message_at: 2 } as const;
 export const DELETED_BIT = 4;
+/** The settings of its application that a context has. */
+export const FOLLOWS_BITS = { ttl: 1, policy: 2 } as const;
 export type TimeOrder = keyof typeof ORDER_BITS;
 
 const SPAN_DAYS = 16;
@@ -66,9 +70,9 @@ const AMOUNT: Codec<number> = {
   },
 };
 
-const RUN: Codec<Run> = record({
-  model: STRING,
+const BASE_RUN = record({
   oldestMs: UINT,
+  model: STRING,
   newestMs: UINT,
   calls: UINT,
   input: AMOUNT,
@@ -80,6 +84,8 @@ const RUN: Codec<Run> = record({
   unmeasured: UINT,
   failed: UINT,
 });
+const ESTIMATE = record({ calls: UINT, nanos: AMOUNT, unpriced: UINT });
+const RUN: Codec<Run> = withOptional(BASE_RUN, 'estimate', ESTIMATE);
 
 /** The runs of a context, and the fields of the header for which they hold. */
 const CALLS = record({
@@ -97,6 +103,8 @@ const BASE_ENTRY = record({
   status: oneOf('active', 'tombstoned', 'copying'),
   /** The scope of its application, or ''. */
   app: STRING,
+  /** FOLLOWS_BITS. */
+  follows: UINT,
   updatedAt: UINT,
   /** Milliseconds before `updatedAt`. */
   creationAge: AMOUNT,
@@ -115,6 +123,8 @@ export const ENTRY_ROW = row(ENTRY);
 
 /** `app`: its name, if the key has a scope. `hasOverflowed`: the runs are not exact. */
 export const SUMS_ROW = row(record({ app: STRING, hasOverflowed: BOOL, runs: list(RUN) }));
+/** A count for each value of `follows`. */
+export const FOLLOWERS_ROW = row(list(UINT));
 export const SUMMARY_ROW = row(
   withTrailing(record({ basis: UINT, hot: UINT, cold: UINT }), 'lost', UINT),
 );
@@ -140,6 +150,14 @@ export function callDayList(tenant: string): string {
 
 export function unattributedList(tenant: string): string {
   return `p${tenant}\0`;
+}
+
+export function followersKey(tenant: string, scope: string): string {
+  return `a${tenant}\0${scope}`;
+}
+
+export function noFollowers(): number[] {
+  return [0, 0, 0, 0];
 }
 
 export function sumsPrefix(tenant: string): string {

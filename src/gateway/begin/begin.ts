@@ -9,6 +9,7 @@ import type { Aside, Findings, Replay } from '../find/finding.ts';
 import { AppSearch } from '../find/in-app.ts';
 import { findNamed } from '../find/named.ts';
 import { assertWaiting, type RunningCall } from '../parts.ts';
+import { admittedPayer, promptTokensOf } from '../plan/payer.ts';
 import { settingsFor } from '../plan/settings.ts';
 import { prependWindow } from '../prompts/unkept.ts';
 import { beginTurn, withMetadata, type OpenTurn } from './turn.ts';
@@ -68,6 +69,9 @@ async function beginAside(
   const create = settings && withMetadata(settings.create, metadata);
   const model = protocol.modelOf(body.fields);
   const meter = new CallMeter(parts, { prefix: 'gateway-aside-', model, isAside: true });
+  const payer = await admittedPayer(call, info);
+  meter.notePayer(call.tenant, payer);
+  if (payer !== undefined) meter.notePrompt(promptTokensOf(call));
   const open = await OpenCall.prepare(parts, { context, client, from: call.from, meter, abort });
   await assertWaiting(call, abort.signal);
   const hasOwnId = call.ownIds.includes(context);

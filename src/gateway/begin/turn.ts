@@ -17,6 +17,7 @@ import { assertWaiting, type RunningCall } from '../parts.ts';
 import { refusedBytes } from '../plan/budgets.ts';
 import { withReturning } from '../plan/copies.ts';
 import type { WritePlan } from '../plan/log-changes.ts';
+import { admittedPayer } from '../plan/payer.ts';
 import { settingsFor } from '../plan/settings.ts';
 
 /** The history of a request whose program keeps it, and sends it with each call. */
@@ -61,6 +62,7 @@ export async function beginTurn(
   const fitting = settingsFor(call, info, parts.upstream.sizes);
   const settings = await (ifRevision === undefined ? fitting : fitting.catch(nullIfRefused));
   if (settings === null) return null;
+  meter.notePayer(call.tenant, await admittedPayer(call, info));
   const people = { from: call.from, author: earlierAsker(planned) };
   const open = await OpenCall.prepare(parts, { context, client, meter, abort, ...people });
   const { version: ifVersion, last_seq: lastSeq } = info ?? { version: 0, last_seq: 0 };
@@ -94,6 +96,7 @@ export async function beginTurn(
   const firstSeq = lastSeq + 1;
   const begun = await storeRest(open, outcome, { plan, caller, firstSeq });
   conversation.reached(begun.version);
+  meter.notePrompt(begun.usedTokens);
 
   const isRequestWhole = settings.isTransparent && !plan.needsWindow && plan.wholeCount !== null;
   return {

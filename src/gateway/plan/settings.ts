@@ -7,7 +7,7 @@ import {
   POLICY_LIMIT_MAX,
   type ModelFit,
 } from '../../contexts/index.ts';
-import { settingsOf, type PutSettings } from '../../ingest/index.ts';
+import { EVERY_APP, settingsOf, type PutSettings } from '../../ingest/index.ts';
 import type { ModelSizes } from '../../models/index.ts';
 import { appNameIn, withAppSettings, type ContextInfo } from '../../service/index.ts';
 import { fitOf, hasFit, type FitCause } from './budgets.ts';
@@ -33,15 +33,17 @@ export interface CallSettings {
 
 /** `info` null: the context does not exist. Throws ApiError invalid_request. */
 export async function settingsFor(
-  turn: ModelCall,
+  call: ModelCall,
   info: ContextInfo | null,
   sizes: ModelSizes,
   after: FitCause = {},
 ): Promise<CallSettings> {
-  if (info !== null) assertSameUpstream(turn, info);
+  if (info !== null) assertSameUpstream(call, info);
+  const name = coveringApp(call, info);
+  const turn = info === null && name === EVERY_APP ? withCommonBudget(call) : call;
   const fit = await fitOf(turn, info, sizes, after);
   const own = info === null ? firstSettings(turn, fit) : laterSettings(turn, info, fit);
-  const { apps, appName: name } = turn;
+  const { apps } = turn;
   if (apps === undefined || name === undefined) return own;
   const settings = apps.of(name);
   const asked = info === null ? turn.settings : askedBy(turn);
@@ -54,6 +56,18 @@ export async function settingsFor(
       : { change: put, revision: put?.app && info.config_revision }),
     ...(hasNewPolicy && { isTransparent: !settings.policy || isTransparent(settings.policy) }),
   };
+}
+
+/** The entry of the file whose settings the context takes at this URL; undefined for none. */
+function coveringApp({ apps, appName }: ModelCall, info: ContextInfo | null): string | undefined {
+  const name = (info && appNameIn(info)) ?? appName ?? EVERY_APP;
+  return name === appName || apps?.of(name).scope === 'all' ? name : undefined;
+}
+
+function withCommonBudget(call: ModelCall): ModelCall {
+  const budget = call.apps?.of(EVERY_APP).tokenBudget;
+  if (typeof budget !== 'number') return call;
+  return { ...call, settings: { token_budget: budget, ...call.settings } };
 }
 
 /** A window or a summary would take the text of one application to the model server of another. */

@@ -3,7 +3,7 @@ import { TENANT_PATTERN } from '../../base/tenant-names.ts';
 import { closed } from '../../base/validation.ts';
 import type { AppSettings } from '../../config/apps-file.ts';
 import { ECHO } from '../../config/upstream-settings.ts';
-import { emptyAccount, type Account, renderSum } from '../../catalog/index.ts';
+import { countUncovered, emptyAccount, type Account, renderSum } from '../../catalog/index.ts';
 import { assertPrefix } from '../hooks/rights.ts';
 import { operation, type Api, type ApiRouteDeps } from '../operation.ts';
 import { PRICED_SUM } from './call-schemas.ts';
@@ -31,7 +31,10 @@ const COSTS = {
   failed_calls: { ...count, description: 'Failed or lost calls of those contexts.' },
 } as const;
 const SETTINGS = withOptional(
-  { if_store_fails: { type: 'string', enum: ['fail', 'answer'] } },
+  {
+    if_store_fails: { type: 'string', enum: ['fail', 'answer'] },
+    scope: { type: 'string', enum: ['url', 'all'] },
+  },
   {
     ttl_seconds: count,
     policy: closed({ strategy: text }),
@@ -40,6 +43,18 @@ const SETTINGS = withOptional(
     upstream: closed({ origin: { ...text, description: 'Only operators see it.' } }),
   },
 );
+const APP = {
+  ...ACCOUNT,
+  settings: SETTINGS,
+  uncovered: {
+    ...count,
+    description: 'Its contexts that lack the retention or the policy in its settings.',
+  },
+  unpriced_models: {
+    ...listOf(text),
+    description: 'Models without a price that it has called on this UTC day; at most 100.',
+  },
+} as const;
 
 export function mountAccountRoutes(api: Api, { bill, apps, sender, clientOf }: ApiRouteDeps): void {
   const listTenants = operation({
@@ -77,7 +92,7 @@ export function mountAccountRoutes(api: Api, { bill, apps, sender, clientOf }: A
     query: { ...QUERY, limit: { ...LIMIT, default: ACCOUNTS_MAX } },
     success: {
       200: closed({
-        apps: listOf(withOptional({ ...ACCOUNT, settings: SETTINGS }, COSTS)),
+        apps: listOf(withOptional(APP, COSTS)),
         has_more: { type: 'boolean' },
       }),
     },
@@ -92,10 +107,16 @@ export function mountAccountRoutes(api: Api, { bill, apps, sender, clientOf }: A
     // The file may name the applications of other tenants.
     const isOperator = request.byOperator === true;
     const all = isOperator && !hasMore ? withUnused(accounts, apps.names()) : accounts;
-    const listed = all.slice(0, limit).map((account) => ({
-      ...renderAccount(account, costs),
-      settings: renderSettings(apps.of(account.name), isOperator),
-    }));
+    const listed = all.slice(0, limit).map((account) => {
+      const settings = apps.of(account.name);
+      const has = { ttl: Boolean(settings.ttlSeconds), policy: settings.policy !== undefined };
+      return {
+        ...renderAccount(account, costs),
+        settings: renderSettings(settings, isOperator),
+        uncovered: countUncovered(account, has),
+        unpriced_models: account.unpricedModels ?? [],
+      };
+    });
     return sender.sendValue(reply, 200, { apps: listed, has_more: hasMore || all.length > limit });
   });
 }
@@ -118,6 +139,7 @@ function renderSettings(settings: AppSettings, isOperator: boolean): object {
     policy: policy && { strategy: policy.strategy },
     token_budget: settings.tokenBudget,
     if_store_fails: settings.ifStoreFails,
+    scope: settings.scope ?? 'url',
     max_usd_per_day: settings.maxUsdPerDay,
     upstream:
       isOperator && upstream ? { origin: URL.parse(upstream.url)?.origin ?? ECHO } : undefined,

@@ -9,7 +9,7 @@ import { plainId, quotedId, storedId } from '../../contexts/index.ts';
 import { type JsonObject } from '../../base/json.ts';
 import { ID_BYTES_MAX } from '../../messages/message-limits.ts';
 import { closed, invalid } from '../../base/validation.ts';
-import { parseFields, parsePut, type MessageName } from '../../ingest/index.ts';
+import { EVERY_APP, parseFields, parsePut, type MessageName } from '../../ingest/index.ts';
 import { itemPrefix, itemsOfMessage, messageOfItem, sharesId, type ItemMessage } from '../../providers/index.ts';
 import { checkContextId } from '../../base/context-id.ts';
 import { ApiError } from '../../base/errors.ts';
@@ -104,8 +104,10 @@ function mountConversations(api: Api, deps: ApiRouteDeps): void {
     request.audited = { to: plainId(id) };
     const name = appInOriginalUrl(request);
     const ofApp = name === undefined ? null : withAppSettings(null, null, { name, settings: deps.apps.of(name) });
+    // An application without a retention must not get that of `*`.
+    const exemption = name !== undefined && deps.apps.defaults?.get(EVERY_APP)?.ttlSeconds ? null : undefined;
     // The retention is in the first write, so that it holds if the second one fails.
-    const settings = { metadata: metadata ?? {}, ttl_seconds: ofApp?.ttlSeconds };
+    const settings = { metadata: metadata ?? {}, ttl_seconds: ofApp?.ttlSeconds ?? exemption };
     const from = requesterOf(request);
     if (given == null || given.length === 0) await store.put(id, parsePut(toJson(settings), config), RIGHTS, from);
     else await store.append(id, toJson({ messages: messagesOf(given, null), create: settings }), null, () => clientOf(request), { from });

@@ -78,7 +78,7 @@ const BILL = withOptional(BILL_FIELDS, {
   without_context: {
     ...closed(PRICED_SUM),
     description:
-      'Calls that were only passed on, and those of purged contexts, by whole days. Absent with a prefix or a filter other than metadata.app, and for a caller who may read only some contexts.',
+      'Calls that were only passed on, and those of purged contexts, by whole days. With by=metadata.app, those of an application are in its row instead. Absent with a prefix or a filter other than metadata.app, and for a caller who may read only some contexts.',
   },
 });
 

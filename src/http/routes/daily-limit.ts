@@ -13,8 +13,8 @@ const WAIT_MS = { answer: 280, fail: 3000 } as const;
 export async function assertBelowDailyLimit(
   request: FastifyRequest,
   { apps, dailySpend }: ApiRouteDeps,
+  appName = appNameOf(request).appName,
 ): Promise<void> {
-  const { appName } = appNameOf(request);
   if (appName === undefined || dailySpend === undefined) return;
   const { maxUsdPerDay: max, ifStoreFails } = apps.of(appName);
   if (max === undefined) return;

@@ -152,7 +152,7 @@ export function mountWindowRoutes(api: Api, deps: ApiRouteDeps): void {
   });
   api.post('/contexts/:id/usage', { schema: reportUsage, ...smallBody(deps) }, async (request, reply) => {
     const { fields, texts } = parseFields(bodyOf(request), report, config.depthMax);
-    const create = createSettings(fields.create, texts.get('create') ?? Buffer.alloc(0), config);
+    const create = createSettings(fields.create, texts.get('create') ?? Buffer.alloc(0), config, store.appDefaults);
     const { body } = await store.usage(request.params.id, await readReport(fields), create, request.grant.rights, requesterOf(request));
     return sender.send(reply, 200, body);
   });

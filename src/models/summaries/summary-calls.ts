@@ -1,6 +1,7 @@
 /** One call for a summary: its request, its record, and the meaning of its answer or error. */
 import { ApiError, stopping } from '../../base/errors.ts';
 import { within } from '../../base/pause.ts';
+import { APP_FIELD, labelledFields, tenantOf, type ContextConfig } from '../../contexts/index.ts';
 import {
   headOf,
   type Piece,
@@ -12,6 +13,7 @@ import {
 import { brokenOff, CallMeter, completed, refused } from '../call-meter.ts';
 import { OpenCall, type CallParts } from '../open-call.ts';
 import { withoutQuotes } from '../refusal.ts';
+import { roughTokens } from '../rough-tokens.ts';
 import { isTruncated, leastTokensIn } from '../truncation.ts';
 import { UpstreamError } from '../upstream.ts';
 import { SUMMARY_APIS, type Completion, type SummaryRequest } from './summary-apis.ts';
@@ -54,13 +56,17 @@ const ADAPTED = { kind: 'adapted' } as const;
 type Result = Answer | Failure | typeof ADAPTED;
 type Request = ReturnType<typeof requestOf>;
 
+interface Options extends Omit<CallParts, 'upstream'> {
+  readonly configOf?: (context: string) => ContextConfig | undefined;
+}
+
 export class SummaryCalls {
   readonly limits = new SummaryLimits();
-  readonly #options: Omit<CallParts, 'upstream'>;
+  readonly #options: Options;
   /** The calls under way, with the promises of their records. */
   readonly #calls = new Map<AbortController, Promise<unknown>>();
 
-  constructor(options: Omit<CallParts, 'upstream'>) {
+  constructor(options: Options) {
     this.#options = options;
   }
 
@@ -137,6 +143,8 @@ export class SummaryCalls {
     const parts = { ...this.#options, upstream };
     const api = SUMMARY_APIS[upstream.api];
     const meter = new CallMeter(parts, { prefix: 'summary-', model, isAside: true });
+    meter.notePayer(tenantOf(context), labelledFields(parts.configOf?.(context)).get(APP_FIELD));
+    meter.notePrompt(roughTokens(Buffer.from(JSON.stringify(request))));
     const open = await OpenCall.prepare(parts, { context, client: CLIENT, meter, abort });
     await open.begin({ request: '', rights: [], create: null, model, turn: null });
     const late = new ApiError(

@@ -13,6 +13,7 @@ import {
   type Origin,
   type Reply,
   type TurnChanges,
+  type Usage,
 } from '../../contexts/index.ts';
 import {
   assertStorable,
@@ -50,6 +51,8 @@ export interface AtomicCallsOptions {
   readonly ingest: Pick<Ingest, 'unencoded'>;
   /** Undefined while the cluster keeps no authors. */
   readonly originOf: (from: Requester | undefined) => Promise<Origin | undefined>;
+  /** The record without what the cluster's format lacks. */
+  readonly storable: (report: Usage) => Promise<Usage>;
   /** The command that makes this change to the present settings. */
   readonly putOf: (id: string, settings: PutSettings) => Promise<CommandOf<'put'>>;
 }
@@ -184,7 +187,7 @@ export class AtomicCalls {
     const answer = await this.#append(ending, messages, null);
     const fields = {
       call,
-      report,
+      report: report && (await this.#options.storable(report)),
       chunks,
       answer: answer && answer.command,
       origin: answer?.command.origin,

@@ -26,7 +26,7 @@ import { dayOf, HOUR_SECONDS } from '../../../base/time.ts';
 import { PASS, type Pass, type Usage } from '../budget.ts';
 import type { CommandOf } from '../commands.ts';
 import { labelledFields } from '../metadata-index.ts';
-import { chargeOf, isMeasured, isRefused } from './model-calls.ts';
+import { asCounted, chargeOf, isMeasured, isRefused } from './model-calls.ts';
 import { answer, type Outcome } from '../outcome.ts';
 import type { Rows, Write } from '../tables.ts';
 import { storedId, tenantOf } from '../tenants.ts';
@@ -46,7 +46,7 @@ const BASE_ENTRY = record({
   provider: STRING,
   model: STRING,
   tier: STRING,
-  /** 0: the calls are of unknown size. */
+  /** 0: the calls are of unknown size, and any tokens are the store's own count. */
   sizeClass: UINT,
   /** Their writes to the prompt cache last an hour, unless a pass says otherwise. */
   hasHourCache: BOOL,
@@ -165,7 +165,7 @@ function withCall(entries: readonly LedgerEntry[], call: LedgerCall): readonly L
 }
 
 function entryOf({ usage, contextModel = '', ttlSeconds = 0 }: LedgerCall): LedgerEntry {
-  const { inputTokens, outputTokens, cachedTokens, details } = usage;
+  const { inputTokens, outputTokens, cachedTokens, details } = asCounted(usage) ?? usage;
   const chargedNanos = chargeOf(usage);
   return {
     provider: details?.billing?.provider ?? '',
@@ -200,8 +200,14 @@ function unnamed(entry: LedgerEntry): LedgerEntry {
 function hasSameRates(a: LedgerEntry, b: LedgerEntry): boolean {
   if (a.model !== b.model || a.provider !== b.provider || a.tier !== b.tier) return false;
   if (a.sizeClass !== b.sizeClass || a.hasHourCache !== b.hasHourCache) return false;
+  if (hasCount(a) !== hasCount(b)) return false;
   if ((a.chargedNanos === undefined) !== (b.chargedNanos === undefined)) return false;
   return shapeOf(a.passes) === shapeOf(b.passes);
+}
+
+/** Whether its calls are unmeasured, and the store has counted their tokens. */
+export function hasCount({ sizeClass, inputTokens, outputTokens }: LedgerEntry): boolean {
+  return sizeClass === 0 && inputTokens + outputTokens > 0;
 }
 
 function shapeOf(passes: readonly Pass[]): string {

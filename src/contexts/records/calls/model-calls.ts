@@ -85,6 +85,20 @@ export function withResult(usage: Usage, result: CallResult): Usage {
   return { ...usage, details: { ...details, billing: { ...details.billing, result } } };
 }
 
+/** An unmeasured call with the store's own count of its tokens; undefined if it has none. */
+export function asCounted(usage: Usage): Usage | undefined {
+  const counted = resultOf(usage)?.counted;
+  return counted && { ...usage, ...counted };
+}
+
+/** For a cluster before POSITION_FORMAT. */
+export function withoutCount(usage: Usage): Usage {
+  const result = resultOf(usage);
+  if (result?.counted === undefined) return usage;
+  const { counted: _counted, ...others } = result;
+  return withResult(usage, others);
+}
+
 /** A call that the upstream did not take has a row, and is in no sum. */
 export function isRefused(usage: Usage): boolean {
   return resultOf(usage)?.isRefused === true;

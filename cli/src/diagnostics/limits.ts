@@ -1,0 +1,47 @@
+/** Finds the daily limits that miss calls, because a model has no price. */
+import type { Client, TenantsPage } from '../../../sdk/src/index.ts';
+import { DAY_MS, dayOf } from '../../../src/base/time.ts';
+import type { Session } from '../connection.ts';
+import { plain } from '../terminal.ts';
+
+const TENANTS_PAGE = 1000;
+
+interface App {
+  readonly name: string;
+  readonly settings: { readonly max_usd_per_day?: number };
+  /** Nodes of the previous release lack it. */
+  readonly unpriced_models?: readonly string[];
+}
+
+/** One sentence for each application, in the session's tenant or else in all. Needs an operator. */
+export async function limitProblems({ client, access }: Session): Promise<string[]> {
+  const problems = await problemsIn(client, access.tenant);
+  if (access.tenant !== null) return problems;
+  for await (const tenant of tenantsWithUnknownCosts(client)) {
+    problems.push(...(await problemsIn(client.forTenant(tenant), tenant)));
+  }
+  return problems;
+}
+
+async function problemsIn(client: Client, tenant: string | null): Promise<string[]> {
+  const call = { path: '/apps', query: { costs: false }, retries: 0 };
+  const { apps } = await client.request<{ apps: readonly App[] }>(call);
+  return apps.flatMap(({ name, settings, unpriced_models: models = [] }) => {
+    if (settings.max_usd_per_day === undefined || models.length === 0) return [];
+    const app = tenant === null ? name : `${name} in the tenant ${tenant}`;
+    return plain(
+      `The daily limit of ${app} misses its calls of ${models.join(', ')}, for lack of a price. Add one to FASTPACA_PRICES_FILE.`,
+    );
+  });
+}
+
+async function* tenantsWithUnknownCosts(client: Client): AsyncGenerator<string> {
+  const since = new Date(dayOf(Date.now()) * DAY_MS).toISOString();
+  for (let cursor: string | null = null; ;) {
+    const query = { since, cursor, limit: TENANTS_PAGE };
+    const page: TenantsPage = await client.request({ path: '/tenants', query, retries: 0 });
+    yield* page.tenants.filter(({ total }) => total?.usd === null).map(({ name }) => name);
+    if (page.next_cursor === null) return;
+    cursor = page.next_cursor;
+  }
+}

@@ -1,0 +1,73 @@
+/**
+ * Metrics of model calls by application, over all tenants. Clients choose the names, so the number
+ * and the form of the labels are bounded. The applications of the file always have their own.
+ */
+import type { Registry } from 'prom-client';
+import { isTenantName } from '../base/tenant-names.ts';
+import { addScraped } from './scraped.ts';
+
+/** Further applications with series of their own: the first ones that complete a call. */
+const UNLISTED_MAX = 100;
+/** No application can have this name. */
+const OTHERS = '_other';
+const NANOS_PER_USD = 1e9;
+const SERIES = [
+  ['calls', 1, 'fastpaca_app_calls_total', 'Ended model calls of an application.'],
+  [
+    'failures',
+    1,
+    'fastpaca_app_failures_total',
+    'Model calls of an application that failed or were lost.',
+  ],
+  [
+    'nanos',
+    NANOS_PER_USD,
+    'fastpaca_app_usd_total',
+    'Dollars of the priced model calls of an application.',
+  ],
+] as const;
+
+export interface AppCall {
+  readonly name: string;
+  /** Billionths of a dollar. */
+  readonly nanos: number;
+  /** Null if another node counts the call, which knows nothing of its cost. */
+  readonly status: string | null;
+}
+
+/** Registers the metrics, and returns the function that counts one call. `listed`: the file's names. */
+export function createAppMetrics(
+  registry: Registry,
+  listed: () => readonly string[],
+): (call: AppCall) => void {
+  const byApp = new Map<string, Record<'calls' | 'failures' | 'nanos', number>>();
+  let unlisted = 0;
+  for (const [field, unit, name, help] of SERIES) {
+    addScraped(registry, { name, help, labelNames: ['app'] }, () => {
+      // Prometheus sees no increase in the first sample of a series.
+      for (const app of [OTHERS, ...listed()]) countsOf(app);
+      return [...byApp].map(([app, counts]) => [counts[field] / unit, app]);
+    });
+  }
+
+  function countsOf(label: string) {
+    const counts = byApp.get(label) ?? { calls: 0, failures: 0, nanos: 0 };
+    byApp.set(label, counts);
+    return counts;
+  }
+
+  function labelOf({ name, status }: AppCall): string {
+    if (byApp.has(name) || listed().includes(name)) return name;
+    if (status !== 'completed' || unlisted >= UNLISTED_MAX || !isTenantName(name)) return OTHERS;
+    unlisted += 1;
+    return name;
+  }
+
+  return (call) => {
+    const counts = countsOf(labelOf(call));
+    if (call.status !== null) counts.calls += 1;
+    if (call.status === 'failed' || call.status === 'lost') counts.failures += 1;
+    // A negative or infinite counter would fail every scrape.
+    if (Number.isFinite(call.nanos) && call.nanos > 0) counts.nanos += call.nanos;
+  };
+}
