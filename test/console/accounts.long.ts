@@ -120,8 +120,9 @@ test("a tenant's key learns of no other tenant, application or model server", as
   const acme = createClient({ baseUrl: url, apiKey: 'acme' });
   await assert.rejects(acme.request({ path: '/tenants' }), { code: 'forbidden' });
   const { apps } = await acme.request<AppsPage>({ path: '/apps', query: { costs: false } });
-  const settings = { token_budget: 'none', if_store_fails: 'fail' };
-  assert.deepEqual(apps, [{ name: 'coder', contexts: 12, settings }]);
+  const settings = { token_budget: 'none', if_store_fails: 'fail', scope: 'url' };
+  const coder = { name: 'coder', contexts: 12, settings, uncovered: 0, unpriced_models: [] };
+  assert.deepEqual(apps, [coder]);
 });
 
 test('the command line lists tenants, and names those that a command leaves out', async () => {

@@ -117,6 +117,13 @@ export interface components {
                 encoding: string;
                 source: "family" | "default";
             };
+            /** The owner and the application, where the metadata does not name them. */
+            retained?: {
+                user_id?: string;
+                app?: string;
+            };
+            /** Present if people have written in it, and nobody owns it. */
+            shared?: boolean;
             /** Present while erased messages are being removed from all disks. */
             erasing?: boolean;
             /** Encrypts the checksums of messages that the gateway records. Any erasure in the context deletes it. */
@@ -189,6 +196,8 @@ export interface components {
             replaced_at_version?: unknown;
             /** Ignored. */
             branch?: unknown;
+            /** Ignored, except in an append with `imported` that names no user. */
+            author?: unknown;
         };
         Message: {
             seq?: number;
@@ -201,6 +210,8 @@ export interface components {
             } & Record<string, unknown>)[];
             token_count: number;
             metadata: Record<string, unknown>;
+            /** The person whom its request named. An answer has the author of its question. Absent in windows. */
+            author?: string;
             /** RFC 3339, UTC, milliseconds. */
             inserted_at: string;
             /** Time of the latest edit; absent for a message that was never edited. */
@@ -488,6 +499,8 @@ export interface components {
                 prefix?: string;
                 /** Only contexts of this status; absent: all, but only active ones by last_message_at. */
                 status?: "active" | "tombstoned";
+                /** Only contexts that this person owns or has written in. Each then has the field share. */
+                user?: string;
                 /** Every order works with any number of contexts, in both directions. */
                 order?: "id" | "created_at" | "updated_at" | "last_message_at";
                 /** Absent: asc by id, desc by time. */
@@ -776,7 +789,7 @@ export interface components {
                 /** At most 100. */
                 unpriced_models: string[];
                 next_cursor: string | null;
-                /** Calls that were only passed on, and those of purged contexts, by whole days. Absent with a prefix or a filter other than metadata.app, and for a caller who may read only some contexts. */
+                /** Calls that were only passed on, and those of purged contexts, by whole days. With by=metadata.app, those of an application are in its row instead. Absent with a prefix or a filter other than metadata.app, and for a caller who may read only some contexts. */
                 without_context?: components["schemas"]["PricedSum"];
             };
             listCosts: {
@@ -835,6 +848,7 @@ export interface components {
                     contexts: number;
                     settings: {
                         if_store_fails: "fail" | "answer";
+                        scope: "url" | "all";
                         ttl_seconds?: number;
                         policy?: {
                             strategy: string;
@@ -847,6 +861,10 @@ export interface components {
                             origin: string;
                         };
                     };
+                    /** Its contexts that lack the retention or the policy in its settings. */
+                    uncovered: number;
+                    /** Models without a price that it has called on this UTC day; at most 100. */
+                    unpriced_models: string[];
                     total?: components["schemas"]["PricedSum"];
                     /** Failed or lost calls of those contexts. */
                     failed_calls?: number;

@@ -78,10 +78,10 @@ test("the providers' packages do not retry", async (t) => {
   assert.equal(counted.mock.callCount(), 2);
 });
 
-test('a call without usage counts as the mean of the priced ones', async () => {
+test('a call without usage counts by its tokens, on other nodes too', async () => {
   for (const [cost, status] of [
-    [0.4, 200],
-    [0.5, 429],
+    [0.9, 200],
+    [0.999_999, 429],
   ] as const) {
     const app = `unmeasured-${status}`;
     await chat(app, { cost });
