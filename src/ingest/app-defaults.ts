@@ -37,26 +37,31 @@ export function withAppDefaults(
   const name = appAfter(change, current);
   const entry = all.get(all.has(name) ? name : EVERY_APP);
   if (entry == null) return change;
-  const { app: link, ttlSeconds: ttl, policy: stored } = current ?? DEFAULT_CONFIG;
+  const link = current?.app;
   // A label must not take the text of one application to the model server of another.
   if (link?.hasUpstream === true && link.name !== name) return change;
-  const { ttlSeconds, policy, tokenBudget } = entry;
-  const hasUpstream = entry.hasUpstream && name !== EVERY_APP;
-  const shapes = ttlSeconds > 0 || policy !== undefined || hasUpstream;
-  const budget = current === null && tokenBudget !== undefined && { tokenBudget };
-  if (link === undefined && !shapes) return { ...budget, ...change };
+  const { tokenBudget } = entry;
+  const sized = current === null && tokenBudget !== undefined ? { tokenBudget, ...change } : change;
+  const shapes = entry.ttlSeconds > 0 || entry.policy !== undefined || entry.hasUpstream;
+  if (link === undefined && !shapes) return sized;
+  return withLink(sized, current ?? DEFAULT_CONFIG, { name, ...entry });
+}
 
+function withLink(
+  change: PutSettings,
+  { app: link, ttlSeconds: ttl, policy: stored }: ContextConfig,
+  { name, ttlSeconds, policy, hasUpstream }: ContextDefaults & { readonly name: string },
+): PutSettings {
   const followedTtl = link?.followsTtl ?? (ttl === 0 || ttl === ttlSeconds);
   const followsTtl = followedTtl && change.ttlSeconds === undefined;
   const followsPolicy = (link?.followsPolicy ?? isPlain(stored)) && change.policy === undefined;
   // The headers of a turn may have added to the policy, so only a turn renews it.
   const takesPolicy = followsPolicy && (isPlain(stored) || link?.name !== name);
   return {
-    ...budget,
     ...change,
     ...(followsTtl && { ttlSeconds }),
     ...(takesPolicy && policy !== undefined && { policy }),
-    app: { name, followsTtl, followsPolicy, hasUpstream },
+    app: { name, followsTtl, followsPolicy, hasUpstream: hasUpstream && name !== EVERY_APP },
   };
 }
 
