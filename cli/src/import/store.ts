@@ -81,7 +81,7 @@ export class Store {
 
   /** Appends the messages that the conversation lacks, and returns their number. */
   async add(conversation: Conversation, onProgress: (messages: number) => void): Promise<number> {
-    const settings = this.#withLimit(conversation.settings);
+    const settings = this.#withLimit(settingsToCreate(conversation));
     const context = this.#client.context(await this.#idOf(conversation), settings);
     let added = 0;
     const onAdded = (messages: number): void => {
@@ -114,14 +114,14 @@ export class Store {
     conversation: Conversation,
     onAdded: (messages: number) => void,
   ): Promise<Match['versions']> {
-    const { slots, settings, isKeptForever, retained = [] } = conversation;
+    const { slots, isKeptForever, retained = [] } = conversation;
     const info = await ifExists(() => context.info(), null);
     if (info?.status === 'tombstoned') {
       await this.#assertDeletedCopy(conversation, info);
       return new Map();
     }
     if (info === null && (slots.length === 0 || isKeptForever || retained.length > 0)) {
-      await context.update(this.#withLimit(settings));
+      await context.update(this.#withLimit(settingsToCreate(conversation)));
     }
     const match = await this.#storedStart(conversation, info);
     if (match === null) {
@@ -361,6 +361,12 @@ function* batchesOf(
     parts += message.parts.length;
   }
   if (batch.length > 0) yield batch;
+}
+
+/** A null would exempt the conversation from its application's retention, and exports have it by default. */
+function settingsToCreate({ settings, isKeptForever }: Conversation): Settings {
+  const { ttl_seconds: ttl = null, ...others } = settings;
+  return ttl === null && !isKeptForever ? others : { ...others, ttl_seconds: ttl };
 }
 
 /** Only a PUT to an existing context exempts it from retention. A repeated import keeps later changes. */

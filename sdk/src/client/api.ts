@@ -791,7 +791,7 @@ export interface components {
                 /** At most 100. */
                 unpriced_models: string[];
                 next_cursor: string | null;
-                /** Calls that were only passed on, and those of purged contexts, by whole days. Absent with a prefix or a filter other than metadata.app, and for a caller who may read only some contexts. */
+                /** Calls that were only passed on, and those of purged contexts, by whole days. With by=metadata.app, those of an application are in its row instead. Absent with a prefix or a filter other than metadata.app, and for a caller who may read only some contexts. */
                 without_context?: components["schemas"]["PricedSum"];
             };
             listCosts: {
@@ -850,6 +850,7 @@ export interface components {
                     contexts: number;
                     settings: {
                         if_store_fails: "fail" | "answer";
+                        scope: "url" | "all";
                         ttl_seconds?: number;
                         policy?: {
                             strategy: string;
@@ -862,6 +863,10 @@ export interface components {
                             origin: string;
                         };
                     };
+                    /** Its contexts that lack the retention or the policy in its settings. */
+                    uncovered: number;
+                    /** Models without a price that it has called on this UTC day; at most 100. */
+                    unpriced_models: string[];
                     total?: components["schemas"]["PricedSum"];
                     /** Failed or lost calls of those contexts. */
                     failed_calls?: number;
