@@ -23,6 +23,8 @@ export interface ArchiveMessage extends ArchivedMessage {
   readonly editedMs: number;
   /** The version that removed it; 0 while it is current. */
   readonly removedVersion: number;
+  /** '': none. */
+  readonly author: string;
   readonly roleText: Uint8Array;
   /** Empty where the client gave no id. */
   readonly idText: Uint8Array;
@@ -43,6 +45,7 @@ export function splitRow(seq: number, bytes: Uint8Array, renderBody: (seq: numbe
     editedVersion: row.edit?.version ?? 0,
     editedMs: row.edit?.stampMs ?? 0,
     removedVersion,
+    author: row.author,
     roleText: bytes.subarray(row.roleStart, row.roleEnd),
     idText: bytes.subarray(row.idStart, row.idEnd),
     partsText: bytes.subarray(row.partsStart, row.partsEnd),

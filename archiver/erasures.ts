@@ -38,7 +38,7 @@ SELECT seq::float8 AS seq, row_head AS "rowHead" FROM messages
 WHERE context_id = $1 AND seq BETWEEN $2 AND $3 AND (role IS DISTINCT FROM '' OR parts IS NOT NULL) AND ${isNotRestoredAfter('$4')}
 ORDER BY seq LIMIT ${ERASE_ROWS}`;
 const ERASE_MESSAGES = `
-UPDATE messages m SET role = '', id = NULL, parts = NULL, metadata = NULL, body = e.body, row_head = e.row_head
+UPDATE messages m SET role = '', id = NULL, author = NULL, parts = NULL, metadata = NULL, body = e.body, row_head = e.row_head
 FROM unnest($2::int8[], $3::bytea[], $4::bytea[]) AS e(seq, body, row_head)
 WHERE m.context_id = $1 AND m.seq = e.seq AND ${isNotRestoredAfter('$5')}`;
 

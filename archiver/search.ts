@@ -6,6 +6,7 @@
  * their own, and a run of them is a phrase. This needs no extension and works in every locale.
  */
 import { ApiError, ARCHIVE_UNUSABLE, PERMANENT_SECONDS } from '../src/base/errors.ts';
+import { APP_FIELD } from '../src/contexts/records/index.ts';
 import { IS_BRANCH } from './facts/labels.ts';
 import type { ArchiveOptions } from './options.ts';
 import { StaleProof } from './positions/ports.ts';
@@ -126,8 +127,10 @@ const PREFIX_ROWS = `(SELECT * FROM message_words WHERE context_id LIKE ${beginn
 
 const SNIPPET_BEFORE = 60;
 const SNIPPET_LENGTH = 200;
-const HAS_METADATA = `NOT EXISTS (SELECT FROM unnest($2::text[], $3::text[]) AS f(key, value)
-        WHERE (jsonb_typeof(c.metadata->f.key) IN ('string', 'number', 'boolean') AND c.metadata->>f.key = f.value) IS NOT TRUE)`;
+const HAS_FIELD = `jsonb_typeof(c.metadata->f.key) IN ('string', 'number', 'boolean') AND c.metadata->>f.key = f.value`;
+/** Only the labels have the application of a context whose metadata no longer names one. */
+const HAS_FIELD_OR_APP = `${HAS_FIELD} OR f.key = '${APP_FIELD}' AND fastpaca_string(c.metadata, f.key) IS NULL
+          AND f.value = (SELECT app FROM fastpaca_labels WHERE context_id = c.id)`;
 /** A cursor needs the exact score, which a server with a lower setting prints rounded. The setting ends with the statement. */
 const EXACT_FLOATS = `set_config('extra_float_digits', '3', true) IS NOT NULL`;
 const find = (hasMetadata: string, rows = ALL_ROWS): string => `
@@ -151,9 +154,12 @@ FROM (
  * Postgres has no statistics of words (statistics.ts), so a search chooses its plan. The planner expects few contexts from the
  * bare NOT EXISTS and starts with them; below an OR it expects half of them, and starts with the index of words.
  */
-const FIND_BY_CONTEXTS = find(HAS_METADATA);
-const FIND_BY_WORDS = find(`(cardinality($2::text[]) = 0 OR ${HAS_METADATA})`);
-const FIND_IN_PREFIX = find(HAS_METADATA, PREFIX_ROWS);
+function plansFor(hasField: string) {
+  const hasMetadata = `NOT EXISTS (SELECT FROM unnest($2::text[], $3::text[]) AS f(key, value) WHERE (${hasField}) IS NOT TRUE)`;
+  return { byContexts: find(hasMetadata), byWords: find(`(cardinality($2::text[]) = 0 OR ${hasMetadata})`), inPrefix: find(hasMetadata, PREFIX_ROWS) };
+}
+const PLANS = plansFor(HAS_FIELD);
+const PLANS_WITH_APP = plansFor(HAS_FIELD_OR_APP);
 const SAMPLE_BYTES = 2 * 1024 * 1024;
 /** More than the sample has; the limit keeps the planner from compiling the statement. */
 const SAMPLE_ROWS = 40_000;
@@ -226,8 +232,9 @@ export class ArchiveSearch {
       const isFiltered = prefix !== '' || metadata.length > 0 || (range?.since ?? range?.until ?? null) !== null;
       const isSmall = prefix !== '' && (await this.pool.query(IS_LARGE_PREFIX, [prefix])).rows.length === 0;
       const isCommon = isFiltered && !isSmall && (await this.pool.query(IS_COMMON, [phrases])).rows.length > 0;
-      const planned = isCommon ? FIND_BY_CONTEXTS : FIND_BY_WORDS;
-      const { rows } = await this.pool.query<SearchHit>(isSmall ? FIND_IN_PREFIX : planned, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
+      const plans = metadata.some(([key]) => key === APP_FIELD) ? PLANS_WITH_APP : PLANS;
+      const planned = isCommon ? plans.byContexts : plans.byWords;
+      const { rows } = await this.pool.query<SearchHit>(isSmall ? plans.inPrefix : planned, [phrases, metadata.map(([key]) => key), metadata.map(([, value]) => value), ...position, limit, prefix, range?.since ?? null, range?.until ?? null]);
       this.breaker.succeeded();
       return rows;
     } catch (error) {

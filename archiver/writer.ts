@@ -12,7 +12,7 @@ import { insertLabels, labelRow } from './facts/labels.ts';
 import { factColumns, insertTools, messageFacts } from './facts/messages.ts';
 import { WRITES_FACTS } from './facts/schema.ts';
 import { callRow, insertCalls } from './model-calls.ts';
-import { bytesArray, columnsOf, int8Array, isJsonbPrintable, isJsonbText, textOfLiteral } from './parameters.ts';
+import { bytesArray, columnsOf, int8Array, isJsonbPrintable, isJsonbText, storableText, textOfLiteral } from './parameters.ts';
 import { BY_INDEX, errorText, isDataError, type Queryable } from './postgres.ts';
 import { deleteFormerRows } from './repair/remains.ts';
 import { LIST_UNINDEXED } from './search.ts';
@@ -32,7 +32,7 @@ const STATE_COLUMNS = ['status', 'version', 'config_revision', 'last_seq', 'toke
 const IS_NEWER = '(excluded.incarnation, excluded.version, excluded.config_revision) >= (c.incarnation, c.version, c.config_revision)';
 
 /** Columns of `messages` that an edit or a removal changes. */
-const CONTENT_COLUMNS = ['edited_at', 'edited_at_version', 'replaced_at_version', 'token_count', 'role', 'id', 'parts', 'metadata', 'body', 'row_head', 'is_copy'] as const;
+const CONTENT_COLUMNS = ['edited_at', 'edited_at_version', 'replaced_at_version', 'token_count', 'role', 'id', 'parts', 'metadata', 'body', 'row_head', 'is_copy', 'author'] as const;
 
 const INSERT = `
 WITH touched AS (
@@ -46,7 +46,7 @@ WITH touched AS (
     ${STATE_COLUMNS.map((column) => `${column} = CASE WHEN ${IS_NEWER} THEN excluded.${column} ELSE c.${column} END`).join(',\n    ')},
     tombstoned_at = CASE WHEN ${IS_NEWER} THEN excluded.tombstoned_at ELSE c.tombstoned_at END
   WHERE excluded.incarnation > c.incarnation OR (excluded.incarnation = c.incarnation AND c.status <> 'purged')
-  RETURNING c.id
+  RETURNING c.id, c.version AS newest_version, c.config_revision AS newest_revision
 ), compacted AS (
   INSERT INTO compactions (context_id, version, compacted_at, from_seq, to_seq, replacement_count, messages_before, messages_after, tokens_before, tokens_after)
   SELECT k.context_id, k.version, to_timestamp(k.stamp_ms / 1000.0), k.from_seq, k.to_seq, k.replacement_count, k.messages_before, k.messages_after, k.tokens_before, k.tokens_after
@@ -57,9 +57,9 @@ WITH touched AS (
 ), inserted AS (
   INSERT INTO messages AS old (context_id, seq, version, inserted_at, ${CONTENT_COLUMNS.join(', ')})
   SELECT m.context_id, m.seq, m.version, to_timestamp(m.stamp_ms / 1000.0), to_timestamp(nullif(m.edited_ms, 0) / 1000.0), nullif(m.edited_version, 0), nullif(m.removed_version, 0),
-    m.token_count, m.role, m.id, m.parts::jsonb, m.metadata::jsonb, m.body, m.row_head, m.copied = 1
-  FROM unnest($24::text[], $25::int8[], $26::int8[], $27::bytea[], $28::int8[], $29::text[], $30::int8[], $31::int8[], $32::int8[], $33::int8[], $34::text[], $35::text[], $36::text[], $37::bytea[], $38::int8[])
-    AS m(context_id, seq, edited_version, body, stamp_ms, role, version, edited_ms, removed_version, token_count, id, parts, metadata, row_head, copied)
+    m.token_count, m.role, m.id, m.parts::jsonb, m.metadata::jsonb, m.body, m.row_head, m.copied = 1, m.author
+  FROM unnest($24::text[], $25::int8[], $26::int8[], $27::bytea[], $28::int8[], $29::text[], $30::int8[], $31::int8[], $32::int8[], $33::int8[], $34::text[], $35::text[], $36::text[], $37::bytea[], $38::int8[], $43::text[])
+    AS m(context_id, seq, edited_version, body, stamp_ms, role, version, edited_ms, removed_version, token_count, id, parts, metadata, row_head, copied, author)
   JOIN touched ON touched.id = m.context_id
   ON CONFLICT (context_id, seq) DO UPDATE SET ${CONTENT_COLUMNS.map((column) => `${column} = excluded.${column}`).join(', ')}
   -- A removed message has its final content. A late flush must not take back an edit or a removal.
@@ -179,7 +179,7 @@ async function insert(client: Queryable, slices: readonly ContextSlice[], json: 
   const labels = JSON.stringify(slices.map(labelRow));
   const calls = JSON.stringify(slices.flatMap((slice) => slice.calls?.rows ?? []).map(callRow));
   const incarnations = int8Array(slices.map(({ state }) => state.restored?.incarnation ?? 0));
-  const { rows } = await client.query<{ contexts: number; rows: number; bytes: number }>(INSERT, [...contextColumns(slices, json.contexts), ...compactionColumns(slices), ...messages.columns, ...factColumns(facts), labels, calls, incarnations]);
+  const { rows } = await client.query<{ contexts: number; rows: number; bytes: number }>(INSERT, [...contextColumns(slices, json.contexts), ...compactionColumns(slices), ...messages.columns, ...factColumns(facts), labels, calls, incarnations, messages.authors]);
   const [done] = rows;
   if (done === undefined) throw new Error('the insert returned no row');
   result.rowsInserted += done.rows;
@@ -220,7 +220,8 @@ function messageColumns(slices: readonly ContextSlice[], withJson: boolean) {
     rows.texts(({ metadata }) => metadata),
     rows.bytes(({ message }) => message.rowHead),
   ];
-  return { columns, count: all.length, refused: all.filter(({ parts, metadata }) => parts === null || metadata === null).length };
+  const authors = rows.texts(({ message }) => (message.author === '' ? null : Buffer.from(storableText(message.author) ?? '')));
+  return { columns, authors, count: all.length, refused: all.filter(({ parts, metadata }) => parts === null || metadata === null).length };
 }
 
 function jsonb(text: Uint8Array, isWanted: boolean): Uint8Array | null {

@@ -1,6 +1,16 @@
-/** Labels of a context: its tenant, the metadata that bills and listings know it by, and its branches. */
+/** Labels of a context: its tenant, application, owner and session, and its branches. */
 import type { SeqRanges } from '../../src/base/seq-ranges.ts';
-import { labelledFields, plainId, storedId, tenantOf } from '../../src/contexts/records/index.ts';
+import {
+  isShared,
+  labelledFields,
+  PERSON_LENGTH_MAX,
+  plainId,
+  retainedFields,
+  storedId,
+  tenantOf,
+  USER_FIELD,
+  type Labels,
+} from '../../src/contexts/records/index.ts';
 import type { ContextSlice } from '../backlog.ts';
 import { fromExcluded, storableText } from '../parameters.ts';
 
@@ -10,7 +20,11 @@ const CHANGING =
 /** Whether the message `m` is in a branch of the labels `l`. An erasure empties the role, and may not make a version. */
 export const IS_BRANCH = `(l.branches @> m.seq AND m.role <> '')`;
 
-/** Part of the writer's statement, whose `touched` has the contexts that are not purged. */
+/**
+ * Part of the writer's statement, whose `touched` has the contexts that are not purged. The owner
+ * changes without a revision. Labels are not rewritten for each version, so only `touched` tells
+ * that no later state has been written.
+ */
 export const insertLabels = (labels: string): string => `
   INSERT INTO fastpaca_labels AS old (context_id, tenant, plain_id, ${CHANGING})
   SELECT context_id, tenant, plain_id, ${CHANGING}
@@ -18,7 +32,9 @@ export const insertLabels = (labels: string): string => `
   ON CONFLICT (context_id) DO UPDATE SET ${fromExcluded(CHANGING)}
   WHERE (excluded.incarnation, excluded.config_revision) > (old.incarnation, old.config_revision)
     OR excluded.branches IS NOT NULL
-      AND (excluded.incarnation, excluded.config_revision, excluded.version) > (old.incarnation, old.config_revision, old.version)`;
+      AND (excluded.incarnation, excluded.config_revision, excluded.version) > (old.incarnation, old.config_revision, old.version)
+    OR excluded.user_id IS DISTINCT FROM old.user_id
+      AND (excluded.context_id, excluded.version, excluded.config_revision) IN (SELECT id, newest_version, newest_revision FROM touched)`;
 
 /** A row of `fastpaca_labels`. */
 export function labelRow({ context, state }: ContextSlice): object {
@@ -30,7 +46,7 @@ export function labelRow({ context, state }: ContextSlice): object {
     tenant: storableText(tenantOf(context)),
     plain_id: plainId(context),
     app: storableText(fields.get('app')),
-    user_id: storableText(fields.get('user_id')),
+    user_id: storableText(userOf(state, fields.get(USER_FIELD))),
     session_id: storableText(fields.get('session_id')),
     continues: storableText(continues && storedId(tenantOf(context), continues)),
     incarnation: state.restored?.incarnation ?? 0,
@@ -38,6 +54,14 @@ export function labelRow({ context, state }: ContextSlice): object {
     version: state.version,
     branches: state.branches && multirangeOf(state.branches),
   };
+}
+
+/** The owner, as the API shows it. `named`: by the metadata, which in a shared context means nothing. */
+function userOf(labels: Labels, named: string | undefined): string | undefined {
+  if (labels.ownership !== undefined && isShared(labels.ownership)) return undefined;
+  const user = retainedFields(labels)[USER_FIELD] ?? named;
+  // An index entry of Postgres is bounded, and metadata is not.
+  return user !== undefined && user.length <= PERSON_LENGTH_MAX ? user : undefined;
 }
 
 function multirangeOf(seqs: SeqRanges): string {

@@ -7,6 +7,13 @@ import { IS_BRANCH } from './labels.ts';
 const IS_FILLED = '(SELECT is_filled FROM fastpaca_filled)';
 const LABELS = 'l.tenant, l.app, l.user_id, l.session_id, l.plain_id AS context_id';
 
+/** The view as it was created. authors.ts adds a column. */
+export const TRANSCRIPTS = {
+  columns: `m.inserted_at AS at, ${LABELS}, m.seq, m.role, fastpaca_texts(m.parts) AS text, m.parts, m.is_copy,
+  m.replaced_at_version IS NOT NULL AS is_branch`,
+  rows: `fastpaca_labels l JOIN messages m USING (context_id) WHERE (m.replaced_at_version IS NULL OR ${IS_BRANCH}) AND ${IS_FILLED}`,
+};
+
 export const LABELLED_VIEWS = `
 CREATE VIEW context_labels AS
 SELECT context_id, tenant, app, user_id, session_id, plain_id FROM fastpaca_labels WHERE ${IS_FILLED};
@@ -26,9 +33,8 @@ COMMENT ON COLUMN calls.refused IS 'The upstream did not take the call. Bills do
 COMMENT ON COLUMN calls.last_seq IS 'The newest message when the call was made';
 
 CREATE VIEW transcripts AS
-SELECT m.inserted_at AS at, ${LABELS}, m.seq, m.role, fastpaca_texts(m.parts) AS text, m.parts, m.is_copy,
-  m.replaced_at_version IS NOT NULL AS is_branch
-FROM fastpaca_labels l JOIN messages m USING (context_id) WHERE (m.replaced_at_version IS NULL OR ${IS_BRANCH}) AND ${IS_FILLED};
+SELECT ${TRANSCRIPTS.columns}
+FROM ${TRANSCRIPTS.rows};
 COMMENT ON VIEW transcripts IS 'Current messages and branches, with their text, application, user and session';
 COMMENT ON COLUMN transcripts.is_branch IS 'Another request has displaced it at an application''s URL'`;
 

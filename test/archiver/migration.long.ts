@@ -72,7 +72,7 @@ async function resultsOf(database: TestDatabase, client: Client, released?: Arch
     // Without the columns that were added since.
     const rows = [];
     for (const name of RELATIONS) {
-      const sql = `SELECT to_jsonb(r) - 'incarnation' - 'is_copy' - 'erased_image' FROM ${name} r ORDER BY 1`;
+      const sql = `SELECT to_jsonb(r) - 'incarnation' - 'is_copy' - 'erased_image' - 'author' FROM ${name} r ORDER BY 1`;
       rows.push((await client.query(sql)).rows);
     }
     return { found, rows };

@@ -18,6 +18,7 @@ test('a change of the schema needs a new migration', () => {
       '23cdd89f',
       'a0c106c2',
       'b62fb15d',
+      'e64205e2',
       '51edaa6d',
     ],
   );

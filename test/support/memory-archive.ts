@@ -61,7 +61,7 @@ export class MemoryBacklog implements Pick<Backlog, keyof ArchiveOptions['backlo
     const metadataText = message.metadataText ?? '{}';
     const tokens = message.tokens ?? 7;
     const body = `{"seq":${seq},"version":${version},"role":${roleText},"parts":${partsText},"token_count":${tokens},"metadata":${metadataText},"inserted_at":"${new Date(stampMs).toISOString()}"}`;
-    const archived = { seq, version, stampMs, tokens, editedVersion: 0, editedMs: 0, removedVersion: 0, roleText: bytes(roleText), idText: bytes(message.idText ?? ''), partsText: bytes(partsText), metadataText: bytes(metadataText), body: bytes(body), rowHead: message.rowHead ?? bytes(`head of ${seq}`) };
+    const archived = { seq, version, stampMs, tokens, editedVersion: 0, editedMs: 0, removedVersion: 0, author: '', roleText: bytes(roleText), idText: bytes(message.idText ?? ''), partsText: bytes(partsText), metadataText: bytes(metadataText), body: bytes(body), rowHead: message.rowHead ?? bytes(`head of ${seq}`) };
     stored.messages.push(archived);
     stored.state = { ...stored.state, version, lastSeq: seq, updatedAt: stampMs, windowTokens: stored.state.windowTokens + tokens };
     return archived;
