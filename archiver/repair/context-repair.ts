@@ -12,7 +12,7 @@ import {
   type ContextHeader,
   type Rows,
 } from '../../src/contexts/records/index.ts';
-import type { ArchiveNode } from '../backlog.ts';
+import { contextState, type ArchiveNode } from '../backlog.ts';
 import { ArchivePages } from '../archive-reads.ts';
 import { eraseAll } from '../erasures.ts';
 import { eraseFormerImages } from '../images/queries.ts';
@@ -28,6 +28,10 @@ SELECT FROM contexts WHERE id = $1 AND incarnation <= $2 AND (status <> 'purged'
   OR EXISTS (SELECT FROM messages WHERE context_id = $1)
   OR EXISTS (SELECT FROM fastpaca_images WHERE context_id = $1)
   OR EXISTS (SELECT FROM model_calls WHERE context_id = $1))`;
+
+const STATE_BEFORE = `
+SELECT version::float8, last_seq::float8 AS "lastSeq" FROM contexts
+WHERE id = $1 AND incarnation = $2 AND status <> 'purged' AND version < $3`;
 
 interface ContextRepairOptions extends Pick<ArchiveOptions, 'log'> {
   readonly node: ArchiveNode;
@@ -76,6 +80,25 @@ export class ContextRepair {
     const upto = header.clearedVersion;
     await this.#erase([archiveErasure('calls', { context, incarnation, upto })]);
     await eraseFormerImages(this.#client, context, header);
+    await this.#replaceSettings(header);
+  }
+
+  /**
+   * The erasure of a person takes her id out of the settings. The archive keeps its own version,
+   * which tells a salvage what the tables lack.
+   */
+  async #replaceSettings(header: ContextHeader): Promise<void> {
+    const { node } = this.#options;
+    const context = this.#context;
+    const values = [context, incarnationOf(header), header.erasedVersion];
+    type Archived = Pick<ContextHeader, 'version' | 'lastSeq'>;
+    const [archived] = (await this.#client.query<Archived>(STATE_BEFORE, values)).rows;
+    const own = contextState(node.rowsOf(context), context, node.renderPolicy);
+    if (archived === undefined || own === undefined) return;
+    if ((own.restored?.incarnation ?? 0) !== incarnationOf(header)) return;
+    const state = { ...own, ...archived };
+    const slice = { context, state, messages: [], removed: [], compactions: [], next: null };
+    await writeBatch(this.#client, [slice]);
   }
 
   async *#rewrite(incarnation: number): AsyncGenerator<void> {

@@ -7,6 +7,7 @@
  * begins after all former versions (skip-versions.ts), which clients can then no longer use.
  */
 import { equalBytes } from '../../../base/codec.ts';
+import { holds, type SeqRanges } from '../../../base/seq-ranges.ts';
 import { MESSAGES_MAX } from '../../../messages/message-limits.ts';
 import { apply } from '../apply.ts';
 import { skipVersions } from '../skip-versions.ts';
@@ -14,6 +15,7 @@ import { hasLeft } from '../../records/archive/cold.ts';
 import { rewindOf, type Command } from '../../records/commands.ts';
 import { lastMessageAt } from '../../records/context-record.ts';
 import type { ContextConfig, ContextHeader } from '../../records/context-record.ts';
+import { erasedSeqs } from '../../records/erasures.ts';
 import { withoutLog, type Remains } from '../../records/archive/losses.ts';
 import {
   decodeMessageRow,
@@ -70,7 +72,7 @@ export function* rebuild(
   if (header === undefined || config === undefined) throw new Error('the context is not visible');
   const source = { context, header, config };
   const calls = unpackedCalls(stored, context, remains.calls);
-  const entries = entriesOf(header, remains);
+  const entries = entriesOf(header, remains, erasedSeqs(stored, context));
   const appendedVersion = header.lastSeq + Number(header.status === 'tombstoned');
   if (header.version === appendedVersion && remains.version <= header.version) {
     const replay = new Replay(source, 0);
@@ -83,7 +85,7 @@ export function* rebuild(
   return replay.result(calls);
 }
 
-function entriesOf(header: ContextHeader, { messages }: Remains): Entry[] {
+function entriesOf(header: ContextHeader, { messages }: Remains, erased: SeqRanges): Entry[] {
   const entries: Entry[] = [];
   let writtenMs = header.createdAt;
   for (let seq = 1; seq <= header.lastSeq; seq++) {
@@ -91,7 +93,9 @@ function entriesOf(header: ContextHeader, { messages }: Remains): Entry[] {
     writtenMs = found?.row.writtenMs ?? writtenMs;
     const isRemoved = found === undefined || found.isRemoved || found.row.isErased === true;
     // The erasure of a removed message makes no version, so the tables may lack it unnoticed.
-    if (found === undefined || (isRemoved && (header.erasedVersion > 0 || found.row.isErased))) {
+    // Releases with authors list every erasure, and the author tells whose the next answer is.
+    const mayBeErased = found?.row.author ? holds(erased, seq) : header.erasedVersion > 0;
+    if (found === undefined || (isRemoved && (mayBeErased || found.row.isErased))) {
       const message = { ...NO_MESSAGE, givenMs: found?.row.stampMs };
       entries.push({ message, writtenMs, isRemoved, row: null });
       continue;
