@@ -132,3 +132,22 @@ test('a node that has not seen its archive yet reports no erasure as complete', 
   await postgres.run();
   await waitFor('the erasure', async () => (await erasure()) === 204);
 });
+
+test('the erasure of a person in a shared room is repeated after a failover', async () => {
+  await node.restart('SIGTERM', { ...LONG_GRACE, FASTPACA_UPSTREAM_URL: 'echo' });
+  for (const user of ['ada~1', 'bob~2']) {
+    const body = { model: 'echo', user, messages: [{ role: 'user', content: 'Hi' }] };
+    const room = { 'fastpaca-context': 'room' };
+    assert.equal((await call(`${node.url}/v1/chat/completions`, 'POST', body, room)).status, 200);
+  }
+  await waitFor('the flush', () => has(`transcripts WHERE author = 'bob~2'`));
+  const isNamed = async () =>
+    (await has(`contexts c WHERE c::text ~ 'ada~1'`)) ||
+    (await has(`fastpaca_labels l WHERE l::text ~ 'ada~1'`)) ||
+    (await has(`messages WHERE author = 'ada~1' OR position('ada~1' IN body || row_head) > 0`));
+  assert.ok(await isNamed());
+  const erasure = async () => (await api('/contexts?purge=true&user=ada~1', 'DELETE')).status;
+  await failOver(() => waitFor('the erasure', async () => (await erasure()) === 204));
+  await waitFor('its repetition', async () => !(await isNamed()));
+  assert.ok(await has(`transcripts WHERE author = 'bob~2'`));
+});
