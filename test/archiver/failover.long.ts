@@ -140,7 +140,7 @@ test('the erasure of a person in a shared room is repeated after a failover', as
     const room = { 'fastpaca-context': 'room' };
     assert.equal((await call(`${node.url}/v1/chat/completions`, 'POST', body, room)).status, 200);
   }
-  await waitFor('the flush', () => has(`transcripts WHERE author = 'bob~2'`));
+  await say('room', 'Anybody there?');
   const isNamed = async () =>
     (await has(`contexts c WHERE c::text ~ 'ada~1'`)) ||
     (await has(`fastpaca_labels l WHERE l::text ~ 'ada~1'`)) ||
