@@ -117,6 +117,13 @@ export interface components {
                 encoding: string;
                 source: "family" | "default";
             };
+            /** The owner and the application, where the metadata does not name them. */
+            retained?: {
+                user_id?: string;
+                app?: string;
+            };
+            /** Present if people have written in it, and nobody owns it. */
+            shared?: boolean;
             /** Present while erased messages are being removed from all disks. */
             erasing?: boolean;
             /** Encrypts the checksums of messages that the gateway records. Any erasure in the context deletes it. */
@@ -189,6 +196,8 @@ export interface components {
             replaced_at_version?: unknown;
             /** Ignored. */
             branch?: unknown;
+            /** Ignored, except in an append with `imported` that names no user. */
+            author?: unknown;
         };
         Message: {
             seq?: number;
@@ -201,6 +210,8 @@ export interface components {
             } & Record<string, unknown>)[];
             token_count: number;
             metadata: Record<string, unknown>;
+            /** The person whom its request named. An answer has the author of its question. Absent in windows. */
+            author?: string;
             /** RFC 3339, UTC, milliseconds. */
             inserted_at: string;
             /** Time of the latest edit; absent for a message that was never edited. */
@@ -488,6 +499,8 @@ export interface components {
                 prefix?: string;
                 /** Only contexts of this status; absent: all, but only active ones by last_message_at. */
                 status?: "active" | "tombstoned";
+                /** Only contexts that this person owns or has written in. Each then has the field share. */
+                user?: string;
                 /** Every order works with any number of contexts, in both directions. */
                 order?: "id" | "created_at" | "updated_at" | "last_message_at";
                 /** Absent: asc by id, desc by time. */
@@ -888,6 +901,12 @@ export interface components {
                 token: string;
                 /** RFC 3339, UTC, milliseconds. */
                 expires_at: string;
+            };
+            getShare: {
+                /** What an erasure of the user takes: the context, her messages in it, or nothing. */
+                share: "whole" | "part" | "none";
+                /** With part: her messages and the answers to them, removed ones too. */
+                seqs: number[];
             };
         };
         CutConfig: {

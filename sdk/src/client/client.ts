@@ -1,8 +1,8 @@
 /** The client: contexts by their ids, and the calls for several of them. */
 import { Context, contextPath } from './context.ts';
-import { metadataFilters, pages } from './pages.ts';
+import { listQuery, metadataFilters, pages } from './pages.ts';
 import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
-import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsPage, ContextsQuery, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
+import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsPage, ContextsQuery, DeleteOptions, Erased, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
 export function createClient(options: ClientOptions = {}): Client {
@@ -27,14 +27,14 @@ export class Client {
     return new Context(this.#transport, id, settings);
   }
 
-  /** Finds contexts, for example the newest of a user: `{ metadata: { user_id }, order: 'last_message_at', limit: 20 }`. */
+  /** Finds contexts, for example the newest of a user: `{ user, order: 'last_message_at', limit: 20 }`. */
   contexts(query: ContextsQuery = {}): AsyncGenerator<ContextEntry, void> {
     return pages(this.#transport, '/contexts', 'contexts', query);
   }
 
   /** One page of `contexts`, of up to `limit` entries. Pass its `next_cursor` as `cursor` for the next one, also in a later request. */
-  async contextsPage({ signal, metadata, ...query }: ContextsQuery & { readonly cursor?: string | null | undefined } = {}): Promise<ContextsPage> {
-    return this.#transport.send({ path: '/contexts', query: { ...query, ...metadataFilters(metadata) }, signal });
+  async contextsPage({ signal, ...query }: ContextsQuery & { readonly cursor?: string | null | undefined } = {}): Promise<ContextsPage> {
+    return this.#transport.send({ path: '/contexts', query: listQuery(query), signal });
   }
 
   /** Searches the text of archived messages, best matches first. */
@@ -54,11 +54,11 @@ export class Client {
 
   /**
    * Deletes a context: it can be read, but not changed. `purge` erases it from all disks: repeat the call until it is `done`.
-   * `keep_id` leaves an empty context.
    */
-  async deleteContext(id: string, { signal, ...query }: CallOptions & { readonly purge?: boolean; readonly keep_id?: boolean } = {}): Promise<{ readonly status: 'done' | 'purging' }> {
+  async deleteContext(id: string, { signal, ...query }: DeleteOptions = {}): Promise<{ readonly status: 'done' | 'purging' }> {
     // Repeated, keep_id would also erase what came since.
-    const repeat = query.keep_id === true ? 'never' : 'always';
+    const withKeptId = query.if_version === undefined ? 'never' : 'guarded';
+    const repeat = query.keep_id === true ? withKeptId : 'always';
     return (await this.#transport.send<{ status: 'purging' } | null>({ method: 'DELETE', path: contextPath(id), query, signal, repeat })) ?? { status: 'done' };
   }
 
@@ -67,9 +67,9 @@ export class Client {
     return this.#transport.send({ method: 'POST', path: `${contextPath(id)}/undelete`, signal, repeat: 'always' });
   }
 
-  /** Erases all contexts that match, for example those of a user: `{ metadata: { user_id } }`. Returns when nothing of them is left. */
-  async eraseContexts({ signal, ...query }: EraseQuery): Promise<void> {
-    await this.#erase({ path: '/contexts', query: { purge: true, ...strictFilters(query) }, signal });
+  /** Erases a person, `{ user }`, or all contexts that match. Returns when it is done; check the result's `warning`. */
+  async eraseContexts({ signal, ...query }: EraseQuery): Promise<Erased> {
+    return this.#erase({ path: '/contexts', query: { purge: true, ...strictFilters(query) }, signal });
   }
 
   /** The rights, contexts and tenant of this client's key or token. */
@@ -88,8 +88,15 @@ export class Client {
     await this.#erase({ path: `/tenants/${encodeURIComponent(name)}`, signal });
   }
 
-  async #erase(call: Call): Promise<void> {
-    for (let ms = 200; (await this.#transport.send({ ...call, method: 'DELETE' })) !== null; ms = Math.min(1.2 * ms, 2000)) await pause(ms, call.signal);
+  async #erase(call: Call): Promise<Erased> {
+    const counts = { purged: 0, redacted: 0 };
+    for (let ms = 200; ; ms = Math.min(1.2 * ms, 2000)) {
+      const { body, warning } = await this.#transport.sendForWarning<Partial<typeof counts> | null>({ ...call, method: 'DELETE' });
+      if (body === null) return { ...counts, warning };
+      counts.purged += body.purged ?? 0;
+      counts.redacted += body.redacted ?? 0;
+      await pause(ms, call.signal);
+    }
   }
 
   /** Any other call of the API, with the same retries: `request({ path: '/cluster' })`. */

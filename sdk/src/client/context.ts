@@ -9,7 +9,7 @@ import { Subscription } from './subscription.ts';
 import type { Call, Transport } from './transport.ts';
 import type {
   Appended, AppendedList, AppendOptions, AskWindow, Calibration, CallOptions, CompactOptions, CompactWithOptions, ContextInfo, Costs, CostsOptions, DraftOptions, FindOptions, ForkOptions, FoundMessage, Frame, GeminiWindow, Message, MessagesOptions,
-  MessageInput, Provider, ProviderWindow, ResponsesWindow, ReturnedMessage, RewindOptions, Settings, StreamOptions, SummarisePiece, TailOptions, Token, TokenOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
+  MessageInput, Provider, ProviderWindow, ResponsesWindow, ReturnedMessage, RewindOptions, Settings, Share, StreamOptions, SummarisePiece, TailOptions, Token, TokenOptions, Usage, Window, WindowOptions, WindowRequest, WithWindow,
 } from './types.ts';
 import { write } from './write.ts';
 
@@ -202,6 +202,11 @@ export class Context {
   /** Settings, counters and metadata. */
   info({ signal }: CallOptions = {}): Promise<ContextInfo> {
     return this.#send({ path: '', signal });
+  }
+
+  /** What an erasure or an export of a person takes of this context. */
+  share(user: string, { signal }: CallOptions = {}): Promise<Share> {
+    return this.#send({ path: '/share', query: { user }, signal });
   }
 
   /** Creates the context, or changes the settings that are given. `metadata` replaces all metadata. */

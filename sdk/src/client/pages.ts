@@ -6,8 +6,8 @@ import type { ContextsQuery, SearchQuery } from './types.ts';
 const PAGE_MAX = 1000;
 
 /** All entries, or the first `limit`. `name`: the list in the answer. */
-export async function* pages<T>(transport: Transport, path: string, name: string, { signal, metadata = {}, limit = Infinity, ...rest }: ContextsQuery | SearchQuery, more: Call['query'] = {}): AsyncGenerator<T, void> {
-  const query: Call['query'] = { ...rest, ...more, ...metadataFilters(metadata) };
+export async function* pages<T>(transport: Transport, path: string, name: string, { signal, limit = Infinity, ...rest }: ContextsQuery | SearchQuery, more: Call['query'] = {}): AsyncGenerator<T, void> {
+  const query: Call['query'] = { ...listQuery(rest), ...more };
   for (let cursor: string | null | undefined, left = limit; cursor !== null && left > 0; ) {
     const page: { readonly next_cursor: string | null } & Record<string, unknown> = await transport.send({ path, query: { ...query, limit: Math.min(left, PAGE_MAX), cursor }, signal });
     const entries = page[name] as readonly T[];
@@ -15,6 +15,11 @@ export async function* pages<T>(transport: Transport, path: string, name: string
     left -= entries.length;
     cursor = page.next_cursor;
   }
+}
+
+export function listQuery({ metadata, ...query }: Omit<ContextsQuery | SearchQuery, 'signal'> & { readonly user?: string }): NonNullable<Call['query']> {
+  if ('user' in query && query.user == null) throw new TypeError(`The filter user is ${query.user}. Pass a value, or leave the filter out.`);
+  return { ...query, ...metadataFilters(metadata) };
 }
 
 export function metadataFilters(metadata: ContextsQuery['metadata'] = {}): Call['query'] {

@@ -123,6 +123,11 @@ export class Transport {
     return (text === '' ? null : JSON.parse(text, call.reviver)) as T;
   }
 
+  /** As `send`, with the answer's header `Fastpaca-Warning`. */
+  sendForWarning<T>(call: Call): Promise<{ readonly body: T; readonly warning: string | null }> {
+    return this.#repeat(call, async (answer, deadline) => ({ body: JSON.parse((await readWhole(answer, deadline)) || 'null') as T, warning: answer.headers.get('fastpaca-warning') }));
+  }
+
   /** Index of the address that a call at this path would try first. */
   nodeOf(path: string): number {
     return this.#routes.first(this.#groupIn(path), false);

@@ -58,6 +58,8 @@ export interface AppendedList {
 }
 export interface ContextInfo extends Schema<'Context'> {}
 export interface ContextEntry extends ContextInfo {
+  /** With `user`: how much of it an erasure of that person takes. */
+  readonly share?: 'whole' | 'part';
   /** With `include: 'last_message'`. */
   readonly last_message?: Message | null;
   /** With `include: 'preview'`: the first question and the newest message, cut short, and the model calls if there are any. */
@@ -182,7 +184,10 @@ export interface DraftOptions extends CallOptions, Optional<Omit<BodyOf<'openDra
 /** Values of metadata fields that must all match. */
 type Filter = { readonly metadata?: Readonly<Record<string, string | number | boolean>> | undefined };
 type ListQuery<O extends keyof Schemas['Queries']> = CallOptions & Filter & Omit<QueryOf<O>, 'cursor'>;
-export interface ContextsQuery extends ListQuery<'listContexts'> {}
+export interface ContextsQuery extends Omit<ListQuery<'listContexts'>, 'user'> {
+  /** Only contexts that this person owns or has written in. `undefined` is refused. */
+  readonly user?: string;
+}
 export interface SearchQuery extends ListQuery<'searchMessages'> {}
 export interface RecallQuery extends ListQuery<'recall'> {}
 export interface Recalled extends AnswerOf<'recall'> {}
@@ -197,12 +202,33 @@ export interface AppsPage extends AnswerOf<'listApps'> {}
 export interface TenantsPage extends AnswerOf<'listTenants'> {}
 /** At least one filter; all must hold. One that is `undefined` or empty is refused. */
 export interface EraseQuery extends CallOptions {
+  /** A person: her own contexts, and her messages in those that others share. */
+  readonly user?: string;
   /** Top-level fields, as in a listing. */
   readonly metadata?: Readonly<Record<string, string | number | boolean>>;
   /** The start of the ids. */
   readonly prefix?: string;
   /** Only contexts without a write since this time: RFC 3339, or a day in UTC. */
   readonly updated_before?: string;
+}
+/** The counts lack what a call did whose answer was lost. */
+export interface Erased {
+  /** Contexts that were erased whole. */
+  readonly purged: number;
+  /** Shared contexts that lost the person's messages. */
+  readonly redacted: number;
+  /** What the erasure may have missed; `null` if nothing. */
+  readonly warning: string | null;
+}
+export interface Share extends AnswerOf<'getShare'> {}
+export interface DeleteOptions extends CallOptions {
+  readonly purge?: boolean | undefined;
+  /** With `purge`: leaves an empty context. */
+  readonly keep_id?: boolean | undefined;
+  /** With `keep_id`: fails with `conflict` unless the context is at this version. */
+  readonly if_version?: number | undefined;
+  /** With `purge`: also the other contexts of the gateway's conversation. */
+  readonly family?: boolean | undefined;
 }
 
 export interface Access extends AnswerOf<'getAccess'> {}
