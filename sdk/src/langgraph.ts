@@ -9,7 +9,7 @@ import {
 import { fromBase64, toBase64 } from './client/blobs.ts';
 import { createClient, type Client } from './client/client.ts';
 import type { Context } from './client/context.ts';
-import { FastpacaError, hasCode } from './client/errors.ts';
+import { FastpacaError, isRace } from './client/errors.ts';
 import { ifExists } from './adapters/history.ts';
 import { KnownAnswers } from './adapters/langchain/model-calls.ts';
 import { usageHandler, type UsageHandler } from './adapters/langchain/usage-handler.ts';
@@ -176,7 +176,8 @@ export class FastpacaSaver extends BaseCheckpointSaver {
   #context(thread: unknown, write?: Config): Context {
     if (thread === undefined) throw new Error('A checkpointer needs a thread_id: pass { configurable: { thread_id: "…" } } to the graph.');
     const settings = typeof this.#settings === 'function' ? write && this.#settings(String(thread), write) : this.#settings;
-    return this.#client.context(`${this.#prefix}${thread}`, { ...settings, ...SETTINGS });
+    const { user_id, userId, langgraph_auth_user_id } = write?.configurable ?? {};
+    return this.#client.forUserIfValid(user_id ?? userId ?? langgraph_auth_user_id).context(`${this.#prefix}${thread}`, { ...settings, ...SETTINGS });
   }
 
   async *#threads(): AsyncGenerator<string, void> {
@@ -254,7 +255,7 @@ async function appendAfter(context: Context, expected: readonly unknown[], messa
       await context.append(messages, { upsert: true, if_version: info?.version ?? 0 });
       return;
     } catch (error) {
-      if (!hasCode(error, 'conflict') || attempt === ATTEMPTS_MAX) throw error;
+      if (!isRace(error) || attempt === ATTEMPTS_MAX) throw error;
     }
   }
 }

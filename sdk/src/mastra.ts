@@ -29,10 +29,12 @@ export interface FastpacaStoreOptions {
 export class FastpacaStore extends MastraCompositeStore {
   constructor(options: FastpacaStoreOptions = {}) {
     const { client = createClient(), id = 'fastpaca', prefix = 'mastra:', settings = {} } = options;
-    const contexts = new MastraContexts(client, {
+    const contexts: MastraContexts = new MastraContexts(client, {
       prefix,
       settings: typeof settings === 'function' ? settings : () => settings,
       subAgents: () => subAgentNames(this.mastra?.listAgents?.()),
+      hasRun: async (resourceId) =>
+        (await domains.workflows.listWorkflowRuns({ resourceId })).total > 0,
     });
     const domains = {
       memory: new FastpacaMemory(contexts),

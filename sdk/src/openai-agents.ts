@@ -5,7 +5,7 @@ import type {
 } from '@openai/agents';
 import type { Context } from './client/context.ts';
 import { contextOf, isWhole, usesWindow, type ConversationByContext, type ConversationById } from './adapters/conversation.ts';
-import { hasCode } from './client/errors.ts';
+import { hasCode, isRace } from './client/errors.ts';
 import { ifExists, LAYOUT, layoutOf, readHistory, retryRaces, sortedJson, textOf, type HistoryMessage, type Item, type ItemPart } from './adapters/history.ts';
 import { RunBill, type Names } from './adapters/openai-agents/run-bill.ts';
 import { saveRest } from './adapters/oversize.ts';
@@ -108,7 +108,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
         if (item !== undefined) return item;
       } catch (error) {
         // Another run was faster.
-        if (!hasCode(error, 'message_not_found') && !hasCode(error, 'conflict')) throw error;
+        if (!hasCode(error, 'message_not_found') && !isRace(error)) throw error;
       }
     }
   }
@@ -138,7 +138,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
     try {
       if (compacted !== undefined) await this.#context.append(fromItem(compacted), { if_version: info?.version });
     } catch (error) {
-      if (!hasCode(error, 'conflict')) throw error;
+      if (!isRace(error)) throw error;
     }
     return result;
   }
@@ -168,7 +168,7 @@ export class FastpacaSession implements SessionHistoryTransactionAwareSession, O
       await saveRest(added, (rest) => this.#context.rewind(messages[kept - 1]?.seq ?? 0, rest, { ...options, if_version: isExpected ? version : NEVER }));
     } catch (error) {
       // Other conflicts are races: a summary raises the version, and leaves the items as they were.
-      if (hasCode(error, 'conflict') && !isExpected) throw new Error(`The last items of session ${this.#context.id} are no longer those that the run has stored. Start a new run from the session.`, { cause: error });
+      if (isRace(error) && !isExpected) throw new Error(`The last items of session ${this.#context.id} are no longer those that the run has stored. Start a new run from the session.`, { cause: error });
       const isRepeated = hasCode(error, 'idempotency_conflict') && sortedJson(await this.getItems(Infinity)).includes(sortedJson(replacement).slice(1, -1));
       if (!isRepeated) throw error;
     }

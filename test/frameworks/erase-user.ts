@@ -3,7 +3,7 @@ import { createClient } from '@fastpaca/client';
 
 export async function eraseUser(userId: string): Promise<void> {
   const client = createClient();
-  for await (const { id } of client.contexts({ metadata: { user_id: userId } })) {
+  for await (const { id } of client.contexts({ user: userId })) {
     await client.deleteContext(id, { purge: true, keep_id: true });
   }
 }

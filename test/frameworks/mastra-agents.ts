@@ -26,7 +26,7 @@ function use(name: string, input: object = { text: 'secret' }): Block {
 }
 
 /** A server whose model gives these answers, then ends each turn. */
-function serverWith(answers: Block[], options: FastpacaStoreOptions = {}) {
+function serverWith(answers: Block[], options: FastpacaStoreOptions = {}, isRouter = false) {
   const provider = new Provider(new Dice(1));
   const storage = new FastpacaStore({ settings, ...options });
   const agent = startServer({
@@ -34,6 +34,7 @@ function serverWith(answers: Block[], options: FastpacaStoreOptions = {}) {
     model: (request) => provider.answer(request, [answers.shift() ?? DONE]),
     memory: { workingMemory: { enabled: true } },
     features: ['refund', 'doctor'],
+    isRouter,
   });
   return { agent, provider, storage };
 }
@@ -50,11 +51,11 @@ async function holders(prefix: string, text: string): Promise<string[]> {
 }
 
 /** Two levels of sub-agents. The first writes its working memory, then waits for an approval. */
-async function delegate(prefix: string, user: string) {
+async function delegate(prefix: string, user: string, options: FastpacaStoreOptions = {}) {
   const prompt = { prompt: 'secret' };
   const remember = use('updateWorkingMemory', { memory: 'secret' });
   const answers = [use('agent-doctor', prompt), use('agent-lab', prompt), DONE, remember];
-  const { agent, storage } = serverWith([...answers, use('refund')], { prefix });
+  const { agent, storage } = serverWith([...answers, use('refund')], { prefix, ...options });
   await agent.generate('secret', { memory: { resource: user, thread: 't' } });
   const runs = ['run', 'run', 'run', 'run'];
   const threads = ['thread', 'thread', 'thread'];
@@ -66,6 +67,40 @@ test("the erasure of a user takes the sub-agents' threads, working memory and ru
   await delegate('erased:', 'u-17');
   await eraseUser('u-17');
   assert.deepEqual(await holders('erased:', 'secret'), []);
+});
+
+test('without settings, all that a user and her sub-agents wrote is hers', async () => {
+  await delegate('named:', 'zoë', { settings: {} });
+  await client.eraseContexts({ user: 'zoë' });
+  assert.deepEqual(await holders('named:', 'secret'), []);
+  assert.equal((await client.contexts({ prefix: 'named:index:' }).next()).done, false);
+});
+
+for (const [kind, options] of Object.entries({ with: {}, without: { settings: {} } })) {
+  test(`the sub-agents of a caller without a memory write as its user, ${kind} settings`, async () => {
+    const [prefix, resource, prompt] = [`router-${kind}:`, `u-${kind}`, { prompt: 'secret' }];
+    const remember = use('updateWorkingMemory', { memory: 'secret' });
+    const answers = [use('agent-doctor', prompt), use('agent-lab', prompt), remember];
+    const { agent, storage } = serverWith(answers, { prefix, ...options }, true);
+    await agent.generate('secret', { memory: { resource, thread: 't' } });
+    // The run has ended, so only the stored threads tell their user.
+    const memory = (await storage.getStore('memory')) ?? assert.fail();
+    await memory.updateResource({ resourceId: `${resource}-doctor`, workingMemory: 'secret' });
+    const kinds = ['resource', 'resource', 'thread', 'thread'];
+    assert.deepEqual(await holders(prefix, 'secret'), kinds);
+    await client.eraseContexts({ user: resource });
+    assert.deepEqual(await holders(prefix, 'secret'), []);
+  });
+}
+
+test("a user whose id ends as a sub-agent's keeps her threads", async () => {
+  const { agent } = serverWith([], { prefix: 'ending:' });
+  const memory = { resource: 'the-doctor', thread: `chat-${crypto.randomUUID()}` };
+  await agent.generate('secret', { memory });
+  await eraseUser('the');
+  assert.deepEqual(await holders('ending:', 'secret'), ['thread']);
+  await eraseUser('the-doctor');
+  assert.deepEqual(await holders('ending:', 'secret'), []);
 });
 
 test("deleting a thread erases its runs and the sub-agents' threads", async () => {
@@ -88,17 +123,20 @@ test("a thread whose ids only look like a sub-agent's stays with its user", asyn
   assert.deepEqual(await holders('alike:', 'secret'), []);
 });
 
-test("without an instance of Mastra, the caller's answer tells its sub-agents' threads", async () => {
-  const prompt = { prompt: 'secret' };
-  const remember = use('updateWorkingMemory', { memory: 'secret' });
-  const answers = [use('agent-doctor', prompt), use('agent-lab', prompt), remember];
-  const { agent, storage } = serverWith(answers, { prefix: 'bare:' });
-  storage.__registerMastra({});
-  await agent.generate('secret', { memory: { resource: 'u-20', thread: 't' } });
-  assert.deepEqual(await holders('bare:', 'secret'), ['resource', 'thread', 'thread', 'thread']);
-  await eraseUser('u-20');
-  assert.deepEqual(await holders('bare:', 'secret'), []);
-});
+for (const [kind, options] of Object.entries({ with: {}, without: { settings: {} } })) {
+  test(`without an instance of Mastra, the caller's answer tells its sub-agents' threads, ${kind} settings`, async () => {
+    const prefix = `bare-${kind}:`;
+    const prompt = { prompt: 'secret' };
+    const remember = use('updateWorkingMemory', { memory: 'secret' });
+    const answers = [use('agent-doctor', prompt), use('agent-lab', prompt), remember];
+    const { agent, storage } = serverWith(answers, { prefix, ...options });
+    storage.__registerMastra({});
+    await agent.generate('secret', { memory: { resource: 'u-20', thread: 't' } });
+    assert.deepEqual(await holders(prefix, 'secret'), ['resource', 'thread', 'thread', 'thread']);
+    await eraseUser('u-20');
+    assert.deepEqual(await holders(prefix, 'secret'), []);
+  });
+}
 
 test('another process lists a run that waits, and approves it', async () => {
   const { agent } = serverWith([use('refund')]);

@@ -30,6 +30,8 @@ export interface ServerOptions {
   readonly model: (request: ModelRequest) => Response;
   readonly memory?: NonNullable<NonNullable<ConstructorParameters<typeof Memory>[0]>['options']>;
   readonly features: readonly Feature[];
+  /** Only sub-agents have a memory. */
+  readonly isRouter?: boolean;
 }
 
 export function png(bytes: number): Buffer {
@@ -82,7 +84,7 @@ function confirmation() {
     .commit();
 }
 
-export function startServer({ storage, model, memory = {}, features }: ServerOptions) {
+export function startServer({ storage, model, memory = {}, features, isRouter }: ServerOptions) {
   const anthropic = createAnthropic({
     apiKey: 'none',
     baseURL: 'http://127.0.0.1',
@@ -102,6 +104,7 @@ export function startServer({ storage, model, memory = {}, features }: ServerOpt
       ...about('doctor', 'claude-sonnet-4-5'),
       tools: { refund },
       agents: { lab },
+      ...(isRouter && { memory: newMemory() }),
     });
   };
   const has = (name: string): boolean => features.includes(name as Feature);
@@ -113,7 +116,7 @@ export function startServer({ storage, model, memory = {}, features }: ServerOpt
     agents: has('doctor') ? { doctor: newDoctor() } : {},
     workflows: has('confirm') ? { confirm: confirmation() } : {},
     signals: has('tasks') ? [new TaskSignalProvider()] : [],
-    memory: newMemory(),
+    ...(!isRouter && { memory: newMemory() }),
   });
   const mastra = new Mastra({ agents: { support }, storage, logger: false });
   return mastra.getAgent('support');

@@ -12,6 +12,13 @@ export const calls: Cases = {
     matches(await chat.info(), { id: chat.id, trigger_ratio: 1, metadata: { user_id: 'u-1' } });
   },
 
+  'names the person of a write, whatever her id': async ({ client, context }) => {
+    const { id } = context('authors');
+    const users = ['ada', 'voilà', 'Ã©', 'a b%20', '🦙', '李'.repeat(249)];
+    for (const name of users) await client.forUser(name).context(id).append(user('Hello'));
+    matches((await client.context(id).getTail()).map(({ author }) => author), users);
+  },
+
   'reads messages over any number of pages': async ({ context }) => {
     const chat = context('pages');
     await chat.append(Array.from({ length: 230 }, (_, i) => user(`m${i + 1}`)));

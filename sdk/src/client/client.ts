@@ -3,6 +3,7 @@ import { Context, contextPath } from './context.ts';
 import { listQuery, metadataFilters, pages } from './pages.ts';
 import { pause, Transport, type Call, type ClientOptions } from './transport.ts';
 import type { Access, Bill, BillQuery, CallOptions, ContextEntry, ContextInfo, ContextsPage, ContextsQuery, DeleteOptions, Erased, EraseQuery, Recalled, RecallQuery, SearchQuery, SearchResult, Settings, Token, TokenRequest } from './types.ts';
+import { isUserId, USER_LENGTH_MAX } from './user-header.ts';
 
 /** The address and the key come from the options, or from FASTPACA_URL and FASTPACA_API_KEY. */
 export function createClient(options: ClientOptions = {}): Client {
@@ -20,6 +21,29 @@ export class Client {
   forTenant(name: string): Client {
     assertTenant(name);
     return new Client(this.#transport.forTenant(name));
+  }
+
+  /** The client whose writes name a person as their `author`, so that her erasure finds them. It limits no read. Call it for each request. */
+  forUser(id: string): Client {
+    if (!isUserId(id)) throw new TypeError(`The id of the user is ${JSON.stringify(id)}. Pass a string of 1 to ${USER_LENGTH_MAX} characters, without control characters or outer spaces.`);
+    return new Client(this.#transport.forUser({ user: id, isOptional: false }));
+  }
+
+  /**
+   * For adapters: as `forUser`, but an id that the node would refuse fails no write.
+   * @hidden
+   */
+  forUserIfValid(id: unknown): Client {
+    const user = typeof id === 'number' ? String(id) : id;
+    return isUserId(user) ? new Client(this.#transport.forUser({ user, isOptional: true })) : this;
+  }
+
+  /**
+   * For adapters: for contexts that all users share, and that must outlive each of them.
+   * @hidden
+   */
+  withoutUser(): Client {
+    return new Client(this.#transport.unnamed);
   }
 
   /** A conversation. Makes no call: the first append creates it, with these settings. */

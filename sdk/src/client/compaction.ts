@@ -31,7 +31,9 @@ export async function compactWith(
   const options = { shorten, piece_tokens, keep_ratio, ttl_seconds };
   const send = (fields: object, until: Call['signal']): Promise<Answer> =>
     transport.send({ method: 'POST', path, body: { ...options, ...fields }, signal: until });
-  let answer = await send({ claim }, signal).catch((error) => warnOfPolicy(transport, error));
+  let answer = await send({ claim }, signal).catch((error) =>
+    warnOfPolicy(transport.unnamed, error),
+  );
   if (answer === null) return false;
   let hasChosen = shorten !== undefined;
   try {

@@ -57,7 +57,7 @@ export class Draft {
   constructor(transport: Transport, append: Append, { context, drafts }: { readonly context: string; readonly drafts: string }, id: string, options: DraftOptions) {
     this.id = id;
     this.#transport = transport;
-    this.#collector = collectorOf(transport);
+    this.#collector = collectorOf(transport.unnamed);
     this.#append = append;
     this.#context = context;
     this.#drafts = drafts;

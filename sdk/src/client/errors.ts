@@ -51,6 +51,16 @@ export function hasCode(error: unknown, code: ErrorCode): boolean {
   return error instanceof FastpacaError && error.code === code;
 }
 
+/** The write began before an erasure. Sent again, it would store what was erased. */
+export function isErased(error: unknown): boolean {
+  return error instanceof FastpacaError && error.details['reason'] === 'erased';
+}
+
+/** A conflict with another writer, after which a write may be made again. */
+export function isRace(error: unknown): boolean {
+  return hasCode(error, 'conflict') && !isErased(error);
+}
+
 /** The error of an answer other than 2xx. Proxies answer without the API's JSON. */
 export function refusal(response: Answer, text: string): FastpacaError {
   const { status, headers } = response;

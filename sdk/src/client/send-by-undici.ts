@@ -30,6 +30,9 @@ interface Modules {
 }
 type Require = <Name extends keyof Modules>(name: Name) => Modules[Name];
 
+/** `trim` would also take the byte A0, with which a character in UTF-8 may end. */
+const OUTER_SPACE = /^[\t\n\r ]+|[\t\n\r ]+$/g;
+
 const { process } = globalThis as unknown as { process: { getBuiltinModule: Require } };
 const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);
 
@@ -68,7 +71,8 @@ function likeFetch(given: Readonly<Record<string, string>>): Record<string, stri
     accept: '*/*',
     'accept-encoding': 'gzip',
   };
-  for (const name in given) headers[name.toLowerCase()] = String(given[name]).trim();
+  for (const name in given)
+    headers[name.toLowerCase()] = String(given[name]).replace(OUTER_SPACE, '');
   return headers;
 }
 

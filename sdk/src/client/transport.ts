@@ -4,6 +4,7 @@ import { FastpacaError, refusal } from './errors.ts';
 import { quicken } from './quicken.ts';
 import { groupIn, Routes } from './routes.ts';
 import type { Answer, Send } from './send.ts';
+import { userHeader } from './user-header.ts';
 
 export interface ClientOptions {
   /** Address of a node, or of several nodes of a cluster: calls then go to the leader of their context. Default: `FASTPACA_URL`, with commas between several. */
@@ -76,11 +77,21 @@ interface Sending {
   readonly only?: number;
 }
 
+/** The person whom writes name. */
+interface Writer {
+  readonly user: string;
+  /** A write that is forbidden under this name is sent without it: a person's JWT names her itself. */
+  readonly isOptional: boolean;
+}
+
 export class Transport {
   /** `compactWith` has warned of a policy that takes no summary. */
   hasWarned = false;
   readonly urls: readonly string[];
   readonly canShareCalls: boolean;
+  /** The same transport without a person. It has the state that all users share. */
+  unnamed: Transport = this;
+  #writer: Writer | undefined;
   readonly #key: () => string | Promise<string>;
   readonly #headers: Readonly<Record<string, string>>;
   readonly #fetch: Send;
@@ -111,9 +122,19 @@ export class Transport {
 
   /** The same nodes, key and known leaders in another tenant. Connections belong to `fetch`, so they are shared too. */
   forTenant(tenant: string): Transport {
+    if (this.#writer !== undefined) return this.unnamed.forTenant(tenant).forUser(this.#writer);
     const transport = this.#tenants.get(tenant) ?? new Transport({ ...this.#options, tenant }, this);
     if (this.#tenants.size >= TENANTS_MAX) this.#tenants.clear();
     this.#tenants.set(tenant, transport);
+    return transport;
+  }
+
+  /** The program's choice of a person overrides that of an adapter. */
+  forUser(writer: Writer): Transport {
+    if (writer.isOptional && this.#writer?.isOptional === false) return this;
+    const transport = new Transport({ ...this.#options, tenant: this.#headers['fastpaca-tenant'] }, this);
+    transport.unnamed = this.unnamed;
+    transport.#writer = writer;
     return transport;
   }
 
@@ -154,6 +175,8 @@ export class Transport {
     const isShort = this.#timeoutMs === TIMEOUT_MS && isShortCall(call, body);
     /** When each node may be asked again. */
     const readyAt = new Map<string, number>();
+    const isWrite = (call.method ?? 'GET') !== 'GET';
+    let writer = isWrite ? this.#writer : undefined;
     let isUnknown = false;
     let renewedAt = -1;
     let key = '';
@@ -166,8 +189,9 @@ export class Transport {
       if (attempt !== renewedAt) key = await this.#key();
       if (key !== '') headers['authorization'] = `Bearer ${key}`;
       if (body !== null) headers['content-type'] = 'application/json';
-      // An erasure may have taken the key of the first attempt.
-      if (isUnknown) headers['fastpaca-retry-age'] = (performance.now() - startedAt).toFixed();
+      if (writer !== undefined) headers['fastpaca-user'] = userHeader(writer.user);
+      // A write must not outlive an erasure that came after its first attempt.
+      if (isWrite && attempt > 0) headers['fastpaca-retry-age'] = (performance.now() - startedAt).toFixed();
       const deadline = new Deadline(Math.min(this.#timeoutMs, timeoutMs), signal);
       if (isShort && attempt < Math.min(HASTY_ATTEMPTS, retries)) deadline.expectAnswer(this.#routes.patienceMs);
       const sentAt = performance.now();
@@ -187,6 +211,10 @@ export class Transport {
         // New calls begin with another node.
         if (NODE_FAILED.includes(failure.status) && only === undefined) this.#routes.failed(index);
         isUnknown ||= failure.outcome === 'unknown';
+        if (failure.code === 'forbidden' && writer?.isOptional) {
+          writer = undefined;
+          continue;
+        }
         // A token may have ended on its way. The refusal of a second one is final.
         const next = failure.status === 401 && renewedAt === -1 ? await this.#key() : key;
         if (next !== key) {

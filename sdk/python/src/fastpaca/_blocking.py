@@ -6,7 +6,7 @@ from __future__ import annotations
 import functools
 import ssl
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Sequence
-from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
+from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, cast, overload
 
 import httpx
 
@@ -17,7 +17,7 @@ from ._net import BlockingNet, Net, iterate, run
 from ._pools import Pools
 from ._stream import AsyncStream
 from ._transport import Key, Transport
-from ._types import Frame
+from ._types import Erasure, Frame
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -124,6 +124,7 @@ class Context:
     usage = blocking(AsyncContext.usage)
     costs = blocking(AsyncContext.costs)
     info = blocking(AsyncContext.info)
+    share = blocking(AsyncContext.share)
     update = blocking(AsyncContext.update)
     patch_metadata = blocking(AsyncContext.patch_metadata)
 
@@ -149,6 +150,15 @@ class Context:
         """Every change, once and in order, also across restarts of the nodes. ``cursor``: the last version that you
         have; by default the stream begins with the next change."""
         return Stream(self._inner.stream(cursor=cursor, include_messages=include_messages, drafts=drafts))
+
+
+class EraseContexts(Protocol):
+    """``blocking`` keeps only the first of several overloads."""
+
+    @overload
+    def __call__(self, *, user: str, **filters: Any) -> Erasure: ...
+    @overload
+    def __call__(self, **filters: Any) -> bool: ...
 
 
 class Client:
@@ -181,6 +191,13 @@ class Client:
         client._inner = self._inner.for_tenant(name)
         return client
 
+    def for_user(self, user: str) -> Client:
+        """The client whose writes name a person as their ``author``, so that her erasure finds them. It limits no
+        read. Call it for each request, as ``for_tenant``. Raises ValueError if no header can carry the id."""
+        client = object.__new__(Client)
+        client._inner = self._inner.for_user(user)
+        return client
+
     def context(self, context_id: str, **settings: Any) -> Context:
         """A conversation. Makes no call: the first append creates it, with these settings: ``budget``, ``trigger``,
         ``policy``, ``metadata``, ``model``, ``dialect``, ``ttl_seconds``."""
@@ -193,7 +210,7 @@ class Client:
     costs = blocking(AsyncClient.costs)
     delete_context = blocking(AsyncClient.delete_context)
     undelete_context = blocking(AsyncClient.undelete_context)
-    erase_contexts = blocking(AsyncClient.erase_contexts)
+    erase_contexts = cast(EraseContexts, blocking(AsyncClient.erase_contexts))
     access = blocking(AsyncClient.access)
     create_token = blocking(AsyncClient.create_token)
     erase_tenant = blocking(AsyncClient.erase_tenant)

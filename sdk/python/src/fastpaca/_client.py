@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import logging
 import ssl
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from datetime import date
 from types import EllipsisType
-from typing import Any, Literal
+from typing import Any, Literal, overload
 
 import httpx
 
@@ -14,8 +15,8 @@ from ._append import arguments, given, time_text
 from ._context import AsyncContext, context_path
 from ._net import AsyncioNet, Net
 from ._pools import Pools
-from ._transport import Key, Transport, segment
-from ._types import Access, Bill, ContextInfo, ContextsPage, Recalled, SearchResult, Token
+from ._transport import Key, Repeat, Transport, segment
+from ._types import Access, Bill, ContextInfo, ContextsPage, Erasure, Recalled, SearchResult, Token
 
 PAGE_MAX = 1000
 """Entries of one page; more count as so many."""
@@ -101,6 +102,13 @@ class AsyncClient:
         client._transport = self._transport.for_tenant(name)
         return client
 
+    def for_user(self, user: str) -> AsyncClient:
+        """The client whose writes name a person as their ``author``, so that her erasure finds them. It limits no
+        read. Call it for each request, as ``for_tenant``. Raises ValueError if no header can carry the id."""
+        client = object.__new__(AsyncClient)
+        client._transport = self._transport.for_user(user)
+        return client
+
     def context(self, context_id: str, **settings: Any) -> AsyncContext:
         """A conversation. Makes no call: the first append creates it, with these settings: ``budget``, ``trigger``,
         ``policy``, ``metadata``, ``model``, ``dialect``, ``ttl_seconds``."""
@@ -109,6 +117,7 @@ class AsyncClient:
     def contexts(
         self,
         *,
+        user: str | EllipsisType = ...,
         metadata: Mapping[str, str | int | float | bool] | None = None,
         prefix: str | None = None,
         status: str | None = None,
@@ -118,9 +127,10 @@ class AsyncClient:
         limit: int | None = None,
         consistency: str | None = None,
     ) -> AsyncIterator[ContextInfo]:
-        """Finds contexts, for example the newest of a user: ``metadata={"user_id": …}, order="last_message_at",
-        limit=20``."""
-        return self._pages("/contexts", "contexts", **arguments(locals()))
+        """Finds contexts, for example the newest that a person owns or has written in: ``user=…,
+        order="last_message_at", limit=20``."""
+        query = arguments({**locals(), "user": None})
+        return self._pages("/contexts", "contexts", **query, **strict_filters(..., user=user))
 
     async def contexts_page(
         self,
@@ -133,6 +143,7 @@ class AsyncClient:
         """One page of ``contexts``, with its arguments. Pass its ``next_cursor`` as ``cursor`` for the next one, also
         in a later request."""
         query |= {**_metadata_filters(metadata or {}), "cursor": cursor}
+        query |= strict_filters(..., user=query.pop("user", ...))
         page: ContextsPage = await self._transport.send("GET", "/contexts", query=query)
         return page
 
@@ -194,31 +205,55 @@ class AsyncClient:
         bill: Bill = await self._transport.send("GET", "/costs", query={**query, **_metadata_filters(metadata or {})})
         return bill
 
-    async def delete_context(self, context_id: str, *, purge: bool = False, keep_id: bool = False) -> bool:
+    async def delete_context(
+        self,
+        context_id: str,
+        *,
+        purge: bool = False,
+        keep_id: bool = False,
+        if_version: int | None = None,
+        family: bool = False,
+    ) -> bool:
         """Deletes a context: it can be read, but not changed. ``purge`` erases it from all disks: repeat the call
-        until it returns True. ``keep_id`` leaves an empty context."""
-        path, query = context_path(context_id), {"purge": purge, "keep_id": keep_id}
+        until it returns True. ``keep_id`` leaves an empty context, with ``if_version`` only at that version.
+        ``family`` also purges the other contexts of the gateway's conversation."""
+        path = context_path(context_id)
+        query = {"purge": purge, "keep_id": keep_id, "if_version": if_version, "family": family or None}
         # A second attempt with keep_id would also erase what came since.
-        return await self._transport.send("DELETE", path, query=query, repeat="never" if keep_id else "always") is None
+        with_kept_id: Repeat = "never" if if_version is None else "guarded"
+        repeat = with_kept_id if keep_id else "always"
+        return await self._transport.send("DELETE", path, query=query, repeat=repeat) is None
 
     async def undelete_context(self, context_id: str) -> ContextInfo:
         """Makes a deleted context active again, unless it was purged."""
         info: ContextInfo = await self._transport.send("POST", f"{context_path(context_id)}/undelete")
         return info
 
-    async def erase_contexts(
+    @overload
+    async def erase_contexts(self, *, user: str, **filters: Any) -> Erasure: ...
+    @overload
+    async def erase_contexts(self, **filters: Any) -> bool: ...
+    async def erase_contexts(  # type: ignore[misc]
         self,
         *,
+        user: str | EllipsisType = ...,
         metadata: Mapping[str, str | int | float | bool] | EllipsisType = ...,
         prefix: str | EllipsisType = ...,
         updated_before: str | date | EllipsisType = ...,
-    ) -> bool:
-        """Erases all contexts that match, for example those of a user: ``metadata={"user_id": …}``. It needs at least
-        one filter, and refuses one that is None or empty. Each call works for a few seconds: repeat it until it
-        returns True. ``updated_before`` spares contexts with a write since that time."""
+    ) -> Erasure | bool:
+        """Erases a person, ``user``, or all contexts that match. It needs at least one filter, and refuses one that
+        is None or empty. Each call works for a few seconds: repeat it until its result is true. With ``user``, the
+        result has ``purged``, ``redacted`` and a ``warning`` of what it may have missed, which is also logged.
+        ``updated_before`` spares contexts with a write since that time."""
         before = updated_before.isoformat() if isinstance(updated_before, date) else updated_before
-        filters = strict_filters(metadata, prefix=prefix, updated_before=before)
-        return await self._transport.send("DELETE", "/contexts", query={**filters, "purge": True}) is None
+        filters = strict_filters(metadata, user=user, prefix=prefix, updated_before=before)
+        step, warning = await self._transport.send_for_warning("DELETE", "/contexts", {**filters, "purge": True})
+        if warning is not None:
+            logging.getLogger("fastpaca").warning("The erasure may have missed something: %s", warning)
+        if user is ...:
+            return step is None
+        counts = step or {}
+        return Erasure(step is None, counts.get("purged", 0), counts.get("redacted", 0), warning)
 
     async def access(self) -> Access:
         """The tenant, contexts, rights and limits of this client."""

@@ -27,6 +27,7 @@ from ._types import (
     NewMessage,
     NewMessages,
     Provider,
+    Share,
     Version,
     Window,
     WindowRequest,
@@ -345,6 +346,10 @@ class AsyncContext:
     async def info(self) -> ContextInfo:
         """Settings, counters and metadata."""
         return await self._get("", {})
+
+    async def share(self, user: str) -> Share:
+        """What an erasure or an export of a person takes of this context."""
+        return await self._get("/share", {"user": user})
 
     async def update(self, /, **settings: Any) -> ContextInfo:
         """Creates the context, or changes the settings that are given. ``metadata`` replaces all metadata."""

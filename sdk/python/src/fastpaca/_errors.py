@@ -57,13 +57,18 @@ def _restore(message: str, facts: dict[str, Any]) -> FastpacaError:
     return FastpacaError(message, **facts)
 
 
+def is_erased(error: FastpacaError) -> bool:
+    """The write began before its user was erased. Sent again, it would store what was erased."""
+    return error.code == "conflict" and error.details.get("reason") == "erased"
+
+
 @contextmanager
 def ignore(*codes: str) -> Iterator[None]:
-    """Leaves the block if a call is refused with one of the codes."""
+    """Leaves the block if a call is refused with one of the codes, unless its user was erased."""
     try:
         yield
     except FastpacaError as error:
-        if error.code not in codes:
+        if error.code not in codes or is_erased(error):
             raise
 
 

@@ -50,6 +50,11 @@ def async_context(
     return AsyncContext(inner._transport.over(AsyncioNet()), inner.id, merged)
 
 
+def as_user(context: AsyncContext, user: object) -> AsyncContext:
+    """The same context, whose writes name the person that a framework knows."""
+    return AsyncContext(context._transport.for_user_if_valid(user), context.id, context._settings)
+
+
 def checked_history(history: History) -> History:
     if history not in ("window", "all"):
         raise ValueError(f"history is {history!r}. Pass 'window' or 'all'.")

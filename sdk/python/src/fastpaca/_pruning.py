@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from ._context import AsyncContext
-from ._errors import FastpacaError, ignore
+from ._errors import FastpacaError, ignore, is_erased
 from ._types import Message
 
 Key = tuple[str, str]
@@ -111,7 +111,7 @@ class ThreadIndex:
             except FastpacaError as error:
                 if error.code == "message_not_found":
                     return
-                if error.code != "conflict" or left == 0:
+                if error.code != "conflict" or is_erased(error) or left == 0:
                     raise
 
     async def _delete(self, seq: int, marker: dict[str, Any] | None) -> None:

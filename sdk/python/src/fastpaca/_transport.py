@@ -16,6 +16,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
+from uuid import UUID
 
 import httpx
 
@@ -52,6 +53,10 @@ ANSWERS = ("application/json", "text/event-stream")
 NODE_FAILED = (0, 408, 502, 503, 504)
 TRANSIENT = (408, 429, 502, 503, 504)
 TENANT = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|-]{0,63}")
+USER_LENGTH_MAX = 249
+"""In UTF-16, as the node counts."""
+UNSENDABLE = re.compile(r"\A | \Z|[\0-\x1f\x7f\ud800-\udfff]")
+"""HTTP forbids control characters and drops outer spaces. Half a surrogate pair has no UTF-8."""
 
 
 class Encoded(bytes):
@@ -85,6 +90,10 @@ class AttemptFailed(Exception):
 
 class Transport:
     _borrows_pools = False
+    _user: str | None = None
+    _is_user_optional = False
+    """A write that is forbidden under the user's name is sent without it: a person's JWT names her itself."""
+    _first_sent_at: float | None = None
 
     def __init__(
         self,
@@ -141,6 +150,29 @@ class Transport:
         """The same nodes, key and pools in another tenant."""
         return self._copy(_tenant=_checked_tenant(name), _borrows_pools=True)
 
+    def for_user(self, user: str) -> Transport:
+        """The same nodes, key and pools, with writes that name a person."""
+        if not _is_user_id(user):
+            raise ValueError(
+                f"The id of the user is {user!r}. Pass a string of 1 to {USER_LENGTH_MAX} characters, "
+                "without control characters or outer spaces."
+            )
+        return self._copy(_user=user, _is_user_optional=False, _borrows_pools=True)
+
+    def for_user_if_valid(self, user: object) -> Transport:
+        """For adapters: an id that the node would refuse fails no write. The program's choice of a person stays."""
+        name = str(user) if isinstance(user, int | UUID) else user
+        if self._user is not None or not _is_user_id(name):
+            return self
+        return self._copy(_user=name, _is_user_optional=True)
+
+    def without_user(self) -> Transport:
+        return self._copy(_user=None)
+
+    def retrying(self, first_sent_at: float) -> Transport:
+        """For a write that an earlier call has sent at this ``time.monotonic()``."""
+        return self._copy(_first_sent_at=first_sent_at)
+
     def with_current_key(self) -> Transport:
         """For calls that another thread or task makes for this caller."""
         return self._copy(_key=self._key()) if callable(self._key) else self
@@ -172,6 +204,8 @@ class Transport:
         repeat: Repeat = "always",
     ) -> Any:
         """The parsed answer; None without a body. Raises FastpacaError."""
+        if self._user is not None and method != "GET":
+            headers = {**(headers or {}), "fastpaca-user": self._user.encode().decode("latin-1")}
         # Encoded once, as a repeated call must be the same.
         request = Request(
             method, _target(path, query), headers or {}, None if body is None else encode(body), group_of(path)
@@ -179,6 +213,15 @@ class Transport:
         async with self._pools.current(self.net.is_async).slot:
             text = await self._repeat(request, Answer.body, repeat, self._retries)
         return json.loads(text) if text else None
+
+    async def send_for_warning(self, method: str, path: str, query: Mapping[str, Any]) -> tuple[Any, str | None]:
+        """As ``send``, with the answer's header ``Fastpaca-Warning``."""
+
+        async def read(answer: Answer, deadline: float) -> tuple[Any, str | None]:
+            return json.loads(await answer.body(deadline) or "null"), answer.headers.get("fastpaca-warning")
+
+        async with self._pools.current(self.net.is_async).slot:
+            return await self._repeat(Request(method, _target(path, query), {}), read, "always", self._retries)
 
     async def send_once(self, path: str, body: Any, *, group: int | None, timeout: float) -> Any:
         """One attempt of a POST, at the node of ``group``."""
@@ -217,7 +260,7 @@ class Transport:
         urls, first = self.urls, self._nodes.first(request.group, may_probe=repeat == "always")
         ready_at: dict[str, float] = {}
         is_unknown, may_renew = False, callable(self._key)
-        started_at = time.monotonic()
+        started_at = self._first_sent_at or time.monotonic()
         hasty = min(HASTY_ATTEMPTS, retries or 0) if self._timeout == TIMEOUT and request.is_short else 0
         for attempt in itertools.count():
             patience = self._nodes.patience if attempt < hasty else None
@@ -225,8 +268,8 @@ class Transport:
             url = urls[index]
             if (wait := ready_at.get(url, 0) - time.monotonic()) > 0:
                 await self.net.sleep(wait)
-            if is_unknown:
-                # An erasure may have taken the key of the first attempt.
+            if request.method != "GET" and (attempt > 0 or self._first_sent_at):
+                # A write must not outlive an erasure that came after its first attempt.
                 age = round((time.monotonic() - started_at) * 1000)
                 request = replace(request, headers={**request.headers, "fastpaca-retry-age": str(age)})
             try:
@@ -237,6 +280,10 @@ class Transport:
                 if error.status in NODE_FAILED:
                     self._nodes.failed(index)
                 is_unknown = is_unknown or error.outcome == "unknown"
+                if error.code == "forbidden" and self._is_user_optional and "fastpaca-user" in request.headers:
+                    unnamed = {name: value for name, value in request.headers.items() if name != "fastpaca-user"}
+                    request = replace(request, headers=unnamed)
+                    continue
                 # A token may have ended on its way. The refusal of a second one is final.
                 if error.status == 401 and may_renew:
                     may_renew = False
@@ -309,7 +356,14 @@ class Transport:
         # The error of httpx would show the key.
         if any(re.search(r"[\0\n-\r]", value) for value in headers.values()):
             raise ValueError("A key or an idempotency key must not contain line breaks.")
-        return {name.encode(): value.strip().encode("latin-1") for name, value in headers.items()}
+        # As text, strip would also take the bytes 85 and A0, with which a character in UTF-8 may end.
+        return {name.encode(): value.encode("latin-1").strip() for name, value in headers.items()}
+
+
+def _is_user_id(user: object) -> bool:
+    if not isinstance(user, str) or UNSENDABLE.search(user):
+        return False
+    return 0 < len(user.encode("utf-16-le")) // 2 <= USER_LENGTH_MAX
 
 
 def _checked_tenant(name: object) -> str:

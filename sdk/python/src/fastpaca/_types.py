@@ -1,8 +1,9 @@
-"""Types of what is sent and received, see docs/reference/api.md. At run time these are plain dictionaries."""
+"""Types of what is sent and received, see docs/reference/api.md. At run time most are plain dictionaries."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, Literal, Protocol, TypedDict, runtime_checkable
 
 
@@ -34,6 +35,8 @@ class _Stored(TypedDict):
 
 class Message(_Stored, total=False):
     id: str
+    author: str
+    """The person whom its request named. Absent in windows."""
     edited_at: str
     replaced_at_version: int
     branch: bool
@@ -139,6 +142,12 @@ class ContextInfo(_Context, total=False):
     checksum_key: str
     imported_seq: int
     erasing: bool
+    retained: dict[str, str]
+    """The owner's ``user_id`` and the ``app``, where the metadata does not name them."""
+    shared: bool
+    """Present if people have written in it, and nobody owns it."""
+    share: Literal["whole", "part"]
+    """With ``user``: how much of it an erasure of that person takes."""
     last_message: Message | None
     """With ``include="last_message"``."""
     preview: dict[str, Any]
@@ -150,6 +159,28 @@ class ContextInfo(_Context, total=False):
 class ContextsPage(TypedDict):
     contexts: list[ContextInfo]
     next_cursor: str | None
+
+
+class Share(TypedDict):
+    share: Literal["whole", "part", "none"]
+    seqs: list[int]
+    """With ``part``: her messages and the answers to them, removed ones too."""
+
+
+@dataclass(frozen=True)
+class Erasure:
+    """One step of the erasure of a person. It is true once the erasure is done."""
+
+    done: bool
+    purged: int
+    """Contexts that this call erased whole."""
+    redacted: int
+    """Shared contexts from which this call erased the last of her messages."""
+    warning: str | None
+    """Once it is done: what the erasure may have missed."""
+
+    def __bool__(self) -> bool:
+        return self.done
 
 
 class SearchResult(TypedDict):

@@ -41,8 +41,8 @@ from ._adapters.usage import report_usage
 from ._blocking import Client
 from ._client import AsyncClient
 from ._context import AsyncContext
-from ._errors import FastpacaError, ignore
-from ._frameworks import APPEND_MAX, LAYOUT, History, async_client, checked_history, layout_of, read_log
+from ._errors import FastpacaError, ignore, is_erased
+from ._frameworks import APPEND_MAX, LAYOUT, History, as_user, async_client, checked_history, layout_of, read_log
 from ._oversize import save_rest
 from ._types import Message
 from .tools import RecallTools
@@ -192,7 +192,7 @@ class FastpacaSessionService(BaseSessionService):
                 written: Any = await save_rest([message], partial(context.append, if_version=version, window=window))
             except FastpacaError as error:
                 is_outdated = error.code == "conflict" or (error.status in (404, 409, 410) and attempts == 1)
-                if not is_outdated or attempts == APPEND_ATTEMPTS:
+                if not is_outdated or is_erased(error) or attempts == APPEND_ATTEMPTS:
                     raise
             else:
                 session._storage_update_marker = f"{written['messages'][0]['seq']}:{written['version']}:{created}"
@@ -218,7 +218,11 @@ class FastpacaSessionService(BaseSessionService):
         settings = dict(settings or {})
         owner = dict(zip(SessionKey._fields, path, strict=False))
         settings["metadata"] = {**owner, **settings.get("metadata", {})}
-        return self._client.context(self._prefix + "/".join(map(_segment, path)), **settings)
+        context = self._client.context(self._prefix + "/".join(map(_segment, path)), **settings)
+        if "user_id" in owner:
+            return as_user(context, owner["user_id"])
+        # The state of an app names nobody, so that it outlives each user.
+        return AsyncContext(context._transport.without_user(), context.id, settings)
 
 
 class FastpacaRecall(BaseToolset):

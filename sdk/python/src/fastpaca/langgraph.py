@@ -44,7 +44,7 @@ from ._blocking import Client, client_over
 from ._client import AsyncClient
 from ._context import AsyncContext
 from ._errors import FastpacaError, ignore
-from ._frameworks import find_message
+from ._frameworks import as_user, find_message
 from ._net import AsyncioNet, BlockingNet, iterate, run
 from ._pruning import Entry, ThreadIndex
 from ._types import Message
@@ -60,6 +60,8 @@ PASSED_MAX = 5 * PAGE
 """Messages that a listing keeps."""
 TASK_PATH = re.compile(r"__pregel_pu(ll|sh)")
 """In the paths of nodes and tasks. Other writes are input or the application's updates."""
+USER_KEYS = ("user_id", "userId", "langgraph_auth_user_id")
+"""Keys of ``configurable`` that name the person of a run. The first that is set counts."""
 # Messages of the window stay on the nodes. Others may be only in the archive, which is slower and can be down.
 SETTINGS: Mapping[str, Any] = {"policy": {"strategy": "manual"}}
 
@@ -88,7 +90,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
 
     def usage_handler(self, config: RunnableConfig) -> BaseCallbackHandler:
         """For the ``callbacks`` of a run in this thread: also reports calls that are stopped or never stored."""
-        return UsageHandler(self._context_to_write(self._blocking, config["configurable"]["thread_id"]), self._known)
+        return UsageHandler(self._context_to_write(self._blocking, config["configurable"]), self._known)
 
     def get_tuple(self, config: RunnableConfig) -> CheckpointTuple | None:
         return run(self._get(self._blocking, config))
@@ -187,8 +189,9 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
     def _context(self, client: AsyncClient, thread_id: str) -> AsyncContext:
         return client.context(f"{self._prefix}{thread_id}")
 
-    def _context_to_write(self, client: AsyncClient, thread_id: str) -> AsyncContext:
-        return client.context(f"{self._prefix}{thread_id}", **self._settings_of(thread_id))
+    def _context_to_write(self, client: AsyncClient, place: Mapping[str, Any]) -> AsyncContext:
+        context = client.context(f"{self._prefix}{place['thread_id']}", **self._settings_of(place["thread_id"]))
+        return as_user(context, next((place[key] for key in USER_KEYS if place.get(key) is not None), None))
 
     def _settings_of(self, thread_id: str) -> Mapping[str, Any]:
         return {**SETTINGS, **(self._settings(thread_id) if callable(self._settings) else self._settings)}
@@ -257,7 +260,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
     ) -> RunnableConfig:
         place = config["configurable"]
         namespace, checkpoint_id = place.get("checkpoint_ns", ""), checkpoint["id"]
-        context = self._context_to_write(client, place["thread_id"])
+        context = self._context_to_write(client, place)
         values = dict(checkpoint["channel_values"])
         reports = self._known.take(context.id, [values.get(channel) for channel in new_versions])
         for channel in new_versions:
@@ -317,7 +320,7 @@ class FastpacaSaver(BaseCheckpointSaver[str]):
             return
         place = config["configurable"]
         checkpoint = [place.get("checkpoint_ns", ""), place["checkpoint_id"]]
-        context = self._context_to_write(client, place["thread_id"])
+        context = self._context_to_write(client, place)
         reports = self._known.take(context.id, writes)
         parts = [
             {**self._pack(value), "channel": channel, "index": WRITES_IDX_MAP.get(channel, index)}

@@ -1,7 +1,7 @@
 /** One turn of a chat: save the request, read the window, stream the answer into a draft, save it. */
 import type { streamText, ToolSet, UIMessage, UIMessageChunk, UIMessageStreamOptions } from 'ai';
 import type { Context } from '../../client/context.ts';
-import { hasCode } from '../../client/errors.ts';
+import { isRace } from '../../client/errors.ts';
 import type { Settings } from '../../client/types.ts';
 import { tierOf } from '../provider-packages.ts';
 import { Reports } from '../usage.ts';
@@ -87,7 +87,7 @@ export async function answer(
   const placement = await placementOf(anchor, windowName(version, window));
   const id = `fastpaca-answer-${version}`;
   const draft = await drafts.open(placement, id).catch((error: unknown) => {
-    if (!hasCode(error, 'conflict')) throw error;
+    if (!isRace(error)) throw error;
   });
   // Another request is answering the same window.
   if (draft === undefined) return repeat(() => drafts.follow(id, placement));

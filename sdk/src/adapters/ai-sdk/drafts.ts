@@ -6,7 +6,7 @@ import type { UIMessageChunk } from 'ai';
 import type { Client } from '../../client/client.ts';
 import { contextPath, randomId, type Context } from '../../client/context.ts';
 import type { Draft } from '../../client/draft.ts';
-import { FastpacaError, hasCode } from '../../client/errors.ts';
+import { FastpacaError, hasCode, isErased } from '../../client/errors.ts';
 import { ifExists } from '../history.ts';
 import { isTooLarge, REQUEST_CHARS_MAX, withNote } from '../oversize.ts';
 import { pause } from '../../client/transport.ts';
@@ -106,7 +106,9 @@ export class AnswerDrafts {
     const draft = this.#chat.draft(id, { ...options, ttl_seconds, metadata });
     const opening = Object.assign(draft, { deliver }).open();
     return opening.catch((error: unknown) =>
-      id && hasCode(error, 'draft_ended') ? this.open(placement) : Promise.reject(error),
+      id && hasCode(error, 'draft_ended') && !isErased(error)
+        ? this.open(placement)
+        : Promise.reject(error),
     );
   }
 

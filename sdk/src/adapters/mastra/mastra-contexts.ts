@@ -4,11 +4,13 @@
  * Mastra gives a sub-agent the thread `THREAD-UUID` and the resource `RESOURCE-AGENT`. Both hold
  * the words of the user who began the conversation, so they get that user's settings.
  * Another user's ids can have the same form. So `AGENT` must be a sub-agent of the application,
- * or the caller's answer must name the thread.
+ * or the caller's answer must name the thread. A caller without a memory has neither thread nor
+ * answer in the store, so its user must have a run.
  */
 import type { StorageThreadType as Thread } from '@mastra/core/memory';
 import type { Client } from '../../client/client.ts';
 import type { Context } from '../../client/context.ts';
+import { hasCode } from '../../client/errors.ts';
 import type { ContextEntry, ContextInfo, Settings } from '../../client/types.ts';
 import { erase, gather, nameOf, prepare } from '../contexts.ts';
 import { collect, ifExists } from '../history.ts';
@@ -24,6 +26,7 @@ interface MastraContextsOptions {
   readonly settings: (owner: Owner) => Settings;
   /** Names of the application's sub-agents, as far as they are known. */
   readonly subAgents: () => ReadonlySet<string>;
+  readonly hasRun: (resourceId: string) => Promise<boolean>;
 }
 
 type Kind = 'thread' | 'resource' | 'run' | 'index';
@@ -35,8 +38,10 @@ export class MastraContexts {
   readonly #prefix: string;
   readonly #settings: (owner: Owner) => Settings;
   readonly #subAgents: () => ReadonlySet<string>;
+  readonly #hasRun: (resourceId: string) => Promise<boolean>;
 
-  constructor(client: Client, { prefix, settings, subAgents }: MastraContextsOptions) {
+  constructor(client: Client, { prefix, settings, subAgents, hasRun }: MastraContextsOptions) {
+    this.#hasRun = hasRun;
     this.#subAgents = subAgents;
     this.client = client;
     this.#prefix = prefix;
@@ -49,6 +54,12 @@ export class MastraContexts {
 
   async of(kind: Kind, ...ids: string[]): Promise<Context> {
     return this.client.context(this.prefixOf(kind) + (await gather(ids, nameOf)).join(':'));
+  }
+
+  /** The same context, whose writes name the user behind a thread or resource. */
+  async asUser({ id }: Context, owner: Owner): Promise<Context> {
+    const { resourceId } = await this.#userOf(owner);
+    return this.client.forUserIfValid(resourceId).context(id);
   }
 
   /** Contexts that have messages. With `resourceId`, only those of that resource. */
@@ -84,9 +95,12 @@ export class MastraContexts {
   }
 
   async threadSettings(threadId: string, resourceId: string): Promise<Settings> {
-    const [parent, ...above] = await this.#ancestors(threadId, resourceId);
-    const settings = this.#settings(above.at(-1) ?? parent ?? { threadId, resourceId });
-    return this.#withLinks(settings, resourceId, parent?.threadId);
+    const [parent] = await this.#ancestors(threadId, resourceId);
+    const user = await this.#userOf(parent ?? { threadId, resourceId });
+    const settings = await this.#withLinks(this.#settings(user), resourceId, parent?.threadId);
+    if (parent !== undefined || user.resourceId === resourceId) return settings;
+    const link = { mastra_caller: await nameOf(user.resourceId) };
+    return { ...settings, metadata: { ...link, ...settings.metadata } };
   }
 
   /** Gives the caller's user a thread that the caller's answer names as a sub-agent's. */
@@ -95,8 +109,7 @@ export class MastraContexts {
     const thread = await readRecord<Thread>(context);
     const caller = thread && (await this.#possibleCaller(threadId, thread.resourceId));
     if (caller?.id !== callerId || (await this.#isLinked(threadId, callerId))) return;
-    const above = await this.#ancestors(callerId, caller.resourceId);
-    const user = above.at(-1) ?? { threadId: callerId, resourceId: caller.resourceId };
+    const user = await this.#userOf({ threadId: callerId, resourceId: caller.resourceId });
     await this.#handOver(context, callerId, user);
   }
 
@@ -109,19 +122,22 @@ export class MastraContexts {
     await gather(children, (child) => this.#handOver(child, thread.id, user));
     const resource = await this.of('resource', thread.resourceId);
     if ((await readRecord(resource)) !== null) {
-      await resource.update({ metadata: this.#settings({ resourceId: user.resourceId }).metadata });
+      const { metadata } = this.#settings({ resourceId: user.resourceId });
+      await changeOwner(resource, { metadata }, user);
     }
-    await context.update(await this.#withLinks(this.#settings(user), thread.resourceId, parentId));
+    const settings = await this.#withLinks(this.#settings(user), thread.resourceId, parentId);
+    await changeOwner(context, settings, user);
   }
 
   async prepareThread(threadId: string, resourceId: string): Promise<ContextInfo> {
-    const context = await this.of('thread', threadId);
+    const context = await this.asUser(await this.of('thread', threadId), { threadId, resourceId });
     return prepare(context, () => this.threadSettings(threadId, resourceId));
   }
 
   /** Only metadata: after `ttl_seconds`, the id of the resource could never be used again. */
   async resourceSettings(resourceId: string): Promise<Settings> {
-    return { metadata: this.#settings({ resourceId: await this.#userOf(resourceId) }).metadata };
+    const user = await this.#userOf({ resourceId });
+    return { metadata: this.#settings({ resourceId: user.resourceId }).metadata };
   }
 
   async runSettings({ threadId, resourceId }: Owner): Promise<Settings> {
@@ -158,19 +174,59 @@ export class MastraContexts {
   }
 
   async #isLinked(threadId: string, parentId: string): Promise<boolean> {
-    const info = await ifExists(async () => (await this.of('thread', threadId)).info(), null);
-    return info?.metadata['mastra_parent'] === (await this.of('thread', parentId)).id;
+    const parent = await this.of('thread', parentId);
+    return (await this.#linkOf(threadId, 'mastra_parent')) === parent.id;
   }
 
-  /** A resource does not name its user, but its newest thread does. */
-  async #userOf(resourceId: string): Promise<string> {
-    if (!resourceId.includes('-')) return resourceId;
+  async #linkOf(threadId: string, field: 'mastra_parent' | 'mastra_caller'): Promise<unknown> {
+    const info = await ifExists(async () => (await this.of('thread', threadId)).info(), null);
+    return info?.metadata[field];
+  }
+
+  /** The ids of the user's own conversation. */
+  async #userOf(owner: Owner): Promise<Owner> {
+    const { resourceId } = owner;
+    if (typeof resourceId !== 'string' || !resourceId.includes('-')) return owner;
+    // A resource does not name its user, but its newest thread does.
+    const threadId = owner.threadId ?? (await this.#newestThread(resourceId));
+    const ancestors = threadId === undefined ? [] : await this.#ancestors(threadId, resourceId);
+    const first = ancestors.at(-1) ?? { ...(threadId !== undefined && { threadId }), resourceId };
+    for (const caller of possibleCallers(first, this.#subAgents())) {
+      const link = first.threadId && (await this.#linkOf(first.threadId, 'mastra_caller'));
+      if (link === (await nameOf(caller.resourceId))) return caller;
+      if (await this.#hasRun(caller.resourceId)) return caller;
+    }
+    return first;
+  }
+
+  async #newestThread(resourceId: string): Promise<string | undefined> {
     const metadata = { mastra_resource: await nameOf(resourceId) };
     const prefix = this.prefixOf('thread');
     const query = { prefix, metadata, order: 'updated_at', limit: 1 } as const;
     const [newest] = await collect(this.client.contexts(query));
     const thread = newest && (await readRecord<Thread>(this.client.context(newest.id), newest));
-    const ancestors = thread ? await this.#ancestors(thread.id, resourceId) : [];
-    return ancestors.at(-1)?.resourceId ?? resourceId;
+    return thread?.id;
   }
+}
+
+/** The ids from which Mastra would make these for one of the sub-agents, the outermost first. */
+function possibleCallers({ threadId, resourceId }: Owner, subAgents: ReadonlySet<string>): Owner[] {
+  const callerId = DELEGATED_ID.exec(threadId ?? '')?.[1];
+  return [...subAgents].flatMap((name) => {
+    const caller = {
+      ...(callerId !== undefined && { threadId: callerId }),
+      resourceId: resourceId.slice(0, -name.length - 1),
+    };
+    const isMatch = caller.resourceId !== '' && resourceId.endsWith(`-${name}`);
+    return isMatch ? [...possibleCallers(caller, subAgents), caller] : [];
+  });
+}
+
+/** Its messages name the sub-agent's resource, so only a `user_id` makes them the user's. */
+async function changeOwner(context: Context, settings: Settings, user: Owner): Promise<void> {
+  const metadata = { user_id: user.resourceId, ...settings.metadata };
+  await context.update({ ...settings, metadata }).catch((error: unknown) =>
+    // A person's JWT has named her in each write, and allows no other id.
+    hasCode(error, 'forbidden') ? context.update(settings) : Promise.reject(error),
+  );
 }

@@ -13,7 +13,7 @@ export class MessageIndex {
   readonly #prefix: string;
 
   constructor(client: Client, prefix: string) {
-    this.#client = client;
+    this.#client = client.withoutUser();
     this.#prefix = prefix;
   }
 

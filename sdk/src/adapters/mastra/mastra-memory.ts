@@ -25,6 +25,7 @@ type Input<Name extends keyof MemoryStorage> = Parameters<Extract<MemoryStorage[
 type Output<Name extends keyof MemoryStorage> = Awaited<
   ReturnType<Extract<MemoryStorage[Name], Method>>
 >;
+type Encoded = MastraDBMessage & { stored: NewMessage };
 type MessageQuery = Omit<Input<'listMessages'>, 'threadId'>;
 
 /** Mastra's defaults. */
@@ -231,10 +232,7 @@ export class FastpacaMemory extends MemoryStorage {
   }
 
   /** At every step the index leads to a copy of each stored message. */
-  async #save(
-    threadId: string,
-    messages: (MastraDBMessage & { stored: NewMessage })[],
-  ): Promise<void> {
+  async #save(threadId: string, messages: Encoded[]): Promise<void> {
     const context = await this.#thread(threadId);
     const places = await gather(messages, async ({ id }) => ({
       id,
@@ -244,10 +242,9 @@ export class FastpacaMemory extends MemoryStorage {
     const moved = places.filter(({ old }) => old !== null && old.id !== context.id);
     await this.#contexts.prepareThread(threadId, messages[0]?.resourceId ?? '');
     await this.#index.set(added, context);
-    await upsert(
-      context,
-      messages.map(({ stored }) => stored),
-    );
+    for (const { resourceId, stored } of byWriter(messages)) {
+      await upsert(await this.#contexts.asUser(context, { threadId, resourceId }), stored);
+    }
     await this.#index.set(moved, context);
     await gather(moved, ({ id, old }) => eraseMessage(old, id));
     for (const id of messages.flatMap(delegatedThreads)) await this.#contexts.adopt(id, threadId);
@@ -264,8 +261,11 @@ export class FastpacaMemory extends MemoryStorage {
     const content = { ...old.content, ...defined(update.content ?? {}) };
     if (content.metadata) content.metadata = { ...old.content.metadata, ...content.metadata };
     const message = { ...old, ...defined(update), content };
-    if (message.threadId !== old.threadId) await this.saveMessages({ messages: [message] });
-    else await context.append(await encode(message), { upsert: true, if_version: info.version });
+    const { threadId = '', resourceId = '' } = message;
+    if (message.threadId === old.threadId) {
+      const writer = await this.#contexts.asUser(context, { threadId, resourceId });
+      await writer.append(await encode(message), { upsert: true, if_version: info.version });
+    } else await this.saveMessages({ messages: [message] });
     return message;
   }
 
@@ -311,30 +311,47 @@ export class FastpacaMemory extends MemoryStorage {
   ): Promise<R> {
     return this.#writes.run(`thread:${id}`, async () => {
       const context = await this.#thread(id);
-      return changeRecord<Thread, R>(context, async (old) => {
+      const writerOf = ({ resourceId }: Thread) =>
+        this.#contexts.asUser(context, { threadId: id, resourceId });
+      const withSettings = async (old: Thread | null): Promise<R> => {
         const thread = change(old);
         if (thread !== null && thread.resourceId !== old?.resourceId) {
-          await context.update(await this.#contexts.threadSettings(id, thread.resourceId));
+          const writer = await writerOf(thread);
+          await writer.update(await this.#contexts.threadSettings(id, thread.resourceId));
         }
         return thread;
-      });
+      };
+      return changeRecord<Thread, R>(context, withSettings, writerOf);
     });
   }
 
   #changeResource(id: string, change: (old: Resource) => Resource): Promise<Resource> {
     return this.#writes.run(`resource:${id}`, async () => {
       const context = await this.#contexts.of('resource', id);
-      return changeRecord<Resource, Resource>(context, async (old) => {
+      const writer = await this.#contexts.asUser(context, { resourceId: id });
+      const withSettings = async (old: Resource | null): Promise<Resource> => {
         if (old !== null) return change(old);
-        await context.update(await this.#contexts.resourceSettings(id));
+        await writer.update(await this.#contexts.resourceSettings(id));
         return change({ id, createdAt: new Date(), updatedAt: new Date() });
-      });
+      };
+      return changeRecord<Resource, Resource>(context, withSettings, async () => writer);
     });
   }
 
   #thread(id: string): Promise<Context> {
     return this.#contexts.of('thread', id);
   }
+}
+
+/** Splits the messages where their resource changes, as a write names one person. */
+function byWriter(messages: readonly Encoded[]) {
+  const writes: { resourceId: string; stored: NewMessage[] }[] = [];
+  for (const { resourceId = '', stored } of messages) {
+    const last = writes.at(-1);
+    if (last?.resourceId === resourceId) last.stored.push(stored);
+    else writes.push({ resourceId, stored: [stored] });
+  }
+  return writes;
 }
 
 /** Reads each thread once for one query. */

@@ -29,10 +29,14 @@ export function readRecord<T extends Dated>(
   }, null);
 }
 
-/** `change` runs again after another writer came first. It returns its argument to write nothing. */
+/**
+ * `change` runs again after another writer came first. It returns its argument to write nothing.
+ * `writerOf` gives the same context, with the person of the new value.
+ */
 export async function changeRecord<T extends Dated, R extends T | null>(
   context: Context,
   change: (old: T | null) => R | Promise<R>,
+  writerOf: (value: T) => Promise<Context>,
 ): Promise<R> {
   return retryRaces(async () => {
     const info = await ifExists(() => context.info(), undefined);
@@ -41,7 +45,7 @@ export async function changeRecord<T extends Dated, R extends T | null>(
     if (value === null || value === old) return value;
     const if_version = info?.version ?? 0;
     const record = await encodeRecord(ID, value, if_version + 1);
-    await context.append(record, { upsert: true, if_version });
+    await (await writerOf(value)).append(record, { upsert: true, if_version });
     return value;
   });
 }

@@ -150,7 +150,7 @@ export class FastpacaRuns extends WorkflowsInMemory {
   #change<T>(key: RunKey, call: Call<T>, status?: Status): Promise<T> {
     return this.#inTurn(key, async (context) => {
       const isLocal = this.#unstored.has(nameOfRun(key));
-      const changed = isLocal ? null : await changeStored(context, call);
+      const changed = isLocal ? null : await changeStored(this.#contexts, context, call);
       if (changed !== null) return changed.result;
       const result = await call(this.#local);
       if (WAITING.has(status)) await this.#store(key, context);
@@ -163,8 +163,13 @@ export class FastpacaRuns extends WorkflowsInMemory {
     if (run === null || !WAITING.has(run.snapshot.status)) return;
     const settings = await this.#contexts.runSettings(ownerOf(run));
     const metadata = { mastra_workflow: await nameOf(workflowName), ...settings.metadata };
-    await context.update({ ...settings, metadata });
-    await changeRecord(context, () => run);
+    const writer = await this.#contexts.asUser(context, ownerOf(run));
+    await writer.update({ ...settings, metadata });
+    await changeRecord<Run, Run>(
+      context,
+      () => run,
+      async () => writer,
+    );
     this.#unstored.delete(nameOfRun(run));
     await this.#local.deleteWorkflowRunById({ workflowName, runId });
   }
@@ -187,9 +192,13 @@ async function infoOf(context: Context): Promise<ContextInfo | null> {
 }
 
 /** By compare-and-set, so only one of two approvals resumes a run. Null if none is stored. */
-async function changeStored<T>(context: Context, call: Call<T>): Promise<{ result: T } | null> {
+async function changeStored<T>(
+  contexts: MastraContexts,
+  context: Context,
+  call: Call<T>,
+): Promise<{ result: T } | null> {
   let changed: { result: T } | null = null;
-  await changeRecord<Run, Run | null>(context, async (old) => {
+  const change = async (old: Run | null): Promise<Run | null> => {
     changed = null;
     if (old === null) return null;
     const runs = await inMemory([old]);
@@ -197,7 +206,8 @@ async function changeStored<T>(context: Context, call: Call<T>): Promise<{ resul
     changed = { result };
     // Mastra's answers to a call whose condition failed.
     return result === false || result === undefined ? old : copyOf(runs, old);
-  });
+  };
+  await changeRecord(context, change, (run) => contexts.asUser(context, ownerOf(run)));
   return changed;
 }
 

@@ -12,7 +12,7 @@ from typing import Any
 from pydantic_ai.messages import ModelMessage, ModelRequest, ModelResponse, ToolReturnPart, UserPromptPart
 
 from .._context import AsyncContext
-from .._errors import FastpacaError
+from .._errors import FastpacaError, is_erased
 from .._frameworks import find_message
 from .._types import Message
 from .pydantic_messages import encode
@@ -60,7 +60,7 @@ async def _take_back(context: AsyncContext, message_id: str, prompt: Any) -> str
             break
         except FastpacaError as error:
             conflicts += 1
-            if error.code != "conflict" or conflicts == REWIND_ATTEMPTS:
+            if error.code != "conflict" or is_erased(error) or conflicts == REWIND_ATTEMPTS:
                 raise
     return message_id
 

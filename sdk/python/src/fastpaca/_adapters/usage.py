@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import atexit
 import logging
+import time
 from threading import Thread
 from typing import Any
 
@@ -28,6 +29,7 @@ async def report_usage(context: AsyncContext, *, outlives_cancel: bool = False, 
     """Takes the fields of ``POST …/usage``. ``context`` may be the inner one of a blocking client.
     ``outlives_cancel``: a cancellation waits for one more attempt."""
     path, body = f"{context._path}/usage", given(**report)
+    sent_at = time.monotonic()
     try:
         await context._transport.without_retries(WAIT_MAX).send("POST", path, body=body)
     except asyncio.CancelledError:
@@ -39,15 +41,15 @@ async def report_usage(context: AsyncContext, *, outlives_cancel: bool = False, 
     except Exception as error:
         is_transient = isinstance(error, FastpacaError) and (error.code == "unreachable" or error.status in TRANSIENT)
         if is_transient and len(_repeats) < REPEATS_MAX:
-            _repeat_in_background(context, path, body)
+            _repeat_in_background(context, path, body, sent_at)
         else:
             _log_loss(context, error)
 
 
-def _repeat_in_background(context: AsyncContext, path: str, body: dict[str, Any]) -> None:
+def _repeat_in_background(context: AsyncContext, path: str, body: dict[str, Any], sent_at: float) -> None:
     async def repeat() -> None:
         try:
-            await context._transport.send("POST", path, body=body)
+            await context._transport.retrying(sent_at).send("POST", path, body=body)
         except Exception as error:
             _log_loss(context, error)
         _repeats.pop(worker, None)
