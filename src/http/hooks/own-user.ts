@@ -27,9 +27,11 @@ export const USER_HEADER = {
     type: 'string',
     maxLength: PERSON_LENGTH_MAX,
     description:
-      "The person who writes, and so the `author` of the messages. A person's JWT names her itself.",
+      "The person who writes, and so the `author` of the messages. A person's JWT names her itself. After `UTF-8''`, the id is percent-encoded.",
   },
 } as const;
+/** Prefix of RFC 8187. Bun can send no other header than ASCII unchanged. */
+const ENCODED = "UTF-8''";
 export const RETRY_AGE = /^[0-9]{1,12}$/;
 
 /** `named`: the user that the body names. Throws ApiError: invalid_request, forbidden. */
@@ -61,8 +63,23 @@ export function retryAgeOf({ headers }: FastifyRequest): number | undefined {
 export function headerOf({ headers }: Pick<FastifyRequest, 'headers'>, name: string): string {
   const text = String(headers[name] ?? '');
   if (text === '') return text;
+  if (name === 'fastpaca-user' && text.startsWith(ENCODED)) return decodeUser(text);
   const bytes = Buffer.from(text, 'latin1');
   return isUtf8(bytes) ? bytes.toString() : text;
+}
+
+/** Throws ApiError invalid_request. */
+function decodeUser(text: string): string {
+  try {
+    const user = decodeURIComponent(text.slice(ENCODED.length));
+    if (/^[ -~\u0080-\uffff]+$/.test(user)) return user;
+  } catch {
+    // Refused below.
+  }
+  throw invalid(
+    'Fastpaca-User',
+    `After ${ENCODED}, Fastpaca-User must be percent-encoded UTF-8 without control characters.`,
+  );
 }
 
 /** Throws ApiError forbidden. */
