@@ -14,7 +14,7 @@ export const calls: Cases = {
 
   'names the person of a write, whatever her id': async ({ client, context }) => {
     const { id } = context('authors');
-    const users = ['ada', 'voilà', 'Ã©', 'a b%20', '🦙', '李'.repeat(249)];
+    const users = ['ada', 'voilà', 'Ã©', ' a%20 ', 'a%20', "UTF-8''a", '🦙', '李'.repeat(249)];
     for (const name of users) await client.forUser(name).context(id).append(user('Hello'));
     matches((await client.context(id).getTail()).map(({ author }) => author), users);
   },

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
 import { MessagesAnnotation, START, StateGraph } from '@langchain/langgraph';
-import { loadUndici } from '../../sdk/src/client/quicken.ts';
 import { createClient, type Client } from '../../sdk/src/index.ts';
 import { FastpacaSaver } from '../../sdk/src/langgraph.ts';
 import { GuardedCluster, jwt, OPERATOR, said, SECRET } from '../access/setup.ts';
@@ -13,7 +12,7 @@ const env = {
   FASTPACA_JWT_CONTEXTS: '*',
   FASTPACA_JWT_RIGHTS: 'read,write',
 };
-const [cluster] = await Promise.all([GuardedCluster.start(1, {}, { env }), loadUndici()]);
+const cluster = await GuardedCluster.start(1, {}, { env });
 after(() => cluster.stop());
 const client = createClient({ baseUrl: cluster.url(), apiKey: OPERATOR });
 
@@ -30,8 +29,7 @@ async function runGraph(from: Client, configurable: Record<string, unknown>): Pr
 }
 
 test("an erasure takes a person's chat, and her part of a room", async () => {
-  // Its UTF-8 ends with a byte that `trim` takes.
-  const user = '李 voilà';
+  const user = ' 李 voilà%20';
   await client.forUser(user).context('own').append(said('hers'));
   await client.forUser('bob').context('room').append(said('his'));
   await client.forUser(user).context('room').append(said('hers'));
@@ -41,6 +39,14 @@ test("an erasure takes a person's chat, and her part of a room", async () => {
   assert.equal((await room.info()).shared, true);
   assert.deepEqual(await client.eraseContexts({ user }), { purged: 1, redacted: 1, warning: null });
   assert.deepEqual((await room.getTail()).map(textOf), ['his']);
+});
+
+test('a node refuses an encoded id that is malformed', async () => {
+  for (const id of ['', '%', '%FF', 'a%00']) {
+    const headers = { 'fastpaca-user': `UTF-8''${id}` };
+    const { status, json } = await cluster.as(OPERATOR)('PUT', '/contexts/bad', {}, headers);
+    assert.deepEqual([status, json['path']], [400, 'Fastpaca-User']);
+  }
 });
 
 test("each write of a graph names the user of the run's configuration", async () => {
@@ -54,7 +60,10 @@ test("each write of a graph names the user of the run's configuration", async ()
 });
 
 test("a person's JWT overrides a framework's id, and refuses the program's", async () => {
-  const eve = createClient({ baseUrl: cluster.url(), apiKey: await jwt({ sub: 'eve', email: 'eve@example.com' }) });
+  const eve = createClient({
+    baseUrl: cluster.url(),
+    apiKey: await jwt({ sub: 'eve', email: 'eve@example.com' }),
+  });
   await runGraph(eve, { thread_id: 'signed', user_id: 'local-7' });
   assert.deepEqual(await sharesOf('eve'), ['langgraph:signed whole']);
   await assert.rejects(eve.forUser('local-7').context('c').append(said('Hi')), { status: 403 });

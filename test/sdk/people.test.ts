@@ -37,7 +37,7 @@ test('writes name the user, in any tenant, and reads do not', async () => {
 
 test('an id that no header carries is refused, and an adapter writes without it', async () => {
   const { client, header } = scripted();
-  const ids = [undefined, null, {}, '', ' a', 'a ', 'a\r\nb', 'a\0', '\ud800', 'x'.repeat(250)];
+  const ids = [undefined, null, {}, '', 'a\r\nb', 'a\0', '\ud800', 'x'.repeat(250)];
   for (const id of ids) {
     assert.throws(() => client.forUser(id as string), /The id of the user is/);
     await client.forUserIfValid(id).context('c').append(HI);

@@ -17,7 +17,7 @@ from fastpaca.langgraph import FastpacaSaver
 from test_requests import scripted
 
 HI = {"role": "user", "content": "Hi"}
-UNSENDABLE = (None, "", " a", "a ", "a\r\nb", "a\0", "\ud800", "x" * 250, "🦙" * 125)
+UNSENDABLE = (None, "", "a\r\nb", "a\0", "\ud800", "x" * 250, "🦙" * 125)
 
 
 def refusal(status, code, **more):
@@ -38,7 +38,7 @@ class PeopleTest(unittest.TestCase):
         self.client = self.enterContext(Client(tenant=uuid.uuid4().hex))
 
     def test_any_id_arrives_unchanged(self) -> None:
-        for user in ("ada", "voilà", "Å", "Ã©", "a b%20", "🦙", "李" * 249):
+        for user in ("ada", "voilà", "Å", "Ã©", " a%20 ", "a%20", "UTF-8''a", "🦙", "李" * 249):
             chat = self.client.for_user(user).context("room")
             self.assertEqual(chat.get(chat.append(HI)["seq"])["author"], user)
 

@@ -25,7 +25,7 @@ export class Client {
 
   /** The client whose writes name a person as their `author`, so that her erasure finds them. It limits no read. Call it for each request. */
   forUser(id: string): Client {
-    if (!isUserId(id)) throw new TypeError(`The id of the user is ${JSON.stringify(id)}. Pass a string of 1 to ${USER_LENGTH_MAX} characters, without control characters or outer spaces.`);
+    if (!isUserId(id)) throw new TypeError(`The id of the user is ${JSON.stringify(id)}. Pass a string of 1 to ${USER_LENGTH_MAX} characters, without control characters.`);
     return new Client(this.#transport.forUser({ user: id, isOptional: false }));
   }
 

@@ -30,9 +30,6 @@ interface Modules {
 }
 type Require = <Name extends keyof Modules>(name: Name) => Modules[Name];
 
-/** `trim` would also take the byte A0, with which a character in UTF-8 may end. */
-const OUTER_SPACE = /^[\t\n\r ]+|[\t\n\r ]+$/g;
-
 const { process } = globalThis as unknown as { process: { getBuiltinModule: Require } };
 const require = process.getBuiltinModule('node:module').createRequire(import.meta.url);
 
@@ -71,8 +68,7 @@ function likeFetch(given: Readonly<Record<string, string>>): Record<string, stri
     accept: '*/*',
     'accept-encoding': 'gzip',
   };
-  for (const name in given)
-    headers[name.toLowerCase()] = String(given[name]).replace(OUTER_SPACE, '');
+  for (const name in given) headers[name.toLowerCase()] = String(given[name]).trim();
   return headers;
 }
 

@@ -55,8 +55,9 @@ TRANSIENT = (408, 429, 502, 503, 504)
 TENANT = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:@|-]{0,63}")
 USER_LENGTH_MAX = 249
 """In UTF-16, as the node counts."""
-UNSENDABLE = re.compile(r"\A | \Z|[\0-\x1f\x7f\ud800-\udfff]")
-"""HTTP forbids control characters and drops outer spaces. Half a surrogate pair has no UTF-8."""
+UNSENDABLE = re.compile(r"[\0-\x1f\x7f\ud800-\udfff]")
+"""Control characters, and halves of surrogate pairs, which have no UTF-8."""
+ENCODED = "UTF-8''"
 
 
 class Encoded(bytes):
@@ -155,7 +156,7 @@ class Transport:
         if not _is_user_id(user):
             raise ValueError(
                 f"The id of the user is {user!r}. Pass a string of 1 to {USER_LENGTH_MAX} characters, "
-                "without control characters or outer spaces."
+                "without control characters."
             )
         return self._copy(_user=user, _is_user_optional=False, _borrows_pools=True)
 
@@ -205,7 +206,7 @@ class Transport:
     ) -> Any:
         """The parsed answer; None without a body. Raises FastpacaError."""
         if self._user is not None and method != "GET":
-            headers = {**(headers or {}), "fastpaca-user": self._user.encode().decode("latin-1")}
+            headers = {**(headers or {}), "fastpaca-user": _user_header(self._user)}
         # Encoded once, as a repeated call must be the same.
         request = Request(
             method, _target(path, query), headers or {}, None if body is None else encode(body), group_of(path)
@@ -356,8 +357,13 @@ class Transport:
         # The error of httpx would show the key.
         if any(re.search(r"[\0\n-\r]", value) for value in headers.values()):
             raise ValueError("A key or an idempotency key must not contain line breaks.")
-        # As text, strip would also take the bytes 85 and A0, with which a character in UTF-8 may end.
-        return {name.encode(): value.encode("latin-1").strip() for name, value in headers.items()}
+        return {name.encode(): value.strip().encode("latin-1") for name, value in headers.items()}
+
+
+def _user_header(user: str) -> str:
+    """As RFC 8187 where needed, so that no proxy changes it."""
+    is_plain = re.fullmatch("[!-~]+", user) and not user.startswith(ENCODED)
+    return user if is_plain else ENCODED + quote(user, safe="")
 
 
 def _is_user_id(user: object) -> bool:
