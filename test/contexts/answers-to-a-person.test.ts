@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seqsOf } from '../../src/base/seq-ranges.ts';
 import { authoredPage, POSITION_FORMAT, type Command } from '../../src/contexts/index.ts';
+import { listDrafts } from '../../src/contexts/records/draft-rows.ts';
 import { ownershipOf } from '../../src/contexts/records/people/ownership.ts';
 import { append, assistant, codeOf, MemoryRows, put, user } from '../support/contexts-fixture.ts';
 
@@ -48,4 +49,16 @@ test('an answer may be to a question that was removed while it waited', () => {
   room.send(append([], { rewindTo: 2 }));
   room.send(append([assistant()]));
   assert.deepEqual(room.seqsOf('ada'), [3, 4]);
+});
+
+test("an erasure ends the open draft of an answer to her, and leaves another's", () => {
+  const room = Room.after('eve');
+  const limits = { ttlSeconds: 60, bytesMax: 1000, openMax: 8, metadataText: Buffer.from('{}') };
+  for (const person of ['ada', 'bob']) {
+    room.ask(person);
+    room.send({ type: 'draft_open', context: 'c', draft: `to-${person}`, ...limits });
+  }
+  const step = { seqs: room.seqsOf('ada'), readVersion: room.head.version, isLast: true };
+  room.run({ type: 'erase_author', context: 'c', person: 'ada', ...step });
+  assert.deepEqual(listDrafts(room, 'c').open, ['to-bob']);
 });

@@ -4,6 +4,7 @@
  * (records/people/authors.ts). A write of the owner adds no row.
  */
 import { equalBytes } from '../../base/codec.ts';
+import { seqsOf } from '../../base/seq-ranges.ts';
 import { authorRemoval, authorWrites, readAuthor } from '../records/people/authors.ts';
 import type { Command } from '../records/commands.ts';
 import { decodeConfig, encodeConfig, isVisible } from '../records/context-record.ts';
@@ -14,11 +15,14 @@ import { indexWrites } from '../records/metadata-index.ts';
 import type { Outcome } from '../records/outcome.ts';
 import { afterMetadata, mayGetOwner, ownedBy, ownershipOf } from '../records/people/ownership.ts';
 import { personOf, UNOWNED, type Ownership } from '../records/people/ownership.ts';
+import { Removals } from '../records/past-messages.ts';
 import type { Rows, Table, Write } from '../records/tables.ts';
 
 const MESSAGE_TABLES: ReadonlySet<Table> = new Set(['message', 'former', 'replacement']);
 /** Messages after the system prompt that are searched for a question. Beyond them, one is assumed. */
 const GREETINGS_MAX = 16;
+/** The newest messages, which are searched for the question of a draft. */
+const STEPS_MAX = 64;
 
 interface Applied {
   readonly command: Command;
@@ -156,14 +160,30 @@ function isAuthored({ table, value }: Write): boolean {
 }
 
 /** The people whose words the command has stored, in the order of their messages. */
-function writersOf({ command, outcome }: Change, ownership: Ownership): string[] {
+function writersOf(change: Change, ownership: Ownership): string[] {
   const writers = new Set<string>();
-  for (const write of outcome.writes) {
+  for (const write of change.outcome.writes) {
     const row = isAuthored(write) ? decodeMessageRow(write.value ?? undefined) : null;
     if (row !== null) writers.add(personOf(row, ownership));
   }
-  if (draftOf(command) !== null && command.origin?.person) writers.add(command.origin.person);
+  const drafter = drafterOf(change);
+  if (drafter !== '') writers.add(drafter);
   return [...writers];
+}
+
+/** The person whose draft the command opens, or ''. One that names nobody answers the last question. */
+function drafterOf({ stored, command, header, config }: Change): string {
+  if (draftOf(command) === null) return '';
+  const { context, origin, type } = command;
+  if (origin?.person) return origin.person;
+  const { ownership = UNOWNED } = config;
+  if (type !== 'draft_open' || !ownership.hasAuthors) return '';
+  const newest = new Removals(stored, context).lastCurrent(header.lastSeq + 1, STEPS_MAX);
+  for (const seq of seqsOf(newest).toReversed()) {
+    const row = decodeMessageRow(stored.get('message', context, seq));
+    if (row?.beginsTurn === true) return personOf(row, ownership);
+  }
+  return '';
 }
 
 /** The draft that the command opens. A call aside stores no text. */
@@ -173,17 +193,14 @@ function draftOf(command: Command): string | null {
 }
 
 /** `wasOwner`: she may have written anything so far. */
-function noteAuthor(
-  { stored, command, header }: Change,
-  person: string,
-  wasOwner = false,
-): Write[] {
-  const { context, origin } = command;
+function noteAuthor(change: Change, person: string, wasOwner = false): Write[] {
+  const { stored, command, header } = change;
+  const { context } = command;
   const known = readAuthor(stored, context, person);
   const before = stored.header(context);
   const { open } = listDrafts(stored, context);
   const drafts = open.filter((id) => wasOwner || known?.drafts.includes(id));
-  const opened = origin?.person === person ? draftOf(command) : null;
+  const opened = drafterOf(change) === person ? draftOf(command) : null;
   const firstVersion = wasOwner || !isVisible(before) ? 1 : before.version + 1;
   const author = {
     firstVersion: Math.min(firstVersion, known?.firstVersion ?? firstVersion),
