@@ -27,6 +27,7 @@ const FOLDERS: Readonly<Record<string, Folder>> = {
       'gateway',
       'live',
       'memory',
+      'people',
       'recall',
       'recordings',
       'recovery',

@@ -11,7 +11,7 @@ import { awaitCompactions, writeRows } from '../measure/data-directory.ts';
 
 const DAYS = 365;
 const APPS = ['shop', 'shop', 'shop', 'desk'];
-const CONVERSATIONS_PER_USER = 50;
+export const CONVERSATIONS_PER_USER = 50;
 /** No image has it: these conversations can be listed and billed, but not read. */
 const COLD = { phase: 'cold', image: 1, digest: 'x'.repeat(43), pagesBack: 0 } as const;
 

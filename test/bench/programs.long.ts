@@ -29,6 +29,7 @@ const RUNS: Readonly<Record<string, RegExp>> = {
     /^\| 20 \| [\d.]+ \| [1-9]\d* \| [1-4]( \| [\d.]+){2} \|$/m,
   'footprint turns 5': /^5: \d+\/s, [\d.]+ bytes per byte/m,
   'memory --imports 1 --megabytes 1 --rest 1': /1 s later( \| [1-9]\d*){4}/,
+  'people --contexts 1000 --rounds 1': /By updated_at: median, ms \| \d/,
   'recall locomo.json': /^all +100.0% of 2 /m,
   'recall locomo.json --window': /recall_tokens 1000:[^]*^all +100.0% of 2 /m,
   'recordings .': /Last answers, from the log: as written/,
