@@ -59,6 +59,17 @@ async function begin(site: Site): Promise<Conversation[]> {
   const summarised = await openRoom(site);
   await site.ok(`PUT /contexts/${summarised.id}`, writes.SUMMARISED);
   for (const writer of [bob, ada, bob]) await writes.append(writer, summarised);
+  const trimmed = await openRoom(site);
+  await site.ok(`PUT /contexts/${trimmed.id}`, writes.TRIMMED);
+  // The appends push her messages out of the window, and keep the room hot.
+  await until(
+    'a trimmed room',
+    async () => {
+      await site.ok(`POST /contexts/${trimmed.id}/messages`, { message: writes.question('none') });
+      return Number((await site.ok(`GET /contexts/${trimmed.id}`)).json['trimmed_seq']) >= 4;
+    },
+    WAIT_MS,
+  );
   return [
     await writes.create(ada),
     await writes.create(bob),
@@ -67,9 +78,13 @@ async function begin(site: Site): Promise<Conversation[]> {
   ];
 }
 
-/** She and another person each take every route once, mostly in the rooms. */
-async function writeByAllRoutes(site: Site, rooms: readonly Conversation[]): Promise<void> {
-  const steps = [...writes.SPEECH, ...writes.CHANGES].flatMap((write) =>
+/** She and another person each take each route once, mostly in the rooms. */
+async function writeBy(
+  site: Site,
+  routes: readonly writes.Write[],
+  rooms: readonly Conversation[],
+): Promise<void> {
+  const steps = routes.flatMap((write) =>
     [site.ada, site.pick(site.people.slice(1))].map((person) => ({ write, person })),
   );
   for (const { write, person } of site.shuffled(steps)) {
@@ -80,9 +95,14 @@ async function writeByAllRoutes(site: Site, rooms: readonly Conversation[]): Pro
   }
 }
 
-/** Postgres has the image of each conversation at its present version. */
+/** Only a run of more rounds waits out the minute for which drafts keep a conversation hot. */
+function coolingIn({ conversations }: Site): Conversation[] {
+  return conversations.filter((each) => ROUNDS > 1 || !(each.hasDrafts || each.hasCalls));
+}
+
+/** Postgres has their images at their present versions. */
 async function untilCold(site: Site): Promise<void> {
-  for (const { id } of site.conversations) {
+  for (const { id } of coolingIn(site)) {
     const { version } = (await site.ok(`GET /contexts/${id}`)).json;
     const sql = 'SELECT FROM fastpaca_images WHERE context_id = $1 AND version >= $2';
     const hasImage = async () => (await postgres.query(sql, [id, version])).length > 0;
@@ -114,7 +134,10 @@ async function erase(site: Site): Promise<void> {
 function placesWith(traces: Traces, words: readonly string[]): string[] {
   return [...traces].flatMap(([place, text]) => {
     const found = words.filter((word) => text.includes(word));
-    return found.length === 0 ? [] : `${place} has ${found.join(', ')}`;
+    if (found[0] === undefined) return [];
+    const at = text.indexOf(found[0]);
+    const around = text.slice(Math.max(0, at - 120), at + 60).replaceAll(/[^ -~]+/g, ' ');
+    return `${place} has ${found.join(', ')}: ${around}`;
   });
 }
 
@@ -158,15 +181,14 @@ async function faultsAnywhere(site: Site): Promise<string[]> {
 
 /** The search for traces finds her words while they exist, and the run has reached what it is meant to test. */
 async function assertPrepared(site: Site): Promise<void> {
-  const written = [...site.conversations, ...site.chats].flatMap((each) => each.kept('nobody'));
+  const written = coolingIn(site).flatMap((each) => each.kept('nobody'));
   const tables = await tablesOf(postgres);
   const images = [...tables].flatMap(([place, text]) => (place.includes('image') ? text : []));
   assert.deepEqual(missingIn([...tables.values()].join(), written), [], 'Postgres has all words');
-  assert.match(images.join(), new RegExp(`Parcels: ${site.name}`), 'there is a summary');
+  assert.ok(markersIn(images.join()).some((marker) => written.includes(marker)));
   const files = [...(await filesOf(cluster)).values()].join();
+  assert.ok(files.includes(`Parcels: ${site.name}`), 'there is a summary');
   assert.ok(markersIn(files).some((marker) => written.includes(marker)));
-  const { text } = await site.ok(`GET /contexts?prefix=${site.name}&limit=1000`);
-  assert.match(text, /"trimmed_seq":[1-9]/);
 }
 
 describe("an erasure takes all of a person's words, and only hers", { concurrency: 2 }, () => {
@@ -175,8 +197,10 @@ describe("an erasure takes all of a person's words, and only hers", { concurrenc
       const site = new Site(seed, urls, model.scripts);
       t.after(() => t.passed || t.diagnostic(site.history.join('\n')));
       const rooms = await begin(site);
-      await writeByAllRoutes(site, rooms);
-      await writeByAllRoutes(site, rooms);
+      const everyRoute = [...writes.WITHOUT_DRAFTS, ...writes.WITH_DRAFTS];
+      await writeBy(site, everyRoute, rooms);
+      await writeBy(site, everyRoute, rooms);
+      await writeBy(site, writes.WITHOUT_DRAFTS, [await openRoom(site), await openRoom(site)]);
       await untilCold(site);
       await assertPrepared(site);
       await writes.tombstone({ site, person: '' }, await openRoom(site));

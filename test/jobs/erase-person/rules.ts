@@ -28,6 +28,7 @@ export class Conversation {
   isDeleted = false;
   /** The gateway may have put a speaker into the metadata. */
   hasCalls = false;
+  hasDrafts = false;
 
   constructor(id: string) {
     this.id = id;

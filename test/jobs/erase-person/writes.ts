@@ -9,7 +9,7 @@ export interface Writer {
   readonly site: Site;
   readonly person: string;
 }
-type Write = (writer: Writer, conversation: Conversation) => Promise<unknown>;
+export type Write = (writer: Writer, conversation: Conversation) => Promise<unknown>;
 
 const APIS = ['chat', 'responses', 'messages'] as const;
 /** Small windows, so that messages are summarised and trimmed. */
@@ -17,7 +17,8 @@ export const SUMMARISED = {
   token_budget: 4000,
   policy: { strategy: 'summary', config: { limit: 4 } },
 };
-const SETTINGS = [{}, { policy: { strategy: 'last_n', config: { limit: 4 } } }, SUMMARISED];
+export const TRIMMED = { policy: { strategy: 'last_n', config: { limit: 4 } } };
+const SETTINGS = [{}, TRIMMED, SUMMARISED];
 /** Above the size from which a file is stored apart. */
 const FILE_BYTES = 50_000;
 
@@ -137,6 +138,7 @@ const regenerate: Write = async ({ site }, to) => {
 export async function openDraft(writer: Writer, to: Conversation, headers: Headers) {
   const { site, person } = writer;
   const turn = newTurn(writer, to, 'draft');
+  to.hasDrafts = true;
   const [path, id] = [`/contexts/${to.id}`, randomUUID()];
   const asker = keyed(await site.as(person));
   await site.ok(`POST ${path}/messages`, { message: question(turn.question) }, asker);
@@ -300,24 +302,24 @@ export const tombstone: Write = async ({ site }, conversation) => {
   await site.ok(`DELETE /${site.pick(['contexts', 'conversations'])}/${conversation.id}`);
 };
 
-/** Writes that add a person's words. */
-export const SPEECH: readonly Write[] = [
+/** An ended draft, also that of a model call, keeps its conversation hot for a minute. */
+export const WITH_DRAFTS: readonly Write[] = [
+  draft,
+  regenerateInContext,
+  ...APIS.map(askInContext),
+];
+
+export const WITHOUT_DRAFTS: readonly Write[] = [
   append,
   answerByBackend,
   upsert,
   askAgain,
-  draft,
   compact,
   attach,
   addItems,
-  ...APIS.map(askInContext),
-];
-
-export const CHANGES: readonly Write[] = [
   edit,
   removeTurn,
   regenerate,
-  regenerateInContext,
   fork,
   dropUser,
   changeUser,
