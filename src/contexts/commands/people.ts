@@ -101,8 +101,11 @@ function withOwner(change: Change): Outcome {
   const merged = named.merges === earlier.merges ? undefined : named.merges.at(-1)?.from;
   const hasLostIt = earlier.basis !== 'history' && earlier.owner !== ownership.owner;
   const former = hasLostIt && earlier.owner !== merged ? earlier.owner : '';
+  // The log has the id of a fork's maker, and only an erasure in this context removes it.
+  const maker = command.type === 'copy' ? (command.origin?.person ?? '') : '';
   // One request, such as an import, may name the owner and others at once.
-  const authors = new Set([former, ...writers].filter((each) => each && each !== ownership.owner));
+  const people = [former, maker, ...writers];
+  const authors = new Set(people.filter((each) => each && each !== ownership.owner));
   if (authors.size > 0 && !ownership.hasAuthors) ownership = { ...ownership, hasAuthors: true };
 
   const writes = [...authors].flatMap((person) => noteAuthor(change, person, person === former));
