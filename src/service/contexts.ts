@@ -352,10 +352,12 @@ export class ContextService {
    */
   private async changeSettings(id: string, change: (current: ContextConfig | null) => Partial<ContextConfig> | Promise<Partial<ContextConfig>>, { createsAlone = false, from }: From & { readonly createsAlone?: boolean }): Promise<{ created: boolean; body: Buffer }> {
     const origin = await this.originOf(from);
+    // An update makes nobody an author, so no erasure would remove the name from the log.
+    const unnamed = origin && { ...origin, person: '' };
     for (let attempt = 0; attempt < SETTINGS_ATTEMPTS; attempt++) {
       const current = await this.settings(id);
       const settings = await change(current?.config ?? null);
-      const reply = await this.propose({ type: 'put', context: id, origin, settings, ifConfigRevision: current?.revision ?? (createsAlone ? 0 : -1), mustExist: current !== null });
+      const reply = await this.propose({ type: 'put', context: id, origin: current === null ? origin : unnamed, settings, ifConfigRevision: current?.revision ?? (createsAlone ? 0 : -1), mustExist: current !== null });
       if (!reply.ok && reply.code === 'revision_conflict') continue;
       const { created } = accepted(id, 'put', reply);
       return { created, body: await this.readBack(id) };

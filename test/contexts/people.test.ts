@@ -189,6 +189,10 @@ const SHARES: Record<string, [() => Store, string]> = {
   'the repeated one goes on': [() => repeat(anonymous(), 'ada').say(''), 'none none none'],
   'Bob goes on in it': [() => repeat(anonymous(), 'ada').say('bob'), 'none part none'],
   'her request repeats that of Bob': [() => repeat(fresh().say('bob'), 'ada'), 'none whole none'],
+  'an import begins with a question without a name': [
+    () => fresh().say('', user(), ...by('ada', [user()])),
+    'part none none',
+  ],
   'one import has two authors': [
     () => fresh().say('', ...by('ada', [user()]), ...by('bob', [user()])),
     'part part none',
@@ -267,6 +271,14 @@ test('an edited message is of each person who has written its content', () => {
   const authors = [1, 2].map((seq) => decodeMessageRow(store.get('message', 'c', seq))?.author);
   assert.deepEqual(authors, ['cy', 'bob']);
   assert.deepEqual([store.seqsOf('ada'), store.seqsOf('cy')], [[1], [1]]);
+});
+
+test('messages that a rewind appends again keep their authors', () => {
+  const said = (words: string) => made.message('user', [made.text(words)]);
+  const store = fresh().put('').say('ada', said('mine')).say('bob', said('his'));
+  store.send('bob', made.append(by('bob', ['new', 'mine', 'his'].map(said)), { rewindTo: 0 }));
+  assert.deepEqual(store.seqsOf('ada'), [1, 4]);
+  assert.deepEqual(store.seqsOf('bob'), [2, 3, 5]);
 });
 
 test('her context is purged whole, but not a room, and not one that is in use', () => {

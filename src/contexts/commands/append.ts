@@ -16,6 +16,7 @@ import { canErase, eraseAfter, eraseRange } from './erase-messages.ts';
 import { eraseReplacements } from './erase-replacements.ts';
 import { editAt } from '../records/window-history.ts';
 import { isOfModel } from '../window/floor.ts';
+import { withAuthorsOfRewound } from './original-authors.ts';
 import { asImported } from './imports.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { findLargeTexts } from '../records/large-texts.ts';
@@ -97,7 +98,8 @@ function changeAndAdd(target: Target, command: CommandOf<'append'>): Outcome {
   const added: NewMessage[] = [];
   const ids = new Set<string>();
   const refused: { readonly seq: number; readonly id: string }[] = [];
-  const placed = command.messages.map((message): Placed | null => {
+  const messages = command.rewindTo === -1 ? command.messages : withAuthorsOfRewound(target, command);
+  const placed = messages.map((message): Placed | null => {
     const id = textOf(message.idText);
     const seq = id === '' ? 0 : seqOfId(now.rows, context, message.idText);
     const isRepeated = ids.has(id);

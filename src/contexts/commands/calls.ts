@@ -19,10 +19,10 @@ import { copiesWrite } from '../records/copies.ts';
 import { asideWrite, listAside, listDrafts, readDraft, type Draft } from '../records/draft-rows.ts';
 import { findAnswer, rememberAnswer } from '../records/idempotency.ts';
 import { ledgerWrites } from '../records/calls/ledger.ts';
-import { decodeMessageRow } from '../records/message.ts';
 import { CostRows, resultOf, withResult } from '../records/calls/model-calls.ts';
 import { answer, type Outcome, type Reply, type Target } from '../records/outcome.ts';
 import type { Write } from '../records/tables.ts';
+import { withAuthorsOfCopies } from './original-authors.ts';
 import { keepReturned, moveBranches } from './turn-branches.ts';
 import { draftsWrite, draftWrite, newDraft, refuseEnded } from './drafts.ts';
 import type { StepCommand, Transaction } from './transaction.ts';
@@ -108,7 +108,7 @@ function takeTurn(tx: Transaction, call: string, turn: TurnChanges): Refusal | n
   const refusal = keyRefusal(before, turn.idempotency) ?? turnRefusal(before.header, open, turn);
   if (refusal !== null) return refusal;
   if (open.includes(turn.replaces)) giveWay(tx, turn.replaces);
-  for (const step of stepsOf(context, withOriginalAuthors(before, turn))) {
+  for (const step of stepsOf(context, withAuthorsOfCopies(before, turn))) {
     const reply = tx.run(step);
     if (!reply.ok) return reply;
   }
@@ -143,19 +143,6 @@ function turnRefusal(
   if (version !== turn.ifVersion)
     return { ok: false, code: 'conflict', expected: turn.ifVersion, found: version };
   return null;
-}
-
-/** The history in a room's request repeats the words of others. They stay theirs. */
-function withOriginalAuthors({ rows, context }: Target, turn: TurnChanges): TurnChanges {
-  const { append, copies } = turn;
-  if (append === null || copies.length === 0) return turn;
-  const originals = new Map(copies.map(({ index, seq }) => [index, seq]));
-  const messages = append.messages.map((message, index) => {
-    const seq = originals.get(index);
-    if (seq === undefined) return message;
-    return { ...message, author: decodeMessageRow(rows.get('message', context, seq))?.author };
-  });
-  return { ...turn, append: { ...append, messages } };
 }
 
 function stepsOf(context: string, { put, edits, append }: TurnChanges): StepCommand[] {

@@ -23,6 +23,8 @@ const MESSAGE_TABLES: ReadonlySet<Table> = new Set(['message', 'former', 'replac
 const GREETINGS_MAX = 16;
 /** The newest messages, which are searched for the question of a draft. */
 const STEPS_MAX = 64;
+/** Above all versions. */
+const NEVER = Number.MAX_SAFE_INTEGER;
 
 interface Applied {
   readonly command: Command;
@@ -81,7 +83,7 @@ function withIndexed(change: Change): Outcome {
   const authors = writersOf(change, ownership).filter((person) => person !== ownership.owner);
   return withAdded(
     outcome,
-    authors.flatMap((person) => noteAuthor(change, person)),
+    authors.flatMap((person) => noteAuthor(change, person, 'writer')),
   );
 }
 
@@ -109,7 +111,11 @@ function withOwner(change: Change): Outcome {
   const authors = new Set(people.filter((each) => each && each !== ownership.owner));
   if (authors.size > 0 && !ownership.hasAuthors) ownership = { ...ownership, hasAuthors: true };
 
-  const writes = [...authors].flatMap((person) => noteAuthor(change, person, person === former));
+  const kindOf = (person: string): AuthorKind => {
+    if (person === former) return 'formerOwner';
+    return writers.includes(person) ? 'writer' : 'maker';
+  };
+  const writes = [...authors].flatMap((person) => noteAuthor(change, person, kindOf(person)));
   if (merged !== undefined && !authors.has(merged))
     writes.push(...authorRemoval(stored, command.context, merged));
   const indexed = withAdded(outcome, writes);
@@ -142,12 +148,22 @@ function withFirst(change: Change, ownership: Ownership, writer: string | undefi
   const sender = command.origin?.person ?? '';
   if (command.type === 'repeat_history') return ownedBy(ownership, sender, 'history');
   const before = stored.header(command.context);
-  const first = before === undefined ? sender || writer : writer;
+  const asker = writer !== undefined && opensWithoutName(change) ? undefined : writer;
+  const first = before === undefined ? sender || asker : asker;
   if (first && (first === ownership.owner || !hasQuestion(stored, command.context, before)))
     return ownedBy(ownership, first, 'first');
   // The chat of another visitor may have had the same history so far.
   const goesOn = isVisible(before) && (writer !== undefined || header.lastSeq > before.lastSeq);
   return goesOn && ownership.owner !== '' ? { ...ownership, owner: '' } : ownership;
+}
+
+/** Whether the first question that the command stores has no author, as that of an import may. */
+function opensWithoutName({ outcome }: Change): boolean {
+  for (const { table, value } of outcome.writes) {
+    const row = table === 'message' ? decodeMessageRow(value ?? undefined) : null;
+    if (row?.beginsTurn === true) return row.author === '';
+  }
+  return false;
 }
 
 function hasQuestion(rows: Rows, context: string, header: ContextHeader | undefined): boolean {
@@ -196,16 +212,20 @@ function draftOf(command: Command): string | null {
   return command.type === 'call_begin' && command.turn !== null ? command.call : null;
 }
 
-/** `wasOwner`: she may have written anything so far. */
-function noteAuthor(change: Change, person: string, wasOwner = false): Write[] {
+/** A former owner may have written anything so far, and the maker of a fork has written nothing. */
+type AuthorKind = 'writer' | 'formerOwner' | 'maker';
+
+function noteAuthor(change: Change, person: string, kind: AuthorKind): Write[] {
   const { stored, command, header } = change;
   const { context } = command;
+  const wasOwner = kind === 'formerOwner';
   const known = readAuthor(stored, context, person);
   const before = stored.header(context);
   const { open } = listDrafts(stored, context);
   const drafts = open.filter((id) => wasOwner || known?.drafts.includes(id));
   const opened = drafterOf(change) === person ? draftOf(command) : null;
-  const firstVersion = wasOwner || !isVisible(before) ? 1 : before.version + 1;
+  const writesFrom = wasOwner || !isVisible(before) ? 1 : before.version + 1;
+  const firstVersion = kind === 'maker' ? NEVER : writesFrom;
   const author = {
     firstVersion: Math.min(firstVersion, known?.firstVersion ?? firstVersion),
     lastVersion: header.version,
