@@ -26,9 +26,3 @@ export function checkContextId(id: string): string {
     );
   return id;
 }
-
-/** As `checkContextId`, for text that need not be an id. */
-export function isContextId(text: string): boolean {
-  const fits = text !== '' && Buffer.byteLength(text) <= CONTEXT_ID_BYTES_MAX;
-  return fits && text.isWellFormed() && !/\p{Cc}/u.test(text);
-}

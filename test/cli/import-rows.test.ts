@@ -71,7 +71,7 @@ test('a response in a cell has its usage', async () => {
 
 test('the command that brings a deleted conversation back names its tenant', async () => {
   const { plan, conversation } = await planned(['chat_id,role,content\n-my chat,user,Hi\n']);
-  const fetch = async () => Response.json({ status: 'tombstoned' });
+  const fetch = async () => Response.json({ id: '-my chat', status: 'tombstoned' });
   const client = createClient({ baseUrl: 'http://127.0.0.1', fetch });
   const access: Access = {
     via: 'open',

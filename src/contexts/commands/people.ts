@@ -55,9 +55,14 @@ export function withPeople(stored: Rows, applied: Applied): Outcome {
   const change = { ...applied, stored, configBefore, header, config };
   // A backup has the ownership already, but not the index.
   if (type === 'restore') return withIndexed(change);
-  const isUntouched =
-    !origin?.person && outcome.config === null && config.ownership?.basis !== 'history';
-  return isUntouched && !outcome.writes.some(isAuthored) ? outcome : withOwner(change);
+  return concernsNobody(change) ? outcome : withOwner(change);
+}
+
+/** As an append that names no person. It must cost nothing more. */
+function concernsNobody({ command, outcome, config }: Change): boolean {
+  if (command.origin?.person || command.type === 'draft_open') return false;
+  if (outcome.config !== null || config.ownership?.basis === 'history') return false;
+  return !outcome.writes.some(isAuthored);
 }
 
 /** Of an unfinished fork or restore. */

@@ -5,7 +5,6 @@
  * An expiry takes a cheaper way: see records/retention.ts.
  */
 import { textOf } from '../../base/codec.ts';
-import { isContextId } from '../../base/context-id.ts';
 import { asObject, parseOr } from '../../base/json.ts';
 import type { CommandOf } from '../records/commands.ts';
 import { CALL_FORMAT, decodeConfig, FACTS_FORMAT, FLOOR_FORMAT, LIFE_FORMAT, newHeader, POSITION_FORMAT, writtenAt } from '../records/context-record.ts';
@@ -29,6 +28,8 @@ const COPYING_MS_MAX = 3_600_000;
 
 /** Metadata that names the first context of a gateway's chat. */
 export const ROOT_FIELD = 'root_context';
+/** No control characters, which mark tenants. Without the flag `u`, it counts as `apply` does. */
+const ROOT = /^[^\0-\x1f\x7f-\x9f]{1,256}$/;
 
 /** Stamp and format of a command. */
 export type Proposal = Pick<Target, 'stampMs' | 'format'>;
@@ -82,7 +83,7 @@ export function indexedConfig(rows: Rows, context: string): ContextConfig | null
 /** Clients write metadata, and anything but an id could name a context of another tenant. */
 function rootIn(config: ContextConfig | null): { root: string } | null {
   const root = config && asObject(parseOr(textOf(config.metadataText), null))[ROOT_FIELD];
-  return typeof root === 'string' && isContextId(root) ? { root } : null;
+  return typeof root === 'string' && ROOT.test(root) && root.isWellFormed() ? { root } : null;
 }
 
 function erase(rows: Rows, context: string, before: ContextHeader, { stampMs, format }: Proposal, reply: Extract<Reply, { type: 'purge' | 'expire' }>): Outcome {
