@@ -322,8 +322,8 @@ function dayQuery({ tenant, app, day }: AppDay): Omit<PartQuery, 'groups'> {
   };
 }
 
-/** An unmeasured call counts by its estimate. One without, as after a crash, is a mean priced one. */
-function nanosIn(parts: readonly Part[]): number {
+/** Unmeasured calls count by their estimate, but at least as mean priced ones: it lacks unseen output. */
+export function nanosIn(parts: readonly Pick<Part, 'total' | 'withoutContext'>[]): number {
   const sum: Sum = noCalls();
   for (const { total, withoutContext } of parts) {
     addTo(sum, total);
@@ -331,8 +331,9 @@ function nanosIn(parts: readonly Part[]): number {
   }
   const { calls, nanos, unpriced, unmeasured = 0, estimate } = sum;
   const priced = calls - unpriced - unmeasured;
-  const uncounted = unmeasured - (estimate?.calls ?? 0);
-  return nanos + (estimate?.nanos ?? 0) + (priced > 0 ? uncounted * (nanos / priced) : 0);
+  const mean = priced > 0 ? nanos / priced : 0;
+  const { calls: counted = 0, nanos: estimated = 0 } = estimate ?? {};
+  return nanos + Math.max(estimated, counted * mean) + (unmeasured - counted) * mean;
 }
 
 function ledgerQuery(name: string, { since, until }: TimeRange): LedgerQuery {
