@@ -1,5 +1,6 @@
 /** Limits the export of a person to her share of a conversation, which the server decides. */
 import type { ContextInfo, Message, Share } from '../../sdk/src/index.ts';
+import { ownContents } from '../../src/messages/own-contents.ts';
 
 export interface Exported {
   readonly info: ContextInfo;
@@ -30,19 +31,10 @@ export function personsShare(
     const retained = { ...info.retained, user_id: user };
     return { info: isNamed ? info : { ...info, retained }, messages };
   }
-  const contents = new Map(seqs.map((seq): [number, Message[]] => [seq, []]));
-  for (const message of messages) contents.get(message.seq)?.push(message);
-  const own = [...contents.values()].flatMap((each) => withoutOthersEdits(each, user));
+  const own = ownContents(user, seqs, messages);
   // A title may quote anybody, and the owner is another person.
   const app = info.retained?.app ?? info.metadata['app'];
   const metadata = typeof app === 'string' ? { app } : {};
   const { retained: _retained, ...rest } = info;
   return { info: { ...rest, metadata, shared: true }, messages: own, isPart: true };
-}
-
-/** An erasure takes all contents of a message that she has written or edited, also those of others. */
-function withoutOthersEdits(contents: readonly Message[], user: string): readonly Message[] {
-  if (contents.length === 1) return contents;
-  const own = contents.filter(({ author }) => author === user);
-  return own.length > 0 ? own : contents.filter(({ author }) => author === undefined);
 }

@@ -1,5 +1,6 @@
 /** One conversation in a person's export, with the fields of `fastpaca export`. Has no IO. */
 import type { ContextInfo, Message, Share } from '../../sdk/src/client/types.ts';
+import { ownContents } from '../../src/messages/own-contents.ts';
 
 interface Source {
   readonly info: ContextInfo;
@@ -31,21 +32,4 @@ function labelsOf(info: ContextInfo): object {
   const { metadata, retained, token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } =
     info;
   return { metadata, retained, token_budget, trigger_ratio, policy, model, dialect, ttl_seconds };
-}
-
-/**
- * A message that several people have edited has contents of each. One that never names the person
- * is hers as a whole: an answer to her, or a message of an account that was merged into hers.
- */
-function ownContents(
-  user: string,
-  seqs: readonly number[],
-  contents: readonly Message[],
-): Message[] {
-  const bySeq = Map.groupBy(contents, ({ seq }) => seq);
-  return seqs.flatMap((seq) => {
-    const all = bySeq.get(seq) ?? [];
-    const named = all.filter(({ author }) => author === user);
-    return named.length > 0 ? named : all.filter(({ author }) => author === all[0]?.author);
-  });
 }
