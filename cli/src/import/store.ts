@@ -11,6 +11,7 @@ import { hasCode } from '../../../sdk/src/client/errors.ts';
 import { coversContext } from '../../../src/base/rights.ts';
 import { shellWord } from '../../../src/base/shell-word.ts';
 import type { Access } from '../access.ts';
+import { userHeader } from '../../../sdk/src/client/user-header.ts';
 import type { Session } from '../connection.ts';
 import { isImported } from '../diagnostics/imported.ts';
 import { CliError, ExitCode } from '../errors.ts';
@@ -178,7 +179,7 @@ export class Store {
     return this.#client.request<{ version: number; messages: { version: number }[] }>({
       method: 'POST',
       path: `/contexts/${encodeURIComponent(context.id)}/messages`,
-      headers: { 'fastpaca-user': Buffer.from(author).toString('latin1') },
+      headers: { 'fastpaca-user': userHeader(author) },
       body: { messages, if_version: version },
     });
   }
