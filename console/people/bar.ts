@@ -80,7 +80,10 @@ function names(contexts: readonly ContextEntry[]): Html {
 function limitText(): string {
   if (!readsAll())
     return `With this key, only ids that begin with ${scopeOf('').prefixes.join(' or ')} are included.`;
-  return choosesTenant() && tenant.value !== '' ? 'Other tenants are left out.' : '';
+  if (!choosesTenant()) return '';
+  return tenant.value === ''
+    ? 'Tenants, if there are any, are left out.'
+    : 'Other tenants are left out.';
 }
 
 function erasureNotice({ purged, redacted, warning }: Erased): Html {
