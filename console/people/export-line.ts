@@ -9,7 +9,7 @@ interface Source {
   readonly contents: readonly Message[];
 }
 
-/** The metadata and settings of a shared room are not the person's, so they are left out. */
+/** The metadata and settings of a shared room are not the person's, so only its `app` stays. */
 export function exportLine(
   user: string,
   { info, share: { share, seqs }, contents }: Source,
@@ -20,12 +20,17 @@ export function exportLine(
   const removed = line.filter(({ replaced_at_version: at }) => at !== undefined);
   return {
     id: info.id,
-    ...(share === 'whole' ? labelsOf(info) : { metadata: {}, shared: true, share }),
+    ...(share === 'whole' ? labelsOf(info) : { metadata: appOf(info), shared: true, share }),
     ...(info.status === 'tombstoned' && { deleted: true }),
     messages: line.filter(({ replaced_at_version: at }) => at === undefined),
     ...(branches.length > 0 && { branches }),
     ...(removed.length > 0 && { removed }),
   };
+}
+
+function appOf({ retained, metadata }: ContextInfo): object {
+  const app = retained?.app ?? metadata['app'];
+  return typeof app === 'string' ? { app } : {};
 }
 
 function labelsOf(info: ContextInfo): object {

@@ -11,7 +11,7 @@ function said(seq: number, text: string, more: Partial<Message> = {}): Message {
 }
 
 test("the export of a shared room has no other person's words, also not from edits", () => {
-  const info = { id: 'room', metadata: { title: 'Of Bob' } } as unknown as ContextInfo;
+  const info = { id: 'room', metadata: { title: 'Of Bob', app: 'shop' } } as unknown as ContextInfo;
   const former = said(1, 'Ada wrote', { author: 'ada', replaced_at_version: 6 });
   const answer = said(2, 'An answer');
   const edit = said(4, 'Ada edited', { author: 'ada' });
@@ -28,7 +28,7 @@ test("the export of a shared room has no other person's words, also not from edi
   const share = { share: 'part' as const, seqs: [1, 2, 4, 5] };
   assert.deepEqual(exportLine('ada', { info, share, contents }), {
     id: 'room',
-    metadata: {},
+    metadata: { app: 'shop' },
     shared: true,
     share: 'part',
     messages: [answer, edit, merged],
