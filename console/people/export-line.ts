@@ -1,5 +1,6 @@
 /** One conversation in a person's export, with the fields of `fastpaca export`. Has no IO. */
 import type { ContextInfo, Message, Share } from '../../sdk/src/client/types.ts';
+import { ownContents } from '../../src/messages/own-contents.ts';
 
 interface Source {
   readonly info: ContextInfo;
@@ -8,7 +9,7 @@ interface Source {
   readonly contents: readonly Message[];
 }
 
-/** The metadata and settings of a shared room are not the person's, so they are left out. */
+/** The metadata and settings of a shared room are not the person's, so only its `app` stays. */
 export function exportLine(
   user: string,
   { info, share: { share, seqs }, contents }: Source,
@@ -19,7 +20,7 @@ export function exportLine(
   const removed = line.filter(({ replaced_at_version: at }) => at !== undefined);
   return {
     id: info.id,
-    ...(share === 'whole' ? labelsOf(info) : { metadata: {}, shared: true, share }),
+    ...(share === 'whole' ? labelsOf(info) : { metadata: appOf(info), shared: true, share }),
     ...(info.status === 'tombstoned' && { deleted: true }),
     messages: line.filter(({ replaced_at_version: at }) => at === undefined),
     ...(branches.length > 0 && { branches }),
@@ -27,25 +28,13 @@ export function exportLine(
   };
 }
 
+function appOf({ retained, metadata }: ContextInfo): object {
+  const app = retained?.app ?? metadata['app'];
+  return typeof app === 'string' ? { app } : {};
+}
+
 function labelsOf(info: ContextInfo): object {
   const { metadata, retained, token_budget, trigger_ratio, policy, model, dialect, ttl_seconds } =
     info;
   return { metadata, retained, token_budget, trigger_ratio, policy, model, dialect, ttl_seconds };
-}
-
-/**
- * A message that several people have edited has contents of each. One that never names the person
- * is hers as a whole: an answer to her, or a message of an account that was merged into hers.
- */
-function ownContents(
-  user: string,
-  seqs: readonly number[],
-  contents: readonly Message[],
-): Message[] {
-  const bySeq = Map.groupBy(contents, ({ seq }) => seq);
-  return seqs.flatMap((seq) => {
-    const all = bySeq.get(seq) ?? [];
-    const named = all.filter(({ author }) => author === user);
-    return named.length > 0 ? named : all.filter(({ author }) => author === all[0]?.author);
-  });
 }
