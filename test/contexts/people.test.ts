@@ -281,6 +281,17 @@ test('messages that a rewind appends again keep their authors', () => {
   assert.deepEqual(store.seqsOf('bob'), [2, 3, 5]);
 });
 
+test('a merged message does not return to its first author when it is stored again', () => {
+  const merged = () => named('ada').say('ada', user()).put('', { user_id: 'bob' });
+  const rewind = { ...made.append([user()]), rewindTo: 0 };
+  for (const command of [rewind, edit('', 1)]) {
+    const store = merged();
+    assert.equal(store.send('', command), 'ok');
+    assert.equal(store.shares(), 'none whole none', command.type);
+  }
+  assert.equal(merged().fork('', null).shares('f'), 'none whole none');
+});
+
 test('her context is purged whole, but not a room, and not one that is in use', () => {
   const purge = (store: Store, updatedBefore: number | null) => {
     const { reply } = store.run({

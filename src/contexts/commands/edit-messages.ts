@@ -5,6 +5,7 @@
 import { equalBytes } from '../../base/codec.ts';
 import { withoutBranches } from '../records/branches.ts';
 import { erasuresOf } from '../records/erasures.ts';
+import { personOf, UNOWNED } from '../records/people/ownership.ts';
 import { CALL_FORMAT, LIFE_FORMAT, REFILL_DUE, withRules } from '../records/context-record.ts';
 import type { ContextHeader } from '../records/context-record.ts';
 import { isOfModel, isQuestion, stepStarts } from '../window/floor.ts';
@@ -75,7 +76,7 @@ export function replaceMessage(target: Target, seq: number, given: NewMessage): 
   const before = messageOf(row);
   const isMetadata = target.format >= LIFE_FORMAT && hasSameContent(before, given);
   const idText = given.idText.length === 0 ? before.idText : given.idText;
-  const message = { ...(isMetadata ? before : { ...given, author: given.author ?? before.author }), idText, metadataText: given.metadataText };
+  const message = { ...(isMetadata ? before : { ...given, author: given.author ?? personOf(row, target.config.ownership ?? UNOWNED) }), idText, metadataText: given.metadataText };
   const version = header.version + 1;
   const calls = new CallTracker(rows, target, new Removals(rows, context));
   // A result must not be in the window without its call.

@@ -8,17 +8,19 @@ import { MESSAGES_MAX } from '../../messages/message-limits.ts';
 import type { CommandOf, TurnChanges } from '../records/commands.ts';
 import { decodeMessageRow, messageOf, type NewMessage } from '../records/message.ts';
 import type { Target } from '../records/outcome.ts';
+import { personOf, UNOWNED } from '../records/people/ownership.ts';
 import { Removals } from '../records/past-messages.ts';
 
 /** A turn of the gateway says which of its messages are copies. */
-export function withAuthorsOfCopies({ rows, context }: Target, turn: TurnChanges): TurnChanges {
+export function withAuthorsOfCopies({ rows, context, config }: Target, turn: TurnChanges): TurnChanges {
   const { append, copies } = turn;
   if (append === null || copies.length === 0) return turn;
   const originals = new Map(copies.map(({ index, seq }) => [index, seq]));
   const messages = append.messages.map((message, index) => {
     const seq = originals.get(index);
     if (seq === undefined) return message;
-    return { ...message, author: decodeMessageRow(rows.get('message', context, seq))?.author };
+    const row = decodeMessageRow(rows.get('message', context, seq));
+    return { ...message, author: row === null ? '' : personOf(row, config.ownership ?? UNOWNED) };
   });
   return { ...turn, append: { ...append, messages } };
 }
@@ -28,7 +30,8 @@ export function withAuthorsOfRewound(
   { rows, context, header, config }: Target,
   { messages, rewindTo, erase }: CommandOf<'append'>,
 ): readonly NewMessage[] {
-  const { owner = '', hasAuthors = false } = config.ownership ?? {};
+  const { ownership = UNOWNED } = config;
+  const { owner, hasAuthors } = ownership;
   const mayHaveOthers = hasAuthors || messages.some(({ author = '' }) => author !== owner);
   const isUnowned = owner === '' && !hasAuthors;
   if (erase || messages.length === 0 || isUnowned || !mayHaveOthers) return messages;
@@ -39,7 +42,7 @@ export function withAuthorsOfRewound(
     if (row === null) continue;
     const content = contentOf(messageOf(row));
     if (!authors.has(content)) authors.set(content, []);
-    authors.get(content)?.push(row.author);
+    authors.get(content)?.push(personOf(row, ownership));
   }
   return messages.map((message) => {
     const author = authors.get(contentOf(message))?.shift();
