@@ -211,7 +211,7 @@ const FORKS: Record<string, [() => Store, string]> = {
   'without her user_id': [() => named('ada').say('ada').fork('', {}), 'whole none none'],
   'of an earlier release': [() => older({ user_id: 'ada' }).fork('', {}), 'whole none none'],
   'for Bob': [() => named('ada').say('ada').fork('', { user_id: 'bob' }), 'part whole none'],
-  'of a room': [() => room().fork('cy', null), 'part part none'],
+  'of a room': [() => room().fork('cy', null), 'part part part'],
   'of a template': [() => anonymous().fork('cy', null), 'none none whole'],
   'for Cy, after her account was merged': [
     () => named('ada').say('ada').put('', { user_id: 'bob' }).fork('', { user_id: 'cy' }),
