@@ -118,6 +118,7 @@ export async function startApi({
       gateway: gatewayOver(store),
       tenants: new Tenants({
         people: store.people,
+        indexes,
         rows,
         router,
         network,

@@ -6,7 +6,7 @@ import { FairQueue } from '../../base/fair-queue.ts';
 import { coversContext } from '../../base/rights.ts';
 import { eraseFamily } from '../../catalog/index.ts';
 import { parseMetadataPatch, parsePut, PATCH_BODY } from '../../ingest/index.ts';
-import { metadataTerm, PERSON_LENGTH_MAX, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
+import { metadataTerm, PERSON_LENGTH_MAX, personAmong, personTerm, TERM_LENGTH_MAX, storedId, USER_FIELD } from '../../contexts/index.ts';
 import { LIST_ORDERS } from '../../queries/index.ts';
 import { RecentSearch } from '../../search/index.ts';
 import { CONTEXT_ID_BYTES_MAX } from '../../base/context-id.ts';
@@ -92,7 +92,7 @@ export function mountContextRoutes(api: Api, deps: ApiRouteDeps): void {
     const user = request.query.user ?? metadata.get(USER_FIELD) ?? null;
     const others = [...metadata].filter(([key, value]) => key !== USER_FIELD || value !== user);
     const terms = [...storedTerms(grant, new Map(others)), ...(await userTerms(store, grant, user))];
-    const mayMiss = user !== null && !(await store.keepsPeople());
+    const mayMiss = user !== null && personAmong(terms) === null;
     const filter = { prefix: storedPrefix(grant, prefix ?? ''), terms, ...(updatedBefore !== null && { updatedBefore }) };
     const { complete, purged, redacted, contexts, hasUnattributed } = await erasures.run(() => deps.clientOf(request), () => tenants.erase(grant.tenant, filter));
     const counts = { purged, ...(user !== null && { redacted }) };
