@@ -12,7 +12,10 @@ import { personOf, UNOWNED } from '../records/people/ownership.ts';
 import { Removals } from '../records/past-messages.ts';
 
 /** A turn of the gateway says which of its messages are copies. */
-export function withAuthorsOfCopies({ rows, context, config }: Target, turn: TurnChanges): TurnChanges {
+export function withAuthorsOfCopies(
+  { rows, context, config }: Target,
+  turn: TurnChanges,
+): TurnChanges {
   const { append, copies } = turn;
   if (append === null || copies.length === 0) return turn;
   const originals = new Map(copies.map(({ index, seq }) => [index, seq]));
