@@ -211,7 +211,7 @@ const FORKS: Record<string, [() => Store, string]> = {
   'without her user_id': [() => named('ada').say('ada').fork('', {}), 'whole none none'],
   'of an earlier release': [() => older({ user_id: 'ada' }).fork('', {}), 'whole none none'],
   'for Bob': [() => named('ada').say('ada').fork('', { user_id: 'bob' }), 'part whole none'],
-  'of a room': [() => room().fork('', null), 'part part none'],
+  'of a room': [() => room().fork('cy', null), 'part part part'],
   'of a template': [() => anonymous().fork('cy', null), 'none none whole'],
   'for Cy, after her account was merged': [
     () => named('ada').say('ada').put('', { user_id: 'bob' }).fork('', { user_id: 'cy' }),
@@ -279,6 +279,17 @@ test('messages that a rewind appends again keep their authors', () => {
   store.send('bob', made.append(by('bob', ['new', 'mine', 'his'].map(said)), { rewindTo: 0 }));
   assert.deepEqual(store.seqsOf('ada'), [1, 4]);
   assert.deepEqual(store.seqsOf('bob'), [2, 3, 5]);
+});
+
+test('a merged message does not return to its first author when it is stored again', () => {
+  const merged = () => named('ada').say('ada', user()).put('', { user_id: 'bob' });
+  const rewind = { ...made.append([user()]), rewindTo: 0 };
+  for (const command of [rewind, edit('', 1)]) {
+    const store = merged();
+    assert.equal(store.send('', command), 'ok');
+    assert.equal(store.shares(), 'none whole none', command.type);
+  }
+  assert.equal(merged().fork('', null).shares('f'), 'none whole none');
 });
 
 test('her context is purged whole, but not a room, and not one that is in use', () => {
