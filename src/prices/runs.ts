@@ -69,6 +69,11 @@ export class Runs {
     if (isRefused(usage)) return this.add({ ...emptyRun(model, stampMs), failed });
     const nanos = isMeasured(usage) ? prices.nanosOf(model, call) : 0;
     const counted = asCounted(usage);
+    const estimate = counted && {
+      ...estimateOf(prices.nanosOf(model, { ...call, usage: counted })),
+      // A program that times out leaves only the prompt to count.
+      calls: Number(counted.outputTokens > 0),
+    };
     this.add({
       model,
       oldestMs: stampMs,
@@ -82,7 +87,7 @@ export class Runs {
       nanos: nanos ?? 0,
       unpriced: Number(nanos === null),
       unmeasured: Number(!isMeasured(usage)),
-      ...(counted && { estimate: estimateOf(prices.nanosOf(model, { ...call, usage: counted })) }),
+      ...(estimate && { estimate }),
     });
   }
 }

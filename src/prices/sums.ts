@@ -19,6 +19,7 @@ const AMOUNTS = [
 
 /** Unmeasured calls whose tokens the store has counted. Daily limits read it; no bill shows it. */
 export interface Estimate {
+  /** Without those whose answer was not seen. */
   readonly calls: number;
   readonly nanos: number;
   /** Calls without a price. */
@@ -174,7 +175,7 @@ export function addEstimate(sum: Sum, more: Estimate | undefined, sign: 1 | -1 =
     nanos: nanos + sign * more.nanos,
     unpriced: unpriced + sign * more.unpriced,
   };
-  if (sum.estimate.calls === 0) delete sum.estimate;
+  if (Object.values(sum.estimate).every((amount) => amount === 0)) delete sum.estimate;
 }
 
 /** Whether a daily limit misses some of the calls for lack of a price. */

@@ -2,16 +2,27 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { nanosIn } from '../../src/catalog/bill/bill.ts';
-import { estimateOf, noCalls, type Sum } from '../../src/prices/index.ts';
+import type { CallResult } from '../../src/contexts/index.ts';
+import { addTo, noCalls, Runs, type Prices } from '../../src/prices/index.ts';
+import { madeCall } from '../models/calls/made-call.ts';
 
-function figure(sum: Partial<Sum>): number {
-  return nanosIn([{ total: { ...noCalls(), ...sum }, withoutContext: noCalls() }]);
+/** One nanodollar a token. */
+const prices = {
+  nanosOf: (_model, { usage }) => usage.inputTokens + usage.outputTokens,
+} as Pick<Prices, 'nanosOf'> as Prices;
+
+/** Beside a measured call of 100. */
+function figure(counted: NonNullable<CallResult['counted']>): number {
+  const runs = new Runs();
+  const abandoned = madeCall({ id: 'b', result: { status: 'stopped', counted } });
+  for (const usage of [madeCall({ id: 'a', inputTokens: 100 }), abandoned])
+    runs.addCall({ usage, stampMs: 0, ttlSeconds: 0 }, 'm', prices);
+  const total = noCalls();
+  for (const run of runs.all) addTo(total, run);
+  return nanosIn([{ total, withoutContext: noCalls() }]);
 }
 
-test("a call without usage counts as the store's count, and at least as a mean priced call", () => {
-  assert.equal(figure({ calls: 2, unmeasured: 2, estimate: estimateOf(30, 2) }), 30);
-  const beside = { calls: 3, unmeasured: 2, nanos: 100 };
-  assert.equal(figure({ ...beside, estimate: estimateOf(30, 2) }), 300);
-  assert.equal(figure({ ...beside, estimate: estimateOf(500, 2) }), 600);
-  assert.equal(figure({ ...beside, estimate: estimateOf(500, 1) }), 700);
+test("a call without usage counts by the store's count, plus a mean call if no answer was seen", () => {
+  assert.equal(figure({ inputTokens: 7, outputTokens: 2 }), 109);
+  assert.equal(figure({ inputTokens: 7, outputTokens: 0 }), 207);
 });

@@ -322,7 +322,7 @@ function dayQuery({ tenant, app, day }: AppDay): Omit<PartQuery, 'groups'> {
   };
 }
 
-/** Unmeasured calls count by their estimate, but at least as mean priced ones: it lacks unseen output. */
+/** An unmeasured call counts by its estimate. If its answer was not seen, it adds a mean priced call. */
 export function nanosIn(parts: readonly Pick<Part, 'total' | 'withoutContext'>[]): number {
   const sum: Sum = noCalls();
   for (const { total, withoutContext } of parts) {
@@ -332,8 +332,7 @@ export function nanosIn(parts: readonly Pick<Part, 'total' | 'withoutContext'>[]
   const { calls, nanos, unpriced, unmeasured = 0, estimate } = sum;
   const priced = calls - unpriced - unmeasured;
   const mean = priced > 0 ? nanos / priced : 0;
-  const { calls: counted = 0, nanos: estimated = 0 } = estimate ?? {};
-  return nanos + Math.max(estimated, counted * mean) + (unmeasured - counted) * mean;
+  return nanos + (estimate?.nanos ?? 0) + (unmeasured - (estimate?.calls ?? 0)) * mean;
 }
 
 function ledgerQuery(name: string, { since, until }: TimeRange): LedgerQuery {
