@@ -146,7 +146,7 @@ test('a damaged backup, or a data directory in use, is refused before anything i
   await assertRefused(damaged, /group-100\.gz is damaged, and nothing was restored/);
   const manifest = JSON.parse(await readFile(join(folder, 'manifest.json'), 'utf8'));
   for (const [change, reason] of [
-    [{ format: 3 }, /has backup format 3/],
+    [{ format: 99 }, /has backup format 99/],
     [{ formats: { ...manifest.formats, command: 99 } }, /uses command format 99/],
     [{ files: manifest.files.slice(1) }, /lists 255 files/],
     [{ files: manifest.files.with(100, manifest.files[0]) }, /stays empty/],
