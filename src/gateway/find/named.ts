@@ -105,8 +105,8 @@ async function waitForAnswer(
 }
 
 /** Whether the context has another application or user than the call, and is not shared. */
-function belongsToAnother(info: ContextInfo, { owner, isShared }: ModelCall): boolean {
+function belongsToAnother({ metadata }: ContextInfo, { owner, isShared }: ModelCall): boolean {
   const differs = (name: string) =>
-    name in owner && !['', owner[name]].includes(String(info.metadata[name] ?? ''));
-  return !isShared && (differs('app') || (differs('user_id') && !info.shared));
+    name in owner && !['', owner[name]].includes(String(metadata[name] ?? ''));
+  return !isShared && (differs('app') || differs('user_id'));
 }
