@@ -27,9 +27,10 @@ for (const tenant of ['', 'acme']) {
         purged.push(context);
       },
     });
-    const erase = (metadata: Record<string, string>, prefix = '', age = {}) => {
+    const erase = async (metadata: Record<string, string>, prefix = '', age = {}) => {
       const terms = Object.entries(metadata).map((pair) => own(metadataTerm(...pair) ?? ''));
-      return tenants.erase(tenant, { prefix: own(prefix), terms, ...age });
+      const progress = await tenants.erase(tenant, { prefix: own(prefix), terms, ...age });
+      return { complete: progress.complete, contexts: progress.contexts, purged: progress.purged };
     };
     const finish = (...ids: string[]): void => {
       for (const context of ids) rows.run({ type: 'purge_done', context });
