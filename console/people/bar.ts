@@ -60,7 +60,7 @@ function plan(user: string, contexts: readonly ContextEntry[]): Html {
   return html`<div class="erasure">
     <p>This erases <strong><bdi>${user}</bdi></strong>, whatever the other filters of the list. It cannot be undone.</p>
     <h3>Whole: ${counted(whole.length, 'conversation')}</h3>
-    ${whole.length > 0 && html`<p class="quiet">With all messages, whoever wrote them.</p>${names(whole)}`}
+    ${whole.length > 0 && html`<p class="quiet">This includes messages that other people wrote.</p>${names(whole)}`}
     <h3>In part: ${counted(part.length, 'shared conversation')}</h3>
     ${part.length > 0 && html`<p class="quiet">This person's messages, the answers to them and what repeats them. The others' messages stay.</p>${names(part)}`}
     ${limitText() && html`<p class="warn">${limitText()}</p>`}

@@ -251,7 +251,7 @@ export class Tenants {
     });
   }
 
-  /** In doubt, as while an index is rebuilt, there is one. */
+  /** Whether a context predates authors. True also while an index is being rebuilt. */
   async #hasUnattributed(
     groups: readonly number[],
     { tenant, prefix }: { tenant: string; prefix: string },

@@ -20,7 +20,7 @@ test('an error returns from its body, and other values are none', () => {
   }
 });
 
-test('refusals, losses and erasures are told from failures that pass', () => {
+test('distinguishes refusals, losses and erasures from transient failures', () => {
   const rows: [Error, string][] = [
     [new ApiError('upgrade_required', ''), 'refused'],
     [new ApiError('rate_limited', '', {}, 120), ''],

@@ -59,7 +59,7 @@ test('each page is the one that the context asks for, until it has the image no 
   );
 });
 
-test('concurrent writes share a thaw, and a later one begins anew', async () => {
+test('concurrent writes share a thaw, and a later write starts a new one', async () => {
   const { thaw, sent } = open([HOT, HOT]);
   await Promise.all([thaw(), thaw()]);
   assert.equal(sent.length, 1);

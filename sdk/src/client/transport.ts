@@ -80,7 +80,7 @@ interface Sending {
 /** The person whom writes name. */
 interface Writer {
   readonly user: string;
-  /** A write that is forbidden under this name is sent without it: a person's JWT names her itself. */
+  /** A write that is forbidden under this name is sent without it: a JWT already identifies its user. */
   readonly isOptional: boolean;
 }
 

@@ -49,7 +49,7 @@ export function eraseAuthor(tx: Transaction, command: CommandOf<'erase_author'>)
   const { person, seqs, readVersion, isLast } = command;
   if (seqs.length > ERASED_AT_ONCE) return refuse('invalid_command');
   const config = tx.rows.config(context) ?? null;
-  // Meanwhile the context has become hers, or her messages another's.
+  // The ownership may have changed since the proposer read her messages.
   if (!isVisible(before) || shareOf(tx.rows, { context, config }, person) !== 'part')
     return answer(progress(false));
   if (before.status === 'tombstoned') tx.run({ type: 'undelete', context });

@@ -58,19 +58,19 @@ export function withPeople(stored: Rows, applied: Applied): Outcome {
   return concernsNobody(change) ? outcome : withOwner(change);
 }
 
-/** As an append that names no person. It must cost nothing more. */
+/** Fast path for writes that cannot change the ownership, such as an anonymous append. */
 function concernsNobody({ command, outcome, config }: Change): boolean {
   if (command.origin?.person || command.type === 'draft_open') return false;
   if (outcome.config !== null || config.ownership?.basis === 'history') return false;
   return !outcome.writes.some(isAuthored);
 }
 
-/** Of an unfinished fork or restore. */
+/** The settings of an unfinished fork or restore, which `Rows.config` hides. */
 function hiddenConfig(stored: Rows, { command, outcome }: Applied): ContextConfig | null {
   return decodeConfig(after(stored, outcome.writes).get('config', command.context, ''));
 }
 
-/** Unlike `withWrites`, it tells the terms of the index apart. */
+/** Overlay of pending writes. `withWrites` ignores the context, so index terms would collide. */
 function after(stored: Rows, writes: readonly Write[]): Pick<Rows, 'get'> {
   return {
     get(table, context, key) {
@@ -146,7 +146,7 @@ function withMetadata(change: Change, earlier: Ownership): Ownership {
   return afterMetadata(earlier, { ...metadata, by, stampMs });
 }
 
-/** A context of nobody goes to the person who creates it, or who asks its first question. */
+/** The creator of an unowned context, or the author of its first question, becomes its owner. */
 function withFirst(change: Change, ownership: Ownership, writer: string | undefined): Ownership {
   const { stored, command, header } = change;
   if (!mayGetOwner(ownership)) return ownership;

@@ -27,7 +27,7 @@ export const USER_HEADER = {
     type: 'string',
     maxLength: PERSON_LENGTH_MAX,
     description:
-      "The person who writes, and so the `author` of the messages. A person's JWT names her itself. After `UTF-8''`, the id is percent-encoded.",
+      "The user who becomes the `author` of the messages. Not needed with a person's JWT. After `UTF-8''`, the id is percent-encoded.",
   },
 } as const;
 /** Prefix of RFC 8187. Bun can send no other header than ASCII unchanged. */

@@ -93,7 +93,7 @@ class Transport:
     _borrows_pools = False
     _user: str | None = None
     _is_user_optional = False
-    """A write that is forbidden under the user's name is sent without it: a person's JWT names her itself."""
+    """A write that is forbidden under the user's name is sent without it: a JWT already identifies its user."""
     _first_sent_at: float | None = None
 
     def __init__(

@@ -5,7 +5,7 @@
  *   write                                       owner   basis   an erasure of Ada takes
  *   Ada creates it, or asks the first question  ada     first   all of it
  *   then Bob writes                             none            her messages
- *   the program sets user_id to ada             ada     named   all of it, whoever else writes
+ *   the program sets user_id to ada             ada     named   all of it, even if others write
  *   a PUT leaves user_id out                    ada     named   all of it
  *   the program changes user_id to bob          bob     named   nothing: her messages are his
  */
@@ -24,7 +24,7 @@ import type { MessageRow } from '../message.ts';
 
 export const USER_FIELD = 'user_id';
 export const APP_FIELD = 'app';
-/** Beyond them, the oldest messages count as their author's again. */
+/** Merges kept per context. Messages of a dropped merge revert to their original author. */
 const MERGES_MAX = 64;
 
 export const OWNERSHIP = record({
@@ -36,7 +36,7 @@ export const OWNERSHIP = record({
   hasAuthors: BOOL,
   /** It began before messages had authors, so it may have anybody's words. */
   predatesAuthors: BOOL,
-  /** What `from` wrote until `atMs` is now of `to`. The newest is last. */
+  /** Account merges, oldest first: messages that `from` wrote until `atMs` belong to `to`. */
   merges: list(record({ from: STRING, to: STRING, atMs: UINT })),
   /** The application that the metadata has named last, while it names none. */
   keptApp: STRING,
@@ -103,7 +103,7 @@ export function afterMetadata(ownership: Ownership, change: MetadataChange): Own
   if (change.by === 'gateway') return mayGetOwner(next) ? ownedBy(next, user, 'first') : next;
   const named = ownedBy(next, user, 'named');
   const from = before.user || (ownership.basis === 'named' ? ownership.owner : '');
-  // A fork for another user is a gift, and the messages in it stay their author's.
+  // A fork for another user is no account merge: its messages keep their authors.
   if (from === '' || from === user || change.by === 'fork') return named;
   return { ...named, merges: withMerge(next.merges, { from, to: user, atMs: change.stampMs }) };
 }
@@ -119,7 +119,7 @@ function withMerge(merges: Merges, merge: Merges[number]): Merges {
   return [...kept, merge].slice(-MERGES_MAX);
 }
 
-/** Whether it is nobody's yet. A repeated history proves little, so it gives way. */
+/** Whether the context can still get an owner. A claim by `history` is weak, and can be replaced. */
 export function mayGetOwner({ owner, basis, hasAuthors }: Ownership): boolean {
   return (owner === '' || basis === 'history') && !hasAuthors;
 }
