@@ -11,12 +11,22 @@ const prices = {
   nanosOf: (_model, { usage }) => usage.inputTokens + usage.outputTokens,
 } as Pick<Prices, 'nanosOf'> as Prices;
 
+const CALL = {
+  stampMs: 0,
+  ttlSeconds: 0,
+  lastSeq: 0,
+  countedTokens: 0,
+  stableSinceVersion: 0,
+  isTruncated: false,
+  calibration: 1,
+};
+
 /** Beside a measured call of 100. */
 function figure(counted: NonNullable<CallResult['counted']>): number {
   const runs = new Runs();
   const abandoned = madeCall({ id: 'b', result: { status: 'stopped', counted } });
   for (const usage of [madeCall({ id: 'a', inputTokens: 100 }), abandoned])
-    runs.addCall({ usage, stampMs: 0, ttlSeconds: 0 }, 'm', prices);
+    runs.addCall({ ...CALL, usage }, 'm', prices);
   const total = noCalls();
   for (const run of runs.all) addTo(total, run);
   return nanosIn([{ total, withoutContext: noCalls() }]);
