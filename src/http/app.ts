@@ -32,7 +32,7 @@ import { waitForFormat, type Formats } from './hooks/format-wait.ts';
 import { keepToOwnUser } from './hooks/own-user.ts';
 import { mountGatewayRoutes, withContextInPath } from './routes/gateway-routes.ts';
 import { nameLeaders, type Leaders } from './hooks/leader-headers.ts';
-import { mountMcpRoutes } from './routes/mcp-routes.ts';
+import { mountMcpRoutes } from './routes/mcp/mcp-routes.ts';
 import { mountMessageRoutes } from './routes/message-routes.ts';
 import { mountOpenApi } from './openapi.ts';
 import { compileValidator, Sender, type ApiRouteDeps, type RouteDeps, type SchemaTypes } from './operation.ts';

@@ -1,10 +1,10 @@
 /** /mcp: the calls of recall as tools for MCP clients. It is not in the OpenAPI document. */
 import type { FastifyRequest } from 'fastify';
-import { invalid } from '../../base/validation.ts';
-import { SMALL_BYTES } from '../hooks/memory-limits.ts';
-import { bodyOf, operation, type Api, type ApiRouteDeps } from '../operation.ts';
+import { invalid } from '../../../base/validation.ts';
+import { SMALL_BYTES } from '../../hooks/memory-limits.ts';
+import { bodyOf, operation, type Api, type ApiRouteDeps } from '../../operation.ts';
 import { toolRunner } from './mcp-tools.ts';
-import { BUDGET, CURRENT, SCOPE } from './recall-routes.ts';
+import { BUDGET, CURRENT, SCOPE } from '../recall-routes.ts';
 
 export function mountMcpRoutes(api: Api, deps: ApiRouteDeps): void {
   const runTool = toolRunner(deps);

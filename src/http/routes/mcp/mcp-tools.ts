@@ -1,10 +1,10 @@
 /** The tools of /mcp, with the words and schemas that the clients give them. */
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { Grant } from '../../access/index.ts';
-import { ApiError } from '../../base/errors.ts';
-import { closed, expected, invalid, matches, type Schema } from '../../base/validation.ts';
-import { parseText, type ApiRouteDeps } from '../operation.ts';
-import { READ_QUERY, RECALL_QUERY, recallCalls, scopeOf } from './recall-routes.ts';
+import type { Grant } from '../../../access/index.ts';
+import { ApiError } from '../../../base/errors.ts';
+import { closed, expected, invalid, matches, type Schema } from '../../../base/validation.ts';
+import { parseText, type ApiRouteDeps } from '../../operation.ts';
+import { READ_QUERY, RECALL_QUERY, recallCalls, scopeOf } from '../recall-routes.ts';
 
 const text = (description: string) => ({ type: 'string', description });
 const object = (properties: Record<string, ReturnType<typeof text>>, required: string[]) =>

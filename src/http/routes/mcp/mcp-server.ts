@@ -5,7 +5,7 @@ import {
   ProtocolError,
   Server,
 } from '@modelcontextprotocol/server';
-import manifest from '../../../package.json' with { type: 'json' };
+import manifest from '../../../../package.json' with { type: 'json' };
 import { TOOLS, type ToolInput, type ToolName, type ToolResult } from './mcp-tools.ts';
 
 type RunTool = (name: ToolName, input: ToolInput) => Promise<ToolResult>;
