@@ -8,6 +8,8 @@ import type { Site } from './site.ts';
 
 /** A silent node is left after this time. It may still apply the request, much later. */
 const HEDGE_MS = 1500;
+/** The last call of a person's erasure writes to every group. Repeated sooner, it never gets to end. */
+const ERASURE_HEDGE_MS = 15_000;
 
 /** A node answers 408 if it froze for 10 s between accepting a connection and reading it. */
 export const PASSING_STATUSES = [408, 429, 503];
@@ -58,11 +60,12 @@ export class Client {
   async send(request: Request, ...statuses: number[]): Promise<Answer> {
     const [[method, path], began, { cluster }] = [request, performance.now(), this.site];
     const what = `${method} ${path} of ${this.tenant}`;
+    const hedgeMs = what.startsWith('DELETE /v1/contexts?') ? ERASURE_HEDGE_MS : HEDGE_MS;
     for (let i = this.dice.between(0, cluster.nodes.length - 1); ; i++) {
       const attempt = this.ask(cluster.node(i % cluster.nodes.length), request);
       this.#underWay++;
       void this.journal.watch(attempt).then(() => this.#underWay--);
-      const answer = await Promise.race([attempt, delay(HEDGE_MS * (1 + (i >> 3)), true)]);
+      const answer = await Promise.race([attempt, delay(hedgeMs * (1 + (i >> 3)), true)]);
       if (typeof answer !== 'boolean') {
         this.journal.measure(/^POST \S+messages /.test(what) ? 'append' : 'call', began);
         if (statuses.length === 0 || statuses.includes(answer.status)) return answer;

@@ -82,6 +82,8 @@ export class Journal {
   violation: string | null = null;
   readonly #file: string;
   readonly #waits = new Set<{ readonly since: number }>();
+  /** Waits that have held up the faults. */
+  readonly #overdue: string[] = [];
 
   constructor(file: string) {
     this.#file = file;
@@ -151,7 +153,11 @@ export class Journal {
       PATIENCE_MS,
       state && (async () => state()),
     );
-    return ended.finally(() => this.#waits.delete(wait));
+    return ended.finally(() => {
+      this.#waits.delete(wait);
+      const ms = Math.round(performance.now() - wait.since);
+      if (ms > OVERDUE_MS) this.#overdue.push(`${what} (${Math.round(ms / 1000)} s)`);
+    });
   }
 
   report(): string {
@@ -172,6 +178,7 @@ export class Journal {
       [row('Gateway', 'Done'), '|---|--:|', ...GATEWAY_OPERATIONS.map(counted)].join('\n'),
       [row('Failovers', 'Count'), '|---|--:|', ...FAILOVERS.map(counted)].join('\n'),
       [row('Check', 'Passed'), '|---|--:|', ...CHECKS.map(counted)].join('\n'),
+      `Faults waited for: ${this.#overdue.join(', ') || 'nothing'}.`,
     ].join('\n\n');
   }
 }
