@@ -3,8 +3,6 @@ import { enableCompileCache } from 'node:module';
 import { fileURLToPath } from 'node:url';
 import { setFlagsFromString } from 'node:v8';
 
-// Calls after which V8 optimises a function fully (default: 3,000). A node reaches full speed within seconds instead of a minute.
-setFlagsFromString('--invocation-count-for-turbofan=200');
 // V8's collections of an idle heap discard the optimised code: the node would be cold after every quiet minute.
 setFlagsFromString('--memory-reducer-gc-count=0');
 // V8 may leave a small heap less room than the young generation takes, and then pauses for a full collection every second.
